@@ -65,11 +65,13 @@ pub enum Mutant {
     MarkerStopsNext,
     /// A coordinator answers from memory, without knowing that it is still in office.
     AnswerOutOfOffice,
+    /// A batch with the sequence of one of an earlier transaction is taken for a repetition.
+    SequenceOfEnded,
 }
 
 impl Mutant {
     /// Each of them.
-    pub const ALL: [Mutant; 29] = [
+    pub const ALL: [Mutant; 30] = [
         Mutant::AckBeforeFlush,
         Mutant::LeaderAlone,
         Mutant::AckEpochUnchecked,
@@ -99,6 +101,7 @@ impl Mutant {
         Mutant::NothingToEnd,
         Mutant::MarkerStopsNext,
         Mutant::AnswerOutOfOffice,
+        Mutant::SequenceOfEnded,
     ];
 
     /// What is done wrong, in words.
@@ -133,6 +136,7 @@ impl Mutant {
             Mutant::NothingToEnd => "saying that there is nothing to end at a replaced leader",
             Mutant::MarkerStopsNext => "refusing a transaction because the marker of the last one came late",
             Mutant::AnswerOutOfOffice => "answering from memory where the coordinator was replaced",
+            Mutant::SequenceOfEnded => "acknowledging a batch that has the sequence of an ended transaction",
         }
     }
 }

@@ -1,8 +1,13 @@
 """Transactions: what belongs together is there as a whole, or not at all."""
 
+import contextlib
+import os
+import signal
+
 import pytest
-from chronik_pytest import until
+from chronik_pytest import Chronik, until
 from confluent_kafka import KafkaException, TopicPartition
+from conftest import Client
 
 
 def transactional(client, name):
@@ -77,3 +82,35 @@ def test_offsets_count_with_their_transaction(client, name):
         else:
             producer.abort_transaction(30)
         assert consumer.committed([TopicPartition(topic, 0)], 30)[0].offset == counts
+
+
+@pytest.mark.skipif("BOOTSTRAP" in os.environ, reason="pauses a broker of its own")
+def test_no_record_is_lost_after_an_abort_with_a_request_that_timed_out(name: str) -> None:
+    """librdkafka gives the sequence of such a request to the next transaction, also if its records were stored."""
+    with contextlib.closing(Chronik(os.environ["BROKER"])) as broker:
+        client = Client(broker.bootstrap)
+        topic = client.create(name, partitions=3)
+        # What has timed out is not sent again before the abort.
+        patience = {"socket_timeout_ms": 1000, "retry_backoff_ms": 15000, "retry_backoff_max_ms": 15000}
+        producer = client.producer(transactional_id=name, **patience)
+        producer.init_transactions(30)
+        producer.begin_transaction()
+        client.produce(topic, [b"1"], producer, partition=0)
+        broker.process.send_signal(signal.SIGSTOP)
+        try:
+            producer.produce(topic, b"2", partition=0)
+            # The client's only event is that it has closed the connection.
+            until("a timeout", lambda: producer.poll(0.05))
+        finally:
+            broker.process.send_signal(signal.SIGCONT)
+        assert read(client, topic, 2, "read_uncommitted") == [1, 2]
+        producer.abort_transaction(30)
+
+        producer.begin_transaction()
+        producer.produce(topic, b"3", partition=0)
+        with pytest.raises(KafkaException) as error:
+            producer.commit_transaction(30)
+        assert error.value.args[0].txn_requires_abort()
+        producer.abort_transaction(30)
+        write(client, producer, topic, 4, 5, commit=True)
+        assert read(client, topic, 1) == [4]

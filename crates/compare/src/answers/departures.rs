@@ -55,6 +55,15 @@ static DEPARTURES: &[Departure] = &[
         chronik: &["error_code: NOT_ENOUGH_REPLICAS"],
         parts: false,
     },
+    Departure {
+        what: "a batch of a transaction with the sequence of a batch of an earlier one",
+        why: "Kafka takes it for a repetition, and the transaction commits without it",
+        apis: &[ApiKey::Produce],
+        places: &["responses.partition_responses"],
+        kafka: &["error_code: NONE", "error_code: OUT_OF_ORDER_SEQUENCE_NUMBER"],
+        chronik: &["error_code: UNKNOWN_PRODUCER_ID"],
+        parts: false,
+    },
 ];
 
 impl Departure {

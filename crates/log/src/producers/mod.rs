@@ -78,6 +78,18 @@ pub enum SequenceError {
         /// Whether it is committed: only then the producer may be told.
         committed: bool,
     },
+    /// A transaction's batch has the sequence of a batch of an earlier transaction. librdkafka sends that after
+    /// it has aborted with a batch whose answer it never got. Taken for a repetition, the records would be
+    /// missing from a transaction that commits.
+    #[error(
+        "producer {producer_id} sent sequence {found}, which one of its earlier transactions has used: abort, and go on with a new epoch"
+    )]
+    OfEndedTransaction {
+        /// The producer.
+        producer_id: i64,
+        /// The sequence that came.
+        found: i32,
+    },
     /// This node leads since a moment ago and lacks what the producer sent before: that may still be on its
     /// way, to the leader before.
     #[error(
@@ -101,6 +113,8 @@ impl SequenceError {
             // Clients take it for an acknowledgement that names no offset.
             SequenceError::LongAgo { committed: true, .. } => ErrorCode::DuplicateSequenceNumber,
             SequenceError::LongAgo { committed: false, .. } => ErrorCode::RequestTimedOut,
+            // Clients abort, and ask for a new epoch (KIP-360).
+            SequenceError::OfEndedTransaction { .. } => ErrorCode::UnknownProducerId,
             SequenceError::BeforeMissing { .. } => ErrorCode::NotLeaderOrFollower,
         }
     }
@@ -173,9 +187,13 @@ impl Producer {
             coordinator_epoch: -1,
         }
     }
-}
 
-impl Producer {
+    /// Whether a batch that came before its open transaction begins with this sequence.
+    fn has_ended(&self, first_sequence: i32) -> bool {
+        let open_from = self.transaction.map_or(i64::MAX, |open| open.first);
+        self.batches.iter().any(|b| b.first_sequence == first_sequence && b.base_offset < open_from)
+    }
+
     /// True if there is something to know of its transactions.
     pub(crate) fn is_transactional(&self) -> bool {
         self.transaction.is_some() || self.coordinator_epoch >= 0 || self.from_zero
@@ -290,6 +308,10 @@ impl Producers {
         };
         if batch.producer_epoch > known.epoch {
             return fits(0);
+        }
+        if batch.attributes.is_transactional() && known.has_ended(batch.base_sequence) {
+            let (producer_id, found) = (batch.producer_id, batch.base_sequence);
+            return Err(SequenceError::OfEndedTransaction { producer_id, found });
         }
         let last_sequence = batch.last_sequence();
         let same =

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use chronik_base::ErrorCode;
 use chronik_log::{LogManager, LogOptions, PartitionLog, PartitionOptions};
 use chronik_simulated_disk::{Crash, SimulatedDisk};
 
@@ -112,4 +113,34 @@ fn the_last_stable_offset_is_never_ahead_of_what_is_known_of_transactions() {
     }
     is_held_back(&follower);
     is_held_back(&reopen(disk, opened));
+}
+
+/// librdkafka aborts with a batch whose answer it never got, and gives its sequence to the next transaction.
+/// Apache Kafka acknowledges that as a repetition, and the transaction commits without it.
+#[test]
+fn a_transaction_is_refused_the_sequence_of_an_earlier_one() {
+    let send = |log: &Arc<PartitionLog>, epoch, sequence, count| {
+        let guard = log.begin_verification(7, epoch, sequence, 0);
+        let appended = log.append_transactional(transactional(7, epoch, sequence, count), 0, 1_000, guard);
+        appended.map(|appended| appended.duplicate).map_err(|error| error.error_code())
+    };
+    let disk = SimulatedDisk::new(1);
+    let opened = open(&disk);
+    assert_eq!(send(&opened.1, 0, 0, 2), Ok(false));
+    assert_eq!(send(&opened.1, 0, 0, 2), Ok(true));
+    opened.1.append_marker(7, 0, false, 0, 0, 0, 1_000).unwrap().unwrap();
+    let refuses = |log: &Arc<PartitionLog>| {
+        for count in 1..=3 {
+            assert_eq!(send(log, 0, 0, count), Err(ErrorCode::UnknownProducerId));
+        }
+    };
+    refuses(&opened.1);
+    let (_manager, log) = reopen(disk, opened);
+    refuses(&log);
+    // What was sent behind it fits, and opens the transaction. If no answer arrives, both come again.
+    assert_eq!(send(&log, 0, 2, 1), Ok(false));
+    refuses(&log);
+    assert_eq!(send(&log, 0, 2, 1), Ok(true));
+    log.append_marker(7, 0, false, 0, 0, 0, 1_000).unwrap().unwrap();
+    assert_eq!(send(&log, 1, 0, 2), Ok(false));
 }

@@ -11,7 +11,7 @@ use chronik_coordinator::transactions::{
 };
 
 use super::inputs::{self, Inputs};
-use super::older::{self, Older};
+use super::older::Older;
 use super::{IDS, InTransaction, Which, Within};
 use crate::event::{Asker, Reply, Request, Tp};
 use crate::groups::GROUPS;
@@ -50,6 +50,8 @@ pub(crate) struct Writer {
     step: Step,
     /// What is being written: where, its number, and its records.
     batch: Option<(Tp, u64, i64)>,
+    /// The number of the last batch that it has sent.
+    sent: u64,
     is_away: bool,
     /// The last leader epoch of each partition that it has heard of.
     leaders: BTreeMap<Tp, i32>,
@@ -68,6 +70,7 @@ impl Writer {
             sequences: BTreeMap::new(),
             step: Step::Idle,
             batch: None,
+            sent: 0,
             is_away: false,
             leaders: BTreeMap::new(),
             inputs: reads.then(Inputs::default),
@@ -85,7 +88,7 @@ impl Writer {
 
     /// Whether this request may arrive once more after its answer.
     pub(crate) fn may_repeat(&self, request: &Request) -> bool {
-        self.older.is_none() || older::may_repeat(request)
+        self.older.as_ref().is_none_or(|older| older.may_repeat(request))
     }
 
     /// The transaction that it is in.
@@ -136,6 +139,10 @@ impl Writer {
         if let Some(join) = self.older.as_mut().and_then(|older| older.join(tp, &self.id, producer)) {
             return Some(join);
         }
+        if let Some(older) = &mut self.older {
+            older.gives_up = self.sent != id && rng.chance(30);
+        }
+        self.sent = id;
         let sequence = self.sequences.get(&tp).copied().unwrap_or(0);
         let transaction = Some(InTransaction { producer, of_epoch, sequence, marker: None });
         let batch = Batch { count, id, transaction, ..Batch::default() };
@@ -180,6 +187,14 @@ impl Writer {
             _ if self.inputs.is_some() => Step::Offsets,
             _ => Step::End(commits),
         };
+    }
+
+    /// Whether it gives up the batch that it has sent; then it aborts.
+    fn gives_up(&mut self) -> bool {
+        let Some(older) = self.older.as_mut().filter(|older| older.gives_up) else { return false };
+        (older.gives_up, older.has_given_up) = (false, true);
+        (self.batch, self.step) = (None, Step::End(false));
+        true
     }
 
     /// A write has failed, and may still succeed.
@@ -235,6 +250,9 @@ impl World {
     fn check_refusal(&mut self, number: usize, reply: &Reply) {
         let Some(error) = refusal(reply) else { return };
         let Some(writer) = &self.clients[number].writer else { return };
+        if error == ErrorCode::UnknownProducerId && writer.older.as_ref().is_some_and(|o| o.has_given_up) {
+            return;
+        }
         if self.checker.transactions.holders.is(&writer.id, number) && !self.is_any_lost() {
             let tp = writer.batch.map_or(IDS, |(tp, ..)| tp);
             let (id, step) = (&writer.id, writer.step);
@@ -254,6 +272,7 @@ impl World {
         let client = &mut self.clients[number];
         let Some(writer) = client.writer.as_mut() else { return };
         let again_us = match reply {
+            Reply::Produced(_) if writer.batch.is_some() && writer.gives_up() => 4_000,
             Reply::Produced(Ok(())) => {
                 if let (Some((tp, id, count)), Some(which)) = (writer.batch.take(), writer.which()) {
                     *writer.sequences.entry(tp).or_default() += count as i32;

@@ -4,7 +4,7 @@
 use chronik_base::{ErrorCode, NodeId};
 use chronik_coordinator::transactions::{AddPartitionsRequest, ProducerIdAndEpoch, TransactionRequest};
 use chronik_coordinator::{Event, InTransaction, Request, TxnOffsetCommitRequest};
-use chronik_log::{Noted, VerificationGuard};
+use chronik_log::{Noted, SequenceError, TransactionError, VerificationGuard};
 use chronik_records::{BatchHeader, EndTransaction};
 use chronik_replica::EpochLog;
 
@@ -198,6 +198,11 @@ pub(crate) fn judge(
     match judged {
         Ok(None) => Sequence::Fresh,
         Ok(Some(last)) => Sequence::Duplicate(last + 1),
+        Err(TransactionError::Sequence(SequenceError::OfEndedTransaction { .. }))
+            if mutant == Some(Mutant::SequenceOfEnded) =>
+        {
+            Sequence::Duplicate(log.log_end())
+        }
         Err(error) => Sequence::Refused(error.error_code()),
     }
 }

@@ -20,6 +20,11 @@ pub(super) struct Older {
     joining: Option<Tp>,
     /// A write has failed, and may still succeed. So the next transaction needs a new epoch.
     pub(super) is_in_doubt: bool,
+    /// It aborts without a look at the answer to the batch that it is sending for the first time, and takes the
+    /// batch's sequence for the next one. librdkafka does that with what it was about to send again.
+    pub(super) gives_up: bool,
+    /// It has done so in this epoch.
+    pub(super) has_given_up: bool,
 }
 
 impl Older {
@@ -43,15 +48,20 @@ impl Older {
         self.joined.extend(self.joining.take());
     }
 
+    /// Whether a request may arrive once more, long after it was answered. Nothing protects older clients from
+    /// that: their late EndTxn ends the transaction that is open then (KAFKA-14402), and offsets count with it.
+    /// So does a batch that they gave up.
+    pub(super) fn may_repeat(&self, request: &Request) -> bool {
+        match request {
+            Request::Offsets(..) | Request::Transaction(TransactionRequest::End(_)) => false,
+            Request::Write(..) => !self.gives_up,
+            _ => true,
+        }
+    }
+
     /// The next transaction has the same epoch.
     pub(super) fn go_on(&mut self) {
         self.number += 1;
         self.joined.clear();
     }
-}
-
-/// Whether a request may arrive once more, long after it was answered. Nothing protects older clients from
-/// that: their late EndTxn ends the transaction that is open then (KAFKA-14402), and offsets count with it.
-pub(super) fn may_repeat(request: &Request) -> bool {
-    !matches!(request, Request::Offsets(..) | Request::Transaction(TransactionRequest::End(_)))
 }
