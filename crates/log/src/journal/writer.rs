@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use super::Journal;
 use super::spares::{Reused, end_entry};
 use crate::counters::count;
-use crate::disk::{DiskFile, OpenMode, is_full};
+use crate::disk::{DiskFile, OpenMode, flush, is_full};
 use crate::entry::{ENTRY_HEADER, FILE_HEADER, JournalPosition, Kind, encode_file_header, encode_header};
 use crate::listener::Progress;
 use crate::options::FlushMode;
@@ -259,8 +259,8 @@ impl Journal {
         if let Err(e) = file.write_at(&mut slices, journal.at.position) {
             // Part of the group may be in the file. It is failed, so a restart must not find it.
             if is_full(&e) {
-                let _ = file.set_len(journal.at.position);
                 (journal.allocated, journal.former) = (journal.at.position, 0);
+                self.take_back(&file, journal.at).map_err(failed)?;
             }
             return Err(failed(e));
         }
@@ -273,6 +273,17 @@ impl Journal {
         count(&self.shared.counters.journal_bytes, bytes);
         count(&self.replay_since_checkpoint, bytes);
         Ok(start)
+    }
+
+    /// Cuts off what a write has left in a journal file behind `at`, so that no power loss brings it back.
+    fn take_back(&self, file: &Arc<dyn DiskFile>, at: JournalPosition) -> io::Result<()> {
+        file.set_len(at.position)?;
+        if self.shared.options.flush == FlushMode::Os {
+            return Ok(());
+        }
+        // A failed flush is told once for each handle, and the thread that flushes must hear of it, too.
+        let own = self.shared.disk.open(&self.path(at.file), OpenMode::Write);
+        flush(&**own.as_ref().unwrap_or(file))
     }
 
     /// Puts the group's batches into their logs' tails in memory; gives how many bytes they take.
