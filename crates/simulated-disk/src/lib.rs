@@ -1,6 +1,8 @@
 //! A disk in memory that behaves as badly as a real one may: it forgets what was never flushed, tears writes,
 //! fills up, fails flushes, flips bits. For the tests of the log and of those who build on it.
 
+mod crash;
+
 use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
 use std::io::{self, IoSlice};
@@ -10,14 +12,7 @@ use std::time::Duration;
 
 use chronik_log::disk::{Disk, DiskFile, OpenMode};
 
-/// How a run of the node ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Crash {
-    /// The process is killed: what it wrote is there.
-    Kill,
-    /// The machine loses its power: what was not flushed is there, is not there, or is torn, by chance.
-    PowerLoss,
-}
+pub use crash::Crash;
 
 #[derive(Clone, Debug)]
 enum Change {
@@ -77,6 +72,14 @@ struct Contents {
     lost: Option<String>,
     fail_flushes: bool,
     fail_writes: bool,
+    /// Operations, and the times that something was opened, listed or read.
+    uses: u64,
+    /// This use fails, and no other.
+    fail_at: Option<u64>,
+    /// No space can be reserved.
+    reserves_nothing: bool,
+    /// The thread of this name waits before it lists a folder.
+    held_thread: Option<String>,
     /// Files and folders that can still be opened.
     openings: Option<u64>,
     /// So many more can be opened before some can't, and so many can't then.
@@ -100,9 +103,6 @@ struct SimulatedFile {
     inode: u64,
     is_writable: bool,
 }
-
-/// What survives a torn write is a multiple of this.
-const SECTOR: usize = 512;
 
 fn hold(contents: &Mutex<Contents>) -> MutexGuard<'_, Contents> {
     contents.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
@@ -130,6 +130,10 @@ impl Contents {
         self.slow_from.is_some_and(|over| unflushed > over)
     }
 
+    fn holds_this_thread(&self) -> bool {
+        self.held_thread.is_some() && self.held_thread.as_deref() == std::thread::current().name()
+    }
+
     fn random(&mut self, below: u64) -> u64 {
         // SplitMix64.
         self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -151,8 +155,16 @@ impl Contents {
         self.meanwhile.take().map(|(_, what)| what)
     }
 
+    /// Counts a use of the disk, which may be the one that fails.
+    fn count_use(&mut self) -> io::Result<()> {
+        self.uses += 1;
+        // EIO
+        if self.fail_at == Some(self.uses) { Err(io::Error::from_raw_os_error(5)) } else { Ok(()) }
+    }
+
     /// Opens a file or folder, if one more can be.
     fn opening(&mut self) -> io::Result<()> {
+        self.count_use()?;
         // EMFILE
         let refused = || Err(io::Error::from_raw_os_error(24));
         match &mut self.refused_openings {
@@ -176,6 +188,7 @@ impl Contents {
         if self.stopped {
             return Err(stopped());
         }
+        self.count_use()?;
         self.operations += 1;
         if self.stop_at.is_some_and(|at| self.operations >= at) {
             self.stopped = true;
@@ -258,6 +271,28 @@ impl SimulatedDisk {
         hold(&self.contents).operations
     }
 
+    /// Operations so far, and the times that something was opened, listed or read.
+    pub fn uses(&self) -> u64 {
+        hold(&self.contents).uses
+    }
+
+    /// The use that comes after so many more fails with an I/O error, and does nothing. All others work.
+    pub fn fail_after(&self, uses: u64) {
+        let mut contents = hold(&self.contents);
+        contents.fail_at = Some(contents.uses + uses + 1);
+    }
+
+    /// From now on, and after every crash, it is a file system that can't reserve space.
+    pub fn reserve_nothing(&self) {
+        hold(&self.contents).reserves_nothing = true;
+    }
+
+    /// Lets the thread of this name wait before it lists a folder, until this is lifted with `None` or the run
+    /// ends.
+    pub fn hold_thread(&self, name: Option<&str>) {
+        hold(&self.contents).held_thread = name.map(str::to_owned);
+    }
+
     /// The most bytes that one flush of a file with `part` in its path found to be written.
     pub fn largest_flush(&self, part: &str) -> usize {
         let contents = hold(&self.contents);
@@ -274,59 +309,6 @@ impl SimulatedDisk {
     /// True once the run has ended.
     pub fn is_stopped(&self) -> bool {
         hold(&self.contents).stopped
-    }
-
-    /// The disk as the next start finds it. This one answers nothing any more.
-    pub fn crash(&self, how: Crash) -> Self {
-        let mut contents = hold(&self.contents);
-        contents.stopped = true;
-        let mut next = Contents {
-            random: contents.random(u64::MAX),
-            next_inode: contents.next_inode,
-            ..Contents::default()
-        };
-        next.capacity = contents.capacity;
-        match how {
-            Crash::Kill => next.names = contents.names.clone(),
-            Crash::PowerLoss => {
-                next.names = contents.flushed_names.clone();
-                // Changes of names that were not flushed may have come through; each by itself.
-                let all: Vec<PathBuf> =
-                    contents.names.keys().chain(contents.flushed_names.keys()).cloned().collect();
-                for path in all {
-                    if contents.random(2) == 0 {
-                        match contents.names.get(&path) {
-                            Some(entry) => next.names.insert(path, *entry),
-                            None => next.names.remove(&path),
-                        };
-                    }
-                }
-                let orphans: Vec<PathBuf> = next
-                    .names
-                    .keys()
-                    .filter(|p| {
-                        p.ancestors()
-                            .skip(1)
-                            .any(|a| contents.names.contains_key(a) && !next.names.contains_key(a))
-                    })
-                    .cloned()
-                    .collect();
-                for path in orphans {
-                    next.names.remove(&path);
-                }
-            }
-        }
-        next.flushed_names = next.names.clone();
-        let inodes: Vec<(u64, Inode)> =
-            contents.inodes.iter().map(|(id, inode)| (*id, inode.clone())).collect();
-        for (id, inode) in inodes {
-            let bytes = match how {
-                Crash::Kill => inode.now,
-                Crash::PowerLoss => survivors(&mut contents, inode),
-            };
-            next.inodes.insert(id, Inode { now: bytes.clone(), flushed: bytes, ..Inode::default() });
-        }
-        Self { contents: Arc::new(Mutex::new(next)) }
     }
 
     /// Limits the bytes that all files together may have; `None` lifts the limit.
@@ -412,33 +394,6 @@ impl SimulatedDisk {
         });
         files.collect()
     }
-}
-
-/// What a power loss leaves of a file.
-fn survivors(contents: &mut Contents, inode: Inode) -> Vec<u8> {
-    let mut bytes = inode.flushed;
-    for change in &inode.since_flush {
-        match change {
-            Change::Length(_) if contents.random(2) == 0 => {}
-            Change::Length(_) => apply(&mut bytes, change),
-            Change::Write { position, bytes: new } => {
-                // All of it, nothing, or some of its sectors.
-                match contents.random(4) {
-                    0 => {}
-                    1 | 2 => apply(&mut bytes, change),
-                    _ => {
-                        for (i, sector) in new.chunks(SECTOR).enumerate() {
-                            if contents.random(2) == 0 {
-                                let position = position + i * SECTOR;
-                                apply(&mut bytes, &Change::Write { position, bytes: sector.to_vec() });
-                            }
-                        }
-                    }
-                }
-            }
-        }
-    }
-    bytes
 }
 
 impl Disk for SimulatedDisk {
@@ -557,6 +512,11 @@ impl Disk for SimulatedDisk {
 
     fn list(&self, path: &Path) -> io::Result<Vec<String>> {
         let mut contents = hold(&self.contents);
+        while contents.holds_this_thread() && !contents.stopped {
+            drop(contents);
+            std::thread::sleep(Duration::from_millis(1));
+            contents = hold(&self.contents);
+        }
         if contents.stopped {
             return Err(stopped());
         }
@@ -607,10 +567,11 @@ impl SimulatedFile {
 
 impl DiskFile for SimulatedFile {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
-        let contents = hold_for(&self.contents, |_, used| used == Entry::File(self.inode));
+        let mut contents = hold_for(&self.contents, |_, used| used == Entry::File(self.inode));
         if contents.stopped {
             return Err(stopped());
         }
+        contents.count_use()?;
         let Some(inode) = contents.inodes.get(&self.inode) else { return Ok(0) };
         let rest = inode.now.get(position as usize..).unwrap_or_default();
         let count = rest.len().min(buf.len());
@@ -630,7 +591,7 @@ impl DiskFile for SimulatedFile {
         if contents.loses_of(self.inode) {
             return Ok(());
         }
-        let mut bytes: Vec<u8> = slices.iter().flat_map(|s| s.iter().copied()).collect();
+        let mut bytes = slices.iter().map(|slice| &**slice).collect::<Vec<&[u8]>>().concat();
         let whole = bytes.len();
         let position = position as usize;
         if last {
@@ -703,6 +664,9 @@ impl DiskFile for SimulatedFile {
     fn allocate(&self, length: u64) -> io::Result<()> {
         let free = {
             let contents = hold(&self.contents);
+            if contents.reserves_nothing {
+                return Err(io::ErrorKind::Unsupported.into());
+            }
             contents.capacity.map_or(u64::MAX, |capacity| capacity.saturating_sub(contents.used()) as u64)
         };
         let have = self.len()?;

@@ -10,7 +10,6 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -18,6 +17,7 @@ use chronik_log::{LogManager, LogOptions, PartitionLog, PartitionOptions, Storag
 use chronik_records::Batch;
 use chronik_simulated_disk::{Crash, SimulatedDisk};
 
+use crate::common::expected::{Expected, Stored, Unfinished};
 use crate::common::*;
 
 const LOGS: i32 = 2;
@@ -25,8 +25,6 @@ const LOGS: i32 = 2;
 /// what retention has left.
 const SHORTENED: usize = 1;
 const STEPS: usize = 120;
-/// Batches of a producer that a log remembers.
-const REMEMBERED: usize = 5;
 
 /// What a disk says to have done and has not: the same as a step that the log forgot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,109 +57,6 @@ enum Fault {
     Openings(u64, u64),
     /// The node ends at this operation.
     Stop(u64),
-}
-
-/// A cut that was not done when it failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Unfinished {
-    BackTo(i64),
-    Anew(i64),
-}
-
-#[derive(Clone)]
-struct Stored {
-    base: i64,
-    next: i64,
-    epoch: i32,
-    /// The producer and its last sequence.
-    sequence: Option<(i64, i32)>,
-    /// The timestamp of its records.
-    time: i64,
-    bytes: Bytes,
-}
-
-/// What a log has to have.
-#[derive(Clone, Default)]
-struct Expected {
-    start: i64,
-    /// After a restart it may begin here, or anywhere up to its start.
-    safe_start: i64,
-    end: i64,
-    /// Also those that were deleted: a restart may bring them back.
-    batches: Vec<Stored>,
-    unfinished: Option<Unfinished>,
-    /// Batches that the log remembers of each producer.
-    remembered: [usize; 3],
-}
-
-impl Expected {
-    fn push(&mut self, stored: Stored) {
-        if let Some((producer, _)) = stored.sequence {
-            let remembered = &mut self.remembered[producer as usize];
-            *remembered = (*remembered + 1).min(REMEMBERED);
-        }
-        self.end = stored.next;
-        self.batches.push(stored);
-    }
-
-    fn cut(&mut self, to: i64) {
-        while let Some(last) = self.batches.pop_if(|last| last.next > to) {
-            self.end = last.base;
-            if let Some((producer, _)) = last.sequence {
-                let remembered = &mut self.remembered[producer as usize];
-                *remembered = remembered.saturating_sub(1);
-            }
-        }
-        self.end = self.end.min(to);
-        self.start = self.start.min(self.end);
-        self.safe_start = self.safe_start.min(self.end);
-    }
-
-    fn apply(&mut self, cut: Unfinished) {
-        match cut {
-            Unfinished::BackTo(to) => self.cut(to),
-            Unfinished::Anew(at) => {
-                let unfinished = self.unfinished;
-                *self = Self { start: at, safe_start: at, end: at, unfinished, ..Self::default() };
-            }
-        }
-    }
-
-    /// What the log has to have if it shows that the cut that failed has happened.
-    fn if_cut(&self, log: &PartitionLog) -> Option<Self> {
-        let cut = self.unfinished?;
-        let mut after = self.clone();
-        after.apply(cut);
-        // A log that is empty for another reason may remember producers.
-        let is_anew = matches!(cut, Unfinished::Anew(_));
-        (after.fits(log) && (!is_anew || log.producers().is_empty())).then_some(after)
-    }
-
-    fn fits(&self, log: &PartitionLog) -> bool {
-        let starts = self.safe_start..=self.start;
-        log.log_end_offset() == self.end && starts.contains(&log.log_start_offset())
-    }
-
-    /// The batches that are not deleted.
-    fn readable(&self) -> impl DoubleEndedIterator<Item = &Stored> {
-        let start = self.start;
-        self.batches.iter().filter(move |batch| batch.next > start)
-    }
-
-    fn next_sequence(&self, producer: i64) -> i32 {
-        let last = self.batches.iter().rev().find_map(|b| b.sequence.filter(|(id, _)| *id == producer));
-        last.map_or(0, |(_, last)| last + 1)
-    }
-
-    /// What `end_offset_for_epoch` has to say.
-    fn end_of_epoch(&self, epoch: i32) -> Option<(i32, i64)> {
-        let first = self.readable().next()?;
-        if epoch < first.epoch {
-            return Some((epoch, self.start));
-        }
-        let known = self.readable().rev().find(|b| b.epoch <= epoch).map_or(epoch, |b| b.epoch);
-        Some((known, self.readable().find(|b| b.epoch > epoch).map_or(self.end, |b| b.base)))
-    }
 }
 
 struct History {
@@ -200,14 +95,6 @@ fn partition_options() -> Arc<PartitionOptions> {
         retention_ms: -1,
         ..PartitionOptions::default()
     })
-}
-
-fn until(what: &str, done: impl Fn() -> bool) {
-    let began = Instant::now();
-    while !done() {
-        assert!(began.elapsed() < Duration::from_secs(20), "never {what}");
-        std::thread::sleep(Duration::from_millis(1));
-    }
 }
 
 /// Does something again that is refused although nothing is wrong: a checkpoint that the log makes by itself
@@ -463,7 +350,7 @@ impl History {
             .map(|log| match how {
                 _ if is_closed => log.log_end_offset(),
                 Crash::Kill => log.written_offset(),
-                Crash::PowerLoss => log.flushed_offset(),
+                Crash::KillUnflushed | Crash::PowerLoss => log.flushed_offset(),
             })
             .collect();
         self.say(format!("{how:?}, closed: {is_closed}; at least {least:?} are there"));
@@ -576,23 +463,9 @@ fn run(seed: u64, is_urgent: bool, lie: Option<Lie>) -> u64 {
     told.1.failed
 }
 
-/// Many at a time: they wait most of the time, until the log notices that a disk has room again.
+/// Gives how many cuts failed on the way.
 fn run_all(seeds: std::ops::Range<u64>, is_urgent: bool) -> u64 {
-    let (next, failed) = (AtomicU64::new(seeds.start), AtomicU64::new(0));
-    std::thread::scope(|scope| {
-        for _ in 0..16 {
-            scope.spawn(|| {
-                loop {
-                    let seed = next.fetch_add(1, Ordering::SeqCst);
-                    if seed >= seeds.end {
-                        return;
-                    }
-                    failed.fetch_add(run(seed, is_urgent, None), Ordering::SeqCst);
-                }
-            });
-        }
-    });
-    failed.into_inner()
+    sum_of_seeds(seeds, |seed| run(seed, is_urgent, None))
 }
 
 #[test]

@@ -1,12 +1,15 @@
 //! What the log's tests share.
 
+pub mod expected;
+
 use std::collections::HashMap;
 use std::ops::Range;
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Condvar, Mutex};
 use std::thread::ThreadId;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use chronik_base::{Chunk, Clock, Uuid};
@@ -193,6 +196,34 @@ pub fn seeds() -> Range<u64> {
             let seed = seeds.parse().unwrap();
             seed..seed + 1
         }
+    }
+}
+
+/// Runs every seed, and adds up what they give. Many at a time: they wait most of the time, as until the log
+/// notices that a disk has room again.
+pub fn sum_of_seeds(seeds: Range<u64>, run: impl Fn(u64) -> u64 + Sync) -> u64 {
+    let (next, sum) = (AtomicU64::new(seeds.start), AtomicU64::new(0));
+    std::thread::scope(|scope| {
+        for _ in 0..16 {
+            scope.spawn(|| {
+                loop {
+                    let seed = next.fetch_add(1, Ordering::SeqCst);
+                    if seed >= seeds.end {
+                        return;
+                    }
+                    sum.fetch_add(run(seed), Ordering::SeqCst);
+                }
+            });
+        }
+    });
+    sum.into_inner()
+}
+
+pub fn until(what: &str, done: impl Fn() -> bool) {
+    let began = Instant::now();
+    while !done() {
+        assert!(began.elapsed() < Duration::from_secs(20), "never {what}");
+        std::thread::sleep(Duration::from_millis(1));
     }
 }
 

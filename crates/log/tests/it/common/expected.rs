@@ -1,0 +1,110 @@
+//! What a log has to have, for the models that cut it.
+
+use bytes::Bytes;
+use chronik_log::PartitionLog;
+
+/// Batches of a producer that a log remembers.
+const REMEMBERED: usize = 5;
+
+/// A cut that was not done when it failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unfinished {
+    BackTo(i64),
+    Anew(i64),
+}
+
+#[derive(Clone)]
+pub struct Stored {
+    pub base: i64,
+    pub next: i64,
+    pub epoch: i32,
+    /// The producer and its last sequence.
+    pub sequence: Option<(i64, i32)>,
+    /// The timestamp of its records.
+    pub time: i64,
+    pub bytes: Bytes,
+}
+
+/// What a log has to have.
+#[derive(Clone, Default)]
+pub struct Expected {
+    pub start: i64,
+    /// After a restart it may begin here, or anywhere up to its start.
+    pub safe_start: i64,
+    pub end: i64,
+    /// Also those that were deleted: a restart may bring them back.
+    pub batches: Vec<Stored>,
+    pub unfinished: Option<Unfinished>,
+    /// Batches that the log remembers of each producer.
+    pub remembered: [usize; 3],
+}
+
+impl Expected {
+    pub fn push(&mut self, stored: Stored) {
+        if let Some((producer, _)) = stored.sequence {
+            let remembered = &mut self.remembered[producer as usize];
+            *remembered = (*remembered + 1).min(REMEMBERED);
+        }
+        self.end = stored.next;
+        self.batches.push(stored);
+    }
+
+    pub fn cut(&mut self, to: i64) {
+        while let Some(last) = self.batches.pop_if(|last| last.next > to) {
+            self.end = last.base;
+            if let Some((producer, _)) = last.sequence {
+                let remembered = &mut self.remembered[producer as usize];
+                *remembered = remembered.saturating_sub(1);
+            }
+        }
+        self.end = self.end.min(to);
+        self.start = self.start.min(self.end);
+        self.safe_start = self.safe_start.min(self.end);
+    }
+
+    pub fn apply(&mut self, cut: Unfinished) {
+        match cut {
+            Unfinished::BackTo(to) => self.cut(to),
+            Unfinished::Anew(at) => {
+                let unfinished = self.unfinished;
+                *self = Self { start: at, safe_start: at, end: at, unfinished, ..Self::default() };
+            }
+        }
+    }
+
+    /// What the log has to have if it shows that the cut that failed has happened.
+    pub fn if_cut(&self, log: &PartitionLog) -> Option<Self> {
+        let cut = self.unfinished?;
+        let mut after = self.clone();
+        after.apply(cut);
+        // A log that is empty for another reason may remember producers.
+        let is_anew = matches!(cut, Unfinished::Anew(_));
+        (after.fits(log) && (!is_anew || log.producers().is_empty())).then_some(after)
+    }
+
+    pub fn fits(&self, log: &PartitionLog) -> bool {
+        let starts = self.safe_start..=self.start;
+        log.log_end_offset() == self.end && starts.contains(&log.log_start_offset())
+    }
+
+    /// The batches that are not deleted.
+    pub fn readable(&self) -> impl DoubleEndedIterator<Item = &Stored> {
+        let start = self.start;
+        self.batches.iter().filter(move |batch| batch.next > start)
+    }
+
+    pub fn next_sequence(&self, producer: i64) -> i32 {
+        let last = self.batches.iter().rev().find_map(|b| b.sequence.filter(|(id, _)| *id == producer));
+        last.map_or(0, |(_, last)| last + 1)
+    }
+
+    /// What `end_offset_for_epoch` has to say.
+    pub fn end_of_epoch(&self, epoch: i32) -> Option<(i32, i64)> {
+        let first = self.readable().next()?;
+        if epoch < first.epoch {
+            return Some((epoch, self.start));
+        }
+        let known = self.readable().rev().find(|b| b.epoch <= epoch).map_or(epoch, |b| b.epoch);
+        Some((known, self.readable().find(|b| b.epoch > epoch).map_or(self.end, |b| b.base)))
+    }
+}
