@@ -33,6 +33,8 @@ pub(crate) fn finish_swaps(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         }
         let Some((first, last)) = parse_swap_name(name) else { continue };
         let old = names.iter().filter_map(|n| parse_log_name(n)).filter(|base| (first..=last).contains(base));
+        // Whoever gave it this name may have been killed before that was flushed.
+        disk.sync_dir(dir)?;
         exchange(disk, &dir.join(name), first, old)?;
         disk.sync_dir(dir)?;
     }

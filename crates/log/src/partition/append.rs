@@ -297,6 +297,8 @@ impl LogState {
         if place.position == 0 {
             self.active.created_ms = now_ms;
             self.leaves_segment = false;
+            // Also where the file is there: a run that was killed may have made it, and never flushed its name.
+            self.new_segments.push(place.segment);
         }
         self.active.segment = place.segment;
         self.active.position = place.position + size;

@@ -171,11 +171,15 @@ impl PartitionLog {
         uncount(&self.shared.counters.unspilled, unspilled);
         state.tail = Default::default();
         state.spilled = 0;
+        // Nobody knows which of them a run that was killed had flushed.
+        for segment in sealed.iter().map(|s| s.base).chain([last]) {
+            state.note_unsettled(segment);
+            state.new_segments.push(segment);
+        }
         state.sealed = sealed;
         state.listed = true;
         state.forget_deletions(end);
         state.whole_to = -1;
-        state.note_unsettled(last);
         self.mark_dirty(&mut state);
         self.log_start.fetch_max(first, Ordering::AcqRel);
         for offset in [&self.log_end, &self.written, &self.flushed] {
@@ -221,7 +225,7 @@ impl PartitionLog {
             }
             let sync = || {
                 self.segment_file(segment, OpenMode::Read)?.sync_data()?;
-                self.shared.disk.sync_dir(&self.dir())
+                self.sync_new_files(segment)
             };
             sync().map_err(LogError::io("flush", path))?;
         }

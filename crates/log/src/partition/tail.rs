@@ -215,6 +215,8 @@ impl PartitionLog {
         state.active.segment = stored.end;
         state.active.position = 0;
         state.note_dirty_segment(segment);
+        // No new segment's name is flushed yet, and with it that those are gone which a cut has removed.
+        state.new_segments.push(segment);
         // The cleaner takes what a checkpoint knows of.
         self.mark_dirty(&mut state);
         drop(state);

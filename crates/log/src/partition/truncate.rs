@@ -212,6 +212,7 @@ impl PartitionLog {
         state.forget_hints();
         let last = state.active.segment;
         state.dirty_segments.retain(|s| *s <= last);
+        state.new_segments.retain(|s| *s <= last);
         self.log_end.store(end, Ordering::Release);
         self.written.fetch_min(end, Ordering::AcqRel);
         self.flushed.fetch_min(end, Ordering::AcqRel);

@@ -5,6 +5,7 @@ mod replay;
 use std::cmp::Ordering;
 use std::collections::HashMap;
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -67,6 +68,7 @@ pub(crate) fn open(
             partitions.insert(key, PartitionLog::restore(&house.shared, key, record));
         }
     }
+    flush_sources(&house, loaded.found, &files)?;
     let odd = OddSegment::find(&partitions);
     let had_journal = !files.is_empty();
     let replayed = Replay::new(&house, partitions, &mut summary).run(&files)?;
@@ -183,16 +185,29 @@ fn has_partitions(house: &Housekeeping) -> Result<bool, LogError> {
     Ok(names.iter().any(|n| parse_partition_name(n).is_some()))
 }
 
+/// After a kill, the checkpoint and the journal may say what is not on the disk yet. It has to be there before files
+/// are cut by it or anything is appended: a power loss would take the reason, and leave what was done.
+fn flush_sources(house: &Housekeeping, has_checkpoint: bool, files: &[u64]) -> Result<(), LogError> {
+    let (disk, root) = (&house.shared.disk, &house.shared.root);
+    let flush = |path: &Path| {
+        let file = disk.open(path, OpenMode::Write).map_err(LogError::io("open", path))?;
+        file.sync_data().map_err(LogError::io("flush", path))
+    };
+    let flush_names = |dir: &Path| disk.sync_dir(dir).map_err(LogError::io("flush", dir));
+    if has_checkpoint {
+        flush(&root.join("checkpoint"))?;
+        flush_names(root)?;
+    }
+    if !files.is_empty() {
+        files.iter().try_for_each(|file| flush(&house.journal.path(*file)))?;
+        flush_names(&house.journal.dir())?;
+    }
+    Ok(())
+}
+
 /// What was replayed is in the operating system's hands at least; now it is on the disk, as the offsets
 /// claim. The journal files stay until the next checkpoint.
 fn settle(house: &Housekeeping, files: &[u64]) -> Result<(), LogError> {
-    for file in files {
-        let path = house.journal.path(*file);
-        let handle = house.shared.disk.open(&path, OpenMode::Write).map_err(LogError::io("open", &path))?;
-        handle.sync_data().map_err(LogError::io("flush", &path))?;
-    }
-    let dir = house.journal.dir();
-    house.shared.disk.sync_dir(&dir).map_err(LogError::io("flush", dir))?;
     let dirty = house.partitions.changed();
     settle_all(&dirty)?;
     let progress = dirty

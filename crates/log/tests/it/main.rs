@@ -22,6 +22,7 @@ mod races;
 mod replica;
 mod retention;
 mod shortages;
+mod stopped_starts;
 mod torn;
 mod transaction_model;
 mod transactions;

@@ -1,6 +1,7 @@
 //! What the log's tests share.
 
 pub mod expected;
+pub mod node;
 
 use std::collections::HashMap;
 use std::ops::Range;

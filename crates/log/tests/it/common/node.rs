@@ -1,0 +1,62 @@
+//! A node that stays as it is right after its start: the thread waits that would make the first checkpoint.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use chronik_log::{LogError, LogManager, LogOptions, PartitionLog, RecoverySummary, StorageState};
+use chronik_simulated_disk::{Crash, SimulatedDisk};
+
+use super::{try_open_on, until};
+
+/// Bytes of a record that goes through the journal, and of one that goes straight to its segment.
+pub const SMALL: usize = 5_000;
+pub const LARGE: usize = 7_000;
+
+/// A node that runs.
+pub struct Node {
+    pub manager: Arc<LogManager>,
+    pub logs: Vec<Arc<PartitionLog>>,
+    disk: SimulatedDisk,
+}
+
+impl Node {
+    /// Starts one, without `logs`. It has so little memory that it writes to segments after some seven batches of
+    /// [`SMALL`] bytes.
+    pub fn start(disk: &SimulatedDisk) -> Result<(Self, RecoverySummary), LogError> {
+        let options = LogOptions {
+            direct_bytes: 6_000,
+            journal_segment_bytes: 256 << 10,
+            journal_memory_bytes: 0,
+            flush_ms: 600_000,
+            checkpoint_interval_ms: 600_000,
+            ..LogOptions::default()
+        };
+        disk.hold_thread(Some("log-keeper"));
+        let (manager, summary, _) = try_open_on(Arc::new(disk.clone()), Path::new("/data"), options)?;
+        Ok((Self { manager, logs: Vec::new(), disk: disk.clone() }, summary))
+    }
+
+    pub fn has_failed(&self) -> bool {
+        self.disk.is_stopped() || matches!(self.manager.state(), StorageState::Poisoned(_))
+    }
+
+    pub fn write(&self) {
+        self.manager.kick();
+        let is_written = |log: &Arc<PartitionLog>| log.written_offset() == log.log_end_offset();
+        until("written", || self.logs.iter().all(is_written) || self.has_failed());
+    }
+
+    pub fn flush(&self) {
+        self.manager.request_flush();
+        self.manager.kick();
+        let is_flushed = |log: &Arc<PartitionLog>| log.flushed_offset() == log.log_end_offset();
+        until("flushed", || self.logs.iter().all(is_flushed) || self.has_failed());
+    }
+}
+
+impl Drop for Node {
+    /// Nothing more reaches the disk, and the keeper waits no longer.
+    fn drop(&mut self) {
+        self.disk.crash(Crash::Kill);
+    }
+}

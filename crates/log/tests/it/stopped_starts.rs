@@ -1,0 +1,184 @@
+//! Starts that are stopped, fail, or are soon followed by a power loss: one test for each way in which that once lost
+//! records. `start_model.rs` looks for more.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chronik_log::disk::{Disk, read_file, replace_file};
+use chronik_log::{CleanupPolicy, PartitionOptions};
+use chronik_simulated_disk::{Crash, SimulatedDisk};
+
+use crate::common::node::{LARGE, Node, SMALL};
+use crate::common::*;
+
+/// A power loss takes things by chance, so it is tried so many times.
+const POWER_LOSSES: usize = 12;
+
+fn new_disk() -> SimulatedDisk {
+    let disk = SimulatedDisk::new(1);
+    disk.reserve_nothing();
+    disk
+}
+
+/// A start that goes well, with one log.
+fn start(disk: &SimulatedDisk) -> Node {
+    let (mut node, summary) = Node::start(disk).unwrap();
+    assert!(summary.offline.is_empty(), "{summary:?}");
+    let options = PartitionOptions { retention_ms: -1, ..PartitionOptions::default() };
+    node.logs.push(node.manager.create_partition(key(0), Arc::new(options)).unwrap());
+    node
+}
+
+/// Appends batches of one record, each with a key of its own, and waits until they are written.
+fn append(node: &Node, count: usize, size: usize) {
+    for _ in 0..count {
+        let log = &node.logs[0];
+        let tag = size as u64 * 1_000 + log.log_end_offset() as u64;
+        log.append_leader(batch(1, size, tag), 0, 0).unwrap();
+    }
+    node.write();
+}
+
+fn batches(node: &Node) -> Vec<Bytes> {
+    read_all(&node.logs[0], 1 << 20)
+}
+
+/// Flushes, and sees that no power loss changes the log.
+fn outlives_power_losses(disk: &SimulatedDisk, node: &Node) {
+    node.flush();
+    let expected = batches(node);
+    for _ in 0..POWER_LOSSES {
+        let found = batches(&start(&disk.crash(Crash::PowerLoss)));
+        assert!(found == expected, "{} batches are not the {} that were there", found.len(), expected.len());
+    }
+}
+
+#[test]
+fn no_segment_is_cut_for_an_entry_that_a_power_loss_may_take() {
+    for (cut_ends, start_ends) in (3..6).flat_map(|cut| (1..6).map(move |start| (cut, start))) {
+        let disk = new_disk();
+        let node = start(&disk);
+        append(&node, 6, 100);
+        node.manager.checkpoint().unwrap();
+        let all = batches(&node);
+        disk.stop_after(cut_ends);
+        assert!(node.logs[0].truncate_to(2).is_err());
+        let disk = disk.crash(Crash::KillUnflushed);
+        disk.stop_after(start_ends);
+        drop(Node::start(&disk));
+        for _ in 0..POWER_LOSSES {
+            let found = batches(&start(&disk.crash(Crash::PowerLoss)));
+            assert!(found == all || found == all[..2], "{cut_ends}, {start_ends}: {} batches", found.len());
+        }
+    }
+}
+
+#[test]
+fn nothing_is_built_on_a_checkpoint_that_a_power_loss_may_take() {
+    // The first checkpoint after a start replaces the file, the others are added to it.
+    for is_first in [false, true] {
+        for cut_ends in 1.. {
+            let mut disk = new_disk();
+            let mut node = start(&disk);
+            append(&node, 9, SMALL);
+            node.flush();
+            if is_first {
+                disk = disk.crash(Crash::Kill);
+                node = start(&disk);
+            }
+            disk.stop_after(cut_ends);
+            if node.logs[0].truncate_to(1).is_ok() {
+                break;
+            }
+            let disk = disk.crash(Crash::KillUnflushed);
+            let node = start(&disk);
+            // To where the journal has the others.
+            append(&node, 2, LARGE);
+            outlives_power_losses(&disk, &node);
+        }
+    }
+}
+
+#[test]
+fn no_segment_goes_for_a_compacted_one_whose_name_a_power_loss_may_take() {
+    for read_ends in 1..=4 {
+        let disk = new_disk();
+        let node = start(&disk);
+        node.logs[0].set_options(topic(PartitionOptions { segment_bytes: 12_000, ..Default::default() }));
+        append(&node, 3, SMALL);
+        node.manager.checkpoint().unwrap();
+        let all = batches(&node);
+        // As the cleaner does it, with nothing to take away.
+        let first = first_segment(&disk);
+        let (cleaned, swap) = (first.with_extension("cleaned"), format!("{0:020}-{0:020}.swap", 0));
+        replace_file(&disk, &cleaned, &read_file(&disk, &first, 1 << 20).unwrap(), true).unwrap();
+        disk.rename(&cleaned, &first.with_file_name(swap)).unwrap();
+        let disk = disk.crash(Crash::KillUnflushed);
+        let node = start(&disk);
+        node.flush();
+        disk.stop_after(read_ends);
+        assert!(try_read_all(&node.logs[0], 1 << 20).is_err());
+        for _ in 0..POWER_LOSSES {
+            assert!(batches(&start(&disk.crash(Crash::PowerLoss))) == all, "{read_ends}");
+        }
+    }
+}
+
+fn first_segment(disk: &SimulatedDisk) -> PathBuf {
+    let mut files = disk.files().into_iter().map(|(path, _)| path);
+    files.find(|path| path.extension().is_some_and(|e| e == "log")).unwrap()
+}
+
+#[test]
+fn the_name_of_a_segment_that_a_killed_run_made_is_flushed() {
+    for (size, ends) in [SMALL, LARGE].into_iter().flat_map(|size| (1..10).map(move |ends| (size, ends))) {
+        let disk = new_disk();
+        let node = start(&disk);
+        node.manager.checkpoint().unwrap();
+        disk.stop_after(ends);
+        append(&node, 1, size);
+        let _ = node.manager.checkpoint();
+        let disk = disk.crash(Crash::KillUnflushed);
+        let node = start(&disk);
+        append(&node, 1, size);
+        if size == SMALL {
+            node.manager.checkpoint().unwrap();
+        }
+        outlives_power_losses(&disk, &node);
+    }
+}
+
+#[test]
+fn a_large_batch_that_a_start_shows_keeps_its_folder() {
+    let disk = new_disk();
+    let node = start(&disk);
+    append(&node, 1, LARGE);
+    let disk = disk.crash(Crash::KillUnflushed);
+    outlives_power_losses(&disk, &start(&disk));
+}
+
+#[test]
+fn a_segment_that_was_cut_off_does_not_come_back_behind_one_that_the_cleaner_ends() {
+    let disk = new_disk();
+    let node = start(&disk);
+    node.logs[0].set_options(topic(PartitionOptions {
+        segment_bytes: 12_000,
+        cleanup: CleanupPolicy { delete: false, compact: true },
+        max_compaction_lag_ms: 1,
+        ..PartitionOptions::default()
+    }));
+    append(&node, 3, SMALL);
+    node.manager.checkpoint().unwrap();
+    node.logs[0].truncate_to(1).unwrap();
+    // Past the offset at which the second segment began.
+    append(&node, 4, 100);
+    node.flush();
+    node.manager.clean(1 << 40);
+    node.manager.checkpoint().unwrap();
+    let size = node.logs[0].size();
+    for _ in 0..POWER_LOSSES {
+        let node = start(&disk.crash(Crash::PowerLoss));
+        assert_eq!((batches(&node).len(), node.logs[0].size()), (5, size));
+    }
+}
