@@ -10,7 +10,7 @@ use chronik_records::{Batch, BatchHeader};
 use super::state::TailBatch;
 use super::{LogShared, LogState, PartitionLog, Stored};
 use crate::counters::{count, uncount};
-use crate::disk::{OpenMode, is_full};
+use crate::disk::OpenMode;
 use crate::entry::{Definition, JournalPosition};
 use crate::error::LogError;
 use crate::ids::PartitionKey;
@@ -110,7 +110,7 @@ impl PartitionLog {
     /// What is wrong with a batch that went straight to its segment; `None` if it is there, whole.
     ///
     /// # Errors
-    /// Nobody can tell, because too many files are open. It must not pass for lost.
+    /// Nobody can tell, because the segment can't be opened or read. It must not pass for lost.
     pub(crate) fn check_direct(
         &self,
         header: &BatchHeader,
@@ -135,8 +135,8 @@ impl PartitionLog {
         };
         let bytes = match read() {
             Ok(bytes) => bytes,
-            Err(e) if is_full(&e) => return Err(LogError::io("open", &path)(e)),
-            Err(e) => return Ok(Some(fault(&e))),
+            Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Some(fault(&e))),
+            Err(e) => return Err(LogError::io("read", &path)(e)),
         };
         if bytes.get(..head.len()) != Some(&head[..]) {
             return Ok(Some(fault(&"other bytes are")));

@@ -56,7 +56,10 @@ pub(crate) fn open(
     let (checkpoint, loaded) = CheckpointFile::load(&*disk, &root)?;
     let mut summary = RecoverySummary::default();
     let lost = is_lost(&loaded, &files);
-    let first_file = files.last().copied().unwrap_or(0).max(loaded.replay_from) + 1;
+    // A checkpoint may cover entries of a file that a power loss took. In another file of that number, as many
+    // would be skipped.
+    let covered = loaded.records.values().map(|record| record.applied.file);
+    let first_file = covered.chain(files.last().copied()).fold(loaded.replay_from, u64::max) + 1;
     let house = Housekeeping::new(root, disk, clock, options, listener, first_file, checkpoint);
     let journal = &house.journal;
 
@@ -71,7 +74,7 @@ pub(crate) fn open(
     flush_sources(&house, loaded.found, &files)?;
     let odd = OddSegment::find(&partitions);
     let had_journal = !files.is_empty();
-    let replayed = Replay::new(&house, partitions, &mut summary).run(&files)?;
+    let replayed = Replay::new(&house, partitions, lost, &mut summary).run(&files)?;
     partitions = replayed.partitions;
     if lost && (had_journal || loaded.broken || has_partitions(&house)?) {
         tracing::warn!("the checkpoint is lost: every segment is read again, which takes its time");
@@ -107,9 +110,9 @@ pub(crate) fn open(
         // Where the disk has no room for it, nothing is appended until it has.
         journal.owe_checkpoint();
         tracing::warn!("no checkpoint could be made after the recovery: {e}");
-        if replayed.taken_back && !e.is_full() {
+        if !e.is_full() {
             // Nor after another failure, which need not pass.
-            journal.poison(&format!("noting where logs were cut failed: {e}"));
+            journal.poison(&format!("noting where the logs end failed: {e}"));
         }
     }
     if had_journal {

@@ -63,6 +63,8 @@ pub(crate) struct Replay<'a> {
     house: &'a Housekeeping,
     options: Arc<PartitionOptions>,
     partitions: HashMap<PartitionKey, Arc<PartitionLog>>,
+    /// The checkpoint is lost: a partition that the journal names may have had a life before.
+    is_lost: bool,
     /// Partitions that gave up an entry: what follows in this file is not theirs.
     cut: HashMap<PartitionKey, JournalPosition>,
     /// Something is missing between here and the entries before.
@@ -136,12 +138,14 @@ impl<'a> Replay<'a> {
     pub(crate) fn new(
         house: &'a Housekeeping,
         partitions: HashMap<PartitionKey, Arc<PartitionLog>>,
+        is_lost: bool,
         summary: &'a mut RecoverySummary,
     ) -> Self {
         Self {
             house,
             options: Arc::default(),
             partitions,
+            is_lost,
             cut: HashMap::new(),
             gap: false,
             faults: Vec::new(),
@@ -309,7 +313,7 @@ impl<'a> Replay<'a> {
         if let Some(cut) = cut {
             self.truncated(&partition, cut.end);
         }
-        if kind == Kind::Reset {
+        if matches!(kind, Kind::Reset | Kind::Delete) {
             self.thrown_away(&key);
         }
         if self.cut.contains_key(&key) {
@@ -370,11 +374,18 @@ impl<'a> Replay<'a> {
 
     /// A partition gets its number. Gives its log, made if it is new.
     fn define(&mut self, d: &Definition, at: JournalPosition) -> Result<Arc<PartitionLog>, LogError> {
-        let Some(partition) = self.partitions.get(&d.key).cloned() else {
-            let partition = PartitionLog::defined(&self.house.shared, d, at, self.options.clone());
-            self.partitions.insert(d.key, partition.clone());
-            return Ok(partition);
+        // One that the checkpoint doesn't know began empty. If it has more here, entries before are missing.
+        let empty = Definition {
+            log_start: 0,
+            end_offset: 0,
+            active_base: 0,
+            active_position: 0,
+            sealed_bytes: 0,
+            ..*d
         };
+        let first = if self.is_lost { d } else { &empty };
+        let new = || PartitionLog::defined(&self.house.shared, first, at, self.options.clone());
+        let partition = self.partitions.entry(d.key).or_insert_with(new).clone();
         if at < partition.lock().stored.applied {
             return Ok(partition);
         }

@@ -182,3 +182,84 @@ fn a_segment_that_was_cut_off_does_not_come_back_behind_one_that_the_cleaner_end
         assert_eq!((batches(&node).len(), node.logs[0].size()), (5, size));
     }
 }
+
+#[test]
+fn a_large_batch_that_a_start_fails_to_read_is_not_taken_for_lost() {
+    let disk = new_disk();
+    let node = start(&disk);
+    for _ in 0..2 {
+        append(&node, 1, LARGE);
+        node.flush();
+    }
+    let all = batches(&node);
+    for uses in 0..30 {
+        let disk = disk.crash(Crash::Kill);
+        disk.fail_after(uses);
+        drop(Node::start(&disk));
+        assert!(batches(&start(&disk.crash(Crash::Kill))) == all, "{uses}");
+    }
+}
+
+#[test]
+fn nothing_is_appended_behind_a_torn_end_that_no_checkpoint_covers() {
+    let disk = new_disk();
+    let node = start(&disk);
+    append(&node, 1, LARGE);
+    append(&node, 9, SMALL);
+    // A power loss takes the large batch alone.
+    let disk = disk.crash(Crash::Kill);
+    disk.remove(&first_segment(&disk)).unwrap();
+    let failing = disk.clone();
+    disk.before_opening("checkpoint.new", move || failing.fail_after(0));
+    let node = start(&disk);
+    let log = &node.logs[0];
+    // The second one would lie where the journal has the small ones.
+    let taken = (0..2).filter(|tag| log.append_leader(batch(1, LARGE, *tag), 0, 0).is_ok()).count();
+    node.flush();
+    assert_eq!(batches(&start(&disk.crash(Crash::Kill))).len(), taken);
+}
+
+#[test]
+fn a_new_log_whose_first_journal_file_is_lost_claims_no_records() {
+    let disk = new_disk();
+    let node = start(&disk);
+    // More than one file.
+    append(&node, 60, SMALL);
+    let disk = disk.crash(Crash::Kill);
+    let mut files = disk.files().into_iter().map(|(path, _)| path);
+    disk.remove(&files.find(|path| path.extension().is_some_and(|e| e == "journal")).unwrap()).unwrap();
+    let node = start(&disk);
+    assert_eq!(node.logs[0].log_end_offset(), 0);
+    append(&node, 1, SMALL);
+    outlives_power_losses(&disk, &node);
+}
+
+#[test]
+fn no_journal_file_gets_the_number_of_a_lost_one_that_the_checkpoint_covers() {
+    let disk = new_disk();
+    let node = start(&disk);
+    // It is stored after the first log.
+    let busy = node.manager.create_partition(key(1), Arc::default()).unwrap();
+    append(&node, 1, 100);
+    let (manager, log) = (node.manager.clone(), busy.clone());
+    disk.meanwhile(".log", move || {
+        // More than one file.
+        for tag in 0..60 {
+            log.append_leader(batch(1, SMALL, tag), 0, 0).unwrap();
+        }
+        manager.kick();
+        until("written", || log.written_offset() == 60);
+    });
+    node.manager.checkpoint().unwrap();
+    // Nobody has flushed them.
+    let disk = disk.crash(Crash::Kill);
+    for (path, _) in disk.files().iter().filter(|(path, _)| path.starts_with("/data/journal")) {
+        disk.remove(path).unwrap();
+    }
+    let mut node = start(&disk);
+    node.logs = vec![node.manager.partition(&key(1)).unwrap()];
+    append(&node, 1, 100);
+    node.flush();
+    let node = start(&disk.crash(Crash::Kill));
+    assert_eq!(node.manager.partition(&key(1)).unwrap().log_end_offset(), 61);
+}
