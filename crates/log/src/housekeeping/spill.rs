@@ -18,10 +18,15 @@ impl Housekeeping {
 
     /// Moves everything to the segments, and shrinks the tails in memory to what the cache may have.
     pub(crate) fn spill_all(&self) {
+        self.spill_those(|_| true);
+    }
+
+    /// The same for the logs that `may_go` picks.
+    pub(crate) fn spill_those(&self, may_go: impl Fn(&PartitionLog) -> bool) {
         // Groups up to here are in their segments afterwards.
         let groups = self.journal.tails();
         for partition in self.partitions.changed() {
-            if !self.spill_one(&partition) {
+            if may_go(&partition) && !self.spill_one(&partition) {
                 return;
             }
             // Who waits need not wait for the other partitions.

@@ -4,6 +4,8 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use chronik_records::{Batch, BatchHeader};
+
 use super::epochs::Epochs;
 use super::{PartitionLog, Stored};
 use crate::counters::uncount;
@@ -13,6 +15,20 @@ use crate::error::LogError;
 use crate::index::{self, IndexCursor};
 use crate::producers::Producers;
 use crate::segment::{ScanFault, Scanner, Sealed, index_name, parse_log_name};
+
+/// The next batch, checked, and where it is. Of records below the log's start only the header is read: a power loss
+/// may have left anything of them.
+fn next_checked<'a>(
+    scanner: &'a mut Scanner<'_>,
+    log_start: i64,
+) -> Result<Option<(u64, BatchHeader, Option<Batch<'a>>)>, ScanFault> {
+    let Some((position, header)) = scanner.next_header()? else { return Ok(None) };
+    if header.last_offset() < log_start && !header.attributes.is_control() {
+        return Ok(Some((position, header, None)));
+    }
+    scanner.back_to(position);
+    Ok(scanner.next_batch()?.map(|(_, batch)| (position, header, Some(batch))))
+}
 
 impl PartitionLog {
     /// How many bytes the last stored segment's file has compared with those that it should have.
@@ -61,6 +77,9 @@ impl PartitionLog {
         let before = self.lock().stored;
         let names = self.shared.disk.list(&dir).map_err(LogError::io("list", &dir))?;
         let mut bases: Vec<i64> = names.iter().filter_map(|n| parse_log_name(n)).collect();
+        if journalled && before.end <= self.log_start_offset() {
+            return self.leave_all(before.segment, &bases).map(|()| None);
+        }
         if journalled {
             // Behind the segment that the journal names there is only what was taken back.
             bases.retain(|b| *b <= before.segment);
@@ -107,10 +126,9 @@ impl PartitionLog {
             let mut entries = Vec::new();
             let mut scanner = Scanner::new(&*file, 0, length);
             let fault = loop {
-                match scanner.next_batch() {
+                match next_checked(&mut scanner, log_start) {
                     Ok(None) => break None,
-                    Ok(Some((position, batch))) => {
-                        let header = *batch.header();
+                    Ok(Some((position, header, batch))) => {
                         if header.base_offset < stored.end {
                             let what =
                                 format!("offset {} where {} comes next", header.base_offset, stored.end);
@@ -119,7 +137,10 @@ impl PartitionLog {
                         // As with an append: it may have begun in the gap before.
                         epochs.note(header.partition_leader_epoch, reached);
                         reached = header.next_offset();
-                        producers.note_batch(&batch, now_ms);
+                        match batch {
+                            Some(batch) => producers.note_batch(&batch, now_ms),
+                            None => producers.note(&header, now_ms),
+                        }
                         let (offset, time) = (header.base_offset, header.max_timestamp);
                         stored.index.batch(base, offset, position, time, interval, &mut entries);
                         stored.position = position + header.total_size() as u64;
@@ -188,6 +209,20 @@ impl PartitionLog {
         self.publish_unstable(&mut state);
         self.recount(&state);
         Ok(cut)
+    }
+
+    /// The journal says that nothing is left of the log. Retention may have removed its `last` segment as well, so
+    /// that the replay has made it again, with a hole.
+    fn leave_all(self: &Arc<Self>, last: i64, bases: &[i64]) -> Result<(), LogError> {
+        self.evict(i64::MAX);
+        self.leave_segment(last)?;
+        for base in bases {
+            self.remove_segment(*base).map_err(LogError::io("remove", self.segment_path(*base)))?;
+        }
+        let mut state = self.lock();
+        (state.sealed, state.listed, state.stored.sealed_bytes) = (Vec::new(), true, 0);
+        self.recount(&state);
+        Ok(())
     }
 
     /// Removes segments without a byte, but for the one that the journal names, and the last one of all: its

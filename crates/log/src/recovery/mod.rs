@@ -1,5 +1,6 @@
 //! The start: the checkpoint, then the journal after it; and where the checkpoint is lost, the segments.
 
+mod reader;
 mod replay;
 
 use std::cmp::Ordering;

@@ -4,14 +4,14 @@ use std::collections::{HashMap, HashSet};
 use std::io;
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use chronik_records::{Batch, BatchHeader};
 
+use super::reader::JournalReader;
 use crate::decision::{Decision, Extent, Flaw, decide};
-use crate::disk::{DiskFile, OpenMode};
 use crate::entry::{
     Cut, Definition, ENTRY_HEADER, EntryHeader, FILE_HEADER, Found, JournalPosition, Kind, Opening,
-    decode_header, file_opening,
+    file_opening,
 };
 use crate::error::LogError;
 use crate::housekeeping::Housekeeping;
@@ -20,10 +20,6 @@ use crate::options::PartitionOptions;
 use crate::partition::PartitionLog;
 use crate::summary::RecoverySummary;
 
-/// Bytes read at a time.
-const WINDOW: usize = 1 << 20;
-/// Bytes that tell of any entry whether it is one.
-const LOOK: usize = ENTRY_HEADER + 128;
 /// Progress is logged every so many bytes.
 const PROGRESS: u64 = 256 << 20;
 
@@ -65,6 +61,9 @@ pub(crate) struct Replay<'a> {
     partitions: HashMap<PartitionKey, Arc<PartitionLog>>,
     /// The checkpoint is lost: a partition that the journal names may have had a life before.
     is_lost: bool,
+    /// Then: where the journal cuts each log for the last time. What it has before must not go to the segments until
+    /// the cut is read, because other batches may be there by now.
+    last_cuts: HashMap<PartitionKey, JournalPosition>,
     /// Partitions that gave up an entry: what follows in this file is not theirs.
     cut: HashMap<PartitionKey, JournalPosition>,
     /// Something is missing between here and the entries before.
@@ -82,58 +81,6 @@ pub(crate) struct Replay<'a> {
     relieve_at: u64,
 }
 
-/// A journal file's bytes, from front to back.
-struct JournalReader {
-    file: Arc<dyn DiskFile>,
-    window: Bytes,
-    /// Where `window` begins in the file.
-    at: u64,
-    length: u64,
-}
-
-impl JournalReader {
-    /// At least `count` bytes at the front of the window, if the file has them.
-    fn need(&mut self, count: usize) -> io::Result<bool> {
-        if self.window.len() >= count {
-            return Ok(true);
-        }
-        let left = self.length.saturating_sub(self.at + self.window.len() as u64);
-        let want = count.max(WINDOW);
-        let more = usize::try_from(left).unwrap_or(usize::MAX).min(want - self.window.len());
-        let mut bytes = BytesMut::zeroed(self.window.len() + more);
-        let (old, new) = bytes.split_at_mut(self.window.len());
-        old.copy_from_slice(&self.window);
-        let read = self.file.read_at(new, self.at + self.window.len() as u64)?;
-        bytes.truncate(self.window.len() + read);
-        self.window = bytes.freeze();
-        Ok(self.window.len() >= count)
-    }
-
-    /// The entry at the front: [`Found::Nothing`] also if it is not all there.
-    fn entry(&mut self, number: u64) -> io::Result<Found> {
-        let mut need = ENTRY_HEADER;
-        loop {
-            if !self.need(need)? {
-                return Ok(Found::Nothing);
-            }
-            match decode_header(number, &self.window) {
-                Found::Need(more) => need = more,
-                found => return Ok(found),
-            }
-        }
-    }
-
-    fn skip(&mut self, count: usize) -> Bytes {
-        let count = count.min(self.window.len());
-        self.at += count as u64;
-        self.window.split_to(count)
-    }
-
-    fn exhausted(&self) -> bool {
-        self.window.is_empty() && self.at >= self.length
-    }
-}
-
 impl<'a> Replay<'a> {
     pub(crate) fn new(
         house: &'a Housekeeping,
@@ -146,6 +93,7 @@ impl<'a> Replay<'a> {
             options: Arc::default(),
             partitions,
             is_lost,
+            last_cuts: HashMap::new(),
             cut: HashMap::new(),
             gap: false,
             faults: Vec::new(),
@@ -161,6 +109,15 @@ impl<'a> Replay<'a> {
 
     /// Reads these files, which are in order, and brings the logs up to date.
     pub(crate) fn run(mut self, files: &[u64]) -> Result<Replayed, LogError> {
+        // Else a checkpoint has followed each cut before anything took the place of what went.
+        if self.is_lost {
+            for file in files {
+                let path = self.house.journal.path(*file);
+                JournalReader::open(&*self.house.shared.disk, &path)
+                    .and_then(|reader| reader.find_cuts(*file, &mut self.last_cuts))
+                    .map_err(LogError::io("read", &path))?;
+            }
+        }
         for file in files {
             self.file(*file)?;
         }
@@ -174,9 +131,8 @@ impl<'a> Replay<'a> {
     fn file(&mut self, number: u64) -> Result<(), LogError> {
         let path = self.house.journal.path(number);
         let io = |e| LogError::io("read", &path)(e);
-        let file = self.house.shared.disk.open(&path, OpenMode::Read).map_err(io)?;
-        let length = file.len().map_err(io)?;
-        let mut reader = JournalReader { file, window: Bytes::new(), at: 0, length };
+        let mut reader = JournalReader::open(&*self.house.shared.disk, &path).map_err(io)?;
+        let length = reader.length;
         let mut slots: HashMap<u32, Arc<PartitionLog>> = HashMap::new();
         reader.need(FILE_HEADER).map_err(io)?;
         let found = file_opening(&reader.window);
@@ -234,7 +190,7 @@ impl<'a> Replay<'a> {
             let payload = reader.skip(length);
             let end = JournalPosition { file: number, position: reader.at };
             self.entry(&mut slots, kind, slot, payload, at, end)?;
-            self.relieve(reader.at)?;
+            self.relieve(end)?;
         }
         self.summary.journal_bytes += length;
         Ok(())
@@ -243,23 +199,9 @@ impl<'a> Replay<'a> {
     /// Looks for the next entry behind bytes that are none. False, with a fault noted, if there is none.
     fn resync(&mut self, reader: &mut JournalReader, number: u64) -> io::Result<bool> {
         let from = reader.at;
-        let mut zeros = true;
-        while !reader.exhausted() {
-            let whole = reader.need(LOOK)?;
-            let window = &reader.window;
-            // Where enough follows to tell whether it is an entry; at the file's end there is no more to
-            // come.
-            let places = if whole { window.len() - LOOK + 1 } else { window.len() };
-            let found = (0..places).find(|at| {
-                let bytes = window.get(*at..).unwrap_or_default();
-                let bytes = bytes.get(..LOOK).unwrap_or(bytes);
-                matches!(decode_header(number, bytes), Found::Entry(_) | Found::Newer(_))
-            });
-            let skipped = reader.skip(found.unwrap_or(places));
-            zeros &= skipped.iter().all(|b| *b == 0);
-            if found.is_some() {
-                return Ok(true);
-            }
+        let (is_found, zeros) = reader.find_entry(number)?;
+        if is_found {
+            return Ok(true);
         }
         // Zeros are what space that was reserved holds, or what a power loss left of a write that nobody was
         // told of.
@@ -539,12 +481,12 @@ impl<'a> Replay<'a> {
     }
 
     /// Keeps the memory that the replay takes within its limit, and tells how far it is.
-    fn relieve(&mut self, in_file: u64) -> Result<(), LogError> {
+    fn relieve(&mut self, read_to: JournalPosition) -> Result<(), LogError> {
         use std::sync::atomic::Ordering::Relaxed;
         let house = self.house;
         let unspilled = || house.shared.counters.unspilled.load(Relaxed);
         if unspilled() > self.relieve_at.max(house.journal.memory_limit() / 2) {
-            house.spill_all();
+            house.spill_those(|log| self.last_cuts.get(&log.key()).is_none_or(|cut| *cut < read_to));
             // Nobody reads yet: no cache is kept.
             for partition in house.partitions.changed() {
                 partition.evict(i64::MAX);
@@ -555,7 +497,7 @@ impl<'a> Replay<'a> {
             // A full disk may have taken nothing. To try again with each entry would take very long.
             self.relieve_at = 2 * unspilled();
         }
-        let done = self.summary.journal_bytes + in_file;
+        let done = self.summary.journal_bytes + read_to.position;
         if done >= self.next_progress {
             self.next_progress = done + PROGRESS;
             tracing::info!(

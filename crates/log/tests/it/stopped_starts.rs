@@ -263,3 +263,59 @@ fn no_journal_file_gets_the_number_of_a_lost_one_that_the_checkpoint_covers() {
     let node = start(&disk.crash(Crash::Kill));
     assert_eq!(node.manager.partition(&key(1)).unwrap().log_end_offset(), 61);
 }
+
+/// The disk after a kill, without its checkpoint.
+fn without_checkpoint(disk: &SimulatedDisk) -> SimulatedDisk {
+    let disk = disk.crash(Crash::Kill);
+    disk.remove("/data/checkpoint".as_ref()).unwrap();
+    disk
+}
+
+#[test]
+fn without_a_checkpoint_what_was_cut_off_is_not_written_over_what_came_after() {
+    for anew in [false, true] {
+        let disk = new_disk();
+        let node = start(&disk);
+        append(&node, 9, SMALL);
+        if anew { node.logs[0].reset_to(0) } else { node.logs[0].truncate_to(1) }.unwrap();
+        append(&node, 2, LARGE);
+        node.flush();
+        let all = batches(&node);
+        assert!(batches(&start(&without_checkpoint(&disk))) == all);
+    }
+}
+
+#[test]
+fn without_a_checkpoint_a_log_that_retention_has_emptied_goes_on() {
+    // In one segment, and in two.
+    for segment_bytes in [1 << 20, 12_000] {
+        let disk = new_disk();
+        let node = start(&disk);
+        node.logs[0].set_options(topic(PartitionOptions { segment_bytes, ..Default::default() }));
+        append(&node, 1, SMALL);
+        node.manager.checkpoint().unwrap();
+        append(&node, 3, SMALL);
+        node.expire(0);
+        let disk = without_checkpoint(&disk);
+        drop(start(&disk));
+        let disk = disk.crash(Crash::Kill);
+        let node = start(&disk);
+        assert_eq!((node.logs[0].log_start_offset(), node.logs[0].log_end_offset()), (4, 4));
+        append(&node, 1, 100);
+        outlives_power_losses(&disk, &node);
+    }
+}
+
+#[test]
+fn without_a_checkpoint_a_batch_that_was_lost_below_the_logs_start_is_no_damage() {
+    let disk = new_disk();
+    let node = start(&disk);
+    append(&node, 1, LARGE);
+    append(&node, 2, 100);
+    node.logs[0].delete_records(1).unwrap();
+    append(&node, 1, 100);
+    let all = batches(&node);
+    let disk = without_checkpoint(&disk);
+    disk.remove(&first_segment(&disk)).unwrap();
+    assert!(batches(&start(&disk)) == all);
+}

@@ -3,10 +3,12 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use chronik_log::{LogError, LogManager, LogOptions, PartitionLog, RecoverySummary, StorageState};
+use chronik_log::{
+    LogError, LogManager, LogOptions, PartitionLog, PartitionOptions, RecoverySummary, StorageState,
+};
 use chronik_simulated_disk::{Crash, SimulatedDisk};
 
-use super::{try_open_on, until};
+use super::{topic, try_open_on, until};
 
 /// Bytes of a record that goes through the journal, and of one that goes straight to its segment.
 pub const SMALL: usize = 5_000;
@@ -34,6 +36,16 @@ impl Node {
         disk.hold_thread(Some("log-keeper"));
         let (manager, summary, _) = try_open_on(Arc::new(disk.clone()), Path::new("/data"), options)?;
         Ok((Self { manager, logs: Vec::new(), disk: disk.clone() }, summary))
+    }
+
+    /// Has retention take all of a log that has something in its segments, with the last one.
+    pub fn expire(&self, n: usize) {
+        self.flush();
+        let (log, options) = (&self.logs[n], self.logs[n].options());
+        log.set_options(topic(PartitionOptions { retention_bytes: 0, ..(*options).clone() }));
+        // The first pass may only come to move batches from memory to the segment.
+        (0..2).for_each(|_| self.manager.maintain(0));
+        log.set_options(options);
     }
 
     pub fn has_failed(&self) -> bool {

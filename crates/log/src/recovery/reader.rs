@@ -1,0 +1,129 @@
+//! Finding the entries in a journal file.
+
+use std::collections::HashMap;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+
+use crate::disk::{Disk, DiskFile, OpenMode};
+use crate::entry::{
+    Definition, ENTRY_HEADER, EntryHeader, FILE_HEADER, Found, JournalPosition, Kind, decode_header,
+};
+use crate::ids::PartitionKey;
+
+/// Bytes read at a time.
+const WINDOW: usize = 1 << 20;
+/// Bytes that tell of any entry whether it is one.
+const LOOK: usize = ENTRY_HEADER + 128;
+
+/// A journal file's bytes, from front to back.
+pub(super) struct JournalReader {
+    file: Arc<dyn DiskFile>,
+    pub(super) window: Bytes,
+    /// Where `window` begins in the file.
+    pub(super) at: u64,
+    pub(super) length: u64,
+}
+
+impl JournalReader {
+    pub(super) fn open(disk: &dyn Disk, path: &Path) -> io::Result<Self> {
+        let file = disk.open(path, OpenMode::Read)?;
+        let length = file.len()?;
+        Ok(Self { file, window: Bytes::new(), at: 0, length })
+    }
+
+    /// At least `count` bytes at the front of the window, if the file has them.
+    pub(super) fn need(&mut self, count: usize) -> io::Result<bool> {
+        if self.window.len() >= count {
+            return Ok(true);
+        }
+        let left = self.length.saturating_sub(self.at + self.window.len() as u64);
+        let want = count.max(WINDOW);
+        let more = usize::try_from(left).unwrap_or(usize::MAX).min(want - self.window.len());
+        let mut bytes = BytesMut::zeroed(self.window.len() + more);
+        let (old, new) = bytes.split_at_mut(self.window.len());
+        old.copy_from_slice(&self.window);
+        let read = self.file.read_at(new, self.at + self.window.len() as u64)?;
+        bytes.truncate(self.window.len() + read);
+        self.window = bytes.freeze();
+        Ok(self.window.len() >= count)
+    }
+
+    /// The entry at the front: [`Found::Nothing`] also if it is not all there.
+    pub(super) fn entry(&mut self, number: u64) -> io::Result<Found> {
+        let mut need = ENTRY_HEADER;
+        loop {
+            if !self.need(need)? {
+                return Ok(Found::Nothing);
+            }
+            match decode_header(number, &self.window) {
+                Found::Need(more) => need = more,
+                found => return Ok(found),
+            }
+        }
+    }
+
+    pub(super) fn skip(&mut self, count: usize) -> Bytes {
+        let count = count.min(self.window.len());
+        self.at += count as u64;
+        self.window.split_to(count)
+    }
+
+    pub(super) fn exhausted(&self) -> bool {
+        self.window.is_empty() && self.at >= self.length
+    }
+
+    /// Goes on to the next entry. Gives whether there is one, and whether all that was passed are zeros.
+    pub(super) fn find_entry(&mut self, number: u64) -> io::Result<(bool, bool)> {
+        let mut zeros = true;
+        while !self.exhausted() {
+            let whole = self.need(LOOK)?;
+            let window = &self.window;
+            // Where enough follows to tell whether it is an entry; at the file's end there is no more to
+            // come.
+            let places = if whole { window.len() - LOOK + 1 } else { window.len() };
+            let found = (0..places).find(|at| {
+                let bytes = window.get(*at..).unwrap_or_default();
+                let bytes = bytes.get(..LOOK).unwrap_or(bytes);
+                matches!(decode_header(number, bytes), Found::Entry(_) | Found::Newer(_))
+            });
+            let skipped = self.skip(found.unwrap_or(places));
+            zeros &= skipped.iter().all(|b| *b == 0);
+            if found.is_some() {
+                return Ok((true, zeros));
+            }
+        }
+        Ok((false, zeros))
+    }
+
+    /// Notes for each partition where the last entry begins that cuts its log or throws it away.
+    pub(super) fn find_cuts(
+        mut self,
+        number: u64,
+        cuts: &mut HashMap<PartitionKey, JournalPosition>,
+    ) -> io::Result<()> {
+        let mut slots = HashMap::new();
+        self.need(FILE_HEADER)?;
+        self.skip(FILE_HEADER);
+        loop {
+            let EntryHeader { kind, slot, length } = match self.entry(number)? {
+                Found::Entry(entry) => entry,
+                Found::Need(_) | Found::Nothing if self.find_entry(number)?.0 => continue,
+                _ => return Ok(()),
+            };
+            if kind == Kind::End || !self.need(ENTRY_HEADER + length)? {
+                return Ok(());
+            }
+            let at = JournalPosition { file: number, position: self.at };
+            self.skip(ENTRY_HEADER);
+            let payload = self.skip(length);
+            match kind {
+                Kind::Define => slots.extend(Definition::decode(&payload).map(|d| (slot, d.key))),
+                Kind::Truncate | Kind::Reset => cuts.extend(slots.get(&slot).map(|key| (*key, at))),
+                _ => {}
+            }
+        }
+    }
+}
