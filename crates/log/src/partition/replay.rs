@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use chronik_records::{Batch, BatchHeader};
+use chronik_records::{Batch, BatchHeader, HEADER_SIZE};
 
 use super::state::TailBatch;
 use super::{LogShared, LogState, PartitionLog, Stored};
@@ -173,14 +173,28 @@ impl PartitionLog {
         }
     }
 
-    /// The file of `segment`, the last one at the checkpoint, is not whole any more, and what it held lies below
-    /// the log's start: retention had removed it. What the journal has of it goes as well, and the log goes on
+    /// Whether no batch begins where the file of `segment` does. Never of a log that can't be used.
+    pub(crate) fn begins_with_hole(&self, segment: i64) -> Result<bool, LogError> {
+        let path = self.segment_path(segment);
+        if self.lock().usable().is_err() || !self.shared.disk.exists(&path) {
+            return Ok(false);
+        }
+        let mut head = [0; HEADER_SIZE];
+        let read = self.segment_file(segment, OpenMode::Read).and_then(|file| file.read_at(&mut head, 0));
+        read.map_err(LogError::io("read", path))?;
+        Ok(BatchHeader::parse(&head).is_err())
+    }
+
+    /// The file of `segment`, the last one at the checkpoint, may not be whole any more. If all of it lies below
+    /// the log's start, retention may have removed it. Then what the journal has of it goes as well, and the log goes on
     /// in another segment. Behind a hole in a file, nobody would find what is appended.
     pub(crate) fn leave_segment(&self, segment: i64) -> Result<(), LogError> {
         let log_start = self.log_start_offset();
         let mut state = self.lock();
         let is_needed = state.tail.iter().any(|b| b.segment == segment && b.last_offset >= log_start);
-        if is_needed || (state.stored.segment == segment && state.stored.end > log_start) {
+        let sealed = state.sealed.iter().position(|s| s.base == segment).and_then(|i| state.stored_sealed(i));
+        let stored = sealed.unwrap_or(state.stored_active());
+        if is_needed || (stored.base == segment && stored.end > log_start) {
             return Ok(());
         }
         let (mut memory, mut unspilled) = (0, 0);

@@ -78,6 +78,10 @@ impl PartitionLog {
             return Err(failed());
         }
         let io = self.lock_io();
+        if self.leaves_no_segment(end)? {
+            drop(io);
+            return self.begin_anew(end);
+        }
         let cut = self.find_cut(end)?;
         let leaves_segment = {
             let mut state = self.lock();
@@ -107,6 +111,16 @@ impl PartitionLog {
         // What is appended from here on may lie where other batches were: no start may write those there
         // again.
         Ok(housekeeper.checkpoint_one(self)?)
+    }
+
+    /// Whether `end` lies before all segments, as where retention has removed its own. Memory and the journal may
+    /// still have batches of that one, and no cut may name a place in it. The caller holds the I/O lock.
+    fn leaves_no_segment(&self, end: i64) -> Result<bool, LogError> {
+        self.ensure_listed_locked()?;
+        let state = self.lock();
+        let first = state.sealed.first().map_or(state.stored.segment, |s| s.base);
+        // Or such a cut failed while it removed the files.
+        Ok(end < first.min(self.log_start_offset()) || (state.began_anew.is_some() && state.end == end))
     }
 
     /// Where the log has to be cut so that nothing at `end` or above is left. All of it is written.

@@ -163,9 +163,14 @@ impl OddSegment {
         let extent = if is_outside { Extent::Outside } else { Extent::Inside };
         // A checkpoint speaks only of what was flushed before.
         match decide(self.flaw, extent, true) {
-            Decision::Keep if was_cut => {}
             Decision::Keep => log.leave_segment(self.segment)?,
-            Decision::Cut => log.tidy()?,
+            Decision::Cut => {
+                // A start that was stopped may have made the file again, with a hole where it had been.
+                if is_outside && log.begins_with_hole(self.segment)? {
+                    log.leave_segment(self.segment)?;
+                }
+                log.tidy()?;
+            }
             Decision::Offline => log.take_offline(&format!(
                 "its last segment's file is shorter than it was when all below offset {end} was flushed to it; restore it from a replica or a backup, or delete the topic"
             )),

@@ -319,3 +319,51 @@ fn without_a_checkpoint_a_batch_that_was_lost_below_the_logs_start_is_no_damage(
     disk.remove(&first_segment(&disk)).unwrap();
     assert!(batches(&start(&disk)) == all);
 }
+
+#[test]
+fn a_cut_to_before_the_first_segment_names_no_place_in_one_that_is_gone() {
+    let disk = new_disk();
+    let node = start(&disk);
+    append(&node, 4, 100);
+    node.manager.checkpoint().unwrap();
+    node.expire(0);
+    // Memory still has the batches.
+    let cut = node.logs[0].truncate_to(2);
+    let disk = disk.crash(Crash::Kill);
+    let node = start(&disk);
+    cut.unwrap();
+    assert_eq!((node.logs[0].log_start_offset(), node.logs[0].log_end_offset()), (2, 2));
+    append(&node, 1, 100);
+    outlives_power_losses(&disk, &node);
+}
+
+#[test]
+fn no_log_goes_on_in_a_segment_that_retention_removed_and_a_start_made_again() {
+    for is_cut in [false, true] {
+        let disk = new_disk();
+        let node = start(&disk);
+        append(&node, 2, 100);
+        node.manager.checkpoint().unwrap();
+        append(&node, 9, SMALL);
+        if is_cut {
+            node.logs[0].truncate_quickly(4).unwrap();
+        }
+        node.expire(0);
+        for start_ends in 1..14 {
+            let disk = disk.crash(Crash::Kill);
+            disk.stop_after(start_ends);
+            drop(Node::start(&disk));
+            let disk = disk.crash(Crash::Kill);
+            let node = start(&disk);
+            append(&node, 1, 100);
+            node.manager.checkpoint().unwrap();
+            // Who has no index walks through the segment from its beginning.
+            for (path, _) in disk.files() {
+                if path.extension().is_some_and(|e| e == "index") {
+                    disk.remove(&path).unwrap();
+                }
+            }
+            assert_eq!(batches(&start(&disk.crash(Crash::Kill))).len(), 1, "{start_ends}");
+        }
+    }
+}
