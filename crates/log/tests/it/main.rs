@@ -22,6 +22,7 @@ mod races;
 mod replica;
 mod retention;
 mod shortages;
+mod start_model;
 mod stopped_starts;
 mod torn;
 mod transaction_model;
