@@ -247,28 +247,3 @@ fn a_segment_that_was_read_while_too_many_files_were_open_can_be_written_to() {
     assert_eq!(manager.state(), StorageState::Writable);
     assert_eq!(read_all(&log, 10_000).len(), 2);
 }
-
-/// The journal has room for the first of two batches that are written together. Both are refused.
-#[test]
-fn what_a_full_disk_refused_does_not_come_back_with_a_power_loss() {
-    let disk = SimulatedDisk::new(8);
-    let (manager, _) = open(&disk);
-    let used = disk.files().iter().map(|f| f.1).sum::<usize>();
-    disk.set_capacity(Some(used + 3_000));
-    let held = hold_writer(&disk);
-    let log = manager.create_partition(key(0), Arc::default()).unwrap();
-    until("held", || disk.files().iter().any(|f| f.0.starts_with("/data/journal")));
-    for tag in 0..2 {
-        log.append_leader(batch(1, 2_000, tag), 0, 0).unwrap();
-    }
-    drop(held);
-    manager.kick();
-    until("refused", || log.log_end_offset() == 0);
-    // What a power loss takes is up to chance.
-    for _ in 0..40 {
-        let disk = disk.crash(Crash::PowerLoss);
-        disk.set_capacity(None);
-        let (manager, _) = open(&disk);
-        assert!(manager.partition(&key(0)).is_none_or(|log| log.log_end_offset() == 0));
-    }
-}

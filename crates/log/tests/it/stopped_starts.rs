@@ -3,6 +3,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::mpsc::channel;
 
 use bytes::Bytes;
 use chronik_log::disk::{Disk, read_file, replace_file};
@@ -365,5 +366,32 @@ fn no_log_goes_on_in_a_segment_that_retention_removed_and_a_start_made_again() {
             }
             assert_eq!(batches(&start(&disk.crash(Crash::Kill))).len(), 1, "{start_ends}");
         }
+    }
+}
+
+#[test]
+fn what_a_full_disk_refused_does_not_come_back_with_a_power_loss() {
+    let disk = new_disk();
+    let node = start(&disk);
+    append(&node, 1, 100);
+    node.flush();
+    // The next two are written together, and there is room for one of them.
+    let ((came, has_come), (held, let_go)) = (channel(), channel::<()>());
+    disk.meanwhile(".journal", move || {
+        came.send(()).unwrap();
+        let _ = let_go.recv();
+    });
+    let add = |size| node.logs[0].append_leader(batch(1, size, 0), 0, 0).unwrap();
+    add(100);
+    node.manager.kick();
+    has_come.recv().unwrap();
+    add(2_000);
+    add(2_000);
+    disk.set_capacity(Some(disk.files().iter().map(|f| f.1).sum::<usize>() + 3_000));
+    drop(held);
+    until("refused", || node.logs[0].log_end_offset() == 2);
+    disk.set_capacity(None);
+    for _ in 0..3 * POWER_LOSSES {
+        assert!(start(&disk.crash(Crash::PowerLoss)).logs[0].log_end_offset() <= 2);
     }
 }
