@@ -35,7 +35,7 @@ impl Journal {
     }
 
     /// Lets go of journal files that no start needs any more: removes them, or keeps some to be written over.
-    pub(super) fn remove_before(&self, first: u64, for_good: bool) {
+    pub(crate) fn remove_before(&self, first: u64, for_good: bool) {
         let names = self.shared.disk.list(&self.dir()).unwrap_or_default();
         for number in names.iter().filter_map(|n| parse_journal_name(n)).filter(|n| *n < first) {
             let path = self.path(number);

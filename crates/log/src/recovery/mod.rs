@@ -65,6 +65,7 @@ pub(crate) fn open(
     let journal = &house.journal;
 
     journal.remove_old_spares(&names);
+    let has_old_files = !lost && files.first().is_some_and(|first| *first < loaded.replay_from);
     let mut partitions = FoundLogs::new();
     if !lost {
         files.retain(|f| *f >= loaded.replay_from);
@@ -73,6 +74,11 @@ pub(crate) fn open(
         }
     }
     flush_sources(&house, loaded.found, &files)?;
+    if has_old_files {
+        // A power loss may have brought back some and not others. Should the checkpoint be lost, they would tell
+        // of logs that end too early. The folder is flushed with the first file of this run.
+        journal.remove_before(loaded.replay_from, true);
+    }
     let odd = OddSegment::find(&partitions);
     let had_journal = !files.is_empty();
     let replayed = Replay::new(&house, partitions, lost, &mut summary).run(&files)?;

@@ -395,3 +395,22 @@ fn what_a_full_disk_refused_does_not_come_back_with_a_power_loss() {
         assert!(start(&disk.crash(Crash::PowerLoss)).logs[0].log_end_offset() <= 2);
     }
 }
+
+#[test]
+fn without_a_checkpoint_no_journal_file_is_read_that_a_power_loss_had_brought_back() {
+    let disk = new_disk();
+    let node = start(&disk);
+    append(&node, 1, 100);
+    let (path, _) = disk.files().into_iter().find(|f| f.0.starts_with("/data/journal")).unwrap();
+    let bytes = read_file(&disk, &path, 1 << 20).unwrap();
+    node.manager.checkpoint().unwrap();
+    append(&node, 1, 100);
+    node.manager.checkpoint().unwrap();
+    // The first file is back, and the second one is not.
+    let disk = disk.crash(Crash::Kill);
+    replace_file(&disk, &path, &bytes, true).unwrap();
+    let node = start(&disk);
+    append(&node, 1, 100);
+    node.flush();
+    assert_eq!(batches(&start(&without_checkpoint(&disk))).len(), 3);
+}
