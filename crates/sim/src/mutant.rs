@@ -65,8 +65,8 @@ pub enum Mutant {
     MarkerStopsNext,
     /// A coordinator answers from memory, without knowing that it is still in office.
     AnswerOutOfOffice,
-    /// A batch with the sequence of one of an earlier transaction is taken for a repetition.
-    SequenceOfEnded,
+    /// A batch with the sequence of one that was aborted is taken for a repetition.
+    SequenceOfAborted,
 }
 
 impl Mutant {
@@ -101,7 +101,7 @@ impl Mutant {
         Mutant::NothingToEnd,
         Mutant::MarkerStopsNext,
         Mutant::AnswerOutOfOffice,
-        Mutant::SequenceOfEnded,
+        Mutant::SequenceOfAborted,
     ];
 
     /// What is done wrong, in words.
@@ -136,7 +136,7 @@ impl Mutant {
             Mutant::NothingToEnd => "saying that there is nothing to end at a replaced leader",
             Mutant::MarkerStopsNext => "refusing a transaction because the marker of the last one came late",
             Mutant::AnswerOutOfOffice => "answering from memory where the coordinator was replaced",
-            Mutant::SequenceOfEnded => "acknowledging a batch that has the sequence of an ended transaction",
+            Mutant::SequenceOfAborted => "acknowledging a batch that has the sequence of an aborted one",
         }
     }
 }

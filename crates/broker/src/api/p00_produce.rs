@@ -13,7 +13,7 @@
 //! beyond the last five batches are answered as such (`DUPLICATE_SEQUENCE_NUMBER` once they are committed).
 //! A batch that opens a transaction in its partition waits until the transaction's coordinator has said that it
 //! may (KIP-890); from version 12 on the partition joins the transaction by this. One with the sequence of a
-//! batch of an earlier transaction is no repetition, and gets `UNKNOWN_PRODUCER_ID`. An answer names at most 1000
+//! batch that was aborted is no repetition, and gets `UNKNOWN_PRODUCER_ID`. An answer names at most 1000
 //! records that were refused (KIP-467).
 
 use std::sync::Arc;

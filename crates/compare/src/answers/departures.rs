@@ -56,7 +56,7 @@ static DEPARTURES: &[Departure] = &[
         parts: false,
     },
     Departure {
-        what: "a batch of a transaction with the sequence of a batch of an earlier one",
+        what: "a batch of a transaction with the sequence of one that was aborted",
         why: "Kafka takes it for a repetition, and the transaction commits without it",
         apis: &[ApiKey::Produce],
         places: &["responses.partition_responses"],

@@ -74,6 +74,12 @@ impl AbortedTransactions {
         self.recent.range(behind..).filter(move |aborted| aborted.first < to)
     }
 
+    /// Whether a producer's record was aborted. True also where only a file could tell.
+    pub(crate) fn may_have(&self, producer_id: i64, offset: i64) -> bool {
+        self.between(offset, offset + 1).any(|aborted| aborted.producer_id == producer_id)
+            || self.files.iter().any(|file| file.concerns(offset, offset + 1))
+    }
+
     /// What is to go to a file, where more than `most` are in memory. Their markers are below `settled`.
     pub(crate) fn too_many(&self, most: usize, settled: i64) -> Vec<Aborted> {
         if self.recent.len() <= most {

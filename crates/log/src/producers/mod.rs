@@ -78,13 +78,13 @@ pub enum SequenceError {
         /// Whether it is committed: only then the producer may be told.
         committed: bool,
     },
-    /// A transaction's batch has the sequence of a batch of an earlier transaction. librdkafka sends that after
+    /// A transaction's batch has the sequence of a batch that was aborted. librdkafka sends that after
     /// it has aborted with a batch whose answer it never got. Taken for a repetition, the records would be
     /// missing from a transaction that commits.
     #[error(
-        "producer {producer_id} sent sequence {found}, which one of its earlier transactions has used: abort, and go on with a new epoch"
+        "producer {producer_id} sent sequence {found}, which an aborted transaction of it has used: abort, and go on with a new epoch"
     )]
-    OfEndedTransaction {
+    OfAbortedTransaction {
         /// The producer.
         producer_id: i64,
         /// The sequence that came.
@@ -114,7 +114,7 @@ impl SequenceError {
             SequenceError::LongAgo { committed: true, .. } => ErrorCode::DuplicateSequenceNumber,
             SequenceError::LongAgo { committed: false, .. } => ErrorCode::RequestTimedOut,
             // Clients abort, and ask for a new epoch (KIP-360).
-            SequenceError::OfEndedTransaction { .. } => ErrorCode::UnknownProducerId,
+            SequenceError::OfAbortedTransaction { .. } => ErrorCode::UnknownProducerId,
             SequenceError::BeforeMissing { .. } => ErrorCode::NotLeaderOrFollower,
         }
     }
@@ -188,10 +188,10 @@ impl Producer {
         }
     }
 
-    /// Whether a batch that came before its open transaction begins with this sequence.
-    fn has_ended(&self, first_sequence: i32) -> bool {
+    /// The batch of an ended transaction that begins with this sequence.
+    fn ended_at(&self, first_sequence: i32) -> Option<&BatchMark> {
         let open_from = self.transaction.map_or(i64::MAX, |open| open.first);
-        self.batches.iter().any(|b| b.first_sequence == first_sequence && b.base_offset < open_from)
+        self.batches.iter().find(|b| b.first_sequence == first_sequence && b.base_offset < open_from)
     }
 
     /// True if there is something to know of its transactions.
@@ -309,9 +309,12 @@ impl Producers {
         if batch.producer_epoch > known.epoch {
             return fits(0);
         }
-        if batch.attributes.is_transactional() && known.has_ended(batch.base_sequence) {
+        if batch.attributes.is_transactional()
+            && let Some(ended) = known.ended_at(batch.base_sequence)
+            && self.transactions.aborted.may_have(batch.producer_id, ended.last_offset)
+        {
             let (producer_id, found) = (batch.producer_id, batch.base_sequence);
-            return Err(SequenceError::OfEndedTransaction { producer_id, found });
+            return Err(SequenceError::OfAbortedTransaction { producer_id, found });
         }
         let last_sequence = batch.last_sequence();
         let same =

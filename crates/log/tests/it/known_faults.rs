@@ -118,7 +118,7 @@ fn the_last_stable_offset_is_never_ahead_of_what_is_known_of_transactions() {
 /// librdkafka aborts with a batch whose answer it never got, and gives its sequence to the next transaction.
 /// Apache Kafka acknowledges that as a repetition, and the transaction commits without it.
 #[test]
-fn a_transaction_is_refused_the_sequence_of_an_earlier_one() {
+fn a_transaction_is_refused_the_sequence_of_an_aborted_one() {
     let send = |log: &Arc<PartitionLog>, epoch, sequence, count| {
         let guard = log.begin_verification(7, epoch, sequence, 0);
         let appended = log.append_transactional(transactional(7, epoch, sequence, count), 0, 1_000, guard);

@@ -198,8 +198,8 @@ pub(crate) fn judge(
     match judged {
         Ok(None) => Sequence::Fresh,
         Ok(Some(last)) => Sequence::Duplicate(last + 1),
-        Err(TransactionError::Sequence(SequenceError::OfEndedTransaction { .. }))
-            if mutant == Some(Mutant::SequenceOfEnded) =>
+        Err(TransactionError::Sequence(SequenceError::OfAbortedTransaction { .. }))
+            if mutant == Some(Mutant::SequenceOfAborted) =>
         {
             Sequence::Duplicate(log.log_end())
         }
