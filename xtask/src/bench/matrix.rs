@@ -148,9 +148,17 @@ const FIRST_NEVER: Reference =
 /// Everything, in the order of the report.
 pub fn sections() -> Vec<Section> {
     let mut sections = vec![closed_standalone(), closed_two(), closed_three(), closed_followers(), mixed()];
-    sections.extend([clients(), bulk(), thousand(), consumers(), consumers_cluster(), saturation()]);
+    sections.extend([
+        single(),
+        clients(),
+        bulk(),
+        thousand(),
+        consumers(),
+        consumers_cluster(),
+        saturation(),
+    ]);
     sections.extend([transactions::transactions(), security::tls(), security::neighbours()]);
-    sections.extend([end_to_end(), sizes(), compressions(), partitions(), connections()]);
+    sections.extend([end_to_end(), steady(), sizes(), compressions(), partitions(), connections()]);
     sections.extend([beside_partitions(), beside_connections(), faults(), starts(), restart()]);
     sections
 }
@@ -264,6 +272,22 @@ fn mixed() -> Section {
 /// The floor that promises what Chronik does.
 fn with_floor(acks: &str) -> &'static [&'static str] {
     if acks == "all" { WITH_EQUAL_AND_FLUSHED_FLOOR } else { WITH_FLOOR }
+}
+
+fn single() -> Section {
+    let arguments = "produce --acks all --verify -X batch.num.messages=1";
+    Section {
+        title: "One message a request",
+        text: &[
+            "The closed loop with `acks=all` and linger 0 again. There the client still puts what it has at the moment into one request, and that is more \
+             where answers come together. Here it may not (`batch.num.messages=1`).",
+        ],
+        x_title: None,
+        rows: vec![
+            row(Setup::Standalone, "single-standalone", "standalone", arguments),
+            row(Setup::ThreeNodes, "single-three", "three nodes", arguments),
+        ],
+    }
 }
 
 fn clients() -> Section {
@@ -417,6 +441,19 @@ fn end_to_end() -> Section {
         ],
         x_title: None,
         rows,
+    }
+}
+
+fn steady() -> Section {
+    let arguments = "e2e --acks all --rate 2000 --verify";
+    Section {
+        title: "End-to-end latency at 2,000 a second",
+        text: &["The same with linger 0, at one low rate for all: most messages travel alone."],
+        x_title: None,
+        rows: vec![
+            row(Setup::Standalone, "steady-standalone", "standalone", arguments),
+            row(Setup::ThreeNodes, "steady-three", "three nodes", arguments),
+        ],
     }
 }
 
