@@ -8,6 +8,7 @@ mod failures;
 mod files;
 mod flusher;
 mod pressure;
+mod rounds;
 mod spares;
 mod writer;
 
