@@ -108,20 +108,37 @@ impl Transactions {
             let partition = TopicPartition::new(arc(&partition.topic), partition.index);
             let partitions = vec![partition];
             let request = AddPartitionsRequest { transactional_id: id, producer, partitions };
-            let joined = transactions.join(request, joins).await;
-            {
-                // What comes meanwhile has to come after these.
-                let mut waiting = transactions.kind.openings.waiting.hold();
-                for opening in waiting.remove(&guard).unwrap_or_default() {
-                    match joined {
-                        Ok(()) => opening.append(&transactions, Some(guard)),
-                        Err(error) => opening.refuse(error),
-                    }
+            loop {
+                let asked = transactions.kind.openings.waiting.hold().get(&guard).map_or(0, Vec::len);
+                let joined = transactions.join(request.clone(), joins).await;
+                if transactions.end_question(guard, asked, joined) {
+                    break;
                 }
             }
             transactions.replicas.request_flush();
             transactions.replicas.write();
         });
+    }
+
+    /// Appends or refuses the batches that wait for a question. The first `asked` of them were there when it was
+    /// asked. False if it has to be asked again for the others.
+    fn end_question(&self, guard: VerificationGuard, asked: usize, joined: Result<(), ErrorCode>) -> bool {
+        // What comes meanwhile has to come after these.
+        let mut waiting = self.kind.openings.waiting.hold();
+        let mut openings = waiting.remove(&guard).unwrap_or_default();
+        // The question may have been about a late batch of the transaction before, and the partition has joined
+        // the next one since.
+        let is_over = joined != Err(ErrorCode::TransactionAbortable) || openings.len() <= asked;
+        if !is_over {
+            waiting.insert(guard, openings.split_off(asked));
+        }
+        for opening in openings {
+            match joined {
+                Ok(()) => opening.append(self, Some(guard)),
+                Err(error) => opening.refuse(error),
+            }
+        }
+        is_over
     }
 
     /// Has partitions join a transaction, or asks whether they did, wherever its coordinator is. Errors are

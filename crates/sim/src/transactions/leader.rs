@@ -50,6 +50,7 @@ pub(crate) struct Opening {
     /// The question that they wait for.
     guard: VerificationGuard,
     until_us: u64,
+    within: Within,
     writes: Vec<(Asker, Write)>,
 }
 
@@ -75,7 +76,7 @@ impl World {
         node.calls += 1;
         let (number, until_us) = (node.calls, now + PATIENCE_US);
         let writes = vec![(asker, write)];
-        node.openings.push(Opening { number, tp, guard, until_us, writes });
+        node.openings.push(Opening { number, tp, guard, until_us, within: within.clone(), writes });
         let coordinator = node.partition(IDS).map_or(-1, |partition| partition.leader);
         let Within { id: transactional_id, joins } = within;
         let request = AddPartitionsRequest { transactional_id, producer, partitions: partitions(tp) };
@@ -113,8 +114,12 @@ impl World {
         let node = self.node_mut(id);
         let Some(at) = node.openings.iter().position(|opening| opening.number == number) else { return };
         let opening = node.openings.remove(at);
-        for (asker, write) in opening.writes {
+        for (place, (asker, write)) in opening.writes.into_iter().enumerate() {
             match result {
+                // The partition may have joined between the question and this write.
+                Err(ErrorCode::TransactionAbortable) if place > 0 => {
+                    self.begin_write(id, asker, opening.tp, write, opening.within.clone());
+                }
                 Ok(()) => self.go_on_writing(id, asker, opening.tp, write, Some(opening.guard)),
                 Err(error) => self.answer(id, asker, Reply::Produced(Err(error))),
             }
