@@ -93,11 +93,6 @@ impl Company {
         (self.flushes, self.found) = (0, 0);
     }
 
-    /// What a flush takes.
-    pub(crate) fn flush_time(&self) -> Duration {
-        self.flush
-    }
-
     /// A flush took so long.
     pub(crate) fn took(&mut self, time: Duration) {
         self.flush = if self.flush.is_zero() { time } else { (self.flush * 15 + time) / 16 };

@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 use super::Journal;
 use super::bulk::{Bulk, Covered};
 use super::company::Company;
-use super::rounds::{Advice, Rounds};
 use crate::counters::{count, uncount};
 use crate::disk::{DiskFile, are_too_many_open};
 use crate::entry::JournalPosition;
@@ -74,40 +73,18 @@ struct FlushState {
     /// Entries up to this number were taken back meanwhile.
     skipped: u64,
     waits: bool,
-    /// What the flush thread waits for, if it has something to flush already.
-    enough: Option<Enough>,
+    /// The flush thread waits until so many entries are written and not flushed.
+    enough: u64,
     company: Company,
-    rounds: Rounds,
     /// When the last flush began.
-    began: Option<Duration>,
+    began: Option<Instant>,
     /// Threads that wait for something to be written or flushed.
     waiting: u32,
     failed: bool,
     stop: bool,
 }
 
-/// So many entries that are written and not flushed, or so many records in them.
-#[derive(Clone, Copy)]
-struct Enough {
-    entries: u64,
-    records: u64,
-}
-
 impl FlushState {
-    /// How long a flush that could begin waits for more, and for what.
-    fn wait_for_more(&mut self, now: Duration, may_gather: bool) -> Option<(Duration, Enough)> {
-        let advice = self.rounds.advise(now, self.unflushed.records, self.company.flush_time());
-        match if may_gather { advice } else { Advice::None } {
-            Advice::Begin => None,
-            Advice::Wait { at_most, records } => Some((at_most, Enough { entries: u64::MAX, records })),
-            Advice::None => {
-                let since_last = self.began.map_or(Duration::MAX, |began| now.saturating_sub(began));
-                let company = self.company.wait(self.written - self.synced.0, since_last)?;
-                Some((company.at_most, Enough { entries: company.entries, records: u64::MAX }))
-            }
-        }
-    }
-
     /// The journal is flushed up to here.
     fn sync_to(&mut self, covered: Covered) {
         self.synced = self.synced.max(covered);
@@ -172,10 +149,7 @@ impl Flush {
     fn is_due(&self, state: &mut FlushState) -> bool {
         let wanted = self.requested.load(Ordering::SeqCst);
         let synced = state.synced.0;
-        let entries = state.written.saturating_sub(synced);
-        let is_enough =
-            |enough: Enough| entries >= enough.entries || state.unflushed.records >= enough.records;
-        let enough = entries > 0 && wanted > synced && state.enough.is_none_or(is_enough);
+        let enough = state.written.saturating_sub(synced) >= state.enough.max(1) && wanted > synced;
         let is_due = state.waits && (enough || self.is_much(&state.unflushed));
         state.waits &= !is_due;
         is_due
@@ -353,14 +327,7 @@ impl Flush {
     }
 
     /// Waits for something to flush; `None` when stopped. With `os` nothing goes to the thread for bulk.
-    /// `now_ms` is the clock of [`Flush::note_written`], and `now` that of [`Rounds`].
-    fn take(
-        &self,
-        flush_ms: u64,
-        os: bool,
-        now_ms: &dyn Fn() -> u64,
-        now: &dyn Fn() -> Duration,
-    ) -> Option<Unflushed> {
+    fn take(&self, flush_ms: u64, os: bool, now_ms: &dyn Fn() -> u64) -> Option<Unflushed> {
         let mut state = self.state.hold();
         loop {
             if state.stop || state.failed {
@@ -370,19 +337,18 @@ impl Flush {
             let wanted = self.requested.load(Ordering::SeqCst) > state.synced.0;
             let age = state.unflushed.since_ms.map(|since| now_ms().saturating_sub(since));
             let overdue = age.is_some_and(|age| age >= flush_ms);
-            let is_much = self.is_much(&state.unflushed);
-            if something && (wanted || overdue || is_much) {
-                let now = now();
-                if let Some((at_most, enough)) = state.wait_for_more(now, !(os || overdue || is_much)) {
-                    (state.waits, state.enough) = (true, Some(enough));
-                    state = wait_for(&self.wake, state, at_most);
-                    state.enough = None;
+            if something && (wanted || overdue || self.is_much(&state.unflushed)) {
+                let entries = state.written - state.synced.0;
+                let since_last = state.began.map_or(Duration::MAX, |began| began.elapsed());
+                if let Some(company) = state.company.wait(entries, since_last) {
+                    (state.waits, state.enough) = (true, company.entries);
+                    state = wait_for(&self.wake, state, company.at_most);
+                    state.enough = 0;
                     continue;
                 }
-                let (entries, records) = (state.written - state.synced.0, state.unflushed.records);
+                let records = state.unflushed.records;
                 state.company.began(entries, records);
-                state.rounds.began(now, records);
-                state.began = Some(now);
+                state.began = Some(Instant::now());
                 state.generation += 1;
                 (state.waits, state.busy) = (false, true);
                 let mut unflushed = std::mem::take(&mut state.unflushed);
@@ -464,13 +430,9 @@ impl Journal {
     /// Flushes until stopped.
     pub(crate) fn run_flusher(&self) {
         let clock = self.shared.clock.clone();
-        let (started, wall_ms) = (Instant::now(), u64::try_from(clock.wall_ms()).unwrap_or(0));
-        let now = move || Duration::from_millis(wall_ms) + started.elapsed();
-        let now_ms = move || clock.monotonic_ms();
+        let now = move || clock.monotonic_ms();
         let os = self.shared.options.flush == FlushMode::Os;
-        while let Some(mut unflushed) =
-            self.flush.take(self.shared.options.flush_ms.max(1), os, &now_ms, &now)
-        {
+        while let Some(mut unflushed) = self.flush.take(self.shared.options.flush_ms.max(1), os, &now) {
             if os {
                 self.flush.finish(&unflushed, None);
                 continue;

@@ -8,7 +8,6 @@ mod failures;
 mod files;
 mod flusher;
 mod pressure;
-mod rounds;
 mod spares;
 mod writer;
 
