@@ -130,6 +130,7 @@ impl Replicas {
         let mut partitions: Vec<Option<Arc<Partition>>> =
             (0..count).map(|index| known.as_ref().and_then(|known| known.hosted(index)).cloned()).collect();
         let (mut roles, mut left, mut missing) = (Vec::new(), Vec::new(), Vec::new());
+        let mut shared = None;
         for (index, state) in changed.iter().filter_map(|&index| Some((index, topic.partitions.get(index)?)))
         {
             let Some(place) = usize::try_from(index).ok().and_then(|index| partitions.get_mut(index)) else {
@@ -142,7 +143,8 @@ impl Replicas {
             let partition = match place {
                 Some(partition) => partition.clone(),
                 None => {
-                    let settings = self.settings_of(topic);
+                    let settings = shared.clone().unwrap_or_else(|| self.settings_of(topic));
+                    shared = (!settings.has_jitter).then(|| settings.clone());
                     let key = PartitionKey { topic_id: topic.id, partition: index };
                     let log = match self.log.create_partition(key, settings.log_options.clone()) {
                         Ok(log) => log,

@@ -78,7 +78,7 @@ impl Partition {
                 wants_flush: AtomicBool::new(false),
             },
             vain_subscriptions: AtomicU32::new(0),
-            feeds: RwLock::new(Arc::new([])),
+            feeds: RwLock::default(),
             on_marks_list: AtomicBool::new(false),
             on_timeout_list: AtomicBool::new(false),
         });

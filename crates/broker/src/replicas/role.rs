@@ -30,7 +30,7 @@ pub(super) struct RoleState {
     /// done.
     pub(super) is_cutting: bool,
     /// What the metadata said meanwhile.
-    pub(super) next: Option<chronik_meta::Partition>,
+    pub(super) next: Option<Box<chronik_meta::Partition>>,
     /// Records of a later epoch came in a stream of this leader epoch, and were refused. If the leader gives
     /// another stream, it still leads, and they are taken: an earlier voter gave such epochs.
     pub(super) doubted_epoch: Option<i32>,
@@ -90,7 +90,7 @@ impl Partition {
     ) -> RoleChange {
         let (change, _) = self.change(wakers, |state, wakers| {
             if state.is_cutting {
-                state.next = Some(now.clone());
+                state.next = Some(Box::new(now.clone()));
                 return RoleChange::None;
             }
             // It failed, on a full disk for example. A leader could append nothing, and would let consumers read
@@ -101,7 +101,7 @@ impl Partition {
                     follower.on_disconnected();
                 }
                 state.is_cutting = true;
-                state.next = Some(now.clone());
+                state.next = Some(Box::new(now.clone()));
                 return RoleChange::Cuts;
             }
             self.take_role(&mut state.role, now, context, wakers)

@@ -18,6 +18,8 @@ pub(crate) struct TopicSettings {
     pub(crate) min_insync_replicas: usize,
     /// What is asked of the schemas of records.
     pub(crate) schema_rule: Option<SchemaRule>,
+    /// Part of them is drawn at random, so each new partition gets settings of its own.
+    pub(crate) has_jitter: bool,
 }
 
 impl TopicSettings {
@@ -76,6 +78,7 @@ impl TopicSettings {
             log_options: Arc::new(log_options),
             min_insync_replicas: usize::try_from(topic.min_insync_replicas).unwrap_or(1).max(min_in_sync),
             schema_rule: SchemaRule::of(&topic),
+            has_jitter: topic.segment_jitter_ms > 0,
         })
     }
 

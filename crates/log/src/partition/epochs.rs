@@ -28,6 +28,8 @@ impl Epochs {
         while self.entries.last().is_some_and(|e| e.1 >= offset) {
             self.entries.pop();
         }
+        // Most logs have one or two, and a node may have 100,000 logs.
+        self.entries.reserve_exact(1);
         self.entries.push((epoch, offset));
     }
 

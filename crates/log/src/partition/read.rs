@@ -408,16 +408,16 @@ impl LogState {
     }
 
     fn remember(&mut self, hint: ReadHint) {
-        let place = usize::from(self.next_hint) % self.hints.len();
-        if let Some(slot) = self.hints.get_mut(place) {
-            *slot = hint;
+        const KEPT: usize = 4;
+        if self.hints.len() == KEPT {
+            self.hints.remove(0);
         }
-        self.next_hint = self.next_hint.wrapping_add(1);
+        self.hints.push(hint);
     }
 
     /// Forgets where readers were: the files change.
     pub(crate) fn forget_hints(&mut self) {
-        self.hints = Default::default();
+        self.hints.clear();
         self.checked.clear();
         self.version += 1;
     }

@@ -70,7 +70,7 @@ impl TailBatch {
 }
 
 /// Where a sequential reader comes back to.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct ReadHint {
     pub(crate) offset: i64,
     pub(crate) segment: i64,
@@ -144,8 +144,8 @@ pub(crate) struct LogState {
     pub(crate) version: u64,
     /// What readers checked of segments, by base offset.
     pub(crate) checked: BTreeMap<i64, Vec<CheckedPart>>,
-    pub(crate) hints: [ReadHint; 4],
-    pub(crate) next_hint: u8,
+    /// Where readers of segments were last, the latest one last.
+    pub(crate) hints: Vec<ReadHint>,
     /// When the cleaner was last through, and up to which offset.
     pub(crate) cleaned: super::compact::Cleaned,
     /// The cleaner could not do its work, and leaves the log alone until then, in milliseconds of the wall
@@ -192,8 +192,7 @@ impl LogState {
             storing_segment: i64::MIN,
             version: 0,
             checked: BTreeMap::new(),
-            hints: [ReadHint::default(); 4],
-            next_hint: 0,
+            hints: Vec::new(),
             cleaned: super::compact::Cleaned::default(),
             set_aside_until_ms: i64::MIN,
             cuts: 0,

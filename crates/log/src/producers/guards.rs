@@ -4,7 +4,7 @@
 //! transaction is open and has this partition. Until it has answered, a marker may come. So the question
 //! begins with a guard, and every marker that could be the transaction's own makes the guard invalid.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use chronik_records::BatchHeader;
@@ -51,7 +51,7 @@ struct Verification {
 /// The questions that are under way, by producer id. Of this process only.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Guards {
-    by_producer: HashMap<i64, Verification>,
+    by_producer: BTreeMap<i64, Verification>,
     /// Old ones are looked for when there are so many.
     sweep_at: usize,
 }

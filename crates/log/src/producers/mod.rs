@@ -7,7 +7,7 @@ pub(crate) mod idle;
 pub(crate) mod state;
 pub(crate) mod transactions;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use chronik_base::ErrorCode;
 use chronik_records::BatchHeader;
@@ -231,7 +231,7 @@ pub(crate) enum Verdict {
 pub(crate) struct Producers {
     by_id: HashMap<i64, Producer>,
     /// By producer id. Of this process only: after a restart the connections that it is about are gone.
-    refused: HashMap<i64, Refused>,
+    refused: BTreeMap<i64, Refused>,
     pub(crate) transactions: Transactions,
 }
 
@@ -251,7 +251,7 @@ impl Producers {
     /// As a checkpoint has them.
     pub(crate) fn restore(producers: Vec<(i64, Producer)>, transactions: Transactions) -> Self {
         let mut restored =
-            Self { by_id: producers.into_iter().collect(), refused: HashMap::new(), transactions };
+            Self { by_id: producers.into_iter().collect(), refused: BTreeMap::new(), transactions };
         restored.open_again();
         restored
     }
@@ -518,7 +518,7 @@ impl Producers {
     pub(crate) fn as_of(&self, end: i64) -> (Vec<(i64, Producer)>, Transactions) {
         let mut then = Self {
             by_id: self.by_id.clone(),
-            refused: HashMap::new(),
+            refused: BTreeMap::new(),
             transactions: self.transactions.without_guards(),
         };
         then.truncate(end);
