@@ -62,7 +62,10 @@ pub trait Disk: Send + Sync + 'static {
     /// The names in a folder, sorted; none where the folder is missing.
     fn list(&self, path: &Path) -> io::Result<Vec<String>>;
     /// True if there is such a file or folder.
-    fn exists(&self, path: &Path) -> bool;
+    ///
+    /// # Errors
+    /// The operating system can't tell.
+    fn exists(&self, path: &Path) -> io::Result<bool>;
     /// A file's length in bytes.
     fn file_len(&self, path: &Path) -> io::Result<u64>;
     /// When a file was last written to, in milliseconds since the Unix epoch.
@@ -133,8 +136,8 @@ impl Disk for OsDisk {
         Ok(names)
     }
 
-    fn exists(&self, path: &Path) -> bool {
-        path.exists()
+    fn exists(&self, path: &Path) -> io::Result<bool> {
+        path.try_exists()
     }
 
     fn file_len(&self, path: &Path) -> io::Result<u64> {

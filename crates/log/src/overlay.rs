@@ -111,11 +111,11 @@ impl Disk for OverlayDisk {
         Ok(names.into_iter().collect())
     }
 
-    fn exists(&self, path: &Path) -> bool {
+    fn exists(&self, path: &Path) -> io::Result<bool> {
         let tree = self.tree.hold();
-        tree.files.contains_key(path)
+        Ok(tree.files.contains_key(path)
             || tree.folders.contains(path)
-            || (!tree.is_removed(path) && path.exists())
+            || (!tree.is_removed(path) && path.try_exists()?))
     }
 
     fn file_len(&self, path: &Path) -> io::Result<u64> {
@@ -251,7 +251,7 @@ mod tests {
         let other = dir.path().join("g");
         disk.rename(&path, &other).unwrap();
         assert_eq!(disk.list(dir.path()).unwrap(), ["g"]);
-        assert!(!disk.exists(&path) && disk.exists(&other));
+        assert!(!disk.exists(&path).unwrap() && disk.exists(&other).unwrap());
         assert_eq!(std::fs::read(&path).unwrap(), vec![1; 10_000]);
     }
 }

@@ -525,8 +525,10 @@ impl Disk for SimulatedDisk {
         Ok(names.iter().filter_map(|(p, _)| Some(p.file_name()?.to_str()?.to_owned())).collect())
     }
 
-    fn exists(&self, path: &Path) -> bool {
-        hold(&self.contents).names.contains_key(path)
+    fn exists(&self, path: &Path) -> io::Result<bool> {
+        let mut contents = hold(&self.contents);
+        contents.count_use()?;
+        Ok(contents.names.contains_key(path))
     }
 
     fn file_len(&self, path: &Path) -> io::Result<u64> {

@@ -25,7 +25,7 @@ impl Journal {
     /// Sees to it that a start finds journal file `file`, also after a power loss. Where nothing was written to
     /// it, it is made with its header alone, which the writer may write again.
     pub(crate) fn ensure_there(&self, file: u64) -> io::Result<()> {
-        if !self.shared.disk.exists(&self.path(file)) {
+        if !self.shared.disk.exists(&self.path(file))? {
             self.new_journal(file)?.file.sync_data()?;
         } else if self.flush.journal_flushed().file >= file {
             // And its name with it.

@@ -254,11 +254,11 @@ impl PartitionLog {
         let segments = std::mem::take(&mut self.lock().unsettled);
         for segment in segments {
             let path = self.segment_path(segment);
-            // What retention removed since is not missed.
-            if !self.shared.disk.exists(&path) {
-                continue;
-            }
             let sync = || {
+                // What retention removed since is not missed.
+                if !self.shared.disk.exists(&path)? {
+                    return Ok(());
+                }
                 self.segment_file(segment, OpenMode::Read)?.sync_data()?;
                 self.sync_new_files(segment)
             };

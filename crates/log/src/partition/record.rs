@@ -32,15 +32,15 @@ impl PartitionLog {
     fn flush_segments(&self, segments: &[i64]) -> Result<(), LogError> {
         for segment in segments {
             let path = self.segment_path(*segment);
-            // What retention removed since is not missed.
-            if !self.shared.disk.exists(&path) {
-                continue;
-            }
-            let synced = self
-                .segment_file(*segment, OpenMode::Read)
-                .and_then(|file| flush(&*file))
-                .and_then(|()| self.sync_new_files(*segment));
-            if let Err(e) = synced {
+            let sync = || {
+                // What retention removed since is not missed.
+                if !self.shared.disk.exists(&path)? {
+                    return Ok(());
+                }
+                flush(&*self.segment_file(*segment, OpenMode::Read)?)?;
+                self.sync_new_files(*segment)
+            };
+            if let Err(e) = sync() {
                 self.lock().dirty_segments.extend(segments);
                 return Err(LogError::io("flush", path)(e));
             }

@@ -176,7 +176,9 @@ impl PartitionLog {
     /// Whether no batch begins where the file of `segment` does. Never of a log that can't be used.
     pub(crate) fn begins_with_hole(&self, segment: i64) -> Result<bool, LogError> {
         let path = self.segment_path(segment);
-        if self.lock().usable().is_err() || !self.shared.disk.exists(&path) {
+        if self.lock().usable().is_err()
+            || !self.shared.disk.exists(&path).map_err(LogError::io("find", &path))?
+        {
             return Ok(false);
         }
         let mut head = [0; HEADER_SIZE];

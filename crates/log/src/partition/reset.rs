@@ -115,7 +115,7 @@ impl PartitionLog {
     /// Removes all files, for good. The caller holds the I/O lock, and nothing of the log is in them.
     fn remove_everything(&self) -> std::io::Result<()> {
         let (disk, dir) = (&*self.shared.disk, self.dir());
-        if disk.exists(&dir) {
+        if disk.exists(&dir)? {
             for name in disk.list(&dir)? {
                 disk.remove(&dir.join(name))?;
             }
@@ -131,7 +131,7 @@ impl PartitionLog {
     pub(crate) fn remove_thrown_away(&self) -> std::io::Result<()> {
         let Some(offset) = self.lock().began_anew else { return Ok(()) };
         let (disk, dir) = (&*self.shared.disk, self.dir());
-        if disk.exists(&dir) {
+        if disk.exists(&dir)? {
             crate::swap::finish_swaps(disk, &dir)?;
             self.remove_aborted_files()?;
             for base in disk.list(&dir)?.iter().filter_map(|n| parse_log_name(n)) {

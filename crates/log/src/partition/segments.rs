@@ -41,7 +41,7 @@ impl PartitionLog {
         let disk = &*self.shared.disk;
         self.shared.files.get(disk, self.file_key(segment, FileKind::Log), mode, || {
             let path = self.segment_path(segment);
-            if mode == OpenMode::Create && !disk.exists(&path) {
+            if mode == OpenMode::Create && !disk.exists(&path)? {
                 disk.create_dir_all(&self.dir())?;
                 self.lock().new_segments.push(segment);
             }
@@ -54,7 +54,7 @@ impl PartitionLog {
         self.shared.files.get(disk, self.file_key(segment, FileKind::Index), mode, || {
             let dir = self.dir();
             // A power loss may have taken the folder, and left what the journal says of batches in it.
-            if mode == OpenMode::Create && !disk.exists(&dir) {
+            if mode == OpenMode::Create && !disk.exists(&dir)? {
                 disk.create_dir_all(&dir)?;
             }
             Ok(dir.join(index_name(segment)))

@@ -97,7 +97,7 @@ impl PartitionLog {
             self.remove_segment(segment).map_err(LogError::io("remove", self.segment_path(segment)))?;
         }
         let path = self.segment_path(cut.segment);
-        if self.shared.disk.exists(&path) {
+        if self.shared.disk.exists(&path).map_err(LogError::io("find", &path))? {
             self.cut_segment(cut.segment, cut.position).map_err(LogError::io("cut", path))?;
         }
         self.lock().leaves_segment |= leaves_segment;

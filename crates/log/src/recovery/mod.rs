@@ -46,7 +46,7 @@ pub(crate) fn open(
     let root = dir.path().to_owned();
     let journal_dir = root.join("journal");
     for folder in [&journal_dir, &root.join("partitions")] {
-        if !disk.exists(folder) {
+        if !disk.exists(folder).map_err(LogError::io("find", folder))? {
             disk.create_dir_all(folder).map_err(LogError::io("make", folder))?;
             disk.sync_dir(&root).map_err(LogError::io("flush", &root))?;
         }

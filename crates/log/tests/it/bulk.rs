@@ -154,7 +154,7 @@ fn a_node_starts_though_a_power_loss_took_a_folder_that_its_journal_speaks_of() 
         let disk = stalled.disk.crash(Crash::PowerLoss);
         drop(stalled);
         let folder = Path::new("/data/partitions").join(key(0).to_string());
-        lost += u32::from(!disk.exists(&folder));
+        lost += u32::from(!disk.exists(&folder).unwrap());
         let little = LogOptions { journal_memory_bytes: 64 << 10, ..options() };
         let (manager, summary, _) = open_on(Arc::new(disk), Path::new("/data"), little);
         assert!(summary.offline.is_empty(), "{seed}: {summary:?}");
