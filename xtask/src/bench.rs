@@ -4,7 +4,9 @@
 //! Every run is one result file; chronik-bench makes the report of these files alone, and judges who is
 //! ahead. A run that is cut short goes on where it was.
 
+mod awake;
 mod certificates;
+mod growth;
 pub mod kafka;
 mod matrix;
 mod measures;
@@ -48,6 +50,9 @@ pub struct Args {
     /// Seconds of load before.
     #[arg(long, default_value_t = 3.0)]
     warmup: f64,
+    /// Keeps the cores from sleeping, for a virtual machine whose host is slow to give them back.
+    #[arg(long)]
+    keep_awake: bool,
     /// Begins no further run after so many minutes; the same command goes on later.
     #[arg(long)]
     minutes: Option<u64>,
@@ -125,6 +130,7 @@ pub fn run(args: &Args) -> Result<()> {
         seconds: if args.quick { args.seconds.min(1) } else { args.seconds },
         warmup_seconds: if args.quick { args.warmup.min(0.5) } else { args.warmup },
         quick: args.quick,
+        keep_awake: args.keep_awake,
     };
     // A trial of what is there now; what an earlier one found says nothing about it.
     let is_trial = args.quick && !args.report_only;
@@ -222,6 +228,9 @@ fn measure(args: &Args, rows: &[Row], results: &Results, plan: Plan, generator: 
         missed: 0,
     };
     let contenders = Contenders { chronik, kafka, floor, floor_of_three };
+    if plan.keep_awake {
+        awake::keep_awake()?;
+    }
     for turn in TURNS {
         let rows: Vec<&Row> = rows.iter().filter(|row| (row.setup, row.sweep) == turn).collect();
         if !rows.is_empty() {

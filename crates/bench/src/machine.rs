@@ -112,7 +112,8 @@ fn ticks(stat: &str) -> Option<Ticks> {
         .map_while(|field| field.parse().ok())
         .collect();
     // user, nice, system, idle, iowait, irq, softirq, steal
-    Some(Ticks { idle: fields.get(3)? + fields.get(4)?, stolen: *fields.get(7)?, all: fields.iter().sum() })
+    let idle = fields.get(1)? + fields.get(3)? + fields.get(4)?;
+    Some(Ticks { idle, stolen: *fields.get(7)?, all: fields.iter().sum() })
 }
 
 /// A time of day as `2026-11-25T03:10:00Z`.
@@ -152,7 +153,7 @@ mod tests {
     #[test]
     fn processor_time_is_shared_out_as_the_kernel_counts_it() {
         let before = ticks("cpu  100 0 50 800 50 0 0 10 0 0\ncpu0 1 1 1 1 1 1 1 1 0 0\n").unwrap();
-        let after = ticks("cpu  140 0 70 815 55 0 5 25 9 9\n").unwrap();
+        let after = ticks("cpu  140 5 70 810 55 0 5 25 9 9\n").unwrap();
         let time = shares(before, after).unwrap();
         assert_eq!((time.idle_share, time.stolen_share), (0.2, 0.15));
         assert_eq!(shares(after, after), None);

@@ -1,6 +1,6 @@
 //! What is measured: the sections of the report and their rows.
 
-use super::{security, transactions};
+use super::{growth, security, transactions};
 use std::fmt::Display;
 
 /// What is started for a row.
@@ -63,8 +63,10 @@ pub enum Kind {
     Restart,
     /// Resident memory of a server that has nothing to do.
     Idle,
-    /// The longest wait of a message while a node is killed.
-    Failover,
+    /// The longest wait of a message while a node is killed, beside so many large topics.
+    Failover { beside: u32 },
+    /// Time and memory for so many large topics.
+    Growth { topics: u32 },
     /// A follower that lost its data comes back.
     CatchUp,
     /// What new connections do to a client that has one.
@@ -159,7 +161,8 @@ pub fn sections() -> Vec<Section> {
     ]);
     sections.extend([transactions::transactions(), security::tls(), security::neighbours()]);
     sections.extend([end_to_end(), steady(), sizes(), compressions(), partitions(), connections()]);
-    sections.extend([beside_partitions(), beside_connections(), faults(), starts(), restart()]);
+    sections.extend([beside_partitions(), beside_connections(), faults(), growth::growth()]);
+    sections.extend([starts(), restart()]);
     sections
 }
 
@@ -584,7 +587,7 @@ fn faults() -> Section {
         ],
         x_title: None,
         rows: vec![
-            fault(Kind::Failover, "failover", "a leader is killed"),
+            fault(Kind::Failover { beside: 0 }, "failover", "a leader is killed"),
             fault(Kind::CatchUp, "catch-up", "an empty follower comes back"),
         ],
     }
@@ -625,7 +628,8 @@ impl Row {
             Kind::Load | Kind::Killed | Kind::Beside { .. } | Kind::PartOf { .. } => &[],
             Kind::Start | Kind::Restart => &[("start_ms", "first write after, ms")],
             Kind::Idle => &[("resident_mib", "resident memory, MiB")],
-            Kind::Failover => &[("gap_ms", "gap, ms"), ("failed", "failed messages")],
+            Kind::Growth { .. } => &[("made_ms", "made in, ms"), ("resident_mib", "resident memory, MiB")],
+            Kind::Failover { .. } => &[("gap_ms", "gap, ms"), ("failed", "failed messages")],
             Kind::CatchUp => &[
                 ("megabytes_per_second", "MB/s"),
                 ("lag_seconds", "lag, s from the first byte"),

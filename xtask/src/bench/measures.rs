@@ -1,5 +1,6 @@
 //! Figures that no load alone gives: memory at rest, starts, a follower that catches up, a leader that dies.
 
+use super::growth::PARTITIONS_OF_TOPIC;
 use super::matrix::{Kind, Row};
 use super::servers::Server;
 use crate::shell;
@@ -63,9 +64,14 @@ impl Tools {
         match row.kind {
             Kind::Idle => {
                 server.start(false)?;
-                std::thread::sleep(Duration::from_secs(2));
-                let resident = server.pids().into_iter().map(resident_mib).sum::<Result<f64>>()?;
-                Ok(vec![("resident_mib", resident)])
+                Ok(vec![("resident_mib", resident_at_rest(server)?)])
+            }
+            Kind::Growth { topics } => {
+                server.start(false)?;
+                let began = Instant::now();
+                self.make_large_topics(row, server, topics)?;
+                let made_ms = began.elapsed().as_secs_f64() * 1000.0;
+                Ok(vec![("made_ms", made_ms), ("resident_mib", resident_at_rest(server)?)])
             }
             Kind::Start => self.first_write(row, server, 1, false),
             Kind::Restart => {
@@ -81,7 +87,11 @@ impl Tools {
                 self.first_write(row, server, PARTITIONS, true)
             }
             Kind::CatchUp => self.catch_up(row, server),
-            Kind::Failover => self.failover(row, server, round),
+            Kind::Failover { beside } => {
+                server.start(false)?;
+                self.make_large_topics(row, server, beside)?;
+                self.failover(row, server, round)
+            }
             Kind::Load | Kind::Killed | Kind::Beside { .. } | Kind::PartOf { .. } => {
                 bail!("{} is a load", row.name)
             }
@@ -95,6 +105,18 @@ impl Tools {
         command.args(["--topic", &row.name, "--partitions", &partitions.to_string()]);
         command.args(["--message-size", "4096", "--messages", &messages.to_string()]);
         shell::output(&mut command).map(drop)
+    }
+
+    /// Makes so many empty topics, with a replica of each partition on each node.
+    fn make_large_topics(&self, row: &Row, server: &dyn Server, count: u32) -> Result<()> {
+        let partitions = if self.quick { PARTITIONS_OF_TOPIC / 10 } else { PARTITIONS_OF_TOPIC };
+        for number in 0..count {
+            let mut command = chronik_launch::chronik(&self.chronik);
+            command.args(["topic", "create", &format!("large-{number}"), "-p", &partitions.to_string()]);
+            command.args(["-r", &row.setup.nodes().to_string(), "--bootstrap-server", &server.bootstrap()]);
+            chronik_launch::output(&mut command)?;
+        }
+        Ok(())
     }
 
     /// From the start of the first process to the acknowledgement of a write by a client that waits for the
@@ -146,7 +168,6 @@ impl Tools {
         // A gap that is longer than the load counts as long as that. Apache Kafka waits 9 s for a heartbeat
         // before it chooses another leader.
         let seconds = if server.side() == "kafka" { 20 } else { 6 };
-        server.start(false)?;
         self.fill(row, server, PARTITIONS, PARTITIONS.into())?;
         // So that the kill waits for nothing that a first load waits for.
         printed(self.steady(row, server, 1)?)?;
@@ -252,6 +273,12 @@ fn log_bytes(folder: &Path) -> u64 {
 /// Segments of both servers carry their base offset in twenty digits.
 fn is_segment(name: &str) -> bool {
     name.strip_suffix(".log").is_some_and(|base| base.len() == 20 && base.bytes().all(|b| b.is_ascii_digit()))
+}
+
+/// MiB of all nodes, in two seconds.
+fn resident_at_rest(server: &dyn Server) -> Result<f64> {
+    std::thread::sleep(Duration::from_secs(2));
+    server.pids().into_iter().map(resident_mib).sum()
 }
 
 fn resident_mib(pid: u32) -> Result<f64> {

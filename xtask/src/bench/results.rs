@@ -28,6 +28,9 @@ pub struct Plan {
     pub warmup_seconds: f64,
     /// Small data, too.
     pub quick: bool,
+    /// No core sleeps.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub keep_awake: bool,
 }
 
 impl Results {
@@ -46,7 +49,7 @@ impl Results {
         }
         match read(&path) {
             Some(found) if found != wanted => bail!(
-                "the results in {} were measured otherwise ({found}, now {wanted}): take the same --seconds, --warmup and --quick, another --results, or --fresh to begin anew",
+                "the results in {} were measured otherwise ({found}, now {wanted}): take the same --seconds, --warmup, --keep-awake and --quick, another --results, or --fresh to begin anew",
                 folder.display()
             ),
             Some(_) => {}
@@ -149,6 +152,8 @@ impl Results {
             {"name": "floor", "title": "the floor"},
             {"name": "floor-flush", "title": "the floor, flushing"},
         ]);
+        let plan = self.plan_in_words();
+        let intro: Vec<&str> = intro.iter().copied().chain(plan.as_deref()).collect();
         let layout = json!({
             "title": "Benchmark report",
             "intro": intro,
@@ -157,6 +162,17 @@ impl Results {
             "closing": closing,
         });
         write(&self.folder.join(LAYOUT), &layout)
+    }
+
+    /// How the results were measured.
+    fn plan_in_words(&self) -> Option<String> {
+        let plan = read(&self.folder.join(PLAN))?;
+        let (seconds, warmup) = (plan.get("seconds")?.as_f64()?, plan.get("warmup_seconds")?.as_f64()?);
+        let awake = match plan.get("keep_awake") {
+            Some(_) => " For all servers, the cores were kept from sleeping (`--keep-awake`).",
+            None => "",
+        };
+        Some(format!("A run is measured for {seconds} s, after a warm-up of {warmup} s.{awake}"))
     }
 
     fn section(&self, section: &Section) -> Value {
@@ -241,7 +257,12 @@ pub fn wanted(sections: &[Section], names: &[String], quick: bool) -> Result<Vec
         Kind::Load => 1,
         Kind::PartOf { .. } => 2,
         Kind::Killed => 3,
-        Kind::Beside { .. } | Kind::Start | Kind::Restart | Kind::Failover | Kind::CatchUp => 4,
+        Kind::Beside { .. }
+        | Kind::Start
+        | Kind::Restart
+        | Kind::Failover { .. }
+        | Kind::CatchUp
+        | Kind::Growth { .. } => 4,
         Kind::Handshakes | Kind::Greedy => 5,
     });
     Ok(rows)
@@ -255,7 +276,7 @@ mod tests {
     #[test]
     fn results_of_another_plan_are_not_mixed_in_and_whole_ones_are_not_made_again() {
         let folder = std::env::temp_dir().join(format!("xtask-bench-{}", std::process::id()));
-        let plan = Plan { seconds: 10, warmup_seconds: 3.0, quick: false };
+        let plan = Plan { seconds: 10, warmup_seconds: 3.0, quick: false, keep_awake: false };
         let row = sections().remove(0).rows.remove(0);
         let results = Results::open(&folder, Some(plan), true).unwrap();
         assert!(!results.is_done(&row, "chronik", 1));

@@ -301,7 +301,7 @@ impl Runner<'_> {
 
     /// How long it lasts, how much it reads.
     fn size(&self, command: &mut Command, row: &Row, name: &str) {
-        let Plan { seconds, warmup_seconds, quick } = self.plan;
+        let Plan { seconds, warmup_seconds, quick, .. } = self.plan;
         if name == "consume" {
             command.args(["--messages", if quick { "50000" } else { "2000000" }]);
             return;
