@@ -43,6 +43,13 @@ groups:
         annotations:
           summary: "A write or a flush failed on {{ $labels.instance }}"
           description: "Nothing is acknowledged there any more until the node is started again."
+      - alert: ChronikDamagedLog
+        expr: chronik_log_damaged_partitions > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions have a damaged log on {{ $labels.instance }}"
+          description: "No other replica has replaced them; the node's log names the files."
       - alert: ChronikUncleanable
         expr: chronik_log_uncleanable_partitions > 0
         for: 15m

@@ -58,6 +58,7 @@ families! {
     LOG_MEMORY = gauge "chronik_log_memory_bytes" [], "Bytes of records held in memory";
     LOG_CHECKPOINTS = counter "chronik_log_checkpoints" [], "Checkpoints";
     LOG_UNCLEANABLE = gauge "chronik_log_uncleanable_partitions" [], "Partitions that can't be compacted, and are tried again every ten minutes";
+    LOG_DAMAGED = gauge "chronik_log_damaged_partitions" [], "Partitions that are offline on this node, because their log is damaged";
     STORAGE_STATE = gauge "chronik_storage_state" ["state"], "1 for the state that storage is in: writable, full or failed";
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::ids::PartitionKey;
 use crate::partition::PartitionLog;
 use crate::storage::StorageState;
 
@@ -37,6 +38,9 @@ pub trait LogListener: Send + Sync + 'static {
     fn copied_from(&self, _partition: &Arc<PartitionLog>) -> i64 {
         i64::MAX
     }
+
+    /// A partition went offline, because its data is damaged. The caller may hold its locks.
+    fn on_offline(&self, _partition: PartitionKey) {}
 
     /// The storage takes writes again, or takes none any more.
     fn on_state(&self, _state: &StorageState) {}

@@ -23,7 +23,9 @@ pub(super) fn on_subscribed(replicas: &Arc<Replicas>, from: NodeId, payload: Byt
     for (key, stream, answer) in wire::decode_subscribed(payload)? {
         let Some(partition) = replicas.hosted(key) else { continue };
         let answer = match answer {
-            Answer::Stream { log_start, .. } if replicas.is_to_be_restored(&partition) => {
+            Answer::Stream { log_start, .. } | Answer::Diverged { log_start, .. }
+                if replicas.is_to_be_restored(&partition) =>
+            {
                 Answer::Reset { log_start }
             }
             other => other,
@@ -112,7 +114,13 @@ fn cut_log(replicas: &Arc<Replicas>, partition: &Arc<Partition>, leader: NodeId,
         match done {
             Ok(()) => replicas.end_cut(&partition),
             Err(error) => {
-                tracing::error!(topic = %partition.topic, partition = partition.index, "can't be cut to follow node {leader}: {error}");
+                replicas.following.tell(
+                    &replicas,
+                    &partition,
+                    leader,
+                    "it can't be cut to follow its leader",
+                    &error,
+                );
                 replicas.end_cut(&partition);
                 replicas.want_later(vec![key]);
                 return;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chronik_base::{ErrorCode, TopicId};
 use chronik_log::{LogError, PartitionKey};
-use chronik_meta::{Command, Image, TopicChange};
+use chronik_meta::{Image, TopicChange};
 use chronik_protocol::Str;
 
 use super::Replicas;
@@ -23,10 +23,6 @@ const STRAY_WAIT: Duration = Duration::from_secs(3600);
 const OPEN_AGAIN: Duration = Duration::from_secs(1);
 /// A log that could not be cut before its partition is led is tried again after so long.
 const CUT_AGAIN: Duration = Duration::from_secs(1);
-/// A disk that is full for so long has others lead.
-const YIELD_AFTER: Duration = Duration::from_millis(500);
-/// How often a node with a full disk looks whether it leads again.
-const YIELD_AGAIN: Duration = Duration::from_secs(5);
 
 impl Replicas {
     /// The replica that this node has of a partition.
@@ -183,6 +179,9 @@ impl Replicas {
             RoleChange::None => {}
             RoleChange::Leads => {
                 self.counters.leader_elections.inc();
+                if partition.log.offline().is_some() {
+                    self.yield_damaged(partition.key());
+                }
                 let is_connected = |node| self.peers.inbound_link(node).is_some();
                 partition.look_for_followers(self.node.now_ms(), is_connected);
                 if partition.has_unflushed() {
@@ -278,58 +277,5 @@ impl Replicas {
             }
         });
         let _ = work.await;
-    }
-
-    /// Hands all leaderships to other nodes, because this one can't write any more.
-    pub(super) fn hand_over(self: &Arc<Self>) {
-        let replicas = self.clone();
-        self.runtime.spawn(async move {
-            if replicas.metadata.image().brokers().any(|other| other.id != replicas.node.id && !other.fenced)
-            {
-                tracing::error!(
-                    "its storage failed: its leaderships go to other nodes; restart it once the disk is well"
-                );
-                // Also where `controlled.shutdown.enable` is off: this is no shutdown.
-                replicas.metadata.quorum().begin_shutdown().await;
-            }
-        });
-    }
-
-    /// While the disk is full, other nodes lead this node's partitions. Once there is space, it takes its
-    /// part again by itself.
-    pub(super) fn yield_while_full(self: &Arc<Self>) {
-        let weak = Arc::downgrade(self);
-        self.runtime.spawn(async move {
-            tokio::time::sleep(YIELD_AFTER).await;
-            let mut has_yielded = false;
-            while let Some(replicas) = weak.upgrade().filter(|replicas| !replicas.storage.takes_writes()) {
-                if replicas.leads_with_others() {
-                    replicas.yield_leaderships().await;
-                    has_yielded = true;
-                }
-                drop(replicas);
-                tokio::time::sleep(YIELD_AGAIN).await;
-            }
-            if has_yielded && let Some(replicas) = weak.upgrade() {
-                replicas.metadata.quorum().offer_to_lead().await;
-            }
-        });
-    }
-
-    /// Whether this node leads anything that another one could.
-    fn leads_with_others(&self) -> bool {
-        self.metadata.image().topics().any(|topic| {
-            let mut partitions = topic.partitions.iter();
-            partitions.any(|(_, partition)| partition.leader == self.node.id && partition.isr.len() > 1)
-        })
-    }
-
-    async fn yield_leaderships(&self) {
-        let Some(epoch) = self.metadata.broker_epoch() else { return };
-        let command = Command::YieldLeaderships { id: self.node.id, epoch };
-        match self.metadata.commit(vec![command]).await.into_iter().next() {
-            Some(Err(error)) => tracing::debug!("leaderships are not given up: {error}"),
-            _ => tracing::warn!("the disk is full: other nodes lead what they are in sync with"),
-        }
     }
 }

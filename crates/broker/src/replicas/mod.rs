@@ -31,6 +31,7 @@ mod throttle;
 mod topics;
 mod waits;
 mod wire;
+mod yielding;
 
 use std::collections::HashMap;
 use std::sync::{Arc, RwLock, Weak};
@@ -88,6 +89,8 @@ pub struct Replicas {
     throttle: Throttle,
     marks: Marks,
     waits: Waits,
+    /// Held while leaderships are given up for a damaged log, and for a pause after that.
+    yielding: Arc<tokio::sync::Mutex<()>>,
     /// Connections of followers, by number.
     feeds: RwLock<HashMap<u64, Arc<Feed>>>,
     watchers: RwLock<Vec<Weak<dyn TopicWatcher>>>,
@@ -163,6 +166,7 @@ impl Replicas {
             isr: IsrChanges::default(),
             marks: Marks::default(),
             waits: Waits::default(),
+            yielding: Arc::default(),
             feeds: RwLock::default(),
             watchers: RwLock::default(),
             runtime: tokio::runtime::Handle::current(),

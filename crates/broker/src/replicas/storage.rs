@@ -129,6 +129,12 @@ impl LogListener for Storage {
         pressed.into_iter().for_each(Waker::wake);
     }
 
+    fn on_offline(&self, partition: PartitionKey) {
+        if let Some(replicas) = self.replicas() {
+            replicas.yield_damaged(partition);
+        }
+    }
+
     /// The log has written its own line about it.
     fn on_state(&self, state: &StorageState) {
         *self.state.hold() = Some(state.clone());

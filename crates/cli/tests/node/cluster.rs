@@ -33,7 +33,7 @@ pub fn wait_for_status(node: &Node, what: &str, is_as_wanted: impl Fn(&Value) ->
     }
 }
 
-fn ok(node: &Node, args: &[&str]) -> String {
+pub fn ok(node: &Node, args: &[&str]) -> String {
     let output = node.admin(args);
     assert!(output.status.success(), "{args:?}: {}", stderr(&output));
     stdout(&output)
@@ -51,7 +51,7 @@ pub fn three_nodes_with(directory: &TempDir, further: impl Fn(u16) -> Vec<String
 }
 
 /// Starts one of three nodes, which are at neighbouring ports from `first` on.
-fn start_of_three(directory: &TempDir, first: u16, at: u16, further: &[String]) -> Node {
+pub fn start_of_three(directory: &TempDir, first: u16, at: u16, further: &[String]) -> Node {
     let peers: Vec<String> = (0..3).map(|at| format!("{}@127.0.0.1:{}", at + 1, first + at)).collect();
     let mut command = chronik();
     command
@@ -108,7 +108,7 @@ fn nodes_that_make_the_offsets_topic_at_once_agree() {
 }
 
 /// Whether all three nodes are in, and nothing is wrong.
-fn is_well(status: &Value) -> bool {
+pub fn is_well(status: &Value) -> bool {
     let all_in = status["brokers"].as_array().is_some_and(|brokers| brokers.len() == 3);
     all_in && status["problems"].as_array().is_some_and(Vec::is_empty)
 }

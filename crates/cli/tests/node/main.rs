@@ -9,6 +9,7 @@ mod cluster_secret;
 mod common;
 mod console;
 mod cut_off;
+mod damage;
 mod encryption;
 mod joining;
 mod listeners;

@@ -114,6 +114,10 @@ impl Housekeeper for Housekeeping {
         self.journal.poison(what);
     }
 
+    fn went_offline(&self, partition: PartitionKey) {
+        self.journal.listener().on_offline(partition);
+    }
+
     fn note_changed(&self, log: &Arc<PartitionLog>) {
         self.partitions.note_changed(log);
     }

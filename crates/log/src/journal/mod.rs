@@ -78,6 +78,11 @@ impl Journal {
         }
     }
 
+    /// Who hears of the log.
+    pub(crate) fn listener(&self) -> &dyn LogListener {
+        &*self.listener
+    }
+
     /// Asks that everything appended so far is flushed soon. [`Journal::kick`] must follow.
     pub(crate) fn request_flush(&self) {
         self.flush.request(self.shared.queue.appended());

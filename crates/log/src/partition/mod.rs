@@ -251,9 +251,14 @@ impl PartitionLog {
     /// Takes the partition offline: what is there stays, and nothing is read or appended.
     pub(crate) fn take_offline(&self, why: &str) {
         let mut state = self.lock();
-        if state.offline.is_none() && !state.deleted {
-            tracing::error!("partition {} is offline: {why}", self.key);
-            state.offline = Some(why.into());
+        if state.offline.is_some() || state.deleted {
+            return;
+        }
+        tracing::error!("partition {} is offline: {why}", self.key);
+        state.offline = Some(why.into());
+        drop(state);
+        if let Ok(housekeeper) = self.shared.housekeeper() {
+            housekeeper.went_offline(self.key);
         }
     }
 

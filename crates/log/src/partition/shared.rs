@@ -11,6 +11,7 @@ use crate::counters::LogCounters;
 use crate::disk::Disk;
 use crate::error::LogError;
 use crate::files::FileCache;
+use crate::ids::PartitionKey;
 use crate::options::LogOptions;
 use crate::queue::Queue;
 use crate::requests::KeeperRequests;
@@ -25,6 +26,9 @@ pub(crate) trait Housekeeper: Send + Sync {
 
     /// A write failed in a way that nothing can be built on.
     fn storage_failed(&self, what: &str);
+
+    /// A partition went offline.
+    fn went_offline(&self, partition: PartitionKey);
 
     /// Notes that a log changed since its last checkpoint.
     fn note_changed(&self, log: &Arc<PartitionLog>);

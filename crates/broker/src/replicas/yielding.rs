@@ -1,0 +1,102 @@
+//! Giving up leaderships where this node's storage has failed, is full, or is damaged.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_log::PartitionKey;
+use chronik_meta::Command;
+
+use super::Replicas;
+
+/// A disk that is full for so long has others lead.
+const YIELD_AFTER: Duration = Duration::from_millis(500);
+/// How often a node with a full disk or a damaged log looks whether it leads again.
+const YIELD_AGAIN: Duration = Duration::from_secs(5);
+
+impl Replicas {
+    /// Hands all leaderships to other nodes, because this one can't write any more.
+    pub(super) fn hand_over(self: &Arc<Self>) {
+        let replicas = self.clone();
+        self.runtime.spawn(async move {
+            if replicas.metadata.image().brokers().any(|other| other.id != replicas.node.id && !other.fenced)
+            {
+                tracing::error!(
+                    "its storage failed: its leaderships go to other nodes; restart it once the disk is well"
+                );
+                // Also where `controlled.shutdown.enable` is off: this is no shutdown.
+                replicas.metadata.quorum().begin_shutdown().await;
+            }
+        });
+    }
+
+    /// While the disk is full, other nodes lead this node's partitions. Once there is space, it takes its
+    /// part again by itself.
+    pub(super) fn yield_while_full(self: &Arc<Self>) {
+        let weak = Arc::downgrade(self);
+        self.runtime.spawn(async move {
+            tokio::time::sleep(YIELD_AFTER).await;
+            let mut has_yielded = false;
+            while let Some(replicas) = weak.upgrade().filter(|replicas| !replicas.storage.takes_writes()) {
+                if replicas.leads_with_others() {
+                    replicas.yield_leaderships("the disk is full").await;
+                    has_yielded = true;
+                }
+                drop(replicas);
+                tokio::time::sleep(YIELD_AGAIN).await;
+            }
+            if has_yielded && let Some(replicas) = weak.upgrade() {
+                replicas.metadata.quorum().offer_to_lead().await;
+            }
+        });
+    }
+
+    /// Has an in-sync replica lead a partition whose log is damaged here. This node copies it from there then.
+    /// The metadata know no way to give up one leadership, so it gives up all, and gets them back.
+    pub(super) fn yield_damaged(self: &Arc<Self>, key: PartitionKey) {
+        let weak = Arc::downgrade(self);
+        self.runtime.spawn(async move {
+            while let Some(replicas) = weak.upgrade() {
+                // The first one to yield does it for all damaged partitions.
+                let turn = replicas.yielding.clone().lock_owned().await;
+                let Some(can_leave) = replicas.can_leave_damaged(key) else { return };
+                let held = can_leave.then_some(turn);
+                if can_leave {
+                    replicas.yield_leaderships(&format!("the log of partition {key} is damaged")).await;
+                }
+                drop(replicas);
+                tokio::time::sleep(YIELD_AGAIN).await;
+                if let Some(replicas) = weak.upgrade().filter(|_| held.is_some()) {
+                    replicas.metadata.quorum().offer_to_lead().await;
+                }
+            }
+        });
+    }
+
+    /// Whether this node would leave the ISR of a damaged partition by yielding. If it stayed, it could be elected
+    /// again. `None` unless it leads the partition, with a damaged log and other replicas.
+    fn can_leave_damaged(&self, key: PartitionKey) -> Option<bool> {
+        self.hosted(key)?.log.offline()?;
+        let image = self.metadata.image();
+        let topic = image.topic_by_id(&key.topic_id)?;
+        let state = topic.partitions.get(key.partition)?;
+        (state.leader == self.node.id && state.replicas.len() > 1)
+            .then(|| state.isr.len() > state.needed_in_sync(image.min_in_sync(topic)))
+    }
+
+    /// Whether this node leads anything that another one could.
+    fn leads_with_others(&self) -> bool {
+        self.metadata.image().topics().any(|topic| {
+            let mut partitions = topic.partitions.iter();
+            partitions.any(|(_, partition)| partition.leader == self.node.id && partition.isr.len() > 1)
+        })
+    }
+
+    async fn yield_leaderships(&self, why: &str) {
+        let Some(epoch) = self.metadata.broker_epoch() else { return };
+        let command = Command::YieldLeaderships { id: self.node.id, epoch };
+        match self.metadata.commit(vec![command]).await.into_iter().next() {
+            Some(Err(error)) => tracing::debug!("leaderships are not given up: {error}"),
+            _ => tracing::warn!("{why}: other nodes lead what they are in sync with"),
+        }
+    }
+}
