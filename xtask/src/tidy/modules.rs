@@ -56,7 +56,7 @@ const LOG: Arrows = &[
             "sync",
         ],
     ),
-    ("listener", &["partition", "storage"]),
+    ("listener", &["ids", "partition", "storage"]),
     (
         "journal",
         &["counters", "disk", "entry", "listener", "options", "partition", "queue", "storage", "sync"],
