@@ -58,6 +58,21 @@ tests:
               summary: "a can't reach node 2"
               description: "chronik cluster status says why."
 
+  - name: a damaged log that is copied again, and one that is not
+    interval: 30s
+    input_series:
+      - {series: 'chronik_log_damaged_partitions{instance="a"}', values: '0 1 0x10'}
+      - {series: 'chronik_log_damaged_partitions{instance="b"}', values: '0 2x10'}
+    alert_rule_test:
+      - {eval_time: 30s, alertname: ChronikDamagedLog, exp_alerts: []}
+      - eval_time: 3m
+        alertname: ChronikDamagedLog
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: b}
+            exp_annotations:
+              summary: "2 partitions have a damaged log on b"
+              description: "No other replica has replaced them; the node's log names the files."
+
   - name: a disk that is full, and an unclean election
     interval: 30s
     input_series:
