@@ -271,6 +271,17 @@ impl Broker {
         self.parts.replicas.pressure_relieved().await;
     }
 
+    /// True while much waits to be written. A connection that brings records in bulk then waits for
+    /// [`Broker::backlog_shrunk`] after each read, so that the records of others don't queue behind many of its own.
+    pub fn has_backlog(&self) -> bool {
+        self.parts.replicas.has_backlog()
+    }
+
+    /// Ends when a part of that is written.
+    pub async fn backlog_shrunk(&self) {
+        self.parts.replicas.backlog_shrunk().await;
+    }
+
     /// The partitions that this node has replicas of, for what reads them beside the broker: search.
     pub fn replicas(&self) -> &Replicas {
         &self.parts.replicas

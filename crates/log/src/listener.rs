@@ -28,7 +28,8 @@ pub trait LogListener: Send + Sync + 'static {
     fn on_failed(&self, from: &[Progress], error: &str);
 
     /// [`LogManager::pressure`](crate::LogManager::pressure) or
-    /// [`LogManager::copy_pressure`](crate::LogManager::copy_pressure) is false again.
+    /// [`LogManager::copy_pressure`](crate::LogManager::copy_pressure) is false again, or a part of
+    /// [the backlog](crate::LogManager::has_backlog) is written.
     fn on_pressure_relieved(&self) {}
 
     /// Before compaction takes tombstones away whose time is over: the lowest offset that a replica which

@@ -137,6 +137,12 @@ impl LogManager {
         self.house.journal.copy_pressure()
     }
 
+    /// True while so much waits to be written that a connection which brings records in bulk should read no further
+    /// until [`LogListener::on_pressure_relieved`] tells of the next write.
+    pub fn has_backlog(&self) -> bool {
+        self.house.journal.has_backlog()
+    }
+
     /// Whether writes are taken.
     pub fn state(&self) -> StorageState {
         self.house.storage.state()

@@ -209,7 +209,7 @@ impl<P> Queue<P> {
 
     /// Bytes of memory that wait to be written.
     pub(crate) fn bytes(&self) -> u64 {
-        self.bytes.load(Ordering::Relaxed)
+        self.bytes.load(Ordering::SeqCst)
     }
 
     /// Adds an entry of a partition whose lock the caller holds; `define` says how its log stands before the
@@ -321,9 +321,8 @@ impl<P> Queue<P> {
         let headers = (group.entries.len() * ENTRY_HEADER) as u64;
         let waiting = group.batch_bytes + headers;
         // Definitions are not counted when they are queued: never below zero.
-        let _ = self
-            .bytes
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |b| Some(b.saturating_sub(waiting)));
+        let _ =
+            self.bytes.fetch_update(Ordering::SeqCst, Ordering::Relaxed, |b| Some(b.saturating_sub(waiting)));
     }
 
     /// What is appended from now on goes to the next journal file, whose number it gives.

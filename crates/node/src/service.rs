@@ -2,7 +2,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use chronik_broker::{Broker, ConnectionContext, Outcome};
@@ -16,12 +16,15 @@ pub trait Service: Send + Unpin + 'static {
     /// Whether the client is served: where it must sign in, once it has. From then on it always is.
     fn serves_client(&self) -> bool;
 
-    /// All frames of one read were handled.
-    fn end_of_read(&self);
+    /// All frames of one read were handled. They had so many bytes.
+    fn end_of_read(&mut self, bytes: usize);
 
     /// Ready if more requests may be read. Otherwise the task is woken when they may.
     fn poll_unpressured(&mut self, cx: &mut Context<'_>) -> Poll<()>;
 }
+
+/// A connection whose read brought so many bytes sends in bulk, and gives way while the log has a backlog: 32 KiB.
+const BULK_BYTES: usize = 32 << 10;
 
 /// The broker, from the side of one connection.
 pub struct BrokerService {
@@ -47,21 +50,25 @@ impl Service for BrokerService {
         self.broker.serves(&self.context)
     }
 
-    fn end_of_read(&self) {
+    fn end_of_read(&mut self, bytes: usize) {
         self.broker.end_of_read();
+        if bytes >= BULK_BYTES && self.broker.has_backlog() {
+            let broker = self.broker.clone();
+            self.relief = Some(Box::pin(async move { broker.backlog_shrunk().await }));
+        }
     }
 
     fn poll_unpressured(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        while self.broker.pressured() {
-            let broker = self.broker.clone();
-            let relief =
-                self.relief.get_or_insert_with(|| Box::pin(async move { broker.pressure_relieved().await }));
-            if relief.as_mut().poll(cx).is_pending() {
-                return Poll::Pending;
+        loop {
+            if let Some(relief) = &mut self.relief {
+                ready!(relief.as_mut().poll(cx));
+                self.relief = None;
             }
-            self.relief = None;
+            if !self.broker.pressured() {
+                return Poll::Ready(());
+            }
+            let broker = self.broker.clone();
+            self.relief = Some(Box::pin(async move { broker.pressure_relieved().await }));
         }
-        self.relief = None;
-        Poll::Ready(())
     }
 }

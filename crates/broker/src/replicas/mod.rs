@@ -232,6 +232,19 @@ impl Replicas {
         }
     }
 
+    /// Whether the log has much to write.
+    pub(crate) fn has_backlog(&self) -> bool {
+        self.log.has_backlog()
+    }
+
+    /// Ends when the log has written a part of its backlog, or has none.
+    pub(crate) async fn backlog_shrunk(&self) {
+        let relieved = self.storage.pressure_relieved.notified();
+        if self.log.has_backlog() {
+            relieved.await;
+        }
+    }
+
     /// Ready where storage is not behind with records that leaders send; else the task is woken when that may be so.
     pub(crate) fn poll_unpressured(&self, cx: &mut Context<'_>) -> Poll<()> {
         let is_behind = || self.log.pressure() || self.log.copy_pressure();

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use super::Journal;
 use super::bulk::{Bulk, Covered};
 use super::company::Company;
+use super::neighbours::Neighbours;
 use crate::counters::{count, uncount};
 use crate::disk::{DiskFile, are_too_many_open};
 use crate::entry::JournalPosition;
@@ -18,7 +19,7 @@ use crate::partition::PartitionLog;
 use crate::sync::{Lock, wait, wait_for};
 
 /// Segments are flushed along with the journal while no more was written to them than so many times the size
-/// from which on an append goes there.
+/// from which on an append goes there, and no neighbours would wait for them.
 const ALONG: u64 = 48;
 /// So many times that size are flushed before anybody asks: a flush takes as long as there is to write, and
 /// others come behind it.
@@ -327,7 +328,13 @@ impl Flush {
     }
 
     /// Waits for something to flush; `None` when stopped. With `os` nothing goes to the thread for bulk.
-    fn take(&self, flush_ms: u64, os: bool, now_ms: &dyn Fn() -> u64) -> Option<Unflushed> {
+    fn take(
+        &self,
+        flush_ms: u64,
+        os: bool,
+        now_ms: &dyn Fn() -> u64,
+        neighbours: &Neighbours,
+    ) -> Option<Unflushed> {
         let mut state = self.state.hold();
         loop {
             if state.stop || state.failed {
@@ -335,7 +342,8 @@ impl Flush {
             }
             let something = state.written > state.synced.0;
             let wanted = self.requested.load(Ordering::SeqCst) > state.synced.0;
-            let age = state.unflushed.since_ms.map(|since| now_ms().saturating_sub(since));
+            let now = now_ms();
+            let age = state.unflushed.since_ms.map(|since| now.saturating_sub(since));
             let overdue = age.is_some_and(|age| age >= flush_ms);
             if something && (wanted || overdue || self.is_much(&state.unflushed)) {
                 let entries = state.written - state.synced.0;
@@ -353,9 +361,10 @@ impl Flush {
                 (state.waits, state.busy) = (false, true);
                 let mut unflushed = std::mem::take(&mut state.unflushed);
                 let copied = unflushed.copied_bytes;
+                let along = if neighbours.are_expected(now) { 0 } else { self.along };
                 if os {
                     uncount(&self.copied_bytes, copied);
-                } else if copied > 0 || unflushed.direct_bytes > self.along || !state.bulk.is_idle() {
+                } else if copied > 0 || unflushed.direct_bytes > along || !state.bulk.is_idle() {
                     state.bulk.add(std::mem::take(&mut unflushed.segments), copied);
                     self.bulk_wake.notify_one();
                 }
@@ -432,7 +441,8 @@ impl Journal {
         let clock = self.shared.clock.clone();
         let now = move || clock.monotonic_ms();
         let os = self.shared.options.flush == FlushMode::Os;
-        while let Some(mut unflushed) = self.flush.take(self.shared.options.flush_ms.max(1), os, &now) {
+        let flush_ms = self.shared.options.flush_ms.max(1);
+        while let Some(mut unflushed) = self.flush.take(flush_ms, os, &now, &self.neighbours) {
             if os {
                 self.flush.finish(&unflushed, None);
                 continue;

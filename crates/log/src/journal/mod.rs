@@ -7,6 +7,7 @@ mod company;
 mod failures;
 mod files;
 mod flusher;
+mod neighbours;
 mod pressure;
 mod spares;
 mod writer;
@@ -21,6 +22,7 @@ use crate::storage::NodeStorage;
 use crate::sync::Lock;
 pub(crate) use files::parse_journal_name;
 use flusher::Flush;
+use neighbours::Neighbours;
 use spares::Spares;
 use writer::JournalFile;
 
@@ -32,6 +34,7 @@ pub(crate) struct Journal {
     file: Mutex<JournalFile>,
     flush: Flush,
     spares: Spares,
+    neighbours: Neighbours,
     /// Groups whose batches are in memory, for the readers of tails and until they are in their segments: how
     /// far they brought each log. The oldest first.
     tails: Mutex<VecDeque<Vec<Progress>>>,
@@ -48,6 +51,8 @@ pub(crate) struct Journal {
     pressed: AtomicBool,
     /// The same of what replicas copy.
     copy_pressed: AtomicBool,
+    /// The same of the writer's backlog.
+    backlog_pressed: AtomicBool,
     /// Held while those are told whose records a full disk refused.
     refusing: Mutex<()>,
     /// Until then, nobody but the writer writes.
@@ -67,12 +72,14 @@ impl Journal {
             listener,
             file: Mutex::default(),
             spares: Spares::default(),
+            neighbours: Neighbours::default(),
             tails: Mutex::default(),
             replay_since_checkpoint: AtomicU64::new(0),
             torn_behind: AtomicBool::new(false),
             owes_checkpoint: AtomicBool::new(false),
             pressed: AtomicBool::new(false),
             copy_pressed: AtomicBool::new(false),
+            backlog_pressed: AtomicBool::new(false),
             refusing: Mutex::default(),
             slow_until_ms: AtomicU64::new(0),
         }

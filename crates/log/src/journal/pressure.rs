@@ -4,6 +4,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::Journal;
 
+/// With more bytes than this in the queue, the writer has a backlog: 256 KiB.
+const BACKLOG_BYTES: u64 = 256 << 10;
+
 impl Journal {
     /// Bytes that may wait in memory for their segments.
     pub(crate) fn memory_limit(&self) -> u64 {
@@ -34,6 +37,18 @@ impl Journal {
         pressed
     }
 
+    /// True while so much is queued that who brings records in bulk should wait for the next write, for the sake of
+    /// neighbours.
+    pub(crate) fn has_backlog(&self) -> bool {
+        let is_behind = || self.shared.queue.bytes() > BACKLOG_BYTES && self.takes_writes();
+        if !is_behind() || !self.neighbours.are_expected(self.shared.clock.monotonic_ms()) {
+            return false;
+        }
+        self.backlog_pressed.store(true, Ordering::SeqCst);
+        // The writer may have finished before it could see that.
+        is_behind()
+    }
+
     /// Tells the listener if the pressure is over.
     pub(crate) fn check_relief(&self) {
         let is_over = |waiting: u64| waiting <= self.memory_limit() / 4 * 3 || !self.takes_writes();
@@ -42,7 +57,9 @@ impl Journal {
         };
         let of_memory = ends(&self.pressed, self.waiting());
         let of_copies = ends(&self.copy_pressed, self.flush.copied_bytes());
-        if of_memory || of_copies {
+        // However much is left: else those who bring little at a time could keep the others waiting for ever.
+        let of_backlog = ends(&self.backlog_pressed, 0);
+        if of_memory || of_copies || of_backlog {
             self.listener.on_pressure_relieved();
         }
     }

@@ -110,6 +110,8 @@ impl Journal {
             }
         };
         count(&self.shared.counters.groups, 1);
+        let now = self.shared.clock.monotonic_ms();
+        self.neighbours.note(&group, now);
         let tail_bytes = self.keep_tails(&group, start);
         self.shared.queue.release(&group);
         let progress: Vec<Progress> = group.parts.drain(..).map(|p| (p.partition, p.end)).collect();
@@ -120,7 +122,6 @@ impl Journal {
             }
             self.listener.on_flushed(&progress);
         }
-        let now = self.shared.clock.monotonic_ms();
         if !self.flush.note_written(&progress, group.last_sequence, journal.at, group.records, now) {
             let failed: Vec<Progress> =
                 progress.iter().map(|(p, _)| (p.clone(), p.flushed_offset())).collect();

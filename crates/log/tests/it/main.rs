@@ -16,6 +16,7 @@ mod follower;
 mod idle_producers;
 mod known_faults;
 mod little;
+mod neighbours;
 mod newer;
 mod quick_cuts;
 mod races;

@@ -282,7 +282,7 @@ impl<T: Socket, S: Service> Connection<T, S> {
 
     /// Passes the frames that have arrived to the service. Returns whether there was any.
     fn take_requests(&mut self) -> bool {
-        let mut any = false;
+        let (mut any, mut bytes) = (false, 0);
         while self.is_kafka
             && self.ending.is_none()
             && !self.is_full()
@@ -292,6 +292,7 @@ impl<T: Socket, S: Service> Connection<T, S> {
             match self.reader.next_frame() {
                 Ok(Some(frame)) => {
                     any = true;
+                    bytes += frame.len();
                     self.take_request(frame);
                 }
                 Ok(None) => break,
@@ -305,7 +306,7 @@ impl<T: Socket, S: Service> Connection<T, S> {
             }
         }
         if any {
-            self.service.end_of_read();
+            self.service.end_of_read(bytes);
         }
         any
     }

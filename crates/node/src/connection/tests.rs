@@ -97,7 +97,7 @@ impl Service for Echo {
         !self.0.must_sign_in.load(Ordering::SeqCst)
     }
 
-    fn end_of_read(&self) {
+    fn end_of_read(&mut self, _: usize) {
         self.0.reads.fetch_add(1, Ordering::SeqCst);
     }
 

@@ -35,9 +35,15 @@ pub struct Heard {
 pub struct Listener {
     heard: Mutex<HashMap<PartitionKey, Heard>>,
     news: Condvar,
+    reliefs: AtomicU64,
 }
 
 impl Listener {
+    /// How often it heard that connections may read on.
+    pub fn reliefs(&self) -> u64 {
+        self.reliefs.load(Ordering::SeqCst)
+    }
+
     pub fn heard(&self, key: PartitionKey) -> Heard {
         self.heard.lock().unwrap().get(&key).copied().unwrap_or_default()
     }
@@ -76,6 +82,10 @@ impl LogListener for Listener {
 
     fn on_failed(&self, from: &[Progress], _: &str) {
         self.note(from, |h, offset| h.failed_from = Some(offset));
+    }
+
+    fn on_pressure_relieved(&self) {
+        self.reliefs.fetch_add(1, Ordering::SeqCst);
     }
 }
 
