@@ -43,7 +43,10 @@ const MARK: usize = ENTRY_HEADER + 8;
 
 /// A write of one of these that takes so many milliseconds is slow, and the next ones may be so for a while.
 const SLOW_MS: u64 = 3;
-const SLOW_FOR_MS: u64 = 1_000;
+/// They are left to the writer for so many times what it took, up to a limit. A write that took only a little longer
+/// has mostly waited for a processor, and each one that is handed over wakes another thread.
+const SLOW_FOR_TIMES: u64 = 20;
+const SLOW_FOR_MAX_MS: u64 = 1_000;
 
 /// Groups up to this size are written by whoever has appended to them: 64 KiB.
 const SMALL_BYTES: u64 = 64 << 10;
@@ -84,8 +87,10 @@ impl Journal {
             let began = now();
             self.write_group(&mut journal, group);
             let ended = now();
-            if ended.saturating_sub(began) >= SLOW_MS {
-                self.slow_until_ms.store(ended + SLOW_FOR_MS, Ordering::Relaxed);
+            let took = ended.saturating_sub(began);
+            if took >= SLOW_MS {
+                let pause = took.saturating_mul(SLOW_FOR_TIMES).min(SLOW_FOR_MAX_MS);
+                self.slow_until_ms.store(ended + pause, Ordering::Relaxed);
             }
         }
         true
