@@ -4,13 +4,17 @@
 //!   renames, and flushes the folder. [`read`] takes a file without content for a missing one: that is what a
 //!   power cut makes of a file that was never flushed.
 //! - **Logs of the metadata** are made of frames: [`frame`] tells a write that was cut short from damage.
+//! - **All logs** are flushed with [`flush_data`], so that no start reads what the disk refused.
 
+mod flush;
 pub mod frame;
 
 use std::fmt;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+
+pub use flush::flush_data;
 
 /// The end of a temporary file's name.
 const BESIDE: &str = ".new";

@@ -240,7 +240,7 @@ impl DiskFile for OsFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.file.sync_data()
+        chronik_files::flush_data(&self.file)
     }
 
     fn len(&self) -> io::Result<u64> {

@@ -344,7 +344,7 @@ impl MetaStore {
     /// of its own.
     fn flush(&mut self) -> Result<(), StoreError> {
         let path = self.directory.join(LOG);
-        self.log.sync_data().map_err(io("flush", &path))?;
+        chronik_files::flush_data(&self.log).map_err(io("flush", &path))?;
         if !self.names_flushed {
             chronik_files::flush_folder(&self.directory)?;
             match self.directory.parent() {

@@ -301,7 +301,7 @@ impl LogFile {
                     return Err(error);
                 }
                 if self.durable {
-                    file.sync_data().map_err(flush_failed)?;
+                    chronik_files::flush_data(file).map_err(flush_failed)?;
                 }
                 if end > segment.allocated {
                     segment.allocated = end + AHEAD;
@@ -337,7 +337,7 @@ impl LogFile {
             return Err(error);
         }
         if self.durable {
-            file.sync_data().map_err(flush_failed)?;
+            chronik_files::flush_data(&file).map_err(flush_failed)?;
             // If the folder can't even be opened for that, nothing is in doubt: the segment is begun again later.
             chronik_files::flush_folder(&self.directory).map_err(|error| {
                 if are_too_many_open(&error.source) { error.source } else { flush_failed(error.source) }

@@ -80,7 +80,8 @@ impl VoteFile {
         if let Some(file) = self.file.as_ref().filter(|_| self.used < SLOTS) {
             file.write_all_at(&slot, (self.used * SLOT) as u64)?;
             if durable {
-                file.sync_data().map_err(|error| io::Error::other(format!("flush failed: {error}")))?;
+                chronik_files::flush_data(file)
+                    .map_err(|error| io::Error::other(format!("flush failed: {error}")))?;
             }
             self.used += 1;
             return Ok(());
