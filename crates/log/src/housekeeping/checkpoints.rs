@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::partitions::each_once;
+use super::spill::BETWEEN_LOOKS;
 use super::{DELETED, Housekeeping};
 use crate::checkpoint::{Block, CheckpointFile, Record};
 use crate::counters::count;
@@ -155,11 +156,14 @@ impl Housekeeping {
         Ok(())
     }
 
-    fn store_all(&self, partitions: &[Arc<PartitionLog>]) -> Result<Vec<Stood>, LogError> {
+    pub(super) fn store_all(&self, partitions: &[Arc<PartitionLog>]) -> Result<Vec<Stood>, LogError> {
         let mut records = Vec::with_capacity(partitions.len());
-        for partition in partitions {
+        for (done, partition) in (1..).zip(partitions) {
             if let Some(record) = partition.store()? {
                 records.push((partition.key(), Some(record)));
+            }
+            if done % BETWEEN_LOOKS == 0 {
+                self.spill_busy();
             }
             self.journal.check_relief();
         }

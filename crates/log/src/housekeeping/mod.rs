@@ -42,6 +42,8 @@ pub(crate) struct Housekeeping {
     checkpoint: Mutex<CheckpointFile>,
     /// Partitions that wait for that, to be noted apart from the others.
     to_note: Mutex<Vec<Arc<ToNote>>>,
+    /// Bytes that had been appended when busy logs were last looked for. Held while they are spilled.
+    busy_looked_at: Mutex<u64>,
 }
 
 impl Housekeeping {
@@ -66,6 +68,7 @@ impl Housekeeping {
                 partitions: Arc::default(),
                 checkpoint: Mutex::new(checkpoint),
                 to_note: Mutex::default(),
+                busy_looked_at: Mutex::default(),
             }
         })
     }

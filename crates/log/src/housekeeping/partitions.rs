@@ -32,6 +32,12 @@ impl PartitionLogs {
         all
     }
 
+    /// Those that `is_wanted` picks, in any order.
+    pub(super) fn those(&self, is_wanted: impl Fn(&PartitionLog) -> bool) -> Vec<Arc<PartitionLog>> {
+        let logs = self.logs.read().unwrap_or_else(PoisonError::into_inner);
+        logs.values().filter(|log| is_wanted(log)).cloned().collect()
+    }
+
     /// How many there are.
     pub(crate) fn count(&self) -> usize {
         self.logs.read().unwrap_or_else(PoisonError::into_inner).len()

@@ -6,6 +6,10 @@ use std::sync::atomic::Ordering;
 use super::Housekeeping;
 use crate::disk::is_full;
 use crate::partition::PartitionLog;
+use crate::sync::Lock;
+
+/// In a pass over many logs, the busy ones are looked after each time that so many others are done.
+pub(super) const BETWEEN_LOOKS: usize = 32;
 
 impl Housekeeping {
     /// True if so much is in memory that some of it has to go. What checkpoints have moved to the segments
@@ -18,16 +22,23 @@ impl Housekeeping {
 
     /// Moves everything to the segments, and shrinks the tails in memory to what the cache may have.
     pub(crate) fn spill_all(&self) {
-        self.spill_those(|_| true);
+        self.spill_in_turn(|_| true, || self.spill_busy());
     }
 
     /// The same for the logs that `may_go` picks.
     pub(crate) fn spill_those(&self, may_go: impl Fn(&PartitionLog) -> bool) {
+        self.spill_in_turn(may_go, || {});
+    }
+
+    fn spill_in_turn(&self, may_go: impl Fn(&PartitionLog) -> bool, now_and_then: impl Fn()) {
         // Groups up to here are in their segments afterwards.
         let groups = self.journal.tails();
-        for partition in self.partitions.changed() {
+        for (done, partition) in (1..).zip(self.partitions.changed()) {
             if may_go(&partition) && !self.spill_one(&partition) {
                 return;
+            }
+            if done % BETWEEN_LOOKS == 0 {
+                now_and_then();
             }
             // Who waits need not wait for the other partitions.
             self.journal.check_relief();
@@ -41,6 +52,31 @@ impl Housekeeping {
             for (partition, end) in progress {
                 partition.evict(end);
             }
+        }
+    }
+
+    /// Moves out of turn what the logs hold that have much more in memory than the others. A pass over thousands of logs
+    /// takes seconds. Meanwhile a few busy ones would fill the memory, and every connection would stop reading.
+    pub(super) fn spill_busy(&self) {
+        let Some(mut looked_at) = self.busy_looked_at.try_hold() else { return };
+        let (counters, limit) = (&self.shared.counters, self.journal.memory_limit());
+        let appended = counters.appended_bytes.load(Ordering::Relaxed);
+        let unspilled = counters.unspilled.load(Ordering::Relaxed);
+        let has_news = appended.saturating_sub(*looked_at) >= limit / 8;
+        // Producers that leave the pass no time have to wait for it after all.
+        if unspilled <= limit / 2 || !has_news || self.journal.is_checkpoint_overdue() {
+            return;
+        }
+        *looked_at = appended;
+        let much = 2 * unspilled / self.partitions.count().max(1) as u64;
+        for partition in self.partitions.those(|log| log.holds_more_than(much)) {
+            // What went to the segments before makes room in the cache.
+            let stored = partition.lock().stored.end;
+            partition.evict(stored);
+            if !self.spill_one(&partition) {
+                return;
+            }
+            self.journal.check_relief();
         }
     }
 
@@ -59,5 +95,52 @@ impl Housekeeping {
                 false
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_records::{BatchBuilder, BatchOptions};
+
+    use super::*;
+    use crate::ids::PartitionKey;
+    use crate::manager::tests::a_log;
+
+    fn append(log: &Arc<PartitionLog>, size: usize) {
+        let mut batch = BatchBuilder::new(BatchOptions::default());
+        batch.append(1, None, Some(&vec![7; size]), &[]).unwrap();
+        log.append_leader(batch.finish().unwrap(), 0, 0).unwrap();
+    }
+
+    /// `pass` goes through some logs, and ends before it comes to a quiet one and a busy one.
+    fn the_busy_log_goes_out_of_turn(pass: impl Fn(&Housekeeping, &[Arc<PartitionLog>])) {
+        let (_folder, manager, first) = a_log();
+        let house = &manager.house;
+        // The keeper is to do nothing of it.
+        house.shared.requests.stop();
+        let log = |partition| {
+            let log = manager.create_partition(PartitionKey { partition, ..first.key() }, Arc::default());
+            log.inspect(|log| append(log, 100)).unwrap()
+        };
+        let logs: Vec<_> = (1..=BETWEEN_LOOKS as i32 + 2).map(log).collect();
+        assert!(house.journal.write_and_wait());
+        let [before @ .., quiet, busy] = logs.as_slice() else { panic!() };
+        (0..house.journal.memory_limit() * 3 / 4 / 50_000).for_each(|_| append(busy, 50_000));
+        assert!(house.journal.write_and_wait());
+        pass(house, before);
+        assert!(quiet.holds_more_than(0));
+        assert!(!busy.holds_more_than(0));
+    }
+
+    #[test]
+    fn a_busy_log_does_not_wait_until_all_others_are_spilled() {
+        the_busy_log_goes_out_of_turn(|house, some| {
+            house.spill_in_turn(|log| some.iter().any(|one| one.key() == log.key()), || house.spill_busy());
+        });
+    }
+
+    #[test]
+    fn a_busy_log_does_not_wait_for_a_checkpoint_of_all_others() {
+        the_busy_log_goes_out_of_turn(|house, some| drop(house.store_all(some).unwrap()));
     }
 }

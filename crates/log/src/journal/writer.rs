@@ -181,6 +181,12 @@ impl Journal {
         (made + 1).min(FILES_PER_CHECKPOINT) * self.storage.journal_file_bytes(&self.shared.options)
     }
 
+    /// Whether twice as much was written since the last checkpoint began as ever lies between two that come in time.
+    pub(crate) fn is_checkpoint_overdue(&self) -> bool {
+        let most = FILES_PER_CHECKPOINT * self.storage.journal_file_bytes(&self.shared.options);
+        self.replay_since_checkpoint.load(Ordering::Relaxed) > 2 * most
+    }
+
     /// A journal file that nothing was written to before.
     pub(super) fn new_journal(&self, number: u64) -> io::Result<Reused> {
         let file = self.shared.disk.open(&self.path(number), OpenMode::Create)?;

@@ -97,6 +97,16 @@ impl PartitionLog {
         }
     }
 
+    /// Whether more than so many bytes of memory wait for their segments.
+    pub(crate) fn holds_more_than(&self, bytes: u64) -> bool {
+        let state = self.lock();
+        let mut held = 0;
+        state.tail.iter().skip(state.spilled).any(|batch| {
+            held += batch.memory();
+            held > bytes
+        })
+    }
+
     /// Writes what is only in memory and the journal to its segments (without a flush).
     pub(crate) fn spill(&self) -> io::Result<()> {
         let _io = self.lock_io();
