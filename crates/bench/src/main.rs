@@ -32,6 +32,7 @@ mod readers;
 mod report_page;
 mod report_page_charts;
 mod report_page_data;
+mod report_page_standings;
 mod report_page_text;
 mod result;
 mod saturate;

@@ -1,6 +1,7 @@
 //! What a report is made of: result files, measures that other tools took, and the layout that says what
 //! stands where.
 
+use crate::compare_runs::Spread;
 use crate::result::{RunResult, SCHEMA};
 use crate::units::read_text;
 use anyhow::{Context, Result, ensure};
@@ -107,6 +108,9 @@ pub struct Row {
     /// Names of a measure's figures and their titles; empty for runs of chronik-bench.
     #[serde(default)]
     pub figures: Vec<(String, String)>,
+    /// By the names of these figures: whether more of it is better. Nobody is ahead in the others.
+    #[serde(default)]
+    pub more_is_better: BTreeMap<String, bool>,
     /// Figures of another machine that stand beside ours.
     #[serde(default)]
     pub reference: Option<Reference>,
@@ -177,6 +181,12 @@ impl Results {
                 Entry::Measure(measure) => Some(measure),
             })
             .collect()
+    }
+
+    /// One figure of these measures.
+    pub fn measured(&self, row: &str, side: &str, figure: &str) -> Option<Spread> {
+        let measures = self.measures(row, side).into_iter();
+        Spread::of(&measures.filter_map(|measure| measure.values.get(figure).copied()).collect::<Vec<_>>())
     }
 
     /// Every run, in the order of the names.

@@ -1,9 +1,10 @@
 //! The parts of a report, one after the other, out of results and their layout.
 
 use crate::compare::number;
-use crate::compare_runs::{FIGURES, Figure, RUNS_NEEDED, Spread, Verdict, spread};
+use crate::compare_runs::{FIGURES, Spread, spread};
 use crate::report_page_charts::pictures;
 use crate::report_page_data::{Entry, Layout, Reference, Results, Row, Section, Side};
+use crate::report_page_standings::standings;
 use crate::result::{RunResult, Stream};
 use std::collections::BTreeSet;
 
@@ -119,90 +120,6 @@ fn conditions(results: &Results) -> Vec<Block> {
     vec![Block::List(items)]
 }
 
-/// Where the first side is behind the second, and then each side that promises the same as another one behind
-/// that.
-fn standings(layout: &Layout, results: &Results) -> Vec<Block> {
-    let [first, second, ..] = layout.sides.as_slice() else { return Vec::new() };
-    let mut out = standing(layout, results, first, second, "");
-    for side in &layout.sides {
-        let equal = side.equals.as_ref().and_then(|name| layout.sides.iter().find(|side| side.name == *name));
-        if let Some(equal) = equal {
-            out.extend(standing(layout, results, side, equal, " at equal durability"));
-        }
-    }
-    out
-}
-
-/// Where one side is behind another, and where they don't differ.
-fn standing(layout: &Layout, results: &Results, first: &Side, second: &Side, condition: &str) -> Vec<Block> {
-    let (mut behind, mut same, mut ahead, mut too_few) = (Vec::new(), Vec::new(), 0, 0);
-    for (section, row) in layout.sections.iter().flat_map(|s| s.rows.iter().map(move |row| (s, row))) {
-        let (ours, theirs) = (owned(results, row, first), owned(results, row, second));
-        for name in stream_names(&ours) {
-            let throughput = !ours.iter().chain(&theirs).any(runs_at_a_rate);
-            let told = |figure: &&Figure| match figure.name {
-                "msg/s" => throughput,
-                name => name == "p99.9 ms",
-            };
-            for figure in FIGURES.iter().filter(told) {
-                let (Some(our), Some(their)) = (spread(&ours, &name, figure), spread(&theirs, &name, figure))
-                else {
-                    continue;
-                };
-                let verdict = Verdict::of(&their, &our);
-                let sentence = || {
-                    format!(
-                        "{}, {}{}: {} {} against {}",
-                        section.title,
-                        row.title,
-                        suffix(&ours, &name),
-                        figure.name,
-                        number(our.median),
-                        number(their.median)
-                    )
-                };
-                match (verdict, figure.more_is_better) {
-                    (Verdict::TooFewRuns, _) => too_few += 1,
-                    (Verdict::NoDifference, _) => same.push(sentence()),
-                    (Verdict::Higher, true) | (Verdict::Lower, false) => ahead += 1,
-                    (Verdict::Higher | Verdict::Lower, _) => behind.push(sentence()),
-                }
-            }
-        }
-    }
-    if behind.len() + same.len() + ahead + too_few == 0 {
-        return Vec::new();
-    }
-    let mut out = vec![Block::Heading(format!("Where {} loses{condition}", first.title))];
-    if too_few > 0 {
-        out.push(Block::Text(format!(
-            "{too_few} pairs of figures have fewer than {RUNS_NEEDED} rounds: nothing can be said of who is ahead in them."
-        )));
-    }
-    out.push(Block::Text(format!(
-        "Of the rest, over throughput and p99.9 of every row on both, {} is ahead in {ahead}, {} in {}, and {} show no difference: \
-         \"ahead\" means that every round is better than every round of the other.",
-        first.title,
-        second.title,
-        behind.len(),
-        same.len()
-    )));
-    if !behind.is_empty() {
-        out.push(Block::List(behind));
-    }
-    if !same.is_empty() {
-        out.push(Block::Text("No difference:".to_owned()));
-        out.push(Block::List(same));
-    }
-    out
-}
-
-/// Whether the run's messages were sent at a rate that it was told: then its throughput says nothing of the
-/// server. (A search for saturation is told none.)
-fn runs_at_a_rate(run: &RunResult) -> bool {
-    run.saturation.is_none() && run.streams.iter().any(|stream| stream.target_rate.is_some())
-}
-
 /// What is said of runs without a stream: of a search for saturation that ended where it began.
 fn no_knee(runs: &[RunResult]) -> String {
     let limits = runs.iter().filter_map(|run| run.saturation.as_ref()).map(|found| found.p99_limit_ms);
@@ -293,8 +210,7 @@ fn measure_table(row: &Row, layout: &Layout, results: &Results) -> Block {
         let found = results.measures(&row.name, &side.name);
         let mut cells = vec![row.title.clone(), side.title.clone()];
         for (name, _) in &row.figures {
-            let values: Vec<f64> = found.iter().filter_map(|known| known.values.get(name).copied()).collect();
-            cells.push(match Spread::of(&values) {
+            cells.push(match results.measured(&row.name, &side.name, name) {
                 Some(s) if s.runs < 2 => number(s.median),
                 Some(s) => format!("{} ({} to {})", number(s.median), number(s.min), number(s.max)),
                 None => match found.iter().find_map(|known| known.error.clone()) {
@@ -466,7 +382,6 @@ pub mod tests {
     use super::*;
     use crate::report_page_data::Measure;
     use crate::result::{Latency, SCHEMA};
-    use std::collections::BTreeMap;
 
     /// A run of that rate and 99th percentile.
     pub fn run(rate: f64, p99: f64) -> RunResult {
@@ -485,7 +400,8 @@ pub mod tests {
         }
     }
 
-    fn layout() -> Layout {
+    /// One row on two sides.
+    pub fn layout() -> Layout {
         let side = |name: &str| Side { name: name.to_owned(), title: name.to_uppercase(), equals: None };
         let sides = ["chronik", "kafka"];
         Layout {
@@ -511,7 +427,8 @@ pub mod tests {
         }
     }
 
-    fn results(name: &str, files: &[(&str, String)]) -> Results {
+    /// What a folder with these files holds.
+    pub fn results(name: &str, files: &[(&str, String)]) -> Results {
         let dir = std::env::temp_dir().join(format!("chronik-bench-{name}-{}", std::process::id()));
         std::fs::create_dir_all(&dir).unwrap();
         for (name, text) in files {
@@ -569,68 +486,11 @@ pub mod tests {
     }
 
     #[test]
-    fn where_it_loses_is_said_and_overlap_is_no_difference() {
-        let json = |rate, p99| serde_json::to_string(&run(rate, p99)).unwrap();
-        let mut files = Vec::new();
-        for (index, name) in ["a.chronik.1.json", "a.chronik.2.json", "a.chronik.3.json"].iter().enumerate() {
-            files.push((*name, json(100.0 + index as f64, 5.0)));
-        }
-        for (index, name) in ["a.kafka.1.json", "a.kafka.2.json", "a.kafka.3.json"].iter().enumerate() {
-            files.push((*name, json(200.0 + index as f64, 5.0)));
-        }
-        let blocks = blocks(&layout(), &results("losing", &files));
-        let lists: BTreeMap<usize, String> = blocks
-            .iter()
-            .enumerate()
-            .filter_map(|(index, block)| match block {
-                Block::List(items) => Some((index, items.join(";"))),
-                _ => None,
-            })
-            .collect();
-        let text: Vec<&String> = lists.values().collect();
-        assert_eq!(text[1], "One, acks=1: msg/s 101 against 201");
-        assert_eq!(text[2], "One, acks=1: p99.9 ms 10.0 against 10.0");
+    fn a_figure_is_the_median_of_its_rounds_with_their_range() {
+        let names = ["a.chronik.1.json", "a.chronik.2.json", "a.chronik.3.json"];
+        let rates = [100.0, 102.0, 101.0].map(|rate| serde_json::to_string(&run(rate, 5.0)).unwrap());
+        let files: Vec<_> = names.into_iter().zip(rates).collect();
+        let blocks = blocks(&layout(), &results("rounds", &files));
         assert!(rows(&blocks)[0].starts_with("acks=1|CHRONIK|101 (100 to 102)|"));
-    }
-
-    /// What is said of who is behind, heading by heading: three runs of each side, at `rates`.
-    fn lists(layout: &Layout, name: &str, rates: &[(&str, f64)], target_rate: Option<f64>) -> Vec<String> {
-        let files: Vec<(String, String)> = rates
-            .iter()
-            .flat_map(|(side, rate)| (1..=3).map(move |round| (side, *rate, round)))
-            .map(|(side, rate, round)| {
-                let mut made = run(rate + f64::from(round), 5.0);
-                made.streams[0].target_rate = target_rate;
-                (format!("a.{side}.{round}.json"), serde_json::to_string(&made).unwrap())
-            })
-            .collect();
-        let files: Vec<(&str, String)> =
-            files.iter().map(|(name, text)| (name.as_str(), text.clone())).collect();
-        let said = blocks(layout, &results(name, &files)).into_iter().filter_map(|block| match block {
-            Block::Heading(text) if text.starts_with("Where") => Some(text),
-            Block::List(items) if items[0].contains("against") => Some(items.join(";")),
-            _ => None,
-        });
-        said.collect()
-    }
-
-    #[test]
-    fn throughput_at_a_rate_that_was_asked_for_is_nobodys_merit() {
-        let rates = [("chronik", 100.0), ("kafka", 200.0)];
-        let said = lists(&layout(), "paced", &rates, Some(200.0));
-        assert_eq!(said, ["Where CHRONIK loses", "One, acks=1: p99.9 ms 10.0 against 10.0"]);
-    }
-
-    #[test]
-    fn a_side_that_promises_the_same_is_compared_apart() {
-        let mut layout = layout();
-        let equal = Side { name: "os".to_owned(), title: "OS".to_owned(), equals: Some("kafka".to_owned()) };
-        layout.sides.push(equal);
-        layout.sections[0].rows[0].sides.insert("os".to_owned(), String::new());
-        let said = lists(&layout, "equal", &[("chronik", 300.0), ("kafka", 200.0), ("os", 100.0)], None);
-        assert_eq!(said[0], "Where CHRONIK loses");
-        assert!(!said[1].contains("msg/s"), "{said:?}");
-        assert_eq!(said[2], "Where OS loses at equal durability");
-        assert_eq!(said[3], "One, acks=1: msg/s 102 against 202");
     }
 }

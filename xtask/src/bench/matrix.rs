@@ -646,11 +646,11 @@ impl Row {
             Kind::Greedy => &[
                 ("alone_ms", "p99 alone, ms"),
                 ("held_ms", "p99 with a quota, ms"),
-                ("held_times", "times as long"),
-                ("held_megabytes", "greedy MB/s"),
-                ("free_ms", "p99 without, ms"),
-                ("free_times", "times as long"),
-                ("free_megabytes", "greedy MB/s"),
+                ("held_times", "times as long with it"),
+                ("held_megabytes", "greedy MB/s with it"),
+                ("free_ms", "p99 without a quota, ms"),
+                ("free_times", "times as long without"),
+                ("free_megabytes", "greedy MB/s without"),
             ],
         }
     }

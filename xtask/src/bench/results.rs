@@ -197,6 +197,7 @@ fn row(row: &Row) -> Value {
             "remark": reference.remark,
         })
     });
+    let judged = row.figures().iter().filter_map(|(name, _)| Some((*name, is_more_better(name)?)));
     json!({
         "name": row.name,
         "title": row.title,
@@ -204,8 +205,17 @@ fn row(row: &Row) -> Value {
         "over_time": row.over_time,
         "sides": sides,
         "figures": row.figures(),
+        "more_is_better": judged.collect::<BTreeMap<_, _>>(),
         "reference": reference,
     })
+}
+
+/// Whether more of a measure's figure is better; `None` where it is only what was asked for.
+fn is_more_better(figure: &str) -> Option<bool> {
+    match figure {
+        "held_megabytes" | "handshakes_per_second" => None,
+        _ => Some(matches!(figure, "megabytes_per_second" | "most_per_second" | "free_megabytes")),
+    }
 }
 
 /// What an acknowledgement of this row says on a side.
