@@ -77,6 +77,7 @@ pub struct ProcessorWatch(Option<Ticks>);
 #[derive(Clone, Copy)]
 struct Ticks {
     idle: u64,
+    nice: u64,
     stolen: u64,
     all: u64,
 }
@@ -97,6 +98,7 @@ fn shares(before: Ticks, after: Ticks) -> Option<ProcessorTime> {
     let all = after.all.checked_sub(before.all).filter(|all| *all > 0)? as f64;
     Some(ProcessorTime {
         idle_share: after.idle.saturating_sub(before.idle) as f64 / all,
+        nice_share: after.nice.saturating_sub(before.nice) as f64 / all,
         stolen_share: after.stolen.saturating_sub(before.stolen) as f64 / all,
     })
 }
@@ -112,8 +114,8 @@ fn ticks(stat: &str) -> Option<Ticks> {
         .map_while(|field| field.parse().ok())
         .collect();
     // user, nice, system, idle, iowait, irq, softirq, steal
-    let idle = fields.get(1)? + fields.get(3)? + fields.get(4)?;
-    Some(Ticks { idle, stolen: *fields.get(7)?, all: fields.iter().sum() })
+    let idle = fields.get(3)? + fields.get(4)?;
+    Some(Ticks { idle, nice: *fields.get(1)?, stolen: *fields.get(7)?, all: fields.iter().sum() })
 }
 
 /// A time of day as `2026-11-25T03:10:00Z`.
@@ -155,7 +157,7 @@ mod tests {
         let before = ticks("cpu  100 0 50 800 50 0 0 10 0 0\ncpu0 1 1 1 1 1 1 1 1 0 0\n").unwrap();
         let after = ticks("cpu  140 5 70 810 55 0 5 25 9 9\n").unwrap();
         let time = shares(before, after).unwrap();
-        assert_eq!((time.idle_share, time.stolen_share), (0.2, 0.15));
+        assert_eq!((time.idle_share, time.nice_share, time.stolen_share), (0.15, 0.05, 0.15));
         assert_eq!(shares(after, after), None);
         assert!(ticks("cpu  100 0 50\n").is_none(), "an older kernel");
     }

@@ -127,8 +127,11 @@ pub struct DiskFlush {
 /// Shares of all cores' time, 0 to 1.
 #[derive(Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq)]
 pub struct ProcessorTime {
-    /// Nothing was to be done, or only work of low priority (`nice`), which gives way.
+    /// Nothing was to be done.
     pub idle_share: f64,
+    /// Work of low priority (`nice`) was done, which gives way to other work.
+    #[serde(default)]
+    pub nice_share: f64,
     /// A virtual machine had something to do and its host did not let it run (`steal` in `/proc/stat`).
     pub stolen_share: f64,
 }

@@ -116,7 +116,8 @@ pub fn judge_client(found: &mut Found, measured: bool) {
             stolen * 100.0
         ));
     }
-    if let Some(idle) = found.processor_time.map(|time| time.idle_share).filter(|share| *share < IDLE) {
+    let busy = found.processor_time.filter(|time| time.idle_share + time.nice_share < IDLE);
+    if let Some(idle) = busy.map(|time| time.idle_share) {
         found.warnings.push(format!(
             "this machine was busy all the time ({:.0} % idle), {:.2} cores with this tool: more could not show",
             idle * 100.0,
@@ -182,13 +183,13 @@ mod tests {
             sender_lag_p99_ms: Some(7.0),
             ..Stream::default()
         });
-        found.processor_time = Some(ProcessorTime { idle_share: 0.01, stolen_share: 0.02 });
+        found.processor_time = Some(ProcessorTime { idle_share: 0.01, nice_share: 0.0, stolen_share: 0.02 });
         judge_client(&mut found, true);
         let all = found.warnings.join("\n");
         assert_eq!(found.warnings.len(), 4, "{all}");
         assert!(all.contains("STOOD STILL") && all.contains("2.0 %"), "{all}");
         assert!(all.contains("THE CLIENT WAS THE BOTTLENECK") && all.contains("7.0 ms late"), "{all}");
-        let time = ProcessorTime { idle_share: 0.5, stolen_share: 0.001 };
+        let time = ProcessorTime { idle_share: 0.0, nice_share: 0.5, stolen_share: 0.001 };
         let mut idle = Found { processor_time: Some(time), ..Found::default() };
         judge_client(&mut idle, true);
         assert!(idle.warnings.is_empty());

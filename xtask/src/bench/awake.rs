@@ -34,7 +34,7 @@ fn give_way(core: u32) -> Result<()> {
     let path = std::fs::read_link("/proc/thread-self")?;
     let thread = path.file_name().context("/proc/thread-self names no thread")?;
     shell::output(Command::new("taskset").args(["--cpu-list", "--pid", &core.to_string()]).arg(thread))?;
-    // So that its time counts as `nice` in /proc/stat, which chronik-bench takes for idle.
+    // So that its time counts as `nice` in /proc/stat, and chronik-bench does not take the machine for busy.
     shell::output(Command::new("renice").args(["-n", "19", "-p"]).arg(thread))?;
     shell::output(Command::new("chrt").args(["--idle", "--pid", "0"]).arg(thread)).map(drop)
 }
