@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// Figures since the start, and what is in memory now.
 #[derive(Debug, Default)]
 pub(crate) struct LogCounters {
-    pub(crate) appended_bytes: AtomicU64,
     pub(crate) journal_bytes: AtomicU64,
     pub(crate) segment_bytes: AtomicU64,
     pub(crate) checkpoint_bytes: AtomicU64,

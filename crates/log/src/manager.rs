@@ -153,7 +153,7 @@ impl LogManager {
         let c = &self.house.shared.counters;
         let get = |n: &AtomicU64| n.load(Ordering::Relaxed);
         LogStats {
-            appended_bytes: get(&c.appended_bytes),
+            appended_bytes: self.house.shared.queue.appended_bytes(),
             journal_bytes: get(&c.journal_bytes),
             segment_bytes: get(&c.segment_bytes),
             checkpoint_bytes: get(&c.checkpoint_bytes),

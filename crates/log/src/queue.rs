@@ -164,6 +164,8 @@ struct Collecting<P> {
     next_slot: u32,
     next_group: u64,
     sequence: u64,
+    /// Bytes of all batches so far. Counted here, an append writes no other line that all threads share.
+    batch_bytes: u64,
     writer_waits: bool,
     stop: bool,
 }
@@ -193,6 +195,7 @@ impl<P> Queue<P> {
                 next_slot: 0,
                 next_group: 2,
                 sequence: 0,
+                batch_bytes: 0,
                 writer_waits: false,
                 stop: false,
             }),
@@ -205,6 +208,11 @@ impl<P> Queue<P> {
     /// Entries ever queued.
     pub(crate) fn appended(&self) -> u64 {
         self.appended.load(Ordering::Acquire)
+    }
+
+    /// Bytes of batches ever queued.
+    pub(crate) fn appended_bytes(&self) -> u64 {
+        self.collecting.hold().batch_bytes
     }
 
     /// Bytes of memory that wait to be written.
@@ -245,6 +253,7 @@ impl<P> Queue<P> {
             Item::Batch { header, bytes, place, way } => {
                 memory += bytes.len();
                 collecting.batch(part, slot, header, bytes, *place, *way);
+                collecting.batch_bytes += bytes.len() as u64;
                 collecting.group.batch_bytes += bytes.len() as u64;
                 collecting.group.records += u64::from(header.record_count.unsigned_abs());
             }

@@ -60,7 +60,7 @@ impl Housekeeping {
     pub(super) fn spill_busy(&self) {
         let Some(mut looked_at) = self.busy_looked_at.try_hold() else { return };
         let (counters, limit) = (&self.shared.counters, self.journal.memory_limit());
-        let appended = counters.appended_bytes.load(Ordering::Relaxed);
+        let appended = self.shared.queue.appended_bytes();
         let unspilled = counters.unspilled.load(Ordering::Relaxed);
         let has_news = appended.saturating_sub(*looked_at) >= limit / 8;
         // Producers that leave the pass no time have to wait for it after all.

@@ -9,7 +9,6 @@ use chronik_records::{Batch, BatchHeader, TimestampType};
 
 use super::transactions::marker_in;
 use super::{LogState, PartitionLog};
-use crate::counters::count;
 use crate::error::{AppendError, OffsetOutOfRange};
 use crate::producers::Verdict;
 use crate::producers::guards::VerificationGuard;
@@ -247,7 +246,6 @@ impl PartitionLog {
         }
         self.log_end.store(state.end, Ordering::Release);
         self.size.fetch_add(size, Ordering::Relaxed);
-        count(&self.shared.counters.appended_bytes, size);
         Ok(())
     }
 }
