@@ -109,7 +109,7 @@ fn page(layout: &Layout, blocks: &[Block]) -> String {
         .iter()
         .map(|block| match block {
             Block::Heading(text) => Part::Heading(text.clone()),
-            Block::Text(text) | Block::Code(text) => Part::Text(text.replace('`', "")),
+            Block::Text(text) | Block::Code(text) => Part::Text(text.replace('`', "").replace("**", "")),
             Block::List(items) => Part::List(items.clone()),
             Block::Picture { svg, .. } => Part::Picture(svg.clone()),
             Block::Table { columns, rows } => Part::Table { columns: columns.clone(), rows: rows.clone() },
