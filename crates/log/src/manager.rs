@@ -297,6 +297,13 @@ pub(crate) mod tests {
         (folder, manager, log)
     }
 
+    /// Appends one record of `size` bytes.
+    pub(crate) fn append(log: &Arc<PartitionLog>, size: usize) {
+        let mut batch = BatchBuilder::new(BatchOptions::default());
+        batch.append(1, None, Some(&vec![7; size]), &[]).unwrap();
+        log.append_leader(batch.finish().unwrap(), 0, 0).unwrap();
+    }
+
     /// A log whose only batch is in its segment, and not in the index: as after a cut that failed before it
     /// made the index again.
     fn a_log_without_index() -> (tempfile::TempDir, Arc<LogManager>, Arc<PartitionLog>) {

@@ -164,7 +164,7 @@ struct Collecting<P> {
     next_slot: u32,
     next_group: u64,
     sequence: u64,
-    /// Bytes of all batches so far. Counted here, an append writes no other line that all threads share.
+    /// Bytes of all batches so far. It is under this lock so that appends share no further cache line.
     batch_bytes: u64,
     writer_waits: bool,
     stop: bool,

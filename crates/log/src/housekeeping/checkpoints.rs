@@ -175,22 +175,14 @@ impl Housekeeping {
 mod tests {
     use std::time::{Duration, Instant};
 
-    use chronik_records::{BatchBuilder, BatchOptions};
-
     use super::*;
-    use crate::manager::tests::a_log;
-
-    fn append(log: &Arc<PartitionLog>) {
-        let mut batch = BatchBuilder::new(BatchOptions::default());
-        batch.append(1, None, Some(b"value"), &[]).unwrap();
-        log.append_leader(batch.finish().unwrap(), 0, 0).unwrap();
-    }
+    use crate::manager::tests::{a_log, append};
 
     /// A replica may be moved away while its log is cut.
     #[test]
     fn nothing_is_flushed_of_a_deleted_log_whose_folder_may_go_at_any_moment() {
         let (_folder, manager, log) = a_log();
-        append(&log);
+        append(&log, 5);
         assert!(manager.house.journal.write_and_wait());
         log.spill().unwrap();
         log.delete();
@@ -205,7 +197,7 @@ mod tests {
         let log = |partition| {
             let key = PartitionKey { partition, ..first.key() };
             let log = manager.create_partition(key, Arc::default()).unwrap();
-            (0..2).for_each(|_| append(&log));
+            (0..2).for_each(|_| append(&log, 5));
             log
         };
         let logs: Vec<_> = (1..=6).map(log).collect();
@@ -239,7 +231,7 @@ mod tests {
     #[test]
     fn what_no_segment_has_is_cut_while_a_checkpoint_is_made() {
         let (_folder, manager, log) = a_log();
-        (0..3).for_each(|_| append(&log));
+        (0..3).for_each(|_| append(&log, 5));
         std::thread::scope(|scope| {
             let _held = manager.house.checkpoint.hold();
             let cut = scope.spawn(|| log.truncate_quickly(1).unwrap());

@@ -8,7 +8,7 @@ use crate::disk::is_full;
 use crate::partition::PartitionLog;
 use crate::sync::Lock;
 
-/// In a pass over many logs, the busy ones are looked after each time that so many others are done.
+/// A pass over many logs looks for busy ones after every so many.
 pub(super) const BETWEEN_LOOKS: usize = 32;
 
 impl Housekeeping {
@@ -55,15 +55,15 @@ impl Housekeeping {
         }
     }
 
-    /// Moves out of turn what the logs hold that have much more in memory than the others. A pass over thousands of logs
-    /// takes seconds. Meanwhile a few busy ones would fill the memory, and every connection would stop reading.
+    /// Spills, out of turn, the logs that hold more than twice the average. A pass over thousands of logs takes
+    /// seconds. Meanwhile a few busy ones would fill the memory, and every connection would stop reading.
     pub(super) fn spill_busy(&self) {
         let Some(mut looked_at) = self.busy_looked_at.try_hold() else { return };
         let (counters, limit) = (&self.shared.counters, self.journal.memory_limit());
         let appended = self.shared.queue.appended_bytes();
         let unspilled = counters.unspilled.load(Ordering::Relaxed);
         let has_news = appended.saturating_sub(*looked_at) >= limit / 8;
-        // Producers that leave the pass no time have to wait for it after all.
+        // Once a checkpoint is overdue the pass comes first, or the journal would grow without limit.
         if unspilled <= limit / 2 || !has_news || self.journal.is_checkpoint_overdue() {
             return;
         }
@@ -100,17 +100,9 @@ impl Housekeeping {
 
 #[cfg(test)]
 mod tests {
-    use chronik_records::{BatchBuilder, BatchOptions};
-
     use super::*;
     use crate::ids::PartitionKey;
-    use crate::manager::tests::a_log;
-
-    fn append(log: &Arc<PartitionLog>, size: usize) {
-        let mut batch = BatchBuilder::new(BatchOptions::default());
-        batch.append(1, None, Some(&vec![7; size]), &[]).unwrap();
-        log.append_leader(batch.finish().unwrap(), 0, 0).unwrap();
-    }
+    use crate::manager::tests::{a_log, append};
 
     /// `pass` goes through some logs, and ends before it comes to a quiet one and a busy one.
     fn the_busy_log_goes_out_of_turn(pass: impl Fn(&Housekeeping, &[Arc<PartitionLog>])) {

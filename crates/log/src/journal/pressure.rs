@@ -37,8 +37,7 @@ impl Journal {
         pressed
     }
 
-    /// True while so much is queued that who brings records in bulk should wait for the next write, for the sake of
-    /// neighbours.
+    /// True while much is queued and neighbours are expected. Bulk then waits for the next write.
     pub(crate) fn has_backlog(&self) -> bool {
         let is_behind = || self.shared.queue.bytes() > BACKLOG_BYTES && self.takes_writes();
         if !is_behind() || !self.neighbours.are_expected(self.shared.clock.monotonic_ms()) {
@@ -57,8 +56,9 @@ impl Journal {
         };
         let of_memory = ends(&self.pressed, self.waiting());
         let of_copies = ends(&self.copy_pressed, self.flush.copied_bytes());
-        // However much is left: else those who bring little at a time could keep the others waiting for ever.
-        let of_backlog = ends(&self.backlog_pressed, 0);
+        // Bulk goes on however much is still queued. Small writes could otherwise keep it waiting for ever.
+        let of_backlog =
+            self.backlog_pressed.load(Ordering::SeqCst) && self.backlog_pressed.swap(false, Ordering::SeqCst);
         if of_memory || of_copies || of_backlog {
             self.listener.on_pressure_relieved();
         }

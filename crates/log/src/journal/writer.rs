@@ -43,8 +43,8 @@ const MARK: usize = ENTRY_HEADER + 8;
 
 /// A write of one of these that takes so many milliseconds is slow, and the next ones may be so for a while.
 const SLOW_MS: u64 = 3;
-/// They are left to the writer for so many times what it took, up to a limit. A write that took only a little longer
-/// has mostly waited for a processor, and each one that is handed over wakes another thread.
+/// The writer then does them for so many times as long as the slow one took, up to a limit. Each wakes its thread, so
+/// a short delay, which is mostly a wait for a processor, should not count for long.
 const SLOW_FOR_TIMES: u64 = 20;
 const SLOW_FOR_MAX_MS: u64 = 1_000;
 
@@ -181,7 +181,7 @@ impl Journal {
         (made + 1).min(FILES_PER_CHECKPOINT) * self.storage.journal_file_bytes(&self.shared.options)
     }
 
-    /// Whether twice as much was written since the last checkpoint began as ever lies between two that come in time.
+    /// Whether twice the usual limit was written since the last checkpoint began.
     pub(crate) fn is_checkpoint_overdue(&self) -> bool {
         let most = FILES_PER_CHECKPOINT * self.storage.journal_file_bytes(&self.shared.options);
         self.replay_since_checkpoint.load(Ordering::Relaxed) > 2 * most
