@@ -403,6 +403,17 @@ node_settings! {
     http_request_max_bytes: usize = "http.request.max.bytes", Kind::int_from(1024), Bytes, Some("64KiB"), AtStart, Http;
     /// HTTP connections at once; further ones are answered with 503 and closed.
     http_max_connections: usize = "http.max.connections", Kind::int_from(1), None, Some("1000"), AtStart, Http;
+    /// HTTP requests that one principal may have in progress on a node, event streams included. Further ones get
+    /// 429. Does not apply to listeners without authentication.
+    http_max_requests_per_principal: usize = "http.max.requests.per.principal", Kind::int_from(1), None, Some("250"), AtStart, Http;
+    /// REST proxy consumer instances on a node. Creating another one gets 503.
+    http_max_consumers: usize = "http.max.consumers", Kind::int_from(1), None, Some("1000"), AtStart, Http;
+    /// REST proxy consumer instances of one principal on a node. Creating another one gets 429. Does not apply to
+    /// listeners without authentication.
+    http_max_consumers_per_principal: usize = "http.max.consumers.per.principal", Kind::int_from(1), None, Some("250"), AtStart, Http;
+    /// Size of all registered schema versions at which the schema registry rejects new ones. Every node keeps them in
+    /// memory. Soft-deleted versions count until they are deleted permanently.
+    schema_registry_max_bytes: usize = "schema.registry.max.bytes", Kind::Long { min: 1 << 10, max: 1 << 40 }, Bytes, Some("256MiB"), AtStart, Http;
 
     /// Metrics by partition, or by partition and follower, on the page at most, of each name; where there are
     /// more, those that are furthest behind. 0 leaves them out; their sums stay.
