@@ -157,6 +157,10 @@ node_settings! {
 
     /// The largest request in bytes; a larger one closes its connection.
     socket_request_max_bytes: usize = "socket.request.max.bytes", Kind::int_from(1024), Bytes, Some("100MiB"), AtStart, Limits;
+    /// The most topics, partitions, groups and other array elements in one request; a request with more closes
+    /// its connection. Each takes up to about 600 bytes of memory while the request is handled. Keep it above
+    /// twice `max.partitions.per.node`, so that a request can name every topic and partition.
+    request_max_elements: usize = "request.max.elements", Kind::int_from(1000), None, Some("250000"), AtStart, Limits;
     /// Connections at once; further ones are closed at once.
     max_connections: usize = "max.connections", Kind::int_from(1), None, Some("100000"), AtStart, Limits;
     /// Connections at once from one address; further ones are closed at once.
