@@ -147,6 +147,9 @@ impl Settings {
             }
             match settings().iter().find(|setting| setting.variable() == *variable) {
                 Some(setting) => loaded.read(setting, text, Source::Environment, &mut errors),
+                None if is_service_link(variable, text) => {
+                    loaded.ignored_variables.push(IgnoredVariable { name: variable.clone(), near: None });
+                }
                 None if let Some((listener, setting)) = listener_settings::find_variable(variable) => {
                     loaded.read_own(listener, setting, text, Source::Environment, &mut errors);
                 }
@@ -181,6 +184,28 @@ impl Settings {
     /// programs use such names too: Kubernetes does for a service that is called chronik.
     pub fn ignored_variables(&self) -> &[IgnoredVariable] {
         &self.ignored_variables
+    }
+
+    /// Replaces the value of each setting that names a file or a directory with what `rewrite` returns for it.
+    ///
+    /// # Errors
+    /// The errors of `rewrite`, each with its setting.
+    pub fn rewrite_paths(
+        &mut self,
+        rewrite: impl Fn(&str) -> Result<String, String>,
+    ) -> Result<(), ConfigErrors> {
+        let of_node = settings().iter().zip(&mut self.layers);
+        let of_node = of_node.filter_map(|(setting, layers)| Some((setting, layers.first_mut()?)));
+        let of_listeners = self.of_listeners.iter_mut().map(|own| (own.setting, &mut own.layer));
+        let mut errors = Vec::new();
+        for (setting, layer) in of_node.chain(of_listeners).filter(|(setting, _)| is_path(setting)) {
+            let Value::Text(path) = &mut layer.value else { continue };
+            match rewrite(path) {
+                Ok(rewritten) => *path = rewritten,
+                Err(problem) => errors.push(ConfigError::bad_value(setting, path, &layer.source, &problem)),
+            }
+        }
+        if errors.is_empty() { Ok(()) } else { Err(ConfigErrors(errors)) }
     }
 
     /// Settings given as flags: for tests and tools.
@@ -344,6 +369,26 @@ impl Settings {
     }
 }
 
+/// Whether a setting names a file or a directory.
+fn is_path(setting: &Setting) -> bool {
+    matches!(setting.name, "tls.certificate" | "tls.key")
+        || [".dir", ".file", ".location"].iter().any(|suffix| setting.name.ends_with(suffix))
+}
+
+/// Whether Kubernetes injects this variable for a Service: `NAME_SERVICE_HOST`, `NAME_SERVICE_PORT[_PORTNAME]`,
+/// `NAME_PORT=tcp://…` or `NAME_PORT_9092_TCP[_…]`.
+fn is_service_link(variable: &str, value: &str) -> bool {
+    let is_protocol =
+        |word: &str| ["tcp", "udp", "sctp"].iter().any(|known| word.eq_ignore_ascii_case(known));
+    let words: Vec<&str> = variable.split('_').collect();
+    let is_port = |three: &[&str]| matches!(three, ["PORT", number, protocol] if number.parse::<u16>().is_ok() && is_protocol(protocol));
+    words.ends_with(&["SERVICE", "HOST"])
+        || words.windows(2).any(|two| two == ["SERVICE", "PORT"])
+        || words.ends_with(&["PORT"])
+            && value.split_once("://").is_some_and(|(scheme, _)| is_protocol(scheme))
+        || words.windows(3).any(is_port)
+}
+
 /// Reads a value, and checks what its type alone doesn't say.
 fn read_value(setting: &Setting, text: &str, style: Style) -> Result<Value, String> {
     let value = value::parse(setting.kind, setting.unit, text, style)?;
@@ -450,6 +495,42 @@ mod tests {
         let listed = sources(&[], &[], "[replication]\nfollowers = [\"a:1\", \"b:2\"]\n");
         let followers = NodeConfig::from_settings(&Settings::load(&listed).unwrap()).replication_followers;
         assert_eq!(followers.iter().map(ToString::to_string).collect::<Vec<_>>(), ["a:1", "b:2"]);
+    }
+
+    #[test]
+    fn no_kubernetes_service_stops_the_start() {
+        // Services that are named after the first word of a setting, such as chronik-http.
+        let prefix = |setting: &Setting| setting.variable().split('_').take(2).collect::<Vec<_>>().join("_");
+        let prefixes: std::collections::BTreeSet<String> = settings().iter().map(prefix).collect();
+        let injected = [
+            ("SERVICE_HOST", "10.0.0.1"),
+            ("SERVICE_PORT", "9092"),
+            ("SERVICE_PORT_KAFKA", "9092"),
+            ("PORT", "tcp://10.0.0.1:9092"),
+            ("PORT_9092_TCP", "tcp://10.0.0.1:9092"),
+            ("PORT_9092_TCP_PROTO", "tcp"),
+            ("PORT_9092_TCP_PORT", "9092"),
+            ("PORT_9092_TCP_ADDR", "10.0.0.1"),
+        ];
+        let variables =
+            |prefix: String| injected.map(|(name, value)| (format!("{prefix}_{name}"), value.to_owned()));
+        let environment = prefixes.into_iter().flat_map(variables).collect();
+        let loaded = Settings::load(&Sources { environment, ..Sources::default() }).unwrap();
+        assert!(loaded.effective().all(|(_, _, source)| *source == Source::Default));
+        assert!(errors(&[], &[("CHRONIK_HTTP_PORT", "8080")], "").contains("is not a setting"));
+    }
+
+    #[test]
+    fn paths_are_rewritten_and_other_texts_are_not() {
+        let file = "data.dir = \"a\"\nbroker.rack = \"b\"\nlisteners = \"SSL://h:1\"\n\
+                    listener.name.ssl.tls.certificate = \"c\"";
+        let mut loaded = Settings::load(&sources(&[], &[], file)).unwrap();
+        loaded.rewrite_paths(|path| Ok(format!("/home/{path}"))).unwrap();
+        let config = loaded.config_of(&loaded.listeners()[0]);
+        assert_eq!((&*config.data_dir, config.tls_certificate.as_deref()), ("/home/a", Some("/home/c")));
+        assert_eq!(loaded.get("broker.rack").unwrap().to_string(), "b");
+        let error = loaded.rewrite_paths(|_| Err("no".to_owned())).unwrap_err().to_string();
+        assert!(error.starts_with("data.dir = \"/home/a\" (chronik.toml:1): no"), "{error}");
     }
 
     #[test]
