@@ -69,6 +69,7 @@
 //! those who connect.
 
 mod bearer;
+mod ecdsa;
 mod password;
 mod proven;
 mod random;

@@ -1,18 +1,18 @@
 //! Bearer tokens (JWT) of an identity provider, checked as Kafka does (KIP-768).
 
 mod claims;
+mod jws;
 mod keys;
-mod ring_provider;
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use chronik_access::Principal;
 use chronik_base::Timestamp;
-use jsonwebtoken::errors::ErrorKind;
 
 pub use keys::KeysProblem;
 
 use crate::shown::shown;
+use jws::Token;
 use keys::Keys;
 
 /// What a token must say. The names of Kafka's settings begin with `sasl.oauthbearer.`.
@@ -86,7 +86,7 @@ pub struct Bearers {
 
 #[derive(Debug, Default)]
 struct State {
-    keys: Keys,
+    keys: Arc<Keys>,
     /// When the keys came.
     fetched_ms: Option<Timestamp>,
     /// When they were last asked for.
@@ -98,7 +98,6 @@ struct State {
 impl Bearers {
     /// Takes no token before it has keys.
     pub fn new(rules: BearerRules) -> Self {
-        ring_provider::install();
         Self { rules, state: Mutex::default() }
     }
 
@@ -125,7 +124,7 @@ impl Bearers {
 
     /// Takes the content of a JWKS file or URL. If it is not good, the old keys stay.
     pub fn set_keys(&self, jwks: &str, now_ms: Timestamp) -> Result<(), KeysProblem> {
-        let keys = Keys::parse(jwks)?;
+        let keys = Arc::new(Keys::parse(jwks)?);
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         *state = State { keys, fetched_ms: Some(now_ms), asked_ms: Some(now_ms), unknown_key: false };
         Ok(())
@@ -133,34 +132,21 @@ impl Bearers {
 
     /// Whose token this is.
     pub fn check(&self, token: &str, now_ms: Timestamp) -> Result<Bearer, BearerProblem> {
-        let header = jsonwebtoken::decode_header(token).map_err(|error| malformed(error.kind()))?;
-        let keys = {
-            let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-            let keys = state.keys.fitting(&header);
-            state.unknown_key |= keys.is_empty();
-            keys
-        };
-        if keys.is_empty() {
-            let id = shown(header.kid.as_deref().unwrap_or_default());
-            let algorithm = header.alg;
-            return Err(BearerProblem::new(format!(
-                "the token is signed with a key that is not known (kid {id}, {algorithm:?})"
-            )));
+        let token = Token::parse(token)?;
+        let keys = self.state.lock().unwrap_or_else(PoisonError::into_inner).keys.clone();
+        if keys.candidates(&token).next().is_none() {
+            self.state.lock().unwrap_or_else(PoisonError::into_inner).unknown_key = true;
+            let id = token.key_id.as_deref().unwrap_or_default();
+            return Err(BearerProblem::new(match keys.problem_of(id) {
+                Some(problem) => format!("the token is signed with a key that can't be used: {problem}"),
+                None => format!(
+                    "the token is signed with a key that is not known (kid {}, {})",
+                    shown(id),
+                    token.algorithm_name
+                ),
+            }));
         }
-        let mut problem = None;
-        for key in keys {
-            match key.open(token, header.alg) {
-                Ok(claims) => return claims::check(&claims, &self.rules, now_ms),
-                Err(error) => problem = Some(malformed(error.kind())),
-            }
-        }
-        Err(problem.unwrap_or_else(|| malformed(&ErrorKind::InvalidToken)))
+        let claims = token.verify(keys.candidates(&token))?;
+        claims::check(&claims, &self.rules, now_ms)
     }
-}
-
-fn malformed(kind: &ErrorKind) -> BearerProblem {
-    BearerProblem::new(match kind {
-        ErrorKind::InvalidSignature => "the token's signature is not right",
-        _ => "the token is no JWT that is signed with a known algorithm",
-    })
 }

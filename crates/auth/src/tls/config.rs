@@ -8,11 +8,12 @@ use rustls::crypto::ring::{self, kx_group};
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion};
 
+use super::certificate::NO_HOST_NAME;
 use super::verifier::{Clients, Servers};
 use super::{
     ClientAuth, ClientTls, Loaded, Protocols, ServerConfigs, ServerTls, Source, TlsError, TlsSettings,
 };
-use super::{groups, identity, trust};
+use super::{algorithms, groups, identity, trust};
 
 impl TlsSettings for ServerTls {
     type Config = ServerConfigs;
@@ -20,6 +21,9 @@ impl TlsSettings for ServerTls {
     fn load(&self, now_ms: Timestamp) -> Result<Loaded<ServerConfigs>, TlsError> {
         let (provider, versions) = spoken(&self.protocols)?;
         let mut shown = identity::load(&self.identity, &provider, now_ms)?;
+        if shown.is_version_1 {
+            shown.warnings.push(format!("{}: {NO_HOST_NAME}", self.identity.certificate));
+        }
         let clients = match (self.client_auth, &self.trust) {
             (ClientAuth::None, _) => None,
             (_, None) => {
@@ -136,7 +140,8 @@ fn spoken(
 pub(super) fn provider() -> CryptoProvider {
     // Clients begin with the first one.
     let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
-    CryptoProvider { kx_groups, ..ring::default_provider() }
+    let signature_verification_algorithms = algorithms::for_verification();
+    CryptoProvider { kx_groups, signature_verification_algorithms, ..ring::default_provider() }
 }
 
 /// As the registry of TLS names it, and Java.

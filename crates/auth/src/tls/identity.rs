@@ -6,13 +6,12 @@ use chronik_base::Timestamp;
 use rustls::crypto::CryptoProvider;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
-use super::certificate::{is_first_version, is_for, is_self_signed};
-use super::store::{Passwords, open};
-use super::{CertificateDates, Identity, TlsError, ec_key};
+use super::certificate::{NEW_KEY, is_first_version, is_for, is_self_signed, unsupported_key};
+use super::store::{Purpose, open};
+use super::{CertificateDates, Identity, TlsError, algorithms, ec_key};
 
-/// What is to be done about a certificate that Kafka's Java clients take, and ours don't.
-pub(super) const FIRST_VERSION: &str = "the certificate is of the first version of X.509, which nodes of Chronik refuse. \
-     Sign it again with extensions: openssl x509 -req -extfile …";
+/// The largest RSA key that ring signs with.
+const MAX_RSA_BITS: usize = 4096;
 
 /// What others are shown, and what is worth knowing about it.
 pub(super) struct Shown {
@@ -21,6 +20,8 @@ pub(super) struct Shown {
     pub(super) warnings: Vec<String>,
     /// Why the certificate itself is not valid now.
     pub(super) invalid: Option<TlsError>,
+    /// Whether the certificate is X.509 v1.
+    pub(super) is_version_1: bool,
 }
 
 pub(super) fn load(
@@ -28,13 +29,15 @@ pub(super) fn load(
     provider: &CryptoProvider,
     now_ms: Timestamp,
 ) -> Result<Shown, TlsError> {
-    let passwords =
-        Passwords { store: identity.store_password.as_ref(), key: identity.key_password.as_ref() };
+    let purpose = Purpose::Identity {
+        store_password: identity.store_password.as_ref(),
+        key_password: identity.key_password.as_ref(),
+    };
     let source = &identity.certificate;
-    let mut contents = open(source, passwords)?;
+    let mut contents = open(source, purpose)?;
     let key_source = identity.key.as_ref().unwrap_or(source);
     if identity.key.is_some() {
-        contents.key = open(key_source, passwords)?.key;
+        contents.key = open(key_source, purpose)?.key;
     }
     let key = contents.key.ok_or_else(|| {
         TlsError::new(
@@ -62,14 +65,14 @@ pub(super) fn load(
             "{source}: the certificate of {subject} is signed by itself, so only those can connect who have it in their trust store"
         ));
     }
-    if is_first_version(leaf) {
-        warnings.push(format!("{source}: {FIRST_VERSION}"));
-    }
-    let key = ec_key::whole(key, leaf);
-    let key = provider.key_provider.load_private_key(key).map_err(|error| {
-        let problem = format!(
-            "the key can't be used ({error}). Take RSA with 2048 bits or more, ECDSA with P-256 or P-384, or Ed25519"
-        );
+    let is_version_1 = is_first_version(leaf);
+    let key = algorithms::signing_key(ec_key::whole(key, leaf), provider).ok_or_else(|| {
+        let problem = match unsupported_key(leaf, MAX_RSA_BITS) {
+            Some(kind) => format!("the key type is not supported ({kind}). {NEW_KEY}"),
+            None => format!(
+                "the key is damaged, has unsupported parameters, or does not belong to the first certificate in {source}. {NEW_KEY}"
+            ),
+        };
         TlsError::new(key_source, problem)
     })?;
     // `CertifiedKey::keys_match` would refuse certificates of the first version.
@@ -80,5 +83,11 @@ pub(super) fn load(
         return Err(TlsError::new(key_source, problem));
     }
     let key = CertifiedKey::new(contents.chain, key);
-    Ok(Shown { resolver: Arc::new(SingleCertAndKey::from(key)), certificates, warnings, invalid })
+    Ok(Shown {
+        resolver: Arc::new(SingleCertAndKey::from(key)),
+        certificates,
+        warnings,
+        invalid,
+        is_version_1,
+    })
 }

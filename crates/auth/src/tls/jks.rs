@@ -1,23 +1,46 @@
-//! JKS stores, the form of Java before version 9.
+//! JKS stores, Java's default before version 9. JCEKS stores have the same layout, and other key encryption.
 
 use jks::{KeyStore, KeyStoreError, KeyStoreOptions};
 use ring::digest;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 
-use super::store::{Contents, Passwords};
+use super::store::{Contents, Purpose};
 
-/// What they begin with.
-pub(super) const MAGIC: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
+const JKS: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
+const JCEKS: [u8; 4] = [0xce; 4];
 
 /// Java mixes this into the checksum.
 const WHITENER: &[u8] = b"Mighty Aphrodite";
 
-pub(super) fn open(bytes: &[u8], passwords: Passwords<'_>) -> Result<Contents, String> {
-    let password = passwords
-        .store
-        .ok_or("is a JKS store. Give its password (ssl.keystore.password, ssl.truststore.password)")?;
-    let Some(body) = intact(bytes, password.expose()) else {
-        return Err("is a JKS store, and the password is not right, or the file is damaged".to_owned());
+const CONVERT: &str =
+    "Convert it: keytool -importkeystore -srckeystore OLD -destkeystore NEW -deststoretype PKCS12";
+
+pub(super) fn is_jks(bytes: &[u8]) -> bool {
+    bytes.starts_with(&JKS) || bytes.starts_with(&JCEKS)
+}
+
+pub(super) fn open(bytes: &[u8], purpose: Purpose<'_>) -> Result<Contents, String> {
+    let is_jceks = bytes.starts_with(&JCEKS);
+    let format = if is_jceks { "JCEKS" } else { "JKS" };
+    let unreadable = || match is_jceks {
+        true => format!("is a JCEKS store that contains keys, or is damaged. {CONVERT}"),
+        false => "is a JKS store that is truncated or damaged. Copy it again".to_owned(),
+    };
+    let (body, checksum) = bytes.split_last_chunk::<20>().ok_or_else(unreadable)?;
+    // As in Java, the password only protects the integrity of a store, which is not checked without it.
+    if purpose.store_password().is_some_and(|password| sum(body, password.expose()) != checksum) {
+        return Err(format!("is a {format} store, and the password is not right, or the file is damaged"));
+    }
+    let trusted = certificates(body).ok_or_else(unreadable)?;
+    let mut contents = Contents { chain: trusted.clone(), key: None, trusted };
+    if matches!(purpose, Purpose::Trust { .. }) {
+        return Ok(contents);
+    }
+    if is_jceks {
+        return Err(format!("is a JCEKS store, which is supported only as a trust store. {CONVERT}"));
+    }
+    let (Some(_), Some(key_password)) = (purpose.store_password(), purpose.key_password()) else {
+        return Err("is a JKS store. Give its password (ssl.keystore.password)".to_owned());
     };
     let damaged = |error: KeyStoreError| format!("is a damaged JKS store: {error}");
     let options = KeyStoreOptions { password_bytes: in_java, ..Default::default() };
@@ -25,41 +48,68 @@ pub(super) fn open(bytes: &[u8], passwords: Passwords<'_>) -> Result<Contents, S
     // For the sum the crate takes each byte of a password for a character, whatever the options say. So it gets
     // the sum for no password.
     store.load([body, &sum(body, "")].concat().as_slice(), &[]).map_err(damaged)?;
-    let mut contents = Contents::default();
-    let mut aliases = store.aliases();
-    aliases.sort();
-    for alias in aliases {
-        if let Ok(entry) = store.get_trusted_certificate_entry(&alias) {
-            contents.trusted.push(CertificateDer::from(entry.certificate.content));
-        } else if contents.key.is_none() {
-            let key_password = passwords.of_key().unwrap_or(password);
-            let entry =
-                store.get_private_key_entry(&alias, key_password.expose().as_bytes()).map_err(|error| {
-                    match error {
-                        KeyStoreError::InvalidDigest => {
-                            format!("the password of the key \"{alias}\" is not right (ssl.key.password)")
-                        }
-                        other => damaged(other),
-                    }
-                })?;
-            let chain = entry.certificate_chain.into_iter().map(|one| CertificateDer::from(one.content));
-            contents.chain = chain.collect();
-            contents.key = Some(PrivatePkcs8KeyDer::from(entry.private_key).into());
-            // Java trusts the certificate of one's own key, not those behind it.
-            contents.trusted.extend(contents.chain.first().cloned());
-        }
-    }
-    if contents.key.is_none() {
-        contents.chain.clone_from(&contents.trusted);
+    let with_key = store.aliases().into_iter().filter(|alias| store.is_private_key_entry(alias));
+    if let Some(alias) = with_key.min() {
+        let entry = store.get_private_key_entry(&alias, key_password.expose().as_bytes());
+        let entry = entry.map_err(|error| match error {
+            KeyStoreError::InvalidDigest => {
+                format!("the password of the key \"{alias}\" is not right (ssl.key.password)")
+            }
+            other => damaged(other),
+        })?;
+        contents.chain = entry.certificate_chain.into_iter().map(|one| one.content.into()).collect();
+        contents.key = Some(PrivatePkcs8KeyDer::from(entry.private_key).into());
     }
     Ok(contents)
 }
 
-/// The store without the sum at its end, if that is right. The parser trusts the lengths in it, so it gets
-/// whole files only.
-fn intact<'a>(bytes: &'a [u8], password: &str) -> Option<&'a [u8]> {
-    let (body, found) = bytes.split_last_chunk::<20>()?;
-    (sum(body, password) == found).then_some(body)
+/// The certificates that Java trusts: those of certificate entries, and the first of each key's chain. `None`
+/// unless the entries fill `body` exactly.
+///
+/// The crate `jks` allocates whatever lengths and counts a file claims, so it gets only files that pass here.
+fn certificates(body: &[u8]) -> Option<Vec<CertificateDer<'static>>> {
+    const KEY_ENTRY: usize = 1;
+    const CERTIFICATE_ENTRY: usize = 2;
+    let mut reader = Reader(body);
+    let (_magic, version, entries) = (reader.take(4)?, reader.number(4)?, reader.number(4)?);
+    let mut found = Vec::new();
+    for _ in 0..entries {
+        let (tag, _alias, _created) = (reader.number(4)?, reader.prefixed(2)?, reader.take(8)?);
+        let chain_length = match tag {
+            KEY_ENTRY => reader.prefixed(4).and_then(|_key| reader.number(4))?,
+            CERTIFICATE_ENTRY => 1,
+            _ => return None,
+        };
+        for position in 0..chain_length {
+            if version > 1 {
+                let _certificate_type = reader.prefixed(2)?;
+            }
+            let certificate = reader.prefixed(4).filter(|bytes| !bytes.is_empty())?;
+            if position == 0 {
+                found.push(certificate.to_vec().into());
+            }
+        }
+    }
+    reader.0.is_empty().then_some(found)
+}
+
+struct Reader<'a>(&'a [u8]);
+
+impl<'a> Reader<'a> {
+    fn take(&mut self, length: usize) -> Option<&'a [u8]> {
+        self.0.split_off(..length)
+    }
+
+    /// A big-endian number of `width` bytes.
+    fn number(&mut self, width: usize) -> Option<usize> {
+        Some(self.take(width)?.iter().fold(0, |sum, byte| (sum << 8) | usize::from(*byte)))
+    }
+
+    /// Bytes after their length, which has `width` bytes.
+    fn prefixed(&mut self, width: usize) -> Option<&'a [u8]> {
+        let length = self.number(width)?;
+        self.take(length)
+    }
 }
 
 fn sum(body: &[u8], password: &str) -> Vec<u8> {

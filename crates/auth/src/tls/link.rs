@@ -8,7 +8,7 @@ use chronik_base::Timestamp;
 use rcgen::CertificateParams;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{ResolvesClientCert, Resumption};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature};
+use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -20,7 +20,7 @@ use rustls::{
 
 use super::config::provider;
 use super::dev::new_key;
-use super::verifier::Clients;
+use super::verifier::{Clients, verify_tls13_signature};
 use super::{
     Identity, Loaded, PrincipalRules, Source, TlsError, TlsSettings, TrustStore, groups, identity, trust,
 };

@@ -1,7 +1,9 @@
 //! TLS: what the settings name becomes configurations of rustls, and a certificate becomes a principal.
 
+mod algorithms;
 mod certificate;
 mod config;
+mod der;
 mod dev;
 mod ec_key;
 mod error;
@@ -18,8 +20,8 @@ mod settings;
 mod source;
 mod store;
 mod trust;
-
 mod verifier;
+mod version1;
 
 pub use certificate::CertificateDates;
 pub use dev::{DevFiles, make_dev_certificates};

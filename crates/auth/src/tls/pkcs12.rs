@@ -2,18 +2,21 @@
 
 use p12_keystore::error::Error;
 use p12_keystore::{KeyStore, Pkcs12Archive, Pkcs12ImportPolicy};
+use pkcs8::ObjectIdentifier;
+use pkcs8::der::ErrorKind;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 
-use super::store::{Contents, Passwords};
+use super::der::{CONTEXT_0, INTEGER, OCTET_STRING, OID, SEQUENCE, write};
+use super::store::{Contents, Purpose};
 
 /// An ASN.1 sequence.
 pub(super) fn is_pkcs12(bytes: &[u8]) -> bool {
     bytes.first() == Some(&0x30)
 }
 
-pub(super) fn open(bytes: &[u8], passwords: Passwords<'_>) -> Result<Contents, String> {
-    let password = passwords.store.map(|password| password.expose()).unwrap_or_default();
-    let archive = Pkcs12Archive::from_pkcs12(bytes, password).map_err(|error| problem(&error, password))?;
+pub(super) fn open(bytes: &[u8], purpose: Purpose<'_>) -> Result<Contents, String> {
+    let password = purpose.store_password().map(|password| password.expose()).unwrap_or_default();
+    let archive = Pkcs12Archive::from_pkcs12(bytes, password).map_err(|error| problem(&error, purpose))?;
     let any_marked = archive.certs.iter().any(|bag| bag.trusted);
     let trusted = archive.certs.iter().filter(|bag| bag.trusted || !any_marked);
     let trusted: Vec<_> = trusted.map(|bag| der(&bag.cert)).collect();
@@ -21,7 +24,7 @@ pub(super) fn open(bytes: &[u8], passwords: Passwords<'_>) -> Result<Contents, S
         return Ok(Contents { chain: trusted.clone(), key: None, trusted });
     };
     let store = KeyStore::from_pkcs12(bytes, password, Pkcs12ImportPolicy::Strict)
-        .map_err(|error| problem(&error, password))?;
+        .map_err(|error| problem(&error, purpose))?;
     let (key, chain) = match store.private_key_chain() {
         Some((_, entry)) => (entry.key(), entry.certs().iter().map(der).collect()),
         // Some tools don't say which certificate belongs to the key. It comes first then.
@@ -31,24 +34,46 @@ pub(super) fn open(bytes: &[u8], passwords: Passwords<'_>) -> Result<Contents, S
     Ok(Contents { chain, key: Some(key.into()), trusted })
 }
 
+/// Decrypts a PKCS#8 key that is encrypted with a scheme of PKCS#12, such as PBE-SHA1-3DES. The library does
+/// that only for keys in a store, so the key is wrapped in a minimal one (RFC 7292).
+pub(super) fn decrypt_key(encrypted: &[u8], password: &str) -> Result<PrivatePkcs8KeyDer<'static>, Error> {
+    const DATA: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.7.1");
+    const SHROUDED_KEY_BAG: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.12.10.1.2");
+    let typed = |oid: ObjectIdentifier, value: &[u8]| {
+        write(SEQUENCE, &[&write(OID, &[oid.as_bytes()]), &write(CONTEXT_0, &[value])])
+    };
+    let content_info = |item: &[u8]| typed(DATA, &write(OCTET_STRING, &[&write(SEQUENCE, &[item])]));
+    let safe = content_info(&typed(SHROUDED_KEY_BAG, encrypted));
+    let store = write(SEQUENCE, &[&[INTEGER, 1, 3], &content_info(&safe)]);
+    let archive = Pkcs12Archive::from_pkcs12(&store, password)?;
+    let bag = archive.keys.first().ok_or(Error::InvalidPrivateKey)?;
+    Ok(bag.key.as_der().to_vec().into())
+}
+
 fn der(certificate: &p12_keystore::Certificate) -> CertificateDer<'static> {
     CertificateDer::from(certificate.as_der().to_vec())
 }
 
-fn problem(error: &Error, password: &str) -> String {
+fn problem(error: &Error, purpose: Purpose<'_>) -> String {
+    let has_password = purpose.store_password().is_some_and(|password| !password.expose().is_empty());
+    // A store without a MAC reveals a wrong password only when it is decrypted.
+    let is_password = matches!(error, Error::MacError(_) | Error::UnpadError | Error::Pkcs5Error(_));
     match error {
-        Error::MacError(_) if password.is_empty() => {
+        _ if is_password && has_password => {
+            "is a PKCS#12 store, and the password is not right, or the file is damaged".to_owned()
+        }
+        _ if is_password => {
             "is a PKCS#12 store. Give its password (ssl.keystore.password, ssl.truststore.password)"
                 .to_owned()
         }
-        Error::MacError(_) => {
-            "is a PKCS#12 store, and the password is not right, or the file is damaged".to_owned()
+        Error::DerError(cause) if !matches!(cause.kind(), ErrorKind::OidUnknown { .. }) => {
+            "is neither PEM, PKCS#12 nor JKS, or damaged. Is it the right file?".to_owned()
         }
-        Error::DerError(_) | Error::InvalidVersion => {
+        Error::InvalidVersion => {
             "is neither PEM, PKCS#12 nor JKS, or damaged. Is it the right file?".to_owned()
         }
         other => format!(
-            "is a PKCS#12 store that can't be read ({other}). Convert it: keytool -importkeystore -deststoretype PKCS12 …"
+            "is a PKCS#12 store that can't be read ({other}). Convert it to PEM: openssl pkcs12 -legacy -in OLD -out NEW"
         ),
     }
 }

@@ -16,34 +16,47 @@ pub(super) struct Contents {
     pub(super) trusted: Vec<CertificateDer<'static>>,
 }
 
-/// The passwords of a file.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Passwords<'a> {
-    pub(super) store: Option<&'a Secret>,
-    pub(super) key: Option<&'a Secret>,
+/// What a file is opened for, and its passwords.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Purpose<'a> {
+    /// A key store: a certificate chain and its key.
+    Identity { store_password: Option<&'a Secret>, key_password: Option<&'a Secret> },
+    /// A trust store: only certificates, so keys in it need no password.
+    Trust { password: Option<&'a Secret> },
 }
 
-impl<'a> Passwords<'a> {
+impl<'a> Purpose<'a> {
+    pub(super) fn store_password(self) -> Option<&'a Secret> {
+        match self {
+            Self::Identity { store_password, .. } => store_password,
+            Self::Trust { password } => password,
+        }
+    }
+
     /// A key without a password of its own has that of its store.
-    pub(super) fn of_key(self) -> Option<&'a Secret> {
-        self.key.or(self.store)
+    pub(super) fn key_password(self) -> Option<&'a Secret> {
+        match self {
+            Self::Identity { store_password, key_password } => key_password.or(store_password),
+            Self::Trust { .. } => None,
+        }
     }
 }
 
 /// Reads a file, and recognises its form by its content.
-pub(super) fn open(source: &Source, passwords: Passwords<'_>) -> Result<Contents, TlsError> {
+pub(super) fn open(source: &Source, purpose: Purpose<'_>) -> Result<Contents, TlsError> {
     let bytes = source.read()?;
     let contents = if pem::is_pem(&bytes) {
-        pem::open(&bytes, passwords)
-    } else if bytes.starts_with(&jks::MAGIC) {
-        jks::open(&bytes, passwords)
-    } else if bytes.starts_with(&[0xce; 4]) {
-        Err("is a JCEKS store. Convert it: keytool -importkeystore -deststoretype PKCS12 …".to_owned())
+        pem::open(&bytes, purpose)
+    } else if jks::is_jks(&bytes) {
+        jks::open(&bytes, purpose)
     } else if X509Certificate::from_der(&bytes).is_ok() {
         let certificate = CertificateDer::from(bytes.to_vec());
         Ok(Contents { chain: vec![certificate.clone()], key: None, trusted: vec![certificate] })
+    } else if pkcs8::PrivateKeyInfoRef::try_from(bytes.as_slice()).is_ok() {
+        Err("is a private key in DER format. Convert it to PEM: openssl pkey -inform DER -in OLD -out NEW"
+            .to_owned())
     } else if pkcs12::is_pkcs12(&bytes) {
-        pkcs12::open(&bytes, passwords)
+        pkcs12::open(&bytes, purpose)
     } else {
         Err("is neither PEM, PKCS#12 nor JKS. Is it the right file?".to_owned())
     };

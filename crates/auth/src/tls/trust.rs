@@ -7,7 +7,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::{DistinguishedName, RootCertStore};
 
 use super::certificate::may_vouch;
-use super::store::{Passwords, open};
+use super::store::{Purpose, open};
 use super::{CertificateDates, TlsError, TrustStore};
 
 /// Certificates that are trusted.
@@ -24,7 +24,7 @@ pub(super) struct Trusted {
 /// Also gives warnings.
 pub(super) fn load(store: &TrustStore, now_ms: Timestamp) -> Result<(Trusted, Vec<String>), TlsError> {
     let source = &store.source;
-    let found = open(source, Passwords { store: store.password.as_ref(), key: None })?.trusted;
+    let found = open(source, Purpose::Trust { password: store.password.as_ref() })?.trusted;
     let mut all = RootCertStore::empty();
     let (added, ignored) = all.add_parsable_certificates(found.iter().cloned());
     if added == 0 {

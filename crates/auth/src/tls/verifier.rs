@@ -1,24 +1,27 @@
-//! Checks the certificates of others. All cryptography is that of rustls; what is added is what Java does as
-//! well: a certificate that is itself in the trust store is trusted, even if it calls itself an authority.
+//! Verifies the certificates of peers with rustls, and adds two things that Java does: a certificate that is
+//! itself in the trust store is trusted, even if it calls itself a CA, and X.509 v1 is accepted.
 
 use std::collections::HashSet;
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{
-    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
-};
+use rustls::crypto::{self, CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ParsedCertificate, VerifierBuilderError, WebPkiClientVerifier};
 use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme,
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore,
+    SignatureScheme,
 };
+use webpki::KeyUsage;
 
-use super::certificate::{is_first_version, is_valid_at};
-use super::identity::FIRST_VERSION;
+use super::certificate::{NEW_KEY, NO_HOST_NAME, is_valid_at, unsupported_key, weak_hash};
 use super::trust::Trusted;
+use super::version1::Version1;
+
+/// The largest RSA key that ring verifies with.
+const MAX_RSA_BITS: usize = 8192;
 
 /// Checks servers.
 #[derive(Debug)]
@@ -34,13 +37,53 @@ impl Servers {
     }
 }
 
-/// Refuses certificates that rustls can't read, and says what to do about the most frequent ones.
-fn read<'a>(certificate: &'a CertificateDer<'_>) -> Result<ParsedCertificate<'a>, Error> {
-    if is_first_version(certificate) {
-        let reason = OtherError(Arc::from(Box::from(FIRST_VERSION)));
-        return Err(Error::InvalidCertificate(CertificateError::Other(reason)));
+fn rejected(reason: impl Into<String>) -> Error {
+    Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::from(Box::from(reason.into())))))
+}
+
+/// Names the cause of a failed path validation, where that is a weak signature.
+fn explain_path(error: Error, certificate: &CertificateDer<'_>) -> Error {
+    match weak_hash(certificate) {
+        Some(hash) if error != CertificateError::UnknownIssuer.into() => rejected(format!(
+            "the certificate is signed with {hash}, which is not accepted. Issue it again, with the same -extfile if any: openssl x509 -req -sha256 -in NAME.csr -CA CA.pem -CAkey CA.key -CAcreateserial -days 365 -out NEW"
+        )),
+        _ => error,
     }
-    ParsedCertificate::try_from(certificate)
+}
+
+/// Verifies a handshake signature with `verify`, which gets a certificate that rustls can parse.
+fn verify_handshake(
+    certificate: &CertificateDer<'_>,
+    verify: impl FnOnce(&CertificateDer<'_>) -> Result<HandshakeSignatureValid, Error>,
+) -> Result<HandshakeSignatureValid, Error> {
+    let version1 = Version1::parse(certificate);
+    verify(version1.as_ref().map_or(certificate, |version1| &version1.converted)).map_err(|error| {
+        unsupported_key(certificate, MAX_RSA_BITS).map_or(error, |kind| {
+            rejected(format!("the certificate's key type is not supported ({kind}). {NEW_KEY}"))
+        })
+    })
+}
+
+fn verify_tls12_signature(
+    message: &[u8],
+    certificate: &CertificateDer<'_>,
+    signature: &DigitallySignedStruct,
+    algorithms: &WebPkiSupportedAlgorithms,
+) -> Result<HandshakeSignatureValid, Error> {
+    verify_handshake(certificate, |parsable| {
+        crypto::verify_tls12_signature(message, parsable, signature, algorithms)
+    })
+}
+
+pub(super) fn verify_tls13_signature(
+    message: &[u8],
+    certificate: &CertificateDer<'_>,
+    signature: &DigitallySignedStruct,
+    algorithms: &WebPkiSupportedAlgorithms,
+) -> Result<HandshakeSignatureValid, Error> {
+    verify_handshake(certificate, |parsable| {
+        crypto::verify_tls13_signature(message, parsable, signature, algorithms)
+    })
 }
 
 /// For a certificate that is itself trusted, its dates are all that is left to check.
@@ -58,15 +101,25 @@ impl ServerCertVerifier for Servers {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let parsed = read(certificate)?;
+        let version1 = Version1::parse(certificate);
+        let parsed =
+            ParsedCertificate::try_from(version1.as_ref().map_or(certificate, |one| &one.converted))?;
         if self.trusted.certificates.contains(certificate) {
             check_known(certificate, now)?;
         } else {
-            let algorithms = self.algorithms.all;
-            let authorities = &self.trusted.authorities;
-            verify_server_cert_signed_by_trust_anchor(&parsed, authorities, intermediates, now, algorithms)?;
+            let (roots, algorithms) = (&self.trusted.authorities, self.algorithms.all);
+            let path = match &version1 {
+                Some(one) => one.verify(KeyUsage::server_auth(), roots, intermediates, now, algorithms),
+                None => {
+                    verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, algorithms)
+                }
+            };
+            path.map_err(|error| explain_path(error, certificate))?;
         }
         if !self.any_name {
+            if version1.is_some() {
+                return Err(rejected(NO_HOST_NAME));
+            }
             verify_server_name(&parsed, server_name)?;
         }
         Ok(ServerCertVerified::assertion())
@@ -101,6 +154,7 @@ pub(super) struct Clients {
     certificates: HashSet<CertificateDer<'static>>,
     subjects: Vec<DistinguishedName>,
     mandatory: bool,
+    authorities: Arc<RootCertStore>,
     /// `None` where no authority is trusted.
     others: Option<Arc<dyn ClientCertVerifier>>,
     algorithms: WebPkiSupportedAlgorithms,
@@ -113,14 +167,15 @@ impl Clients {
         provider: &Arc<CryptoProvider>,
     ) -> Result<Arc<Self>, VerifierBuilderError> {
         let Trusted { authorities, certificates, subjects } = trusted;
+        let authorities = Arc::new(authorities);
         let others = if authorities.is_empty() {
             None
         } else {
-            let others = WebPkiClientVerifier::builder_with_provider(authorities.into(), provider.clone());
+            let others = WebPkiClientVerifier::builder_with_provider(authorities.clone(), provider.clone());
             Some(others.build()?)
         };
         let algorithms = provider.signature_verification_algorithms;
-        Ok(Arc::new(Self { certificates, subjects, mandatory, others, algorithms }))
+        Ok(Arc::new(Self { certificates, subjects, mandatory, authorities, others, algorithms }))
     }
 }
 
@@ -139,14 +194,17 @@ impl ClientCertVerifier for Clients {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        read(certificate)?;
         if self.certificates.contains(certificate) {
             return check_known(certificate, now).map(|()| ClientCertVerified::assertion());
         }
-        match &self.others {
-            Some(others) => others.verify_client_cert(certificate, intermediates, now),
-            None => Err(Error::InvalidCertificate(CertificateError::UnknownIssuer)),
-        }
+        let path = match (Version1::parse(certificate), &self.others) {
+            (_, None) => Err(Error::InvalidCertificate(CertificateError::UnknownIssuer)),
+            (None, Some(others)) => others.verify_client_cert(certificate, intermediates, now),
+            (Some(one), Some(_)) => one
+                .verify(KeyUsage::client_auth(), &self.authorities, intermediates, now, self.algorithms.all)
+                .map(|()| ClientCertVerified::assertion()),
+        };
+        path.map_err(|error| explain_path(error, certificate))
     }
 
     fn verify_tls12_signature(

@@ -140,14 +140,14 @@ fn a_token_must_be_signed_by_the_provider() {
 
     let text = |value: Value| URL_SAFE_NO_PAD.encode(value.to_string());
     let unsigned = format!("{}.{}.", text(json!({"alg": "none"})), text(claims()));
-    assert_eq!(reason(&unsigned), "the token is no JWT that is signed with a known algorithm");
-    for header in [
-        json!({"alg": "HS256", "kid": "o"}),
-        json!({"alg": "HS256", "kid": "e"}),
-        json!({"alg": "RS256", "kid": "e"}),
+    assert!(reason(&unsigned).starts_with("the token's algorithm \"none\" is not supported"));
+    for (header, expected) in [
+        (json!({"alg": "HS256", "kid": "o"}), "the token's algorithm \"HS256\" is not supported"),
+        (json!({"alg": "HS256", "kid": "e"}), "the token's algorithm \"HS256\" is not supported"),
+        (json!({"alg": "RS256", "kid": "e"}), "the token is signed with a key that is not known (kid "),
     ] {
         let problem = reason(&format!("{}.{}.{signature}", text(header), text(claims())));
-        assert!(problem.starts_with("the token is signed with a key that is not known (kid "), "{problem}");
+        assert!(problem.starts_with(expected), "{problem}");
     }
 }
 

@@ -3,5 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by them")]
 
 mod bearer;
+mod jwks;
 mod sasl;
+mod stores;
 mod tls;

@@ -17,37 +17,37 @@ use rustls::{ClientConfig, ClientConnection, HandshakeKind, NamedGroup, RootCert
 
 const DAY_MS: i64 = 86_400_000;
 
-fn now_ms() -> i64 {
+pub(crate) fn now_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as i64
 }
 
-fn stored(name: &str) -> PathBuf {
+pub(crate) fn stored(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stores").join(name)
 }
 
 /// A certificate or store with the passwords that the files have.
-fn identity(certificate: &str, key: Option<&str>, password: &str) -> Identity {
+pub(crate) fn identity(certificate: &str, key: Option<&str>, password: &str) -> Identity {
     let password = Some(password.into()).filter(|_| !password.is_empty());
     Identity { store_password: password, ..Identity::files(stored(certificate), key.map(stored)) }
 }
 
-fn trust(name: &str) -> TrustStore {
+pub(crate) fn trust(name: &str) -> TrustStore {
     TrustStore { source: Source::File(stored(name)), password: Some("changeit".into()) }
 }
 
-fn server(identity: Identity) -> ServerTls {
+pub(crate) fn server(identity: Identity) -> ServerTls {
     ServerTls { identity, trust: None, client_auth: ClientAuth::None, protocols: Protocols::default() }
 }
 
-fn client(store: TrustStore) -> ClientTls {
+pub(crate) fn client(store: TrustStore) -> ClientTls {
     ClientTls { trust: Some(store), ..ClientTls::default() }
 }
 
-fn loaded<S: TlsSettings>(settings: &S) -> Arc<S::Config> {
+pub(crate) fn loaded<S: TlsSettings>(settings: &S) -> Arc<S::Config> {
     settings.load(now_ms()).map(|loaded| loaded.config).unwrap_or_else(|error| panic!("{error}"))
 }
 
-fn problem<S: TlsSettings>(settings: &S) -> String {
+pub(crate) fn problem<S: TlsSettings>(settings: &S) -> String {
     let error = settings.load(now_ms()).err().map(|error| error.to_string()).unwrap();
     assert!(!error.contains('\n'), "{error}");
     let folder = format!("{}/", stored("").display().to_string().trim_end_matches('/'));
@@ -55,7 +55,7 @@ fn problem<S: TlsSettings>(settings: &S) -> String {
 }
 
 /// Lets both talk until they are ready, or one of them refuses.
-fn shake_hands(
+pub(crate) fn shake_hands(
     client: Arc<ClientConfig>,
     configs: Arc<ServerConfigs>,
     name: &str,
@@ -233,7 +233,7 @@ fn each_problem_is_one_line_with_file_and_remedy() {
         ),
         (
             identity("rsa.pem", Some("rsa-old-encryption.key"), "changeit"),
-            "rsa-old-encryption.key: has a key that is encrypted in an old way. Convert it: openssl pkcs8 -topk8 -in OLD -out NEW",
+            "rsa-old-encryption.key: has a key with OpenSSL's traditional encryption (DEK-Info), which is not supported. Convert it: openssl pkcs8 -topk8 -v2 aes256 -in OLD -out NEW",
         ),
         (
             identity("openssl.p12", None, ""),
@@ -245,7 +245,7 @@ fn each_problem_is_one_line_with_file_and_remedy() {
         ),
         (
             identity("java.jks", None, ""),
-            "java.jks: is a JKS store. Give its password (ssl.keystore.password, ssl.truststore.password)",
+            "java.jks: is a JKS store. Give its password (ssl.keystore.password)",
         ),
         (
             identity("java.jks", None, "wrong"),
@@ -332,15 +332,6 @@ fn a_certificate_that_signed_itself_is_trusted_by_those_who_know_it() {
     };
     assert!(leaf("ec.pem").is_ok());
     assert!(leaf("rsa.pem").is_err());
-}
-
-#[test]
-fn a_certificate_of_the_first_version_is_shown_and_not_taken() {
-    let old = server(identity("version1.pem", Some("ec.key"), ""));
-    let loaded_old = old.load(now_ms()).unwrap_or_else(|error| panic!("{error}"));
-    assert!(loaded_old.warnings[0].contains("version1.pem: the certificate is of the first version"));
-    let refused = shake_hands(loaded(&client(trust("ca.pem"))), loaded_old.config, "localhost").unwrap_err();
-    assert!(refused.to_string().contains("openssl x509 -req -extfile"), "{refused}");
 }
 
 #[test]
