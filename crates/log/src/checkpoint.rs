@@ -9,24 +9,23 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use bytes::{Buf, Bytes};
 use chronik_base::Uuid;
+use chronik_files::Steps;
 
-use crate::disk::{self, Disk, DiskFile, OpenMode};
+use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::entry::JournalPosition;
 use crate::error::LogError;
 use crate::ids::PartitionKey;
 use crate::index::IndexCursor;
 use crate::producers::aborted::{Aborted, AbortedFile, AbortedTransactions};
+use crate::producers::snapshot::ProducerSnapshot;
 use crate::producers::transactions::{Ended, Extent, Transactions};
-use crate::producers::{BatchMark, Producer};
 
 const MAGIC: [u8; 8] = *b"CHRCKPT1";
 const BLOCK_MAGIC: u32 = 0x4b4c_4243;
 /// Bytes before a block's payload: magic, length, CRC.
 const BLOCK_HEADER: usize = 12;
-/// A checkpoint larger than this is not read: 100,000 partitions with a thousand producers each stay below
-/// it.
-const MAX_SIZE: u64 = 64 << 30;
 /// A block that has so many bytes gets no further record: its length has 32 bits.
 const BLOCK_BYTES: usize = 1 << 30;
 /// What a record begins with: the partition was deleted, it stands so, or it stands so and has something to
@@ -36,6 +35,8 @@ const STANDS: u8 = 1;
 const HAS_TRANSACTIONS: u8 = 2;
 /// The file is written anew when it has grown by its size and so much more.
 const SLACK: u64 = 1 << 20;
+/// Producer snapshots of at least this many bytes are written from where they are, without a copy.
+const SHARED_BYTES: usize = 1 << 10;
 
 /// How a partition stood.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,7 +52,7 @@ pub(crate) struct Record {
     pub(crate) cleaned_to: i64,
     pub(crate) cleaned_horizon_ms: i64,
     pub(crate) epochs: Vec<(i32, i64)>,
-    pub(crate) producers: Vec<(i64, Producer)>,
+    pub(crate) producers: ProducerSnapshot,
     pub(crate) transactions: Transactions,
     /// Why the partition is offline, if it is.
     pub(crate) offline: Option<String>,
@@ -68,7 +69,33 @@ pub(crate) struct Block {
     pub(crate) records: Vec<(PartitionKey, Option<Record>)>,
 }
 
-fn put_record(out: &mut Vec<u8>, key: &PartitionKey, record: Option<&Record>) {
+/// Encoded records, in pieces.
+#[derive(Default)]
+struct Encoded {
+    pieces: Vec<Bytes>,
+    /// Bytes in `pieces`.
+    length: usize,
+    /// The piece that is being filled.
+    last: Vec<u8>,
+}
+
+impl Encoded {
+    fn len(&self) -> usize {
+        self.length + self.last.len()
+    }
+
+    fn share(&mut self, bytes: &Bytes) {
+        if bytes.len() < SHARED_BYTES {
+            self.last.extend_from_slice(bytes);
+        } else {
+            self.length = self.len() + bytes.len();
+            self.pieces.extend([std::mem::take(&mut self.last).into(), bytes.clone()]);
+        }
+    }
+}
+
+fn put_record(encoded: &mut Encoded, key: &PartitionKey, record: Option<&Record>) {
+    let out = &mut encoded.last;
     out.push(match record {
         None => DELETED,
         Some(r) if r.has_transactions() => HAS_TRANSACTIONS,
@@ -100,35 +127,14 @@ fn put_record(out: &mut Vec<u8>, key: &PartitionKey, record: Option<&Record>) {
         out.extend_from_slice(&epoch.to_le_bytes());
         out.extend_from_slice(&start.to_le_bytes());
     }
-    out.extend_from_slice(&(r.producers.len() as u32).to_le_bytes());
-    for (id, p) in &r.producers {
-        out.extend_from_slice(&id.to_le_bytes());
-        out.extend_from_slice(&p.epoch.to_le_bytes());
-        out.extend_from_slice(&p.last_append_ms.to_le_bytes());
-        out.push(p.batches.len().min(255) as u8);
-        for b in p.batches.iter().take(255) {
-            out.extend_from_slice(&b.first_sequence.to_le_bytes());
-            out.extend_from_slice(&b.last_sequence.to_le_bytes());
-            out.extend_from_slice(&b.base_offset.to_le_bytes());
-            out.extend_from_slice(&b.last_offset.to_le_bytes());
-        }
-    }
+    encoded.share(&r.producers.producers);
     if r.has_transactions() {
-        put_transactions(out, r);
+        encoded.share(r.producers.transactional.as_ref().unwrap_or(&Bytes::from_static(&[0; 4])));
+        put_transactions(&mut encoded.last, r);
     }
 }
 
 fn put_transactions(out: &mut Vec<u8>, r: &Record) {
-    let transactional = || r.producers.iter().filter(|(_, p)| p.is_transactional());
-    out.extend_from_slice(&(transactional().count() as u32).to_le_bytes());
-    for (id, p) in transactional() {
-        out.extend_from_slice(&id.to_le_bytes());
-        let open = p.transaction.unwrap_or(Extent { first: -1, last: -1 });
-        out.extend_from_slice(&open.first.to_le_bytes());
-        out.extend_from_slice(&open.last.to_le_bytes());
-        out.extend_from_slice(&p.coordinator_epoch.to_le_bytes());
-        out.push(u8::from(p.from_zero));
-    }
     out.extend_from_slice(&r.transactions.forgotten_to().to_le_bytes());
     out.extend_from_slice(&(r.transactions.ended().len() as u32).to_le_bytes());
     for ended in r.transactions.ended() {
@@ -154,31 +160,33 @@ fn put_transactions(out: &mut Vec<u8>, r: &Record) {
 }
 
 /// Adds a block of so many records, which are encoded.
-fn put_block(out: &mut Vec<u8>, replay_from: u64, clean: bool, count: u32, records: &[u8]) {
+fn put_block(out: &mut Vec<Bytes>, replay_from: u64, clean: bool, count: u32, records: Encoded) {
     let mut head = replay_from.to_le_bytes().to_vec();
     head.push(u8::from(clean));
     head.extend_from_slice(&count.to_le_bytes());
     let length = ((head.len() + records.len()) as u32).to_le_bytes();
-    let crc = [&length[..], &head, records].iter().fold(0, |crc, bytes| crc32c::crc32c_append(crc, bytes));
-    for bytes in [&BLOCK_MAGIC.to_le_bytes()[..], &length, &crc.to_le_bytes(), &head, records] {
-        out.extend_from_slice(bytes);
-    }
+    let mut pieces = records.pieces;
+    pieces.push(records.last.into());
+    let covered = [&length[..], &head].into_iter().chain(pieces.iter().map(|piece| &piece[..]));
+    let crc = covered.fold(0, crc32c::crc32c_append);
+    out.push([&BLOCK_MAGIC.to_le_bytes()[..], &length, &crc.to_le_bytes(), &head].concat().into());
+    out.extend(pieces.into_iter().filter(|piece| !piece.is_empty()));
 }
 
 impl Record {
     fn has_transactions(&self) -> bool {
-        !self.transactions.is_empty() || self.producers.iter().any(|(_, p)| p.is_transactional())
+        !self.transactions.is_empty() || self.producers.transactional.is_some()
     }
 }
 
 /// Takes fixed-size numbers off the front of bytes.
-struct Fields<'a>(&'a [u8]);
+struct Fields(Bytes);
 
-impl Fields<'_> {
+impl Fields {
     fn take<const N: usize>(&mut self) -> Option<[u8; N]> {
-        let (head, rest) = self.0.split_first_chunk::<N>()?;
-        self.0 = rest;
-        Some(*head)
+        let head = *self.0.first_chunk::<N>()?;
+        self.0.advance(N);
+        Some(head)
     }
 
     fn i64(&mut self) -> Option<i64> {
@@ -215,31 +223,17 @@ impl Fields<'_> {
         let sealed_bytes = self.u64()?;
         let applied = JournalPosition { file: self.u64()?, position: self.u64()? };
         let length = self.u32()? as usize;
-        let (text, rest) = self.0.split_at_checked(length)?;
-        self.0 = rest;
+        let text = self.0.get(..length)?;
         let offline = (length > 0).then(|| String::from_utf8_lossy(text).into_owned());
+        self.0.advance(length);
         // The counts are not trusted with memory: what they promise has to be there.
         let mut epochs = Vec::new();
         for _ in 0..self.u32()? {
             epochs.push((self.i32()?, self.i64()?));
         }
-        let mut producers = Vec::new();
-        for _ in 0..self.u32()? {
-            let id = self.i64()?;
-            let (epoch, last_append_ms) = (self.take().map(i16::from_le_bytes)?, self.i64()?);
-            let mut batches = Vec::new();
-            for _ in 0..self.u8()? {
-                batches.push(BatchMark {
-                    first_sequence: self.i32()?,
-                    last_sequence: self.i32()?,
-                    base_offset: self.i64()?,
-                    last_offset: self.i64()?,
-                });
-            }
-            producers.push((id, Producer::new(epoch, last_append_ms, batches)));
-        }
+        let producers = ProducerSnapshot::split_from(&mut self.0, kind == HAS_TRANSACTIONS)?;
         let transactions = match kind {
-            HAS_TRANSACTIONS => self.transactions(&mut producers)?,
+            HAS_TRANSACTIONS => self.transactions()?,
             _ => Transactions::default(),
         };
         let index = IndexCursor { count, last_position, max_timestamp };
@@ -262,18 +256,7 @@ impl Fields<'_> {
         Some((key, Some(record)))
     }
 
-    /// What is known of transactions, as a whole and of each producer.
-    fn transactions(&mut self, producers: &mut [(i64, Producer)]) -> Option<Transactions> {
-        for _ in 0..self.u32()? {
-            let (id, open) = (self.i64()?, Extent { first: self.i64()?, last: self.i64()? });
-            let (coordinator_epoch, from_zero) = (self.i32()?, self.u8()? != 0);
-            // They are in the order of their ids.
-            let at = producers.binary_search_by_key(&id, |(id, _)| *id).ok()?;
-            let (_, producer) = producers.get_mut(at)?;
-            producer.transaction = (open.first >= 0).then_some(open);
-            producer.coordinator_epoch = coordinator_epoch;
-            producer.from_zero = from_zero;
-        }
+    fn transactions(&mut self) -> Option<Transactions> {
         let forgotten_to = self.i64()?;
         let mut ended = Vec::new();
         for _ in 0..self.u32()? {
@@ -311,33 +294,76 @@ impl Block {
     /// Its bytes. Where the records take more than `most`, they are in several blocks. Those before the last one
     /// have a start read the journal from file `replay_before` on, as the block before this one does: where a
     /// crash tore the last one, what that would have said is found there.
-    fn encode(&self, replay_before: u64, most: usize) -> Vec<u8> {
+    fn encode(&self, replay_before: u64, most: usize) -> Vec<Bytes> {
         let mut out = Vec::new();
-        let mut records = Vec::new();
+        let mut records = Encoded::default();
         let mut count = 0;
         for (key, record) in &self.records {
             if records.len() >= most {
-                put_block(&mut out, replay_before, false, count, &records);
-                records.clear();
+                put_block(&mut out, replay_before, false, count, std::mem::take(&mut records));
                 count = 0;
             }
             put_record(&mut records, key, record.as_ref());
             count += 1;
         }
-        put_block(&mut out, self.replay_from, self.clean, count, &records);
+        put_block(&mut out, self.replay_from, self.clean, count, records);
         out
     }
+}
 
-    /// The payload of the block at the front of `bytes`, if it is whole.
-    fn payload(bytes: &[u8]) -> Option<&[u8]> {
-        let mut fields = Fields(bytes);
-        if fields.u32()? != BLOCK_MAGIC {
-            return None;
-        }
-        let (length, crc) = (fields.u32()?, fields.u32()?);
-        let payload = fields.0.get(..length as usize)?;
-        (crc32c::crc32c_append(crc32c::crc32c(&length.to_le_bytes()), payload) == crc).then_some(payload)
+/// A checkpoint file is read one block at a time, so that superseded blocks don't pile up in memory.
+trait Source {
+    /// `count` bytes at `position`, or fewer at the end.
+    fn read(&self, position: u64, count: usize) -> io::Result<Bytes>;
+
+    /// The payload of the block at `position`, if it is whole.
+    fn payload(&self, position: u64) -> io::Result<Option<Bytes>> {
+        let mut header = Fields(self.read(position, BLOCK_HEADER)?);
+        let (Some(BLOCK_MAGIC), Some(length), Some(crc)) = (header.u32(), header.u32(), header.u32()) else {
+            return Ok(None);
+        };
+        let payload = self.read(position + BLOCK_HEADER as u64, length as usize)?;
+        let is_whole = payload.len() == length as usize
+            && crc32c::crc32c_append(crc32c::crc32c(&length.to_le_bytes()), &payload) == crc;
+        Ok(is_whole.then_some(payload))
     }
+}
+
+/// A file with its length.
+impl Source for (Arc<dyn DiskFile>, u64) {
+    fn read(&self, position: u64, count: usize) -> io::Result<Bytes> {
+        let mut bytes = vec![0; (count as u64).min(self.1.saturating_sub(position)) as usize];
+        let read = self.0.read_at(&mut bytes, position)?;
+        bytes.truncate(read);
+        Ok(bytes.into())
+    }
+}
+
+/// Replaces a file with the given first bytes, followed by these pieces.
+struct WithPieces<'a>(&'a dyn Disk, &'a [Bytes]);
+
+impl Steps for WithPieces<'_> {
+    fn write(&self, path: &Path, first: &[u8], flush: bool) -> io::Result<()> {
+        // What an earlier attempt left may be longer.
+        self.0.remove(path)?;
+        let file = self.0.open(path, OpenMode::Create)?;
+        let mut slices = slices(self.1);
+        slices.insert(0, IoSlice::new(first));
+        file.write_at(&mut slices, 0)?;
+        if flush { file.sync_data() } else { Ok(()) }
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.0.rename(from, to)
+    }
+
+    fn flush_folder(&self, folder: &Path) -> io::Result<()> {
+        self.0.sync_dir(folder)
+    }
+}
+
+fn slices(pieces: &[Bytes]) -> Vec<IoSlice<'_>> {
+    pieces.iter().map(|piece| IoSlice::new(piece)).collect()
 }
 
 /// What a checkpoint file says.
@@ -372,8 +398,12 @@ impl CheckpointFile {
     pub(crate) fn load(disk: &dyn Disk, root: &Path) -> Result<(Self, Loaded), LogError> {
         let path = root.join("checkpoint");
         let mut loaded = Loaded::default();
-        match disk::read_file(disk, &path, MAX_SIZE) {
-            Ok(bytes) => loaded.read(&bytes).map_err(|Newer(at)| {
+        let read = disk.open(&path, OpenMode::Read).and_then(|file| {
+            let length = file.len()?;
+            loaded.read(&(file, length))
+        });
+        match read {
+            Ok(known) => known.map_err(|Newer(at)| {
                 LogError::newer(&path, at as u64, "what is known of partitions has a form")
             })?,
             Err(e) if e.kind() == io::ErrorKind::NotFound => {}
@@ -395,28 +425,28 @@ impl CheckpointFile {
 
     /// Writes a block and flushes it; gives its bytes.
     pub(crate) fn write(&mut self, disk: &dyn Disk, block: &Block, all: bool) -> io::Result<u64> {
-        let bytes = block.encode(self.replay_from, BLOCK_BYTES);
+        let pieces = block.encode(self.replay_from, BLOCK_BYTES);
+        let length = pieces.iter().map(|piece| piece.len() as u64).sum();
         if all {
-            let mut whole = MAGIC.to_vec();
-            whole.extend_from_slice(&bytes);
             self.file = None;
-            disk::replace_file(disk, &self.path, &whole, true)?;
+            chronik_files::replace_on(&WithPieces(disk, &pieces), &self.path, &MAGIC, true)
+                .map_err(|error| error.source)?;
             self.file = Some(disk.open(&self.path, OpenMode::Write)?);
-            self.length = whole.len() as u64;
+            self.length = MAGIC.len() as u64 + length;
             self.first_length = self.length;
             self.replay_from = block.replay_from;
             return Ok(self.length);
         }
         let Some(file) = &self.file else { return Ok(0) };
         // After an error the file is written anew: what of the block is in it then doesn't matter.
-        let written = file.write_at(&mut [IoSlice::new(&bytes)], self.length).and_then(|()| file.sync_data());
+        let written = file.write_at(&mut slices(&pieces), self.length).and_then(|()| file.sync_data());
         if let Err(e) = written {
             self.file = None;
             return Err(e);
         }
-        self.length += bytes.len() as u64;
+        self.length += length;
         self.replay_from = block.replay_from;
-        Ok(bytes.len() as u64)
+        Ok(length)
     }
 }
 
@@ -425,22 +455,20 @@ impl CheckpointFile {
 struct Newer(usize);
 
 impl Loaded {
-    fn read(&mut self, bytes: &[u8]) -> Result<(), Newer> {
-        let Some(mut rest) = bytes.strip_prefix(&MAGIC) else {
+    fn read(&mut self, source: &impl Source) -> io::Result<Result<(), Newer>> {
+        let magic = source.read(0, MAGIC.len())?;
+        if magic[..] != MAGIC {
             self.broken = true;
             let name = MAGIC.split_last().map_or(&[][..], |(_, name)| name);
             // A power loss leaves zeros, and no other version.
-            let version = bytes.strip_prefix(name).and_then(<[u8]>::first);
-            return if version.is_some_and(u8::is_ascii_digit) { Err(Newer(0)) } else { Ok(()) };
-        };
-        while !rest.is_empty() {
-            let Some(payload) = Block::payload(rest) else {
-                self.broken = true;
-                return Ok(());
-            };
-            let block = Fields(payload).block().ok_or(Newer(bytes.len() - rest.len()))?;
+            let version = magic.strip_prefix(name).and_then(<[u8]>::first);
+            return Ok(if version.is_some_and(u8::is_ascii_digit) { Err(Newer(0)) } else { Ok(()) });
+        }
+        let mut position = MAGIC.len();
+        while let Some(payload) = source.payload(position as u64)? {
             let length = BLOCK_HEADER + payload.len();
-            rest = rest.get(length..).unwrap_or_default();
+            let Some(block) = Fields(payload).block() else { return Ok(Err(Newer(position))) };
+            position += length;
             self.found = true;
             self.replay_from = block.replay_from;
             self.clean = block.clean;
@@ -451,13 +479,38 @@ impl Loaded {
                 };
             }
         }
-        Ok(())
+        self.broken = !source.read(position as u64, 1)?.is_empty();
+        Ok(Ok(()))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::borrow::Cow;
+
     use super::*;
+    use crate::producers::{BatchMark, Producer};
+
+    impl Source for &[u8] {
+        fn read(&self, position: u64, count: usize) -> io::Result<Bytes> {
+            Ok(self.iter().skip(position as usize).take(count).copied().collect())
+        }
+    }
+
+    impl Loaded {
+        fn parse(&mut self, bytes: &[u8]) -> Result<(), Newer> {
+            self.read(&bytes).unwrap()
+        }
+    }
+
+    fn producer() -> Producer {
+        let batch = BatchMark { first_sequence: 1, last_sequence: 2, base_offset: 3, last_offset: 4 };
+        Producer::new(6, 7, vec![batch])
+    }
+
+    fn snapshot(ids: std::ops::Range<i64>, producer: &Producer) -> ProducerSnapshot {
+        ProducerSnapshot::encode(ids.map(|id| (id, Cow::Borrowed(producer))))
+    }
 
     fn record(end: i64) -> Record {
         Record {
@@ -472,14 +525,7 @@ mod tests {
             cleaned_to: 12,
             cleaned_horizon_ms: 13,
             epochs: vec![(1, 2), (3, 4)],
-            producers: vec![(
-                5,
-                Producer::new(
-                    6,
-                    7,
-                    vec![BatchMark { first_sequence: 1, last_sequence: 2, base_offset: 3, last_offset: 4 }],
-                ),
-            )],
+            producers: snapshot(5..6, &producer()),
             transactions: Transactions::default(),
             offline: Some("damaged".to_owned()),
         }
@@ -491,11 +537,11 @@ mod tests {
 
     fn with_transactions() -> Record {
         let mut record = record(200);
-        if let Some((_, producer)) = record.producers.first_mut() {
-            producer.transaction = Some(Extent { first: 14, last: 15 });
-            producer.coordinator_epoch = 16;
-            producer.from_zero = true;
-        }
+        let mut producer = producer();
+        producer.transaction = Some(Extent { first: 14, last: 15 });
+        producer.coordinator_epoch = 16;
+        producer.from_zero = true;
+        record.producers = snapshot(5..6, &producer);
         let ended = Ended { producer_id: 17, epoch: 18, records: Extent { first: 19, last: 20 }, marker: 21 };
         let aborted = AbortedTransactions {
             files: vec![AbortedFile { first_marker: 22, last_marker: 23, first: 24 }],
@@ -519,12 +565,12 @@ mod tests {
             records: vec![(key(0), None), (key(1), Some(last.clone()))],
         };
         let mut bytes = MAGIC.to_vec();
-        bytes.extend(first.encode(1, BLOCK_BYTES));
+        bytes.extend(first.encode(1, BLOCK_BYTES).concat());
         let end_of_first = bytes.len();
-        bytes.extend(second.encode(1, BLOCK_BYTES));
+        bytes.extend(second.encode(1, BLOCK_BYTES).concat());
 
         let mut loaded = Loaded::default();
-        loaded.read(&bytes).unwrap();
+        loaded.parse(&bytes).unwrap();
         assert!(loaded.clean && !loaded.broken && loaded.found);
         assert_eq!(loaded.replay_from, 5);
         assert_eq!(loaded.records.get(&key(1)), Some(&last));
@@ -532,7 +578,7 @@ mod tests {
 
         for cut in end_of_first + 1..bytes.len() {
             let mut loaded = Loaded::default();
-            loaded.read(&bytes[..cut]).unwrap();
+            loaded.parse(&bytes[..cut]).unwrap();
             assert!(loaded.broken && !loaded.clean);
             assert_eq!(loaded.replay_from, 1);
             assert_eq!(loaded.records.len(), 2);
@@ -541,9 +587,20 @@ mod tests {
             let mut flipped = bytes.clone();
             flipped[flip] ^= 1;
             let mut loaded = Loaded::default();
-            loaded.read(&flipped).unwrap();
+            loaded.parse(&flipped).unwrap();
             assert!(loaded.broken, "byte {flip}");
         }
+    }
+
+    #[test]
+    fn a_large_producer_snapshot_is_written_without_a_copy() {
+        let large = Record { producers: snapshot(0..100, &producer()), ..with_transactions() };
+        let records = vec![(key(0), Some(large.clone())), (key(1), Some(record(3)))];
+        let pieces = Block { replay_from: 1, clean: true, records }.encode(1, BLOCK_BYTES);
+        assert!(pieces.iter().any(|piece| piece.as_ptr() == large.producers.producers.as_ptr()));
+        let mut loaded = Loaded::default();
+        loaded.parse(&[&MAGIC[..], &pieces.concat()].concat()).unwrap();
+        assert_eq!(loaded.records, [(key(0), large), (key(1), record(3))].into());
     }
 
     #[test]
@@ -551,12 +608,12 @@ mod tests {
         let records = (0..5).map(|n| (key(n), Some(record(i64::from(n)))));
         let block = Block { replay_from: 9, clean: true, records: records.collect() };
         // One record is more than that.
-        let bytes = [&MAGIC[..], &block.encode(7, 10)].concat();
-        assert!(bytes.len() > MAGIC.len() + block.encode(7, BLOCK_BYTES).len());
+        let bytes = [&MAGIC[..], &block.encode(7, 10).concat()].concat();
+        assert!(bytes.len() > MAGIC.len() + block.encode(7, BLOCK_BYTES).concat().len());
         let mut known = 0;
         for end in MAGIC.len()..=bytes.len() {
             let mut loaded = Loaded::default();
-            loaded.read(&bytes[..end]).unwrap();
+            loaded.parse(&bytes[..end]).unwrap();
             assert!(loaded.records.len() == known || loaded.records.len() == known + 1);
             known = loaded.records.len();
             let (replay_from, clean) = if known == 5 { (9, true) } else { (7, false) };
@@ -573,7 +630,7 @@ mod tests {
             [("checkpoint block", record(2)), ("checkpoint block with transactions", with_transactions())];
         for (sort, first) in sorts {
             let records = vec![(key(0), Some(first)), (key(1), None)];
-            let block = Block { replay_from: 1, clean: true, records }.encode(1, BLOCK_BYTES);
+            let block = Block { replay_from: 1, clean: true, records }.encode(1, BLOCK_BYTES).concat();
             let today = format!("CRC-32C {:08x}", crc32c::crc32c(&block));
             assert_eq!(crate::formats::brought(sort).last(), Some(&today), "{}", crate::formats::HOW);
         }
@@ -587,11 +644,11 @@ mod tests {
             [&BLOCK_MAGIC.to_le_bytes()[..], &length, &crc.to_le_bytes(), payload].concat()
         };
         let block = Block { replay_from: 1, clean: true, records: vec![(key(0), Some(record(2)))] };
-        let block = block.encode(1, BLOCK_BYTES);
+        let block = block.encode(1, BLOCK_BYTES).concat();
         let first = [&MAGIC[..], &block].concat();
         // A further field at the end of the block.
         let longer = whole(&[&block[BLOCK_HEADER..], &[7]].concat());
-        let read = |bytes: &[u8]| Loaded::default().read(bytes);
+        let read = |bytes: &[u8]| Loaded::default().parse(bytes);
         assert_eq!(read(&[&first[..], &longer].concat()), Err(Newer(first.len())));
         assert_eq!(read(b"CHRCKPT2 and more"), Err(Newer(0)));
         assert_eq!(read(b"CHRCKPT\0\0\0"), Ok(()));

@@ -95,9 +95,13 @@ async fn commit_offsets(
     // Its records have no sequence.
     let version = if joins { 2 } else { 0 };
     let guard = shard.partition.log.begin_verification(producer.id, producer.epoch, -1, version);
-    if guard.is_some() {
+    if let Some(guard) = guard {
         join.partitions = vec![TopicPartition::new(OFFSETS_TOPIC, partition)];
-        transactions.join(join, joins).await.map_err(|error| match error {
+        let joined = transactions.join(join, joins).await;
+        if joined.is_err() {
+            shard.partition.log.cancel_verification(producer.id, producer.epoch, guard);
+        }
+        joined.map_err(|error| match error {
             // What Produce has its own codes for.
             ErrorCode::NotEnoughReplicas => ErrorCode::CoordinatorLoadInProgress,
             error => error,

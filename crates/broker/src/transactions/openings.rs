@@ -53,8 +53,12 @@ pub(crate) struct Opening {
 /// late, says nothing about what began after a marker: that is another transaction.
 #[derive(Default)]
 pub(super) struct Openings {
-    waiting: Mutex<HashMap<VerificationGuard, Vec<Opening>>>,
+    waiting: Mutex<HashMap<Verification, Vec<Opening>>>,
 }
+
+/// Identifies one request to a coordinator. A batch that names another transactional id is verified separately,
+/// so that neither batch gets the other's result.
+type Verification = (VerificationGuard, Arc<str>);
 
 impl Opening {
     /// Appends the batch. The error, if any, is in `opened` and in the share.
@@ -69,8 +73,20 @@ impl Opening {
         }
     }
 
-    fn refuse(self, error: ErrorCode) {
-        self.partition.log.note_refused(&self.batch, error, self.time.wall_ms);
+    fn refuse(self, guard: VerificationGuard, error: ErrorCode) {
+        let log = &self.partition.log;
+        log.cancel_verification(self.producer.id, self.producer.epoch, guard);
+        // After these errors the batch is not retried, so later batches have nothing to wait for.
+        let is_final = matches!(
+            error,
+            ErrorCode::InvalidProducerEpoch
+                | ErrorCode::InvalidProducerIdMapping
+                | ErrorCode::InvalidTxnState
+                | ErrorCode::TransactionAbortable
+        );
+        if !is_final {
+            log.note_refused(&self.batch, error, self.time.wall_ms);
+        }
         self.share.settle_now(error);
     }
 }
@@ -90,18 +106,19 @@ impl Transactions {
         let version = if opening.joins { 2 } else { 0 };
         let (id, partition, joins) =
             (opening.transactional_id.clone(), opening.partition.clone(), opening.joins);
-        let guard = {
+        let verification = {
             let mut waiting = self.kind.openings.waiting.hold();
             let guard = partition.log.begin_verification(producer.id, producer.epoch, sequence, version);
             let Some(guard) = guard else {
                 drop(waiting);
                 return opening.append(self, None);
             };
-            if let Some(before) = waiting.get_mut(&guard) {
+            let verification = (guard, id.clone());
+            if let Some(before) = waiting.get_mut(&verification) {
                 return before.push(opening);
             }
-            waiting.insert(guard, vec![opening]);
-            guard
+            waiting.insert(verification.clone(), vec![opening]);
+            verification
         };
         let transactions = self.clone();
         self.runtime.spawn(async move {
@@ -109,9 +126,9 @@ impl Transactions {
             let partitions = vec![partition];
             let request = AddPartitionsRequest { transactional_id: id, producer, partitions };
             loop {
-                let asked = transactions.kind.openings.waiting.hold().get(&guard).map_or(0, Vec::len);
+                let asked = transactions.kind.openings.waiting.hold().get(&verification).map_or(0, Vec::len);
                 let joined = transactions.join(request.clone(), joins).await;
-                if transactions.end_question(guard, asked, joined) {
+                if transactions.end_question(&verification, asked, joined) {
                     break;
                 }
             }
@@ -122,20 +139,21 @@ impl Transactions {
 
     /// Appends or refuses the batches that wait for a question. The first `asked` of them were there when it was
     /// asked. False if it has to be asked again for the others.
-    fn end_question(&self, guard: VerificationGuard, asked: usize, joined: Result<(), ErrorCode>) -> bool {
+    fn end_question(&self, verification: &Verification, asked: usize, joined: Result<(), ErrorCode>) -> bool {
         // What comes meanwhile has to come after these.
         let mut waiting = self.kind.openings.waiting.hold();
-        let mut openings = waiting.remove(&guard).unwrap_or_default();
+        let mut openings = waiting.remove(verification).unwrap_or_default();
         // The question may have been about a late batch of the transaction before, and the partition has joined
         // the next one since.
         let is_over = joined != Err(ErrorCode::TransactionAbortable) || openings.len() <= asked;
         if !is_over {
-            waiting.insert(guard, openings.split_off(asked));
+            waiting.insert(verification.clone(), openings.split_off(asked));
         }
+        let (guard, _) = *verification;
         for opening in openings {
             match joined {
                 Ok(()) => opening.append(self, Some(guard)),
-                Err(error) => opening.refuse(error),
+                Err(error) => opening.refuse(guard, error),
             }
         }
         is_over

@@ -216,9 +216,19 @@ fn write_as(
     transactional_id: Option<Str>,
     base_sequence: i32,
 ) -> JoinHandle<ErrorCode> {
+    write_in_epoch(broker, transactional_id, 0, base_sequence)
+}
+
+/// The same with this producer epoch in the batch.
+fn write_in_epoch(
+    broker: &Arc<TestBroker>,
+    transactional_id: Option<Str>,
+    producer_epoch: i16,
+    base_sequence: i32,
+) -> JoinHandle<ErrorCode> {
     let options = BatchOptions {
         producer_id: PRODUCER,
-        producer_epoch: 0,
+        producer_epoch,
         base_sequence,
         transactional: true,
         ..BatchOptions::default()
@@ -294,6 +304,33 @@ async fn committed(broker: &TestBroker) {
     while state(broker).await != "CompleteCommit" {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rejected_batch_leaves_no_trace() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut coordinator = OtherNode::start(2).await;
+    let topics: [(&str, &[&[NodeId]]); 2] = [("__transaction_state", &[&[2]]), ("t", &[&[1]])];
+    let broker = start(directory.path(), &[&coordinator], &topics).await;
+    let other_id = || Some(Str::from_static("other"));
+
+    // A higher epoch, and then the right epoch with a lower sequence than the real producer's.
+    for (epoch, error) in [(5, ErrorCode::InvalidProducerEpoch), (0, ErrorCode::InvalidProducerIdMapping)] {
+        let rejected = write_in_epoch(&broker, other_id(), epoch, 0);
+        coordinator.question("the verification of the wrong batch").await.joined(error);
+        assert_eq!(soon("the rejection", rejected).await.unwrap(), error);
+    }
+
+    // The real producer does not share the fate of a batch that is still being verified.
+    let rejected = write_in_epoch(&broker, other_id(), 0, 3);
+    let wrong = coordinator.question("the verification of the wrong batch").await;
+    let written = write(&broker, 3);
+    let real = coordinator.question("the verification of the real batch").await;
+    wrong.joined(ErrorCode::InvalidProducerIdMapping);
+    assert_eq!(soon("the rejection", rejected).await.unwrap(), ErrorCode::InvalidProducerIdMapping);
+    real.joined(ErrorCode::None);
+    assert_eq!(soon("the response", written).await.unwrap(), ErrorCode::None);
+    Arc::into_inner(broker).unwrap().stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

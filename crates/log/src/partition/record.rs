@@ -74,6 +74,7 @@ impl PartitionLog {
                 return Ok(None);
             }
             let stored = state.stored;
+            state.producers.pack();
             let (producers, transactions) = state.producers.as_of(stored.end);
             let record = Record {
                 // It may have moved past what is stored by now: then the journal has both, or, after a power
@@ -119,7 +120,7 @@ impl PartitionLog {
         state.settled_segment = r.segment;
         state.listed = r.sealed_bytes == 0;
         state.epochs = Epochs::from_entries(r.epochs);
-        state.producers = Producers::restore(r.producers, r.transactions);
+        state.producers = Producers::restore(&r.producers, r.transactions);
         // What came after the checkpoint may be all that was left of a transaction.
         state.producers.advance_start(r.log_start);
         state.offline = r.offline.map(Into::into);

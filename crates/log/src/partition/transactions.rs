@@ -46,6 +46,12 @@ impl PartitionLog {
         state.producers.begin_verification(producer_id, producer_epoch, base_sequence, has_own_epoch, now_ms)
     }
 
+    /// To be called for each batch that got a guard from [`PartitionLog::begin_verification`] and that the
+    /// coordinator then rejected, so that it has no effect on the producer's later batches.
+    pub fn cancel_verification(&self, producer_id: i64, producer_epoch: i16, guard: VerificationGuard) {
+        self.lock().producers.cancel_verification(producer_id, producer_epoch, guard);
+    }
+
     /// Appends one batch of a transaction like [`PartitionLog::append_leader`]. One that opens the
     /// transaction in this partition needs a valid guard of [`PartitionLog::begin_verification`].
     ///

@@ -5,6 +5,7 @@
 //! begins with a guard, and every marker that could be the transaction's own makes the guard invalid.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use chronik_records::BatchHeader;
@@ -41,17 +42,21 @@ impl VerificationGuard {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Verification {
     guard: VerificationGuard,
-    epoch: i16,
+    /// Batches that were given the guard and that the coordinator has not rejected.
+    batches: u64,
     /// The lowest sequence that was asked about, where the log has none of the epoch. What comes after it
     /// must not take its place: the answer to one question may overtake that to an earlier one.
     lowest_sequence: i32,
     begun_ms: i64,
 }
 
-/// The questions that are under way, by producer id. Of this process only.
+/// The verifications in progress, by producer id and epoch. Not persisted.
+///
+/// Until the coordinator responds, a batch's epoch is only the client's claim. So it has no effect on the
+/// verifications of other epochs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Guards {
-    by_producer: BTreeMap<i64, Verification>,
+    by_producer: BTreeMap<(i64, i16), Verification>,
     /// Old ones are looked for when there are so many.
     sweep_at: usize,
 }
@@ -65,24 +70,32 @@ impl Guards {
         lowest_sequence: i32,
         now_ms: i64,
     ) -> VerificationGuard {
-        let fresh = VerificationGuard(NEXT.fetch_add(1, Ordering::Relaxed));
-        if let Some(known) = self.by_producer.get_mut(&producer_id) {
-            if epoch == known.epoch {
-                known.lowest_sequence = known.lowest_sequence.min(lowest_sequence);
-                known.begun_ms = now_ms;
-                return known.guard;
-            }
-            if epoch < known.epoch {
-                // It is never valid.
-                return fresh;
-            }
-        } else if self.by_producer.len() >= self.sweep_at.max(KEPT) {
+        if let Some(known) = self.by_producer.get_mut(&(producer_id, epoch)) {
+            known.batches += 1;
+            known.lowest_sequence = known.lowest_sequence.min(lowest_sequence);
+            known.begun_ms = now_ms;
+            return known.guard;
+        }
+        if self.by_producer.len() >= self.sweep_at.max(KEPT) {
             self.by_producer.retain(|_, known| now_ms.saturating_sub(known.begun_ms) < KEPT_FOR_MS);
             self.sweep_at = 2 * self.by_producer.len();
         }
-        let begun = Verification { guard: fresh, epoch, lowest_sequence, begun_ms: now_ms };
-        self.by_producer.insert(producer_id, begun);
-        fresh
+        let guard = VerificationGuard(NEXT.fetch_add(1, Ordering::Relaxed));
+        let begun = Verification { guard, batches: 1, lowest_sequence, begun_ms: now_ms };
+        self.by_producer.insert((producer_id, epoch), begun);
+        guard
+    }
+
+    /// The coordinator rejected one batch with this guard. The verification ends with the last such batch.
+    pub(super) fn cancel(&mut self, producer_id: i64, epoch: i16, guard: VerificationGuard) {
+        if let Entry::Occupied(mut known) = self.by_producer.entry((producer_id, epoch))
+            && known.get().guard == guard
+        {
+            known.get_mut().batches -= 1;
+            if known.get().batches == 0 {
+                known.remove();
+            }
+        }
     }
 
     /// Fails unless the batch comes with the guard of its producer's transaction.
@@ -92,7 +105,7 @@ impl Guards {
         guard: Option<VerificationGuard>,
     ) -> Result<(), TransactionError> {
         let producer_id = batch.producer_id;
-        let known = self.by_producer.get(&producer_id).filter(|known| known.epoch == batch.producer_epoch);
+        let known = self.by_producer.get(&(producer_id, batch.producer_epoch));
         let Some(known) = known.filter(|known| Some(known.guard) == guard) else {
             return Err(TransactionError::NotOpen { producer_id, epoch: batch.producer_epoch });
         };
@@ -106,8 +119,11 @@ impl Guards {
     /// The producer's transactions up to this epoch are open in the log, or were ended. The question for the
     /// next one may already be under way: producers need not wait for markers.
     pub(super) fn remove(&mut self, producer_id: i64, last_epoch: i16) {
-        if self.by_producer.get(&producer_id).is_some_and(|known| known.epoch <= last_epoch) {
-            self.by_producer.remove(&producer_id);
+        let epochs = (producer_id, i16::MIN)..=(producer_id, last_epoch);
+        while !self.by_producer.is_empty()
+            && let Some((&key, _)) = self.by_producer.range(epochs.clone()).next()
+        {
+            self.by_producer.remove(&key);
         }
     }
 }
@@ -115,6 +131,21 @@ impl Guards {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn rejected_batches_leave_nothing_behind() {
+        let mut guards = Guards::default();
+        let guard = guards.begin(1, 5, 0, 0);
+        assert_eq!(guards.begin(1, 5, 3, 0), guard);
+        guards.cancel(1, 5, guard);
+        assert_eq!(guards.by_producer.len(), 1, "the second batch still needs the guard");
+        guards.cancel(1, 5, guard);
+        assert_eq!(guards, Guards::default());
+        // A late rejection does not cancel the next verification.
+        guards.begin(1, 5, 0, 0);
+        guards.cancel(1, 5, guard);
+        assert_eq!(guards.by_producer.len(), 1);
+    }
 
     #[test]
     fn questions_that_nobody_came_back_with_are_forgotten() {

@@ -30,24 +30,21 @@ pub(crate) fn comes_ahead(
 /// Forgets producers that sent nothing for `expire_ms`, but for the last [`REMEMBERED`], of which it keeps
 /// the last batch. One with an open transaction is not idle.
 pub(crate) fn forget_producers(producers: &mut Producers, now_ms: i64, expire_ms: i64) {
-    let age = |last_append_ms: i64| now_ms.saturating_sub(last_append_ms);
-    let is_idle = |known: &Producer| known.transaction.is_none() && age(known.last_append_ms) > expire_ms;
-    let mut idle: Vec<i64> = Vec::new();
-    idle.extend(
-        producers.by_id.values().filter(|known| is_idle(known)).map(|known| age(known.last_append_ms)),
-    );
+    let is_idle = |known: &Producer| known.is_expired(now_ms, expire_ms);
+    let idle = producers.by_id.iter().filter(|(_, known)| is_idle(known));
+    let mut idle: Vec<i64> = idle.map(|(_, known)| now_ms.saturating_sub(known.last_append_ms)).collect();
     idle.sort_unstable();
     // Of those that are equally old all go, or there could be any number.
     let oldest = idle.get(REMEMBERED).map_or(i64::MAX, |first_out| (first_out - 1).max(expire_ms));
     producers.expire(now_ms, oldest);
-    for known in producers.by_id.values_mut().filter(|known| is_idle(known)) {
+    producers.by_id.update_all(|_, known| {
         let earlier = known.batches.len().saturating_sub(1);
-        if earlier > 0 {
+        if earlier > 0 && is_idle(known) {
             known.batches.drain(..earlier);
             known.run_first = known.batches.first().map_or(0, |last| last.first_sequence);
             known.from_zero = false;
         }
-    }
+    });
 }
 
 #[cfg(test)]

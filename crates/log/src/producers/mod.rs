@@ -4,14 +4,17 @@
 pub(crate) mod aborted;
 pub(crate) mod guards;
 pub(crate) mod idle;
+pub(crate) mod snapshot;
 pub(crate) mod state;
+mod table;
 pub(crate) mod transactions;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 use chronik_base::ErrorCode;
 use chronik_records::BatchHeader;
 
+use table::ProducerTable;
 use transactions::{Extent, Transactions};
 
 /// A producer as the log knows it, for DescribeProducers (KIP-664).
@@ -132,7 +135,7 @@ const YOUNG_FOR_MS: i64 = 120_000;
 /// What was sent on after a refused batch, or what was sent to another leader before, arrives within this
 /// time, in milliseconds (the clients' `request.timeout.ms`).
 const REFUSED_FOR_MS: i64 = 30_000;
-/// Refused batches that are remembered, at most; one of each producer.
+/// Refused batches that are remembered, at most; one for each producer id and epoch.
 const REFUSED_MAX: usize = 4096;
 
 /// A batch that was refused for a reason that passes. Until it comes again, those that its producer sent
@@ -140,7 +143,6 @@ const REFUSED_MAX: usize = 4096;
 /// epoch, and send again under it what may already be in the log under the old one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Refused {
-    epoch: i16,
     first_sequence: i32,
     /// The last sequence of the last one that was refused.
     last_sequence: i32,
@@ -194,6 +196,11 @@ impl Producer {
         self.batches.iter().find(|b| b.first_sequence == first_sequence && b.base_offset < open_from)
     }
 
+    /// Whether it has sent nothing for `expire_ms`. A producer with an open transaction never expires.
+    fn is_expired(&self, now_ms: i64, expire_ms: i64) -> bool {
+        now_ms.saturating_sub(self.last_append_ms) > expire_ms && self.transaction.is_none()
+    }
+
     /// True if there is something to know of its transactions.
     pub(crate) fn is_transactional(&self) -> bool {
         self.transaction.is_some() || self.coordinator_epoch >= 0 || self.from_zero
@@ -210,11 +217,15 @@ pub(crate) enum LastWord {
 }
 
 impl LastWord {
-    /// Whether it is this batch that tells it.
-    pub(crate) fn is_in(self, header: &BatchHeader) -> bool {
-        match self {
-            LastWord::Batch(last) => header.last_offset() == last,
-            LastWord::Marker(epoch) => header.attributes.is_control() && header.producer_epoch == epoch,
+    /// Whether the batch holds the last sequence or the epoch of its producer. `words` are ordered by producer id.
+    pub(crate) fn is_in(words: &[(i64, Self)], header: &BatchHeader) -> bool {
+        let found = words.binary_search_by_key(&header.producer_id, |(id, _)| *id);
+        match found.ok().and_then(|at| words.get(at)) {
+            Some((_, LastWord::Batch(last))) => header.last_offset() == *last,
+            Some((_, LastWord::Marker(epoch))) => {
+                header.attributes.is_control() && header.producer_epoch == *epoch
+            }
+            None => false,
         }
     }
 }
@@ -227,38 +238,30 @@ pub(crate) enum Verdict {
 }
 
 /// The producers of one log.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Producers {
-    by_id: HashMap<i64, Producer>,
-    /// By producer id. Of this process only: after a restart the connections that it is about are gone.
-    refused: BTreeMap<i64, Refused>,
+    by_id: ProducerTable,
+    /// By producer id and epoch: the epoch of a refused batch is unverified, and must not affect other epochs.
+    /// Not persisted: after a restart the connections that it is about are gone.
+    refused: BTreeMap<(i64, i16), Refused>,
     pub(crate) transactions: Transactions,
 }
 
 impl Refused {
-    /// Whether all that was refused is in the log with this batch, or will never be: its producer began anew.
-    fn is_over_with(&self, batch: &BatchHeader) -> bool {
-        batch.producer_epoch > self.epoch
-            || (batch.producer_epoch == self.epoch && batch.last_sequence() >= self.last_sequence)
-    }
-
     fn error(&self, producer_id: i64, expected: i32, found: i32) -> SequenceError {
         SequenceError::AfterRefused { producer_id, expected, found, refused: self.code }
     }
 }
 
 impl Producers {
-    /// As a checkpoint has them.
-    pub(crate) fn restore(producers: Vec<(i64, Producer)>, transactions: Transactions) -> Self {
-        let mut restored =
-            Self { by_id: producers.into_iter().collect(), refused: BTreeMap::new(), transactions };
-        restored.open_again();
-        restored
+    /// Frees memory that producers only need while they write.
+    pub(crate) fn pack(&mut self) {
+        self.by_id.pack();
     }
 
     #[cfg(test)]
     pub(crate) fn insert(&mut self, id: i64, producer: Producer) {
-        self.by_id.insert(id, producer);
+        *self.by_id.get_or_insert(id, || producer.clone()) = producer.clone();
     }
 
     /// Whether a batch fits. One of a producer that is not known (it expired, or retention removed its
@@ -272,9 +275,8 @@ impl Producers {
         if !batch.has_producer_id() {
             return Ok(Verdict::Append);
         }
-        let refused = self.refused.get(&batch.producer_id).filter(|refused| {
-            refused.epoch == batch.producer_epoch && now_ms.saturating_sub(refused.at_ms) <= REFUSED_FOR_MS
-        });
+        let refused = self.refused.get(&(batch.producer_id, batch.producer_epoch));
+        let refused = refused.filter(|refused| now_ms.saturating_sub(refused.at_ms) <= REFUSED_FOR_MS);
         // Where the log knows no sequence to go on from, any will do but one that overtakes a refused batch.
         let any = || match refused {
             Some(refused) if batch.base_sequence > refused.first_sequence => {
@@ -282,7 +284,7 @@ impl Producers {
             }
             _ => Ok(Verdict::Append),
         };
-        let Some(known) = self.by_id.get(&batch.producer_id) else { return any() };
+        let Some(known) = self.by_id.get(batch.producer_id) else { return any() };
         if batch.producer_epoch < known.epoch {
             return Err(SequenceError::OldEpoch {
                 producer_id: batch.producer_id,
@@ -325,7 +327,7 @@ impl Producers {
         match known.batches.last() {
             None if known.from_zero => fits(0),
             None => any(),
-            Some(_) if now_ms.saturating_sub(known.last_append_ms) > expire_ms => Ok(Verdict::Append),
+            Some(_) if known.is_expired(now_ms, expire_ms) => Ok(Verdict::Append),
             Some(last) => fits(last.last_sequence.checked_add(1).unwrap_or(0)),
         }
     }
@@ -339,7 +341,7 @@ impl Producers {
         batch: &BatchHeader,
         committed: i64,
     ) -> Option<Result<Verdict, SequenceError>> {
-        let known = self.by_id.get(&batch.producer_id).filter(|known| known.epoch == batch.producer_epoch)?;
+        let known = self.by_id.get(batch.producer_id).filter(|known| known.epoch == batch.producer_epoch)?;
         let (first, last) = (batch.base_sequence, batch.last_sequence());
         if let Some(b) = known.batches.iter().find(|b| (b.first_sequence, b.last_sequence) == (first, last)) {
             return Some(Ok(Verdict::Duplicate { base_offset: b.base_offset, last_offset: b.last_offset }));
@@ -364,7 +366,7 @@ impl Producers {
         since_ms: i64,
         now_ms: i64,
     ) -> Option<SequenceError> {
-        let known = self.by_id.get(&batch.producer_id)?;
+        let known = self.by_id.get(batch.producer_id)?;
         let came_here = known.batches.last().is_some_and(|last| last.base_offset >= led_from);
         let is_ahead = match batch.producer_epoch == known.epoch {
             true => match known.batches.last() {
@@ -394,8 +396,8 @@ impl Producers {
     ) -> Result<(), SequenceError> {
         let is_new = is_lately(since_ms, now_ms, REFUSED_FOR_MS);
         let follows = batch.has_producer_id() && batch.base_sequence > 0;
-        let knows = |id: &i64| self.by_id.get(id).is_some_and(|known| !known.batches.is_empty());
-        if is_new && follows && !knows(&batch.producer_id) {
+        let knows = |id: i64| self.by_id.get(id).is_some_and(|known| !known.batches.is_empty());
+        if is_new && follows && !knows(batch.producer_id) {
             let (producer_id, found) = (batch.producer_id, batch.base_sequence);
             return Err(SequenceError::BeforeMissing { producer_id, found });
         }
@@ -406,31 +408,26 @@ impl Producers {
     pub(crate) fn refuse(&mut self, batch: &BatchHeader, code: ErrorCode, now_ms: i64) {
         if batch.has_producer_id() && batch.base_sequence >= 0 {
             let refused = Refused {
-                epoch: batch.producer_epoch,
                 first_sequence: batch.base_sequence,
                 last_sequence: batch.last_sequence(),
                 code,
                 at_ms: now_ms,
             };
-            self.note_refused(batch.producer_id, refused);
+            self.note_refused((batch.producer_id, batch.producer_epoch), refused);
         }
     }
 
     /// Adds to what was refused of the same epoch lately; takes the place of what was refused before that.
-    fn note_refused(&mut self, producer_id: i64, mut refused: Refused) {
-        if let Some(earlier) = self.refused.get(&producer_id) {
-            if earlier.epoch > refused.epoch {
-                return;
-            }
-            if earlier.epoch == refused.epoch && refused.at_ms.saturating_sub(earlier.at_ms) <= REFUSED_FOR_MS
-            {
+    fn note_refused(&mut self, producer: (i64, i16), mut refused: Refused) {
+        if let Some(earlier) = self.refused.get(&producer) {
+            if refused.at_ms.saturating_sub(earlier.at_ms) <= REFUSED_FOR_MS {
                 refused.first_sequence = refused.first_sequence.min(earlier.first_sequence);
                 refused.last_sequence = refused.last_sequence.max(earlier.last_sequence);
             }
         } else if self.refused.len() >= REFUSED_MAX {
             self.refused.clear();
         }
-        self.refused.insert(producer_id, refused);
+        self.refused.insert(producer, refused);
     }
 
     /// Notes a batch that was appended. For control batches see [`Producers::note_marker`].
@@ -438,13 +435,14 @@ impl Producers {
         if !batch.has_producer_id() || batch.attributes.is_control() {
             return;
         }
-        if self.refused.get(&batch.producer_id).is_some_and(|refused| refused.is_over_with(batch)) {
-            self.refused.remove(&batch.producer_id);
+        let key = (batch.producer_id, batch.producer_epoch);
+        if self.refused.get(&key).is_some_and(|refused| batch.last_sequence() >= refused.last_sequence) {
+            // Everything that was refused is in the log now.
+            self.refused.remove(&key);
         }
         let producer = self
             .by_id
-            .entry(batch.producer_id)
-            .or_insert_with(|| Producer::new(batch.producer_epoch, now_ms, Vec::new()));
+            .get_or_insert(batch.producer_id, || Producer::new(batch.producer_epoch, now_ms, Vec::new()));
         if producer.epoch != batch.producer_epoch {
             producer.epoch = batch.producer_epoch;
             producer.batches.clear();
@@ -467,6 +465,9 @@ impl Producers {
         if producer.batches.len() >= KEPT {
             producer.batches.remove(0);
             producer.from_zero = false;
+        } else {
+            // Doubling would leave up to half of the memory unused.
+            producer.batches.reserve_exact(1);
         }
         producer.batches.push(BatchMark {
             first_sequence: batch.base_sequence,
@@ -478,62 +479,47 @@ impl Producers {
 
     /// Forgets batches at `end` and above. Transactions are open again whose markers were there.
     pub(crate) fn truncate(&mut self, end: i64) {
-        for producer in self.by_id.values_mut() {
-            producer.batches.retain(|b| b.last_offset < end);
-        }
+        self.by_id.update_all(|_, producer| producer.batches.retain(|b| b.last_offset < end));
         self.take_markers_back(end);
     }
 
     /// Forgets batches at `end` and above, which could not be written: their producers are told `code`.
     pub(crate) fn take_back(&mut self, end: i64, code: ErrorCode, now_ms: i64) {
-        let taken: Vec<(i64, Refused)> = self
+        let taken: Vec<_> = self
             .by_id
             .iter()
             .filter_map(|(id, producer)| {
                 let first = producer.batches.iter().find(|b| b.last_offset >= end)?;
                 let refused = Refused {
-                    epoch: producer.epoch,
                     first_sequence: first.first_sequence,
                     last_sequence: producer.batches.last()?.last_sequence,
                     code,
                     at_ms: now_ms,
                 };
-                Some((*id, refused))
+                Some(((id, producer.epoch), refused))
             })
             .collect();
-        for (id, refused) in taken {
-            self.note_refused(id, refused);
+        for (producer, refused) in taken {
+            self.note_refused(producer, refused);
         }
         self.truncate(end);
     }
 
     /// Forgets producers that sent nothing for `expire_ms` milliseconds and have no open transaction.
     pub(crate) fn expire(&mut self, now_ms: i64, expire_ms: i64) {
-        self.by_id
-            .retain(|_, p| p.transaction.is_some() || now_ms.saturating_sub(p.last_append_ms) <= expire_ms);
+        self.by_id.retain(|_, producer| !producer.is_expired(now_ms, expire_ms));
         self.refused.retain(|_, refused| now_ms.saturating_sub(refused.at_ms) <= REFUSED_FOR_MS);
     }
 
-    /// The producers by id, and their transactions, as they stood when the log ended at `end`.
-    pub(crate) fn as_of(&self, end: i64) -> (Vec<(i64, Producer)>, Transactions) {
-        let mut then = Self {
-            by_id: self.by_id.clone(),
-            refused: BTreeMap::new(),
-            transactions: self.transactions.without_guards(),
+    /// What below `end` tells of each producer how it goes on, ordered by producer id.
+    pub(crate) fn last_words(&self, end: i64) -> Vec<(i64, LastWord)> {
+        let last = |p: &Producer| match p.batches.iter().rev().find(|b| b.last_offset < end) {
+            Some(last) => Some(LastWord::Batch(last.last_offset)),
+            None => p.from_zero.then_some(LastWord::Marker(p.epoch)),
         };
-        then.truncate(end);
-        let mut all: Vec<_> = then.by_id.into_iter().collect();
-        all.sort_by_key(|(id, _)| *id);
-        (all, then.transactions)
-    }
-
-    /// What below `end` tells of each producer how it goes on.
-    pub(crate) fn last_words(&self, end: i64) -> HashMap<i64, LastWord> {
-        let last = |(id, p): (&i64, &Producer)| match p.batches.iter().rev().find(|b| b.last_offset < end) {
-            Some(last) => Some((*id, LastWord::Batch(last.last_offset))),
-            None => p.from_zero.then_some((*id, LastWord::Marker(p.epoch))),
-        };
-        self.by_id.iter().filter_map(last).collect()
+        let mut words: Vec<_> = self.by_id.iter().filter_map(|(id, p)| Some((id, last(&p)?))).collect();
+        words.sort_unstable_by_key(|(id, _)| *id);
+        words
     }
 
     pub(crate) fn infos(&self) -> Vec<ProducerInfo> {
@@ -541,7 +527,7 @@ impl Producers {
             .by_id
             .iter()
             .map(|(id, p)| ProducerInfo {
-                producer_id: *id,
+                producer_id: id,
                 producer_epoch: p.epoch,
                 last_sequence: p.batches.last().map_or(-1, |b| b.last_sequence),
                 last_timestamp: p.last_append_ms,

@@ -5,7 +5,7 @@ use chronik_records::{BatchHeader, EndTransaction};
 use super::guards::VerificationGuard;
 use super::idle::comes_ahead;
 use super::transactions::{MarkerOf, TransactionError};
-use super::{Producers, SequenceError, Verdict};
+use super::{LastWord, Producers, SequenceError, Verdict};
 
 /// `producer.id.expiration.ms`, as Kafka has it by default.
 const EXPIRE_MS: i64 = 86_400_000;
@@ -46,6 +46,11 @@ impl ProducerState {
     ) -> Option<VerificationGuard> {
         let (id, epoch, sequence) = (batch.producer_id, batch.producer_epoch, batch.base_sequence);
         self.0.begin_verification(id, epoch, sequence, has_own_epoch, now_ms)
+    }
+
+    /// See [`PartitionLog::cancel_verification`](crate::PartitionLog::cancel_verification).
+    pub fn cancel_verification(&mut self, batch: &BatchHeader, guard: VerificationGuard) {
+        self.0.cancel_verification(batch.producer_id, batch.producer_epoch, guard);
     }
 
     /// Whether a marker has to be written. Its header is that of the batch it would be.
@@ -97,14 +102,14 @@ impl ProducerState {
     /// As a process finds it that starts with a checkpoint made when the log ended at `end`.
     pub fn restored(&self, end: i64) -> Self {
         let (producers, transactions) = self.0.as_of(end);
-        Self(Producers::restore(producers, transactions))
+        Self(Producers::restore(&producers, transactions))
     }
 
     /// Whether compaction that goes up to `end` keeps a batch of which no record is left: it is the one that
     /// tells how its producer goes on.
     pub fn kept_empty(&self, end: i64) -> impl Fn(&BatchHeader) -> bool + use<> {
         let words = self.0.last_words(end);
-        move |header| words.get(&header.producer_id).is_some_and(|word| word.is_in(header))
+        move |header| LastWord::is_in(&words, header)
     }
 
     /// Compaction has met only the markers of these aborted transactions: nobody has to know of them any more.

@@ -75,7 +75,8 @@ fn what_was_taken_back_can_be_sent_again() {
     let mut p = Producers::default();
     p.note(&batch(0, 0, 5, 0), 0);
     p.note(&batch(0, 5, 5, 5), 0);
-    assert_eq!(p.as_of(5).0.first().map(|(_, p)| p.batches.len()), Some(1));
+    let (snapshot, transactions) = p.as_of(5);
+    assert_eq!(Producers::restore(&snapshot, transactions).infos()[0].last_sequence, 4);
     p.truncate(5);
     assert_eq!(p.check(&batch(0, 5, 5, 5), 0, DAY), Ok(Verdict::Append));
     assert_eq!(
@@ -187,4 +188,26 @@ fn sequences_wrap() {
     let mut p = Producers::default();
     p.note(&batch(0, i32::MAX, 1, 0), 0);
     assert_eq!(p.check(&batch(0, 0, 1, 1), 0, DAY), Ok(Verdict::Append));
+}
+
+#[test]
+fn a_producer_with_an_open_transaction_does_not_expire() {
+    let transactional = |sequence| BatchHeader { attributes: Attributes(0x10), ..batch(0, sequence, 1, 0) };
+    let mut p = Producers::default();
+    p.note(&transactional(0), 0);
+    idle::forget_producers(&mut p, 2 * DAY, DAY);
+    p.expire(2 * DAY, DAY);
+    let gap = SequenceError::OutOfOrder { producer_id: 7, expected: 1, found: 5 };
+    assert_eq!(p.check(&transactional(5), 2 * DAY, DAY), Err(gap));
+    assert_eq!(p.check(&transactional(1), 2 * DAY, DAY), Ok(Verdict::Append));
+}
+
+#[test]
+fn a_refused_batch_of_a_higher_epoch_does_not_hide_a_refusal_of_the_real_producer() {
+    let mut p = Producers::default();
+    p.refuse(&batch(9, 0, 1, 0), ErrorCode::NotLeaderOrFollower, 0);
+    p.refuse(&batch(0, 0, 10, 0), ErrorCode::NotEnoughReplicas, 0);
+    p.refuse(&batch(10, 0, 1, 0), ErrorCode::NotLeaderOrFollower, 0);
+    let overtaking = p.check(&batch(0, 10, 10, 0), 1, DAY).map_err(SequenceError::error_code);
+    assert_eq!(overtaking, Err(ErrorCode::NotEnoughReplicas));
 }

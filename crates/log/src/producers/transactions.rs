@@ -3,7 +3,6 @@
 //! All of it follows from the log's batches. So a follower and a start learn it by appending them, and a cut
 //! takes it back.
 
-use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use chronik_base::ErrorCode;
@@ -267,8 +266,7 @@ impl Producers {
             return;
         }
         let (producer_id, epoch) = (batch.producer_id, batch.producer_epoch);
-        let producer =
-            self.by_id.entry(producer_id).or_insert_with(|| Producer::new(epoch, now_ms, Vec::new()));
+        let producer = self.by_id.get_or_insert(producer_id, || Producer::new(epoch, now_ms, Vec::new()));
         let before = producer.epoch;
         if epoch > before {
             producer.epoch = epoch;
@@ -301,7 +299,7 @@ impl Producers {
         guard: Option<VerificationGuard>,
     ) -> Result<(), TransactionError> {
         let producer_id = batch.producer_id;
-        let open = self.by_id.get(&producer_id).filter(|known| known.transaction.is_some());
+        let open = self.by_id.get(producer_id).filter(|known| known.transaction.is_some());
         match open {
             Some(_) if !batch.attributes.is_transactional() => Err(TransactionError::Outside { producer_id }),
             Some(open) if open.epoch == batch.producer_epoch => Ok(()),
@@ -319,8 +317,8 @@ impl Producers {
         has_own_epoch: bool,
         now_ms: i64,
     ) -> Option<VerificationGuard> {
-        let known = self.by_id.get(&producer_id).filter(|known| known.epoch == epoch);
-        if known.is_some_and(|known| known.transaction.is_some()) {
+        let known = self.by_id.get(producer_id).filter(|known| known.epoch == epoch);
+        if known.as_ref().is_some_and(|known| known.transaction.is_some()) {
             return None;
         }
         let lowest_sequence = match known.is_some_and(|known| !known.batches.is_empty()) {
@@ -330,6 +328,11 @@ impl Producers {
             false => base_sequence,
         };
         Some(self.transactions.guards.begin(producer_id, epoch, lowest_sequence, now_ms))
+    }
+
+    /// See [`PartitionLog::cancel_verification`](crate::PartitionLog::cancel_verification).
+    pub(crate) fn cancel_verification(&mut self, producer_id: i64, epoch: i16, guard: VerificationGuard) {
+        self.transactions.guards.cancel(producer_id, epoch, guard);
     }
 
     /// Whether a marker of a coordinator has to be written: the log does not show that the transaction is
@@ -346,9 +349,9 @@ impl Producers {
         if has_own_epoch {
             // Where the log has nothing of the producer, it has to know that the marker's epoch is a new one.
             // Else the marker would take the guard of the next transaction with it.
-            self.by_id.entry(producer_id).or_insert_with(|| Producer::new(last_epoch, 0, Vec::new()));
+            self.by_id.get_or_insert(producer_id, || Producer::new(last_epoch, 0, Vec::new()));
         }
-        let Some(known) = self.by_id.get_mut(&producer_id) else { return Ok(true) };
+        let Some(known) = self.by_id.get_mut(producer_id) else { return Ok(true) };
         if found < known.epoch {
             return Err(SequenceError::OldEpoch { producer_id, current: known.epoch, found }.into());
         }
@@ -370,7 +373,7 @@ impl Producers {
         }
         let by_id = &mut self.by_id;
         transactions.open.retain(|first, producer_id| {
-            let Some(producer) = by_id.get_mut(producer_id).filter(|_| *first < start) else { return true };
+            let Some(producer) = by_id.get_mut(*producer_id).filter(|_| *first < start) else { return true };
             producer.transaction = producer.transaction.filter(|open| open.last >= start);
             producer.transaction.is_some()
         });
@@ -378,13 +381,14 @@ impl Producers {
 
     /// The open transactions of which a cut left nobody knows what: the first offset by producer.
     pub(crate) fn of_unknown_extent(&self) -> HashMap<i64, i64> {
-        let unknown = self.by_id.iter().filter_map(|(id, known)| Some((*id, known.transaction?)));
+        let open = self.transactions.open.values();
+        let unknown = open.filter_map(|&id| Some((id, self.by_id.get(id)?.transaction?)));
         unknown.filter(|(_, open)| open.last == UNKNOWN).map(|(id, open)| (id, open.first)).collect()
     }
 
     /// The last record that is left of a producer's open transaction has this offset.
     pub(crate) fn note_extent(&mut self, producer_id: i64, last: i64) {
-        let producer = self.by_id.get_mut(&producer_id);
+        let producer = self.by_id.get_mut(producer_id);
         if let Some(open) = producer.and_then(|producer| producer.transaction.as_mut()) {
             open.last = last;
         }
@@ -394,12 +398,12 @@ impl Producers {
     pub(super) fn take_markers_back(&mut self, end: i64) {
         let transactions = &mut self.transactions;
         for (_, producer_id) in transactions.open.split_off(&end) {
-            if let Some(producer) = self.by_id.get_mut(&producer_id) {
+            if let Some(producer) = self.by_id.get_mut(producer_id) {
                 producer.transaction = None;
             }
         }
         for producer_id in transactions.open.values() {
-            if let Some(producer) = self.by_id.get_mut(producer_id) {
+            if let Some(producer) = self.by_id.get_mut(*producer_id) {
                 producer.transaction = producer.transaction.map(|open| producer.cut_extent(open, end));
             }
         }
@@ -414,11 +418,11 @@ impl Producers {
             transactions.ended.pop_back();
             let first = ended.records.first;
             let is_open = first < end && ended.producer_id != NO_PRODUCER_ID;
-            let known = match self.by_id.entry(ended.producer_id) {
-                Entry::Occupied(known) => known.into_mut(),
-                Entry::Vacant(place) if is_open => place.insert(Producer::new(ended.epoch, 0, Vec::new())),
-                Entry::Vacant(_) => continue,
-            };
+            if !is_open && !self.by_id.contains(ended.producer_id) {
+                continue;
+            }
+            let known =
+                self.by_id.get_or_insert(ended.producer_id, || Producer::new(ended.epoch, 0, Vec::new()));
             if known.epoch != ended.epoch {
                 known.epoch = ended.epoch;
                 known.batches.clear();
@@ -434,25 +438,27 @@ impl Producers {
 
     /// Takes over what `learned` knows of transactions: it was read from the log's batches. Of producers
     /// without any, what is known stays.
-    pub(crate) fn learn_transactions(&mut self, mut learned: Self) {
-        self.by_id.retain(|id, known| !known.is_transactional() || learned.by_id.contains_key(id));
-        for (id, known) in &mut self.by_id {
-            let Some(from_log) = learned.by_id.remove(id) else { continue };
+    pub(crate) fn learn_transactions(&mut self, learned: Self) {
+        self.by_id.retain(|id, known| {
+            let Some(from_log) = learned.by_id.get(id) else { return !known.is_transactional() };
             if known.epoch == from_log.epoch {
                 known.transaction = from_log.transaction;
                 known.coordinator_epoch = from_log.coordinator_epoch;
             } else {
-                *known = from_log;
+                *known = from_log.into_owned();
             }
+            true
+        });
+        for (id, from_log) in learned.by_id.iter().filter(|(_, from_log)| from_log.is_transactional()) {
+            self.by_id.get_or_insert(id, || from_log.into_owned());
         }
-        self.by_id.extend(learned.by_id.into_iter().filter(|(_, from_log)| from_log.is_transactional()));
         let guards = std::mem::take(&mut self.transactions.guards);
         self.transactions = Transactions { guards, ..learned.transactions };
     }
 
     /// After a restore: brings what is derived in line with the rest.
     pub(super) fn open_again(&mut self) {
-        let open = self.by_id.iter().filter_map(|(id, producer)| Some((producer.transaction?.first, *id)));
+        let open = self.by_id.iter().filter_map(|(id, producer)| Some((producer.transaction?.first, id)));
         self.transactions.open = open.collect();
         self.transactions.await_ended();
     }

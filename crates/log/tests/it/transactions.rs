@@ -145,6 +145,28 @@ fn the_next_transaction_may_ask_before_one_that_wrote_nothing_has_its_marker() {
 }
 
 #[test]
+fn a_rejected_batch_of_a_higher_epoch_locks_nobody_out() {
+    with_log(|log| {
+        let real = log.begin_verification(1, 0, 0, 2);
+        // One is rejected, the other still waits for the coordinator.
+        log.cancel_verification(1, 8, log.begin_verification(1, 8, 0, 2).unwrap());
+        log.begin_verification(1, 9, 0, 2).unwrap();
+        log.append_transactional(transactional(1, 0, 0, 1), 0, 1_000, real).unwrap();
+        end(log, 1, 1, true).unwrap();
+        assert_eq!(verified(log, 1, 1, 0).unwrap(), 2, "the successor");
+    });
+}
+
+#[test]
+fn a_rejected_batch_does_not_decide_which_sequence_comes_first() {
+    with_log(|log| {
+        log.cancel_verification(1, 0, log.begin_verification(1, 0, 3, 0).unwrap());
+        let guard = log.begin_verification(1, 0, 10, 0);
+        log.append_transactional(transactional(1, 0, 10, 1), 0, 1_000, guard).unwrap();
+    });
+}
+
+#[test]
 fn a_later_batch_does_not_begin_a_transaction() {
     with_log(|log| {
         let second = log.begin_verification(1, 0, 5, 2);

@@ -115,6 +115,11 @@ impl World {
         let Some(at) = node.openings.iter().position(|opening| opening.number == number) else { return };
         let opening = node.openings.remove(at);
         for (place, (asker, write)) in opening.writes.into_iter().enumerate() {
+            if let (Err(_), Some((header, _)), Some(log)) =
+                (result, write.noted(), self.node_mut(id).logs.get_mut(&opening.tp))
+            {
+                log.transactions.cancel_verification(&header, opening.guard);
+            }
             match result {
                 // The partition may have joined between the question and this write.
                 Err(ErrorCode::TransactionAbortable) if place > 0 => {

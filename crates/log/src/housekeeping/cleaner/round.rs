@@ -1,7 +1,5 @@
 //! What a round of compaction keeps of a log. Decisions only: no I/O and no clock.
 
-use std::collections::HashMap;
-
 use bytes::Bytes;
 use chronik_records::{
     Attributes, Batch, BatchHeader, FilterError, FilterOptions, Filtered, NO_PRODUCER_ID, NO_TIMESTAMP,
@@ -30,7 +28,7 @@ pub(super) struct Round {
     /// Offset after the last one that may be cleaned.
     pub(super) end: i64,
     /// What tells of each idempotent producer how it goes on, below `end`: what is above may be taken back.
-    pub(super) producers: HashMap<i64, LastWord>,
+    pub(super) producers: Vec<(i64, LastWord)>,
     /// What the records of a batch may decompress to, in bytes.
     pub(super) max_decompressed_bytes: usize,
 }
@@ -103,9 +101,7 @@ impl Round {
     /// whoever builds the log from its batches knows by it which sequence comes next. Where a marker began
     /// the producer's epoch, and nothing came since, it is the marker that tells of it.
     pub(super) fn is_needed_empty(&self, header: &BatchHeader) -> bool {
-        header.next_offset() == self.end
-            || header.has_producer_id()
-                && self.producers.get(&header.producer_id).is_some_and(|word| word.is_in(header))
+        header.next_offset() == self.end || LastWord::is_in(&self.producers, header)
     }
 
     /// A batch without records from offset `from` to the round's end. It is missing where a build that kept
