@@ -23,8 +23,6 @@ const PATIENCE_US: u64 = 2_500_000;
 const LAST_COMMITS_US: u64 = 2_000_000;
 /// Producers with a transactional id; two share each id.
 const WRITERS: usize = 4;
-/// Offsets that a consumer takes at once.
-const READ: usize = 10;
 
 /// What a client does.
 #[derive(Debug)]
@@ -308,7 +306,8 @@ impl World {
                 ReplicaRole::Follower(following) => following.machine.high_watermark(),
             };
             let mut next = position.max(log.log_start());
-            for batch in log.from(next).iter().take_while(|batch| batch.end() <= committed).take(READ) {
+            let most = self.plan.capacities.fetch_batches;
+            for batch in log.from(next).iter().take_while(|batch| batch.end() <= committed).take(most) {
                 self.checker.on_read(tp, id, batch);
                 next = batch.end();
             }

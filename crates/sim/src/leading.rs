@@ -22,8 +22,6 @@ const TIMEOUT_MS: u64 = 6_000;
 /// How much longer than `replica.lag.time.max.ms` an acknowledgement may take if only followers delay it, in
 /// microseconds.
 const SLACK_US: u64 = 1_500_000;
-/// Batches in one message.
-const MESSAGE: usize = 8;
 
 impl World {
     pub(crate) fn leading(&mut self, id: NodeId, tp: Tp) -> Option<&mut Leading> {
@@ -318,7 +316,7 @@ impl World {
 
     /// With `news`, also the high watermark where it is news.
     fn stream_out(&mut self, id: NodeId, tp: Tp, news: bool) {
-        let is_compacted = self.is_compacted(tp);
+        let (is_compacted, frame_batches) = (self.is_compacted(tp), self.plan.capacities.frame_batches);
         let node = self.node_mut(id);
         let (Some(ReplicaRole::Leader(leading)), Some(log)) = (node.roles.get_mut(&tp), node.logs.get(&tp))
         else {
@@ -330,13 +328,13 @@ impl World {
         for outgoing in leading.streams.values_mut() {
             while outgoing.next < log.log_end() || news && outgoing.told_high_watermark < high_watermark {
                 let all = log.from(outgoing.next);
-                let batches: Vec<_> = all.iter().take(MESSAGE).cloned().collect();
+                let batches: Vec<_> = all.iter().take(frame_batches).cloned().collect();
                 let mut base_offset = batches.first().map_or(outgoing.next, |batch| batch.base);
                 let mut end_offset = batches.last().map_or(outgoing.next, |batch| batch.end());
                 if is_compacted {
                     // Offsets between two batches were removed by compaction, and are skipped.
                     base_offset = outgoing.next;
-                    end_offset = all.get(MESSAGE).map_or(end_offset, |next| next.base);
+                    end_offset = all.get(frame_batches).map_or(end_offset, |next| next.base);
                 }
                 let append = Append {
                     epoch: outgoing.epoch,

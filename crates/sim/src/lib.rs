@@ -36,6 +36,6 @@ mod world;
 
 pub use checker::Violation;
 pub use mutant::Mutant;
-pub use plan::{Fault, Plan};
+pub use plan::{Capacities, Fault, Plan};
 pub use rng::Rng;
 pub use runner::{Failure, Outcome, Search, run, run_plan, search, shorten};

@@ -109,6 +109,8 @@ pub struct SimLog {
     met_us: BTreeMap<i64, u64>,
     /// Below it tombstones may be gone.
     forgotten_to: i64,
+    /// Where the key map of the last pass of compaction ended.
+    cleaned_to: i64,
 }
 
 /// The last batch of each key, without deleted keys.
@@ -202,6 +204,7 @@ impl SimLog {
         self.batches.truncate(keep);
         self.end = self.batches.last().map_or(self.start, |batch| batch.end());
         self.flushed = self.flushed.min(self.end);
+        self.cleaned_to = self.cleaned_to.min(self.end);
         self.cuts += 1;
         self.producers = self.producers_at_start.clone();
         for batch in std::mem::take(&mut self.batches) {
@@ -234,18 +237,31 @@ impl SimLog {
         self.forgotten_to
     }
 
-    /// Compacts what is stable. Tombstones and lone markers from `copied_from` on stay. With
+    /// Compacts what is stable, as far as a map of `key_map` keys reaches. Tombstones and lone markers from `copied_from` on stay. With
     /// `forgets_markers`, those go that still have batches of their transaction before them.
-    pub fn compact(&mut self, committed: i64, copied_from: i64, now_us: u64, forgets_markers: bool) {
+    pub fn compact(
+        &mut self,
+        committed: i64,
+        copied_from: i64,
+        key_map: usize,
+        now_us: u64,
+        forgets_markers: bool,
+    ) {
         let to = self.last_stable_offset(committed).min(self.flushed);
         let settled = self.batches.partition_point(|batch| batch.end() <= to);
         let (shown, _) = shown(self, self.start, to, usize::MAX, i64::MIN);
         let aborted: BTreeSet<i64> =
             shown.iter().filter(|(_, is_shown)| !is_shown).map(|(batch, _)| batch.base).collect();
         let (mut last_of_key, mut last_of_producer) = (BTreeMap::new(), BTreeMap::new());
+        let mut mapped_to = to;
         for batch in self.batches.iter().take(settled) {
-            if !batch.is_hollow && !batch.is_marker() && !aborted.contains(&batch.base) {
-                last_of_key.insert(batch.key(), batch.base);
+            let has_key = !batch.is_hollow && !batch.is_marker() && !aborted.contains(&batch.base);
+            if has_key && (self.cleaned_to..mapped_to).contains(&batch.base) {
+                if last_of_key.len() < key_map || last_of_key.contains_key(&batch.key()) {
+                    last_of_key.insert(batch.key(), batch.base);
+                } else {
+                    mapped_to = batch.base;
+                }
             }
             if let Some((id, _)) = batch.producer {
                 last_of_producer.insert(id, batch.base);
@@ -256,7 +272,7 @@ impl SimLog {
         // The producers of whose transactions batches were met since their last marker.
         let (mut met, mut lone_markers) = (BTreeSet::new(), Vec::new());
         for batch in std::mem::take(&mut self.batches) {
-            if batch.base >= to {
+            if batch.base >= mapped_to {
                 self.batches.push(batch);
                 continue;
             }
@@ -270,7 +286,9 @@ impl SimLog {
                 met.extend(of);
             }
             let is_deletion = is_lone || if is_marker { forgets_markers } else { batch.deletes() };
-            let is_latest = is_marker || last_of_key.get(&batch.key()) == Some(&batch.base);
+            let is_latest = is_marker
+                || !aborted.contains(&batch.base)
+                    && last_of_key.get(&batch.key()).is_none_or(|last| *last <= batch.base);
             let mut stays = !batch.is_hollow && is_latest;
             if stays && is_deletion {
                 let met_us = *self.met_us.entry(batch.base).or_insert(now_us);
@@ -288,6 +306,7 @@ impl SimLog {
                 self.batches.push(Arc::new(Batch { is_hollow: true, ..(*batch).clone() }));
             }
         }
+        self.cleaned_to = self.cleaned_to.max(mapped_to);
         self.transactions.forget_aborted(&lone_markers);
     }
 

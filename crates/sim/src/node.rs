@@ -288,7 +288,7 @@ impl World {
 
     /// Compacts a log, now and then.
     fn compact(&mut self, id: NodeId, tp: Tp) {
-        let (now, mutant) = (self.now, self.mutant);
+        let (now, mutant, key_map) = (self.now, self.mutant, self.plan.capacities.key_map);
         let node = self.node_mut(id);
         if !node.rng.chance(250) {
             return;
@@ -302,7 +302,7 @@ impl World {
             None => return,
         };
         if let Some(log) = node.logs.get_mut(&tp) {
-            log.compact(committed, copied_from, now, mutant == Some(Mutant::MarkerCompacted));
+            log.compact(committed, copied_from, key_map, now, mutant == Some(Mutant::MarkerCompacted));
         }
     }
 

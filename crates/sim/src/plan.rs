@@ -181,6 +181,29 @@ pub enum Fault {
     },
 }
 
+/// Sizes of frames, fetches and the cleaner's key map.
+#[derive(Clone, Copy, Debug)]
+pub struct Capacities {
+    /// Batches in one replication frame.
+    pub frame_batches: usize,
+    /// Batches in one fetch of a consumer.
+    pub fetch_batches: usize,
+    /// Keys that one pass of the cleaner can track.
+    pub key_map: usize,
+}
+
+impl Capacities {
+    /// A third of all histories have tiny ones, so that running out of room is the usual case there.
+    fn new(seed: u64) -> Self {
+        let mut rng = Rng::new(seed, 9);
+        if !rng.chance(333) {
+            return Self { frame_batches: 8, fetch_batches: 20, key_map: usize::MAX };
+        }
+        let mut tiny = || rng.between(1, 3) as usize;
+        Self { frame_batches: tiny(), fetch_batches: tiny(), key_map: tiny() }
+    }
+}
+
 /// The shape of a history.
 #[derive(Clone, Debug)]
 pub struct Plan {
@@ -196,6 +219,8 @@ pub struct Plan {
     pub unclean: bool,
     /// Whether the second topic is compacted.
     pub compacted: bool,
+    /// Sizes of frames, fetches and the cleaner's key map.
+    pub capacities: Capacities,
     /// The faults with the time of each, in microseconds.
     pub faults: Vec<(u64, Fault)>,
     /// When all faults end, in microseconds.
@@ -248,7 +273,9 @@ impl Plan {
             topics.push(vec![replicas]);
         }
         let faults = Vec::new();
-        let mut plan = Self { nodes, starts_us, topics, min_insync, unclean, compacted, faults, heal_us };
+        let capacities = Capacities::new(seed);
+        let mut plan =
+            Self { nodes, starts_us, topics, min_insync, unclean, compacted, capacities, faults, heal_us };
         let mut at = 1_500_000;
         // Some histories are calm, some are not.
         let pace = if coups { 2_000_000 } else { rng.between(100, 900) * 1000 };

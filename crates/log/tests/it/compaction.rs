@@ -143,12 +143,7 @@ fn the_last_record_of_each_key_stays() {
 fn a_small_table_takes_several_passes() {
     let disk = SimulatedDisk::new(2);
     let manager = open(&disk);
-    manager.set_cleaner(CleanerOptions {
-        enabled: false,
-        dedupe_buffer_bytes: 0,
-        io_bytes_per_second: 1e12,
-        ..CleanerOptions::default()
-    });
+    manager.set_cleaner(cleaner_with_key_map(1_024));
     let log = manager.create_partition(key(0), options()).unwrap();
     let last = fill(&log, 1_500, 4_000, 3);
     flush(&manager, &log);
@@ -160,6 +155,55 @@ fn a_small_table_takes_several_passes() {
         assert!(passes < 100);
     }
     assert!(passes > 1, "{passes}");
+}
+
+/// Appends `k=v`, 30 other keys and a tombstone for `k`, in one segment and in batches of `per_batch` records. The
+/// key map holds 8 keys.
+fn deleted_beyond_the_key_map(per_batch: usize) -> (Arc<LogManager>, Arc<PartitionLog>) {
+    let manager = open(&SimulatedDisk::new(1));
+    manager.set_cleaner(cleaner_with_key_map(8));
+    let options = PartitionOptions { max_compaction_lag_ms: 1, ..(*options()).clone() };
+    let log = manager.create_partition(key(0), topic(options)).unwrap();
+    let mut all = vec![("k".to_owned(), Some("v".to_owned()))];
+    all.extend((0..30).map(|n| (n.to_string(), Some(String::new()))));
+    all.push(("k".to_owned(), None));
+    for records in all.chunks(per_batch) {
+        log.append_leader(keyed(records, Compression::None), 0, 0).unwrap();
+    }
+    flush(&manager, &log);
+    manager.checkpoint().unwrap();
+    (manager, log)
+}
+
+#[test]
+fn a_tombstone_outlives_the_value_that_it_deletes() {
+    for per_batch in [1, 5, 32] {
+        let (manager, log) = deleted_beyond_the_key_map(per_batch);
+        let mut seen = Vec::new();
+        // Each pass comes after the delete horizon of the previous one.
+        for now_ms in (1..10).map(|pass| pass * 10_000) {
+            manager.clean(now_ms);
+            manager.checkpoint().unwrap();
+            let of_k = records(&log).into_iter().filter(|(_, key, _)| key == "k");
+            seen.push(of_k.map(|(offset, ..)| offset).collect::<Vec<_>>());
+        }
+        seen.dedup();
+        assert_eq!(seen, [vec![0, 31], vec![31], vec![]], "batches of {per_batch}");
+        assert_eq!(records(&log).len(), 30);
+    }
+}
+
+#[test]
+fn a_large_batch_does_not_grow_the_key_map() {
+    let (manager, log) = deleted_beyond_the_key_map(32);
+    let mut cleaned_to = Vec::new();
+    for _ in 0..6 {
+        if manager.clean(10_000) {
+            cleaned_to.push(log.cleaned().0);
+        }
+        manager.checkpoint().unwrap();
+    }
+    assert_eq!(cleaned_to, [8, 16, 24, 32]);
 }
 
 #[test]

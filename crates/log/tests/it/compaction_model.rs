@@ -16,8 +16,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use bytes::Bytes;
 use chronik_log::{
-    CleanerOptions, CleanupPolicy, DataDir, LogListener, LogManager, LogOptions, PartitionLog,
-    PartitionOptions, Progress,
+    CleanupPolicy, DataDir, LogListener, LogManager, LogOptions, PartitionLog, PartitionOptions, Progress,
 };
 use chronik_records::{Batch, BatchBuilder, BatchOptions, Compression};
 use chronik_simulated_disk::{Crash, SimulatedDisk};
@@ -103,11 +102,7 @@ impl Replica {
             LogManager::open(dir, Arc::new(disk.clone()), Arc::new(RealClock), options, copies.clone())
                 .unwrap();
         assert!(summary.offline.is_empty(), "{summary:?}");
-        manager.set_cleaner(CleanerOptions {
-            enabled: false,
-            io_bytes_per_second: 1e12,
-            ..CleanerOptions::default()
-        });
+        manager.set_cleaner(cleaner_with_key_map(1_000));
         let options = topic(PartitionOptions {
             segment_bytes: 1_500,
             index_interval_bytes: 200,
@@ -189,6 +184,8 @@ struct History {
     steps: Steps,
     /// A few keys are written over all the time, of many each one stays as it is for long.
     keys: u64,
+    /// Keys that the cleaner's key map holds.
+    key_map: usize,
     mistake: Option<Mistake>,
     replicas: Vec<Replica>,
     leader: usize,
@@ -209,6 +206,7 @@ impl History {
             random: Random(seed),
             steps: if seed.is_multiple_of(2) { MIXED } else { COPIES },
             keys: if seed.is_multiple_of(2) { 6 } else { 40 },
+            key_map: [1_000, 1, 3][seed as usize % 3],
             mistake,
             replicas: (0..REPLICAS as u64).map(replica).collect(),
             leader: 0,
@@ -412,8 +410,11 @@ impl History {
             Step::Clean => {
                 let (manager, log) = (self.replicas[n].manager.clone(), self.replicas[n].log.clone());
                 manager.checkpoint().unwrap();
+                manager.set_cleaner(cleaner_with_key_map(self.key_map));
+                // With a small key map, time passes and other things happen between the passes.
+                let most = if self.key_map < 1_000 { 1 + self.random.below(6) } else { u64::MAX };
                 let mut rounds = 0;
-                while manager.clean(self.now_ms) {
+                while rounds < most && manager.clean(self.now_ms) {
                     rounds += 1;
                     assert!(rounds < 50, "{n} cleans for ever: {log:?} {:?}", log.cleaned());
                 }
@@ -562,6 +563,7 @@ fn run(seed: u64, mistake: Option<Mistake>) {
     for _ in 0..3 {
         history.now_ms += 100_000;
         for n in 0..REPLICAS {
+            history.replicas[n].manager.set_cleaner(cleaner_with_key_map(history.key_map * 8));
             // The first round ends the segment that is written to, the next one cleans it.
             for _ in 0..2 {
                 history.replicas[n].manager.checkpoint().unwrap();

@@ -16,8 +16,7 @@ use bytes::Bytes;
 use chronik_base::ErrorCode;
 use chronik_log::disk::Disk;
 use chronik_log::{
-    Appended, CleanerOptions, CleanupPolicy, LogManager, LogOptions, PartitionLog, PartitionOptions,
-    ProducerInfo,
+    Appended, CleanupPolicy, LogManager, LogOptions, PartitionLog, PartitionOptions, ProducerInfo,
 };
 use chronik_records::{Batch, BatchBuilder, BatchOptions, EndTransaction};
 use chronik_simulated_disk::{Crash, SimulatedDisk};
@@ -60,7 +59,12 @@ enum Step {
     },
     Delete(u8),
     Retain,
-    Clean(u16),
+    /// After so many milliseconds, up to `passes` passes with a key map of this size.
+    Clean {
+        after_ms: u16,
+        key_map: usize,
+        passes: usize,
+    },
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -80,7 +84,8 @@ fn step() -> impl Strategy<Value = Step> {
             .prop_map(|(follower, stop, lose_checkpoint)| Step::Restart { follower, stop, lose_checkpoint }),
         2 => part().prop_map(Step::Delete),
         1 => Just(Step::Retain),
-        6 => (0..3_000u16).prop_map(Step::Clean),
+        6 => (0..3_000u16, prop_oneof![Just((100, usize::MAX)), (1..4usize, 1..4usize)])
+            .prop_map(|(after_ms, (key_map, passes))| Step::Clean { after_ms, key_map, passes }),
     ]
 }
 
@@ -188,8 +193,7 @@ impl Replica {
         };
         let (manager, summary, _) = open_on(Arc::new(disk.clone()), Path::new("/data"), options);
         assert!(summary.offline.is_empty(), "{summary:?}");
-        let quiet = CleanerOptions { enabled: false, io_bytes_per_second: 1e12, ..CleanerOptions::default() };
-        manager.set_cleaner(quiet);
+        manager.set_cleaner(cleaner_with_key_map(1));
         let options = PartitionOptions {
             segment_bytes: 1_200,
             index_interval_bytes: 200,
@@ -514,11 +518,12 @@ impl History {
                 self.replicas[0].manager.checkpoint().unwrap();
                 self.replicas[0].manager.maintain(self.now_ms);
             }
-            Step::Clean(pass_ms) => {
-                self.now_ms += i64::from(pass_ms);
+            Step::Clean { after_ms, key_map, passes } => {
+                self.now_ms += i64::from(after_ms);
                 for replica in &self.replicas {
                     replica.manager.checkpoint().unwrap();
-                    while replica.manager.clean(self.now_ms) {}
+                    replica.manager.set_cleaner(cleaner_with_key_map(key_map));
+                    let _ = (0..passes).all(|_| replica.manager.clean(self.now_ms));
                     self.check_cleaned(&replica.log);
                 }
             }

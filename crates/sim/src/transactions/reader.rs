@@ -9,9 +9,6 @@ use crate::log::{Batch, SimLog};
 use crate::mutant::Mutant;
 use crate::world::World;
 
-/// Batches that it takes at once.
-const READ: usize = 20;
-
 /// The next batches below `stable`, each with whether a consumer shows it, and the offset after them. It does
 /// not hear of aborted transactions that began below `known_from`.
 pub(crate) fn shown(
@@ -60,7 +57,8 @@ impl World {
             let stable = self.stable(id, tp);
             let Some(log) = self.nodes[id as usize - 1].logs.get(&tp) else { continue };
             let known_from = if forgets { log.forgotten_to() } else { i64::MIN };
-            let (shown, next) = shown(log, position.max(log.log_start()), stable, READ, known_from);
+            let most = self.plan.capacities.fetch_batches;
+            let (shown, next) = shown(log, position.max(log.log_start()), stable, most, known_from);
             let has_records =
                 |(batch, _): &&(Arc<Batch>, bool)| batch.transaction.is_some() && !batch.is_hollow;
             for (batch, is_shown) in shown.iter().filter(has_records) {

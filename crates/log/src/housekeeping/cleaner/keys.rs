@@ -21,13 +21,15 @@ const BYTES_PER_KEY: usize = 56;
 pub(super) struct Keys {
     latest: HashMap<[u64; 2], i64>,
     hashers: [RandomState; 2],
-    /// The table knows the log up to here.
+    /// Keys that the map may hold.
+    capacity: usize,
+    /// The first offset that the map does not cover. It may be inside a batch.
     pub(super) end: i64,
 }
 
 impl Keys {
-    pub(super) fn new(end: i64) -> Self {
-        Self { latest: HashMap::new(), hashers: [RandomState::new(), RandomState::new()], end }
+    fn new(end: i64, capacity: usize) -> Self {
+        Self { latest: HashMap::new(), hashers: [RandomState::new(), RandomState::new()], capacity, end }
     }
 
     /// Reads the keys from offset `from` on, until the table is full. `None` if the log is being closed.
@@ -37,9 +39,9 @@ impl Keys {
         from: i64,
         throttle: &mut Throttle<'_>,
     ) -> Result<Option<Self>, LogError> {
-        let limit = (throttle.cleaner.signals.hold().options.dedupe_buffer_bytes / BYTES_PER_KEY).max(1024);
+        let capacity = (throttle.cleaner.signals.hold().options.dedupe_buffer_bytes / BYTES_PER_KEY).max(1);
         let most = partition.options().max_decompressed_bytes;
-        let mut keys = Self::new(from);
+        let mut keys = Self::new(from, capacity);
         for segment in dirt.segments.iter().filter(|s| s.end > from) {
             let path = partition.segment_path(segment.base);
             let file =
@@ -58,28 +60,30 @@ impl Keys {
                 if header.last_offset() < from || header.attributes.is_control() || aborted.contain(&header) {
                     continue;
                 }
-                let room = limit.saturating_sub(keys.latest.len());
-                // One batch is always taken, or a log of large ones would never be cleaned.
-                if usize::try_from(header.record_count).unwrap_or(0) > room && !keys.latest.is_empty() {
+                if !keys.add(&batch, most).map_err(|e| partition.undecodable(&e))? {
                     return Ok(Some(keys));
                 }
-                keys.note(&batch, most).map_err(|e| partition.undecodable(&e))?;
             }
             keys.end = segment.end;
         }
         Ok(Some(keys))
     }
 
-    /// Takes note of a batch's keys, whose records may have `most` bytes when they are decompressed.
-    pub(super) fn note(&mut self, batch: &Batch<'_>, most: usize) -> Result<(), RecordsError> {
+    /// Adds the keys of a batch, whose records may decompress to `most` bytes. False if the map filled up.
+    fn add(&mut self, batch: &Batch<'_>, most: usize) -> Result<bool, RecordsError> {
         for record in batch.records(most)?.iter() {
             let record = record?;
-            if let Some(key) = record.key {
-                self.latest.insert(self.hash(key), record.offset);
+            // The previous pass may have ended inside this batch.
+            let Some(key) = record.key.filter(|_| record.offset >= self.end) else { continue };
+            let hash = self.hash(key);
+            if self.latest.len() >= self.capacity && !self.latest.contains_key(&hash) {
+                self.end = record.offset;
+                return Ok(false);
             }
+            self.latest.insert(hash, record.offset);
         }
         self.end = batch.header().next_offset();
-        Ok(())
+        Ok(true)
     }
 
     fn hash(&self, key: &[u8]) -> [u64; 2] {

@@ -61,13 +61,20 @@ impl Round {
         met: &mut Met,
     ) -> Result<Kept, FilterError> {
         let header = batch.header();
+        if header.base_offset >= self.keys.end {
+            // The key map has not seen these records, so the values that their tombstones delete are still in
+            // the log. A later pass cleans them.
+            return Ok(Kept { filtered: Filtered::Unchanged, ..Kept::removed() });
+        }
         if header.attributes.is_control() {
             return self.keep_marker(batch, met);
         }
         met.batch(header);
         let is_aborted = aborted.contain(header);
+        // A delete horizon applies to all tombstones of a batch, so it waits until the key map covers them all.
+        let is_covered = header.next_offset() <= self.keys.end;
         let options = FilterOptions {
-            delete_horizon: Some(self.horizon_ms),
+            delete_horizon: is_covered.then_some(self.horizon_ms),
             retain_empty: self.is_needed_empty(header),
             max_decompressed_bytes: self.max_decompressed_bytes,
         };
@@ -78,7 +85,7 @@ impl Round {
             if is_aborted || record.offset < self.log_start || !self.keys.is_latest(record) {
                 return false;
             }
-            if record.value.is_some() {
+            if record.value.is_some() || !is_covered {
                 return true;
             }
             if is_over && record.offset < self.copied_from {

@@ -16,8 +16,8 @@ use bytes::Bytes;
 use chronik_base::{Chunk, Clock, Uuid};
 use chronik_log::disk::Disk;
 use chronik_log::{
-    DataDir, LogError, LogListener, LogManager, LogOptions, PartitionKey, PartitionLog, PartitionOptions,
-    Progress, ReadError, RecoverySummary,
+    CleanerOptions, DataDir, LogError, LogListener, LogManager, LogOptions, PartitionKey, PartitionLog,
+    PartitionOptions, Progress, ReadError, RecoverySummary,
 };
 use chronik_records::{Batch, BatchBuilder, BatchOptions};
 use chronik_simulated_disk::SimulatedDisk;
@@ -151,6 +151,16 @@ pub fn small_options() -> LogOptions {
         journal_segment_bytes: 1 << 20,
         flush_ms: 60_000,
         ..LogOptions::default()
+    }
+}
+
+/// A cleaner that runs only when the test calls it, unthrottled, with room for `keys` keys in its key map.
+pub fn cleaner_with_key_map(keys: usize) -> CleanerOptions {
+    CleanerOptions {
+        enabled: false,
+        dedupe_buffer_bytes: keys * 56,
+        io_bytes_per_second: 1e12,
+        ..CleanerOptions::default()
     }
 }
 
