@@ -5,9 +5,10 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_access::Principal;
 use chronik_auth::{LinkSettings, LinkTls, Live, Secret};
 use chronik_base::Clock;
-use chronik_config::{ClusterEncryption, NodeConfig, Protocol, Security, Settings, Source};
+use chronik_config::{ClusterEncryption, Listener, NodeConfig, Protocol, Security, Settings, Source};
 use chronik_peer::{ClusterSecret, Peers};
 
 use crate::clock::SystemClock;
@@ -25,9 +26,9 @@ pub(crate) fn of(
     config: &NodeConfig,
     certificates: Option<&Live<LinkSettings>>,
 ) -> Result<ClusterSecret, StartError> {
-    let (who, setting) = match (&config.cluster_secret_file, certificates) {
-        (Some(_), _) => ("don't know the cluster's secret", SETTING),
-        (None, Some(_)) => ("don't prove who they are", "cluster.principals"),
+    let setting = match (&config.cluster_secret_file, certificates) {
+        (Some(_), _) => SETTING,
+        (None, Some(_)) => "cluster.principals",
         (None, None) => return without(settings, config),
     };
     if config.cluster_encryption == ClusterEncryption::Required && !config.cluster_secret_required {
@@ -37,10 +38,15 @@ pub(crate) fn of(
                 .to_owned(),
         ));
     }
+    if certificates.is_some() && config.cluster_secret_required {
+        check_trust_store(settings, config)?;
+    }
     let secret = made_of(config, &read(config)?, certificates)?;
     if !config.cluster_secret_required {
         tracing::warn!(
-            "nodes that {who} are let in (cluster.secret.required = false): leave that out once every node has {setting}"
+            remedy = format!("remove cluster.secret.required once every node has {setting}"),
+            "inter-broker authentication is optional (cluster.secret.required = false): anybody who reaches the \
+             inter-broker listener can connect as a node, and bypass TLS, authentication and ACLs"
         );
     }
     Ok(secret)
@@ -59,23 +65,66 @@ fn without(settings: &Settings, config: &NodeConfig) -> Result<ClusterSecret, St
             )));
         }
     }
-    let listener = settings.listener_of_nodes();
-    let signs_in = listener.and_then(|listener| listener.protocol).is_some_and(Protocol::signs_in);
-    if config.security != Security::Required && !signs_in {
+    let Some(listener) = settings.listener_of_nodes() else { return Ok(ClusterSecret::none(true)) };
+    let Some(restriction) = client_restriction(settings, listener) else {
         return Ok(ClusterSecret::default());
-    }
+    };
     let is_alone =
         config.peers.is_empty() && config.join.is_empty() && config.replication_followers.is_empty();
-    if is_alone { Ok(ClusterSecret::none(true)) } else { Err(missing()) }
+    if is_alone { Ok(ClusterSecret::none(true)) } else { Err(missing_because(&restriction)) }
 }
 
-/// The error of a node that has to talk to others, and asks for proofs that nobody can give.
+/// What keeps an anonymous plaintext client of `listener` from doing everything, as text for an error.
+///
+/// A node may do everything, and starts its connections in plaintext. So whenever the inter-broker listener
+/// has such a restriction, nodes must authenticate, or the peer protocol would be a way around it.
+fn client_restriction(settings: &Settings, listener: &Listener) -> Option<String> {
+    let config = settings.config_of(listener);
+    let protocol = listener.protocol.filter(|protocol| *protocol != Protocol::Plaintext);
+    let is_anonymous_super_user = config.super_users.0.contains(&Principal::anonymous());
+    if config.security == Security::Required {
+        Some("security = required".to_owned())
+    } else if let Some(protocol) = protocol {
+        Some(format!("the protocol of {} is {}", listener.title(), protocol.name()))
+    } else if config.tls_required && listener.protocol.is_none() {
+        Some("tls.required = true".to_owned())
+    } else if config.authorizer_class_name.is_some() && !is_anonymous_super_user {
+        Some("authorizer.class.name is set".to_owned())
+    } else {
+        None
+    }
+}
+
+/// The certificates of nodes are verified with the node's trust store. If the inter-broker listener requires
+/// client certificates and has another trust store, one that it rejects could still be accepted as a node's.
+fn check_trust_store(settings: &Settings, config: &NodeConfig) -> Result<(), StartError> {
+    let Some(listener) = settings.listener_of_nodes() else { return Ok(()) };
+    let own = settings.config_of(listener);
+    let is_same = own.ssl_truststore_location == config.ssl_truststore_location
+        && own.ssl_truststore_certificates == config.ssl_truststore_certificates;
+    if is_same || own.ssl_client_auth != "required" {
+        return Ok(());
+    }
+    Err(StartError::Config(format!(
+        "the inter-broker listener {} requires client certificates and has its own trust store, but cluster.principals \
+         is verified with the node's, which could accept a certificate that the listener rejects: set \
+         ssl.truststore.location to the listener's trust store, or replace cluster.principals with cluster.secret.file",
+        listener.title()
+    )))
+}
+
+/// The error of a member of a cluster that requires inter-broker authentication and has no credentials for it.
 pub(crate) fn missing() -> StartError {
-    StartError::Config(
-        "where clients must sign in (security = required), the nodes of a cluster must prove who they are: write a secret into a \
-         file, the same on each node, and set cluster.secret.file to it. Or name their certificates in cluster.principals"
-            .to_owned(),
-    )
+    missing_because("TLS, authentication or ACLs")
+}
+
+fn missing_because(restriction: &str) -> StartError {
+    StartError::Config(format!(
+        "the inter-broker listener restricts clients ({restriction}), so nodes must authenticate too: write the same \
+         random secret into a file on each node and set cluster.secret.file to it, or list the nodes' certificates in \
+         cluster.principals. In a running cluster, also set cluster.secret.required = false until every node has the \
+         secret (docs/security.md, \"Add inter-broker authentication to a running cluster\")"
+    ))
 }
 
 /// The secrets, or none if there is no file for them.
@@ -205,6 +254,43 @@ mod tests {
             let refused = secret(&[asked]).err().unwrap();
             assert!(refused.contains("set cluster.secret.file"), "{refused}");
         }
+    }
+
+    #[test]
+    fn a_cluster_with_a_restricted_listener_does_not_start_without_credentials() {
+        let peers = ("peers", "1@127.0.0.1:9092,2@127.0.0.1:9093");
+        let both = ("listeners", "PLAINTEXT://127.0.0.1:9092,SSL://127.0.0.1:9094");
+        let cases: [(&[(&str, &str)], &str); 5] = [
+            (&[("listeners", "SSL://127.0.0.1:9092")], "(the protocol of SSL is SSL)"),
+            (&[both, ("inter.broker.listener.name", "SSL")], "(the protocol of SSL is SSL)"),
+            (&[("tls.required", "true")], "(tls.required = true)"),
+            (&[("authorizer.class.name", "acl")], "(authorizer.class.name is set)"),
+            (&[("security", "required"), ("super.users", "User:ANONYMOUS")], "(security = required)"),
+        ];
+        for (values, cause) in cases {
+            let error = secret(&[values, &[peers]].concat()).err().unwrap();
+            assert!(error.contains(cause) && error.contains("set cluster.secret.file"), "{error}");
+            // The setting for a rolling restart is no way to run without a secret.
+            assert!(secret(&[values, &[peers, ("cluster.secret.required", "false")]].concat()).is_err());
+        }
+        assert!(!secret(&[both, peers]).unwrap().is_nobody());
+    }
+
+    #[test]
+    fn nodes_are_not_verified_with_another_trust_store_than_the_listeners_clients() {
+        let check = |client_auth: &str, trust_store: &str| {
+            let file = format!(
+                "listeners = \"SSL://:9092\"\nssl.truststore.location = \"node.pem\"\n\
+                 [listener.name.ssl]\nssl.client.auth = {client_auth:?}\nssl.truststore.location = {trust_store:?}"
+            );
+            let sources =
+                chronik_config::Sources { file: Some(("f".to_owned(), file)), ..Default::default() };
+            let settings = Settings::load(&sources).unwrap();
+            check_trust_store(&settings, &NodeConfig::from_settings(&settings))
+                .map_err(|error| error.to_string())
+        };
+        assert_eq!((check("required", "node.pem"), check("requested", "other.pem")), (Ok(()), Ok(())));
+        assert!(check("required", "other.pem").unwrap_err().contains("has its own trust store"));
     }
 
     #[test]

@@ -213,8 +213,8 @@ fn unproven(secret: &ClusterSecret, greeting: &Greeting, known: Result<(), Strin
     let node = greeting.hello.node_id;
     if secret.is_nobody() {
         format!(
-            "node {me} takes no connections of other nodes, as it has security = required and no secret of the cluster: set \
-             cluster.secret.file on both"
+            "node {me} accepts no connections from other nodes, because its listener restricts clients (TLS, \
+             authentication or ACLs) and it has no inter-broker authentication: set cluster.secret.file on both"
         )
     } else if let Some(problem) = known.err().filter(|_| secret.wants_certificates()) {
         format!(

@@ -6,7 +6,7 @@ use chronik_launch::free_ports;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::cluster::{three_nodes_with, wait_for_status};
+use crate::cluster::{is_well, ok, start_of_three, three_nodes_with, wait_for_status};
 use crate::common::{Node, chronik, run, stderr};
 
 #[test]
@@ -58,4 +58,49 @@ fn where_security_is_required_a_node_of_several_needs_a_secret() {
         run(&[&["standalone", "--listen", "127.0.0.1:0", "--security", "required"], &several[..]].concat());
     let said = stderr(&output);
     assert!(output.status.code() == Some(2) && said.contains("set cluster.secret.file"), "{said}");
+}
+
+/// The procedure of `docs/security.md`. The nodes start out as those of a release that had ACLs and no
+/// inter-broker authentication: they neither send nor demand a proof.
+#[test]
+fn a_running_cluster_gets_inter_broker_authentication_in_two_rolling_restarts() {
+    let directory = TempDir::new().unwrap();
+    let secret = directory.path().join("secret").display().to_string();
+    fs::write(&secret, "shared").unwrap();
+    let first = free_ports(3).unwrap();
+    let mut nodes: Vec<Node> = (0..3).map(|at| start_of_three(&directory, first, at, &[])).collect();
+    wait_for_status(&nodes[0], "three healthy nodes", is_well);
+    ok(&nodes[0], &["topic", "create", "t"]);
+    let acls = ["--authorizer-class-name", "acl", "--allow-everyone-if-no-acl-found=true"];
+    let with_secret = [&acls[..], &["--cluster-secret-file", &secret]].concat();
+    let optional = [&with_secret[..], &["--cluster-secret-required=false"]].concat();
+    // After a restart, partitions are not on their preferred leader for a while.
+    let is_in_sync = |status: &Value| {
+        let is_expected = |problem: &Value| problem["kind"] == "not-led-by-preferred";
+        status["brokers"].as_array().is_some_and(|brokers| brokers.len() == 3)
+            && status["problems"].as_array().is_some_and(|problems| problems.iter().all(is_expected))
+    };
+    let mut produced = String::new();
+    for flags in [optional, with_secret] {
+        let flags: Vec<String> = flags.into_iter().map(str::to_owned).collect();
+        for at in 0..3 {
+            let mut node = nodes.remove(0);
+            node.signal(chronik_launch::Signal::TERM);
+            node.wait();
+            nodes.push(start_of_three(&directory, first, at, &flags));
+            wait_for_status(&nodes[2], "three nodes, in sync", is_in_sync);
+            let output = nodes[2].admin_with_input(&["produce", "t"], "record\n");
+            assert!(output.status.success(), "{}", stderr(&output));
+            produced += "record\n";
+        }
+    }
+    assert_eq!(ok(&nodes[0], &["consume", "t"]), produced);
+
+    let mut command = chronik();
+    command.args(["standalone", "--join", &nodes[0].bootstrap]);
+    let address = format!("127.0.0.1:{}", free_ports(1).unwrap());
+    let mut joining =
+        chronik_launch::Node::new(&command, &address, &directory.path().join("joining")).unwrap();
+    joining.spawn().unwrap();
+    joining.wait_for_log("does not prove that it knows the cluster's secret").unwrap();
 }
