@@ -1,8 +1,9 @@
 //! One entry of an access control list.
 
 use std::fmt;
-use std::net::Ipv6Addr;
+use std::net::IpAddr;
 
+use crate::host::{self, Cidr};
 use crate::operation::Operation;
 use crate::principal::Principal;
 use crate::resource::{CLUSTER_NAME, Pattern, ResourceKind};
@@ -42,7 +43,7 @@ pub struct Acl {
     pub pattern: Pattern,
     /// Whom it is about; `User:*` is everybody.
     pub principal: Principal,
-    /// The address from which they come, as text; `*` is any.
+    /// The client's IP address or a CIDR range (KIP-1276), as text; `*` is any.
     pub host: String,
     /// What they do.
     pub operation: Operation,
@@ -57,6 +58,15 @@ pub enum AclProblem {
     NoName,
     /// The cluster has another name.
     NotTheCluster,
+    /// The host is empty.
+    NoHost,
+    /// The host has a slash, but is not a CIDR range.
+    InvalidCidr {
+        /// The host, truncated to 64 characters.
+        host: String,
+        /// Which part of it is invalid.
+        reason: &'static str,
+    },
 }
 
 impl fmt::Display for AclProblem {
@@ -64,6 +74,10 @@ impl fmt::Display for AclProblem {
         f.write_str(match self {
             AclProblem::NoName => "Invalid empty resource name",
             AclProblem::NotTheCluster => "The only valid name for the CLUSTER resource is kafka-cluster",
+            AclProblem::NoHost => "Host pattern cannot be null or empty",
+            AclProblem::InvalidCidr { host, reason } => {
+                return write!(f, "Invalid CIDR notation '{host}': {reason}");
+            }
         })
     }
 }
@@ -71,7 +85,7 @@ impl fmt::Display for AclProblem {
 impl std::error::Error for AclProblem {}
 
 impl Acl {
-    /// Whether it can be created.
+    /// Whether it can be created. Stored ACLs are not validated again.
     ///
     /// # Errors
     /// Why not.
@@ -82,14 +96,17 @@ impl Acl {
                 Err(AclProblem::NotTheCluster)
             }
             "" => Err(AclProblem::NoName),
+            _ if self.host.is_empty() => Err(AclProblem::NoHost),
+            _ if self.host.contains('/') => Cidr::parse(&self.host).map(drop).map_err(|reason| {
+                AclProblem::InvalidCidr { host: self.host.chars().take(64).collect(), reason }
+            }),
             _ => Ok(()),
         }
     }
 
     /// Whether it is about `principal`, coming from `host`.
-    pub(crate) fn is_about(&self, principal: &Principal, host: &str) -> bool {
-        (self.principal == *principal || self.principal.is_everybody())
-            && (self.host == "*" || self.host == host || is_same_address(self.address(), host))
+    pub(crate) fn is_about(&self, principal: &Principal, host: IpAddr) -> bool {
+        (self.principal == *principal || self.principal.is_everybody()) && host::matches(self.address(), host)
     }
 
     /// The address from which they come. In the lists of Kafka, one that only the same link knows has the interface
@@ -97,7 +114,7 @@ impl Acl {
     /// interface, and what is allowed by one is not allowed by the others.
     fn address(&self) -> &str {
         match (self.permission, self.host.split_once('%')) {
-            (Permission::Deny, Some((address, _))) => address,
+            (Permission::Deny, Some((address, _))) if address.contains(':') => address,
             _ => &self.host,
         }
     }
@@ -111,16 +128,39 @@ impl Acl {
     }
 }
 
-/// Whether both are the same address of IPv6. It has several texts: `::1` is `0:0:0:0:0:0:0:1` in the lists of
-/// Kafka, which knows only that one.
-fn is_same_address(one: &str, other: &str) -> bool {
-    let address = |text: &str| text.parse::<Ipv6Addr>().ok();
-    one.contains(':') && address(one).is_some_and(|one| address(other) == Some(one))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_empty_host_and_invalid_ranges_are_rejected() {
+        let check = |host: &str| {
+            let acl = Acl {
+                kind: ResourceKind::Topic,
+                pattern: Pattern::Literal("t".to_owned()),
+                principal: Principal::user("a"),
+                host: host.to_owned(),
+                operation: Operation::Read,
+                permission: Permission::Deny,
+            };
+            acl.check().map_err(|problem| problem.to_string())
+        };
+        for valid in ["*", "10.0.0.7", "localhost", "0.0.0.0/0", "10.0.0.7/32", "::/0", "2001:db8::/128"] {
+            assert_eq!(check(valid), Ok(()), "{valid}");
+        }
+        assert_eq!(check("").unwrap_err(), "Host pattern cannot be null or empty");
+        assert_eq!(
+            check("10.0.0.0/33").unwrap_err(),
+            "Invalid CIDR notation '10.0.0.0/33': the prefix length must be between 0 and 32"
+        );
+        let long = "/".repeat(100_000);
+        for invalid in
+            ["::/129", "10.0.0.0/", "10.0.0.0/-1", "10.0.0.0/+8", "10.0.0.256/8", "::/8/8", "a/8", &long]
+        {
+            let message = check(invalid).unwrap_err();
+            assert!(message.starts_with("Invalid CIDR notation") && message.len() < 200, "{message}");
+        }
+    }
 
     #[test]
     fn an_address_is_found_in_any_form() {
@@ -133,7 +173,7 @@ mod tests {
                 operation: Operation::Read,
                 permission,
             };
-            acl.is_about(&Principal::user("a"), host)
+            acl.is_about(&Principal::user("a"), host.parse().unwrap())
         };
         let is_from = |written: &str, host: &str| decides(Permission::Deny, written, host);
         for written in ["*", "2001:db8::7", "2001:db8:0:0:0:0:0:7", "2001:DB8::0:7"] {

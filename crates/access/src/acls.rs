@@ -1,6 +1,8 @@
 //! All ACLs of a cluster, and what follows from them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::ops::Bound;
 
 use crate::acl::{Acl, Permission};
 use crate::filter::AclFilter;
@@ -42,47 +44,56 @@ impl Decision<'_> {
     }
 }
 
-/// ACLs by the resources that they are about.
+/// ACLs by the resources that they are about. Authorization allocates nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Acls {
-    by_resource: BTreeMap<(ResourceKind, Pattern), BTreeSet<Acl>>,
+    /// By resource type and [`Pattern::code`]. No inner map or set is empty.
+    by_pattern: BTreeMap<(ResourceKind, i8), ByName>,
 }
+
+/// ACLs of one resource type and pattern type, by the name in their pattern.
+type ByName = BTreeMap<String, BTreeSet<Acl>>;
 
 impl Acls {
     /// Adds one. False if it is there already.
     pub fn insert(&mut self, acl: Acl) -> bool {
-        self.by_resource.entry((acl.kind, acl.pattern.clone())).or_default().insert(acl)
+        let by_name = self.by_pattern.entry((acl.kind, acl.pattern.code())).or_default();
+        by_name.entry(acl.pattern.name().to_owned()).or_default().insert(acl)
     }
 
     /// Removes one. False if it is not there.
     pub fn remove(&mut self, acl: &Acl) -> bool {
-        let resource = (acl.kind, acl.pattern.clone());
-        let Some(of_resource) = self.by_resource.get_mut(&resource) else { return false };
+        let (key, name) = ((acl.kind, acl.pattern.code()), acl.pattern.name());
+        let Some(by_name) = self.by_pattern.get_mut(&key) else { return false };
+        let Some(of_resource) = by_name.get_mut(name) else { return false };
         let removed = of_resource.remove(acl);
         if of_resource.is_empty() {
-            self.by_resource.remove(&resource);
+            by_name.remove(name);
+        }
+        if by_name.is_empty() {
+            self.by_pattern.remove(&key);
         }
         removed
     }
 
     /// Whether it is there.
     pub fn contains(&self, acl: &Acl) -> bool {
-        self.by_resource.get(&(acl.kind, acl.pattern.clone())).is_some_and(|acls| acls.contains(acl))
+        self.named(acl.kind, acl.pattern.code(), acl.pattern.name()).is_some_and(|acls| acls.contains(acl))
     }
 
     /// Every ACL, in a fixed order.
     pub fn iter(&self) -> impl Iterator<Item = &Acl> {
-        self.by_resource.values().flatten()
+        self.by_pattern.values().flat_map(ByName::values).flatten()
     }
 
     /// How many there are.
     pub fn len(&self) -> usize {
-        self.by_resource.values().map(BTreeSet::len).sum()
+        self.by_pattern.values().flat_map(ByName::values).map(BTreeSet::len).sum()
     }
 
     /// True if there is none.
     pub fn is_empty(&self) -> bool {
-        self.by_resource.is_empty()
+        self.by_pattern.is_empty()
     }
 
     /// Those that a filter finds.
@@ -96,7 +107,7 @@ impl Acls {
         &self,
         rules: &Rules,
         principal: &Principal,
-        host: &str,
+        host: IpAddr,
         operation: Operation,
         kind: ResourceKind,
         name: &str,
@@ -124,19 +135,33 @@ impl Acls {
 
     /// The ACLs that are about a resource: those with its name, with a beginning of it, and with `*`.
     fn about(&self, kind: ResourceKind, name: &str) -> impl Iterator<Item = &Acl> {
-        let literal = Pattern::Literal(name.to_owned());
-        let everything = (name != "*").then(|| Pattern::Literal("*".to_owned()));
-        let ends = name.char_indices().map(|(at, c)| at + c.len_utf8());
-        let prefixes = ends.filter_map(|end| Some(Pattern::Prefixed(name.get(..end)?.to_owned())));
-        let has_prefixed = self.has_prefixed(kind);
-        let prefixes = prefixes.take_while(move |_| has_prefixed).collect::<Vec<_>>();
-        let patterns = [Some(literal), everything].into_iter().flatten().chain(prefixes);
-        patterns.filter_map(move |pattern| self.by_resource.get(&(kind, pattern))).flatten()
+        let literal = self.named(kind, Pattern::LITERAL, name);
+        let wildcard = self.named(kind, Pattern::LITERAL, "*").filter(|_| name != "*");
+        literal.into_iter().chain(wildcard).flatten().chain(self.prefixes_of(kind, name))
     }
 
-    fn has_prefixed(&self, kind: ResourceKind) -> bool {
-        let first = (kind, Pattern::Prefixed(String::new()));
-        self.by_resource.range(first..).next().is_some_and(|((other, _), _)| *other == kind)
+    fn named(&self, kind: ResourceKind, pattern_code: i8, name: &str) -> Option<&BTreeSet<Acl>> {
+        self.by_pattern.get(&(kind, pattern_code))?.get(name)
+    }
+
+    /// The prefixed ACLs that match `name`, longest prefix first. Each step finds a different stored prefix and
+    /// compares no more bytes than stored prefixes have, so a longer `name` adds no cost.
+    fn prefixes_of(&self, kind: ResourceKind, name: &str) -> impl Iterator<Item = &Acl> {
+        let by_name = self.by_pattern.get(&(kind, Pattern::PREFIXED));
+        let mut upper = Bound::Included(name);
+        let next = move || {
+            loop {
+                let (prefix, acls) = by_name?.range::<str, _>((Bound::Unbounded, upper)).next_back()?;
+                if name.starts_with(prefix.as_str()) {
+                    upper = Bound::Excluded(name.get(..prefix.len())?);
+                    return Some(acls);
+                }
+                // Any remaining match is a prefix of what the two have in common.
+                let common = name.chars().zip(prefix.chars()).take_while(|(a, b)| a == b);
+                upper = Bound::Included(name.get(..common.map(|(c, _)| c.len_utf8()).sum())?);
+            }
+        };
+        std::iter::from_fn(next).flatten()
     }
 
     /// Whether `principal` may do `operation` with any resource of a kind at all. As in Kafka, only ACLs for
@@ -145,7 +170,7 @@ impl Acls {
         &self,
         rules: &Rules,
         principal: &Principal,
-        host: &str,
+        host: IpAddr,
         operation: Operation,
         kind: ResourceKind,
     ) -> bool {
@@ -154,21 +179,24 @@ impl Acls {
         if self.decide(rules, principal, host, operation, kind, "hardcode").is_allowed() {
             return true;
         }
-        let is_for = |acl: &&Acl| acl.operation == operation || acl.operation == Operation::Everything;
-        let own = self.iter().filter(|acl| acl.kind == kind && acl.is_about(principal, host)).filter(is_for);
-        let (denied, allowed): (Vec<&Acl>, Vec<&Acl>) =
-            own.partition(|acl| acl.permission == Permission::Deny);
-        if denied.iter().any(|acl| acl.pattern.is_everything()) {
+        let applies = |acl: &Acl, permission| {
+            acl.permission == permission
+                && (acl.operation == operation || acl.operation == Operation::Everything)
+                && acl.is_about(principal, host)
+        };
+        let denies = |acl: &Acl| applies(acl, Permission::Deny);
+        let denies_literal =
+            |name| self.named(kind, Pattern::LITERAL, name).into_iter().flatten().any(denies);
+        if denies_literal("*") {
             return false;
         }
         // What is allowed counts unless something denies all of it.
-        let is_denied = |allowed: &Pattern| {
-            denied.iter().any(|acl| match &acl.pattern {
-                Pattern::Prefixed(prefix) => allowed.name().starts_with(&**prefix),
-                literal => literal == allowed,
-            })
-        };
-        allowed.iter().any(|acl| acl.pattern.is_everything() || !is_denied(&acl.pattern))
+        let mut allowed = self.iter().filter(|acl| acl.kind == kind && applies(acl, Permission::Allow));
+        allowed.any(|acl| match &acl.pattern {
+            pattern if pattern.is_everything() => true,
+            Pattern::Literal(name) if denies_literal(name) => false,
+            pattern => !self.prefixes_of(kind, pattern.name()).any(denies),
+        })
     }
 }
 
@@ -177,8 +205,10 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
+    const HOST: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
+
     /// What the rules say, one ACL after the other: slow, and plain to see.
-    fn by_hand(acls: &Acls, rules: &Rules, who: &Principal, host: &str, op: Operation, name: &str) -> bool {
+    fn by_hand(acls: &Acls, rules: &Rules, who: &Principal, host: IpAddr, op: Operation, name: &str) -> bool {
         let about = |acl: &&Acl| acl.kind == ResourceKind::Topic && acl.pattern.matches(name);
         let decides = |acl: &&Acl| acl.is_about(who, host) && acl.decides(op);
         let all: Vec<&Acl> = acls.iter().filter(about).collect();
@@ -201,9 +231,10 @@ mod tests {
     }
 
     fn acl() -> impl Strategy<Value = Acl> {
-        let pattern = prop_oneof![name().prop_map(Pattern::Literal), "[aé]{1,3}".prop_map(Pattern::Prefixed)];
+        let pattern =
+            prop_oneof![name().prop_map(Pattern::Literal), "[aéè]{1,3}".prop_map(Pattern::Prefixed)];
         let kind = prop_oneof![4 => Just(ResourceKind::Topic), 1 => Just(ResourceKind::Group)];
-        let host = prop_oneof![Just("*".to_owned()), Just("10.0.0.1".to_owned())];
+        let host = prop_oneof![Just("*"), Just("10.0.0.1"), Just("10.0.0.2/31")].prop_map(str::to_owned);
         let operation = proptest::sample::select(Operation::ALL);
         let permission = prop_oneof![Just(Permission::Allow), Just(Permission::Deny)];
         (kind, pattern, principal(), host, operation, permission).prop_map(
@@ -224,14 +255,21 @@ mod tests {
             all in proptest::collection::vec(acl(), 0..12),
             who in principal(),
             host in prop_oneof![Just("10.0.0.1"), Just("10.0.0.2")],
-            wanted in "[aé]{1,5}",
+            wanted in "[aéè]{0,5}",
             allow_without_acl: bool,
             is_super: bool,
         ) {
+            let host: IpAddr = host.parse().unwrap();
             let mut acls = Acls::default();
             for acl in &all {
                 acls.insert(acl.clone());
             }
+            // Snapshots are written in this order.
+            prop_assert!(acls.iter().eq(all.iter().collect::<BTreeSet<_>>()));
+            let matching = |acl: &&Acl| acl.kind == ResourceKind::Topic && acl.pattern.matches(&wanted);
+            let mut found: Vec<&Acl> = acls.about(ResourceKind::Topic, &wanted).collect();
+            found.sort();
+            prop_assert!(acls.iter().filter(matching).eq(found));
             let super_users = if is_super { [Principal::user("a")].into() } else { BTreeSet::new() };
             let rules = Rules { super_users, allow_without_acl };
             for op in Operation::ALL.iter().filter(|op| **op != Operation::Everything) {
@@ -254,6 +292,21 @@ mod tests {
         Acl { kind: ResourceKind::Topic, pattern, principal, host: "*".to_owned(), operation, permission }
     }
 
+    /// A lookup that copied each prefix of this name would need 500 GB.
+    #[test]
+    fn a_name_of_a_megabyte_is_authorized_like_a_short_one() {
+        let mut acls = Acls::default();
+        for (prefix, permission) in [("a", Permission::Allow), ("aab", Permission::Deny)] {
+            acls.insert(allow(Pattern::Prefixed(prefix.to_owned()), Operation::Read, permission));
+        }
+        let (rules, who) = (Rules::default(), Principal::user("a"));
+        for (start, is_allowed) in [("aaa", true), ("aab", false), ("aac", true), ("b", false)] {
+            let name = start.to_owned() + &"a".repeat(1_000_000);
+            let decision = acls.decide(&rules, &who, HOST, Operation::Read, ResourceKind::Topic, &name);
+            assert_eq!(decision.is_allowed(), is_allowed, "{start}");
+        }
+    }
+
     #[test]
     fn any_topic_will_do_unless_all_that_is_allowed_is_denied() {
         let prefixed = |name: &str| Pattern::Prefixed(name.to_owned());
@@ -264,7 +317,7 @@ mod tests {
                 acls.insert(allow(pattern.clone(), Operation::Write, *permission));
             }
             let who = Principal::user("a");
-            acls.decide_for_any(&Rules::default(), &who, "h", Operation::Write, ResourceKind::Topic)
+            acls.decide_for_any(&Rules::default(), &who, HOST, Operation::Write, ResourceKind::Topic)
         };
         use Permission::{Allow, Deny};
         assert!(!may(&[]));

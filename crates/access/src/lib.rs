@@ -5,6 +5,7 @@ mod acl;
 mod acls;
 mod credential;
 mod filter;
+mod host;
 mod operation;
 mod principal;
 mod quota;

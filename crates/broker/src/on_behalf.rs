@@ -48,7 +48,7 @@ impl OnBehalf {
         let may = self.sees(operation, kind, name);
         if !may {
             let Admitted { principal, peer, path, .. } = &self.admitted;
-            self.parts.audit.deny(&By::new(principal, *peer, 0, path), operation, kind, name);
+            self.parts.audit.deny(&By::new(principal, *peer, None, path), operation, kind, name);
         }
         may
     }

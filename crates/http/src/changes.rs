@@ -14,7 +14,7 @@ use crate::door::Rule;
 pub struct Changed {
     /// Where it came from.
     pub caller: Option<Caller>,
-    /// Who asked, if that is known.
+    /// The principal; `None` if the request failed to authenticate.
     pub principal: Option<Arc<Principal>>,
     /// The path of the operation.
     pub path: &'static str,

@@ -129,11 +129,6 @@ pub(crate) async fn serve(State(rule): State<Arc<Rule>>, request: Request, next:
 async fn let_in(rule: Arc<Rule>, mut request: Request, next: Next) -> Response {
     let operation = &rule.operation;
     let caller = request.extensions().get::<Caller>().cloned();
-    if let Err(refusal) = rule.options.writes.check(operation, caller.as_ref()) {
-        let response = refusal.into_response();
-        rule.record(caller, None, &response);
-        return response;
-    }
     if let Some(guard) = &rule.options.guard {
         request.extensions_mut().insert(guard.clone());
     }
@@ -158,6 +153,12 @@ async fn let_in(rule: Arc<Rule>, mut request: Request, next: Next) -> Response {
                 return response;
             }
         }
+    }
+    // After authentication, so that the audit log has the principal.
+    if let Err(refusal) = rule.options.writes.check(operation, caller.as_ref()) {
+        let response = refusal.into_response();
+        rule.record(caller, principal, &response);
+        return response;
     }
     if !operation.writes {
         return answer(&rule, request, next).await;

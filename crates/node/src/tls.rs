@@ -13,6 +13,7 @@ use chronik_auth::{
     TrustStore,
 };
 use chronik_base::{Clock, FileRange};
+use chronik_broker::Administrator;
 use chronik_config::{NodeConfig, Password};
 use chronik_peer::{FileCopier, ReadAhead};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -20,6 +21,7 @@ use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio_rustls::LazyConfigAcceptor;
+use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::server::Acceptor;
 use tokio_rustls::server::TlsStream;
 
@@ -35,6 +37,8 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) struct Tls {
     live: Live<ServerTls>,
     rules: PrincipalRules,
+    /// The principal that no certificate may authenticate: see [`Administrator::reserved_principal`].
+    reserved: Option<Principal>,
     clock: SystemClock,
     /// How long a client may take for the handshake.
     timeout: Duration,
@@ -86,7 +90,8 @@ impl Tls {
         let timeout = Duration::from_millis(config.authentication_timeout_ms);
         // The other half of the processors is for those who are connected.
         let turns = std::thread::available_parallelism().map_or(1, |count| count.get().div_ceil(2));
-        Ok(Some(Self { live, rules, clock, timeout, turns: Semaphore::new(turns) }))
+        let reserved = config.admin_password_file.as_ref().and(Administrator::reserved_principal(config));
+        Ok(Some(Self { live, rules, reserved, clock, timeout, turns: Semaphore::new(turns) }))
     }
 
     /// Speaks with a client whose first bytes, `read`, begin a handshake.
@@ -104,14 +109,23 @@ impl Tls {
             }
         };
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-        let principal = certificate.map(|certificate| {
-            self.rules.principal(certificate).ok_or_else(|| {
-                "no rule fits the name of the client's certificate (ssl.principal.mapping.rules): add DEFAULT, or a rule"
-                    .to_owned()
-            })
-        });
-        let principal = principal.transpose();
+        let principal = certificate.map(|certificate| self.principal_of(certificate)).transpose();
         Ok(Accepted { socket: TlsSocket::new(stream), principal })
+    }
+
+    fn principal_of(&self, certificate: &CertificateDer<'_>) -> Result<Principal, String> {
+        let problem = match self.rules.principal(certificate) {
+            Some(principal) if self.reserved.as_ref() != Some(&principal) => return Ok(principal),
+            Some(_) => {
+                "the client's certificate maps to User:admin (ssl.principal.mapping.rules), which is reserved for the \
+                 password in admin.password.file: map it to another name, or add User:admin to super.users to make it a \
+                 super user"
+            }
+            None => {
+                "no rule fits the name of the client's certificate (ssl.principal.mapping.rules): add DEFAULT, or a rule"
+            }
+        };
+        Err(problem.to_owned())
     }
 
     /// Nearly all work is in the answer to the client's first message. Clients take turns at it, and between

@@ -8,6 +8,8 @@ use chronik_meta::Security;
 /// Answers that are kept for one connection. A client that uses more has its access control lists looked at
 /// more often.
 const KEPT: usize = 32;
+/// Longer names are not cached, because the client chooses their size. Every valid topic name fits.
+const NAME_BYTES_MAX: usize = 255;
 
 /// See the module's documentation. Refusals are not kept: they are logged each time.
 #[derive(Debug, Default)]
@@ -32,6 +34,9 @@ impl Allowed {
     }
 
     pub(super) fn keep(&mut self, by: &Arc<Security>, operation: Operation, kind: ResourceKind, name: &str) {
+        if name.len() > NAME_BYTES_MAX {
+            return;
+        }
         if !self.by.as_ref().is_some_and(|before| Arc::ptr_eq(before, by)) {
             self.by = Some(by.clone());
             self.resources.clear();
@@ -49,6 +54,16 @@ impl Allowed {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn long_names_are_not_cached() {
+        let (by, mut allowed) = (Arc::new(Security::default()), Allowed::default());
+        for (length, is_cached) in [(255, true), (256, false)] {
+            let name = "a".repeat(length);
+            allowed.keep(&by, Operation::Read, ResourceKind::Topic, &name);
+            assert_eq!(allowed.knows(&by, Operation::Read, ResourceKind::Topic, &name), is_cached);
+        }
+    }
 
     #[test]
     fn answers_count_until_the_lists_change() {

@@ -101,15 +101,14 @@ impl Access {
             return Ok(Admitted { principal: anonymous(), peer, path, is_checked: false });
         }
         let principal = principal.unwrap_or_else(anonymous);
-        let host = peer.to_canonical().to_string();
         let image = self.metadata.image();
         let may = |operation, kind, name: &str| {
             let decision =
-                image.security().acls().decide(&self.rules, &principal, &host, operation, kind, name);
+                image.security().acls().decide(&self.rules, &principal, peer, operation, kind, name);
             if decision.is_allowed() {
                 return Ok(());
             }
-            self.audit.deny(&By::new(&principal, peer, 0, path), operation, kind, name);
+            self.audit.deny(&By::new(&principal, peer, None, path), operation, kind, name);
             // A name from the request, and the principal's: as literals.
             Err(Unwelcome::Forbidden(format!(
                 "{:?} may not do this: it takes {operation} for the {kind} {name:?}",

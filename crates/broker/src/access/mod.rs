@@ -11,7 +11,7 @@ mod sign_in;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use chronik_access::{CLUSTER_NAME, Operation, ResourceKind, Rules};
+use chronik_access::{CLUSTER_NAME, Operation, Principal, ResourceKind, Rules};
 use chronik_config::{Protocol, Security};
 use chronik_metrics::Page;
 use chronik_protocol::ApiKey;
@@ -200,7 +200,12 @@ impl<'a> Asker<'a> {
 
     /// Who asks, for the record of changes.
     pub(crate) fn by(self) -> By {
-        By::new(&self.connection.principal(), self.connection.peer.ip(), self.connection.id, self.key.name())
+        By::new(
+            &self.connection.principal(),
+            self.connection.peer.ip(),
+            Some(self.connection.id),
+            self.key.name(),
+        )
     }
 
     /// Records what the request changed on its way to something else.
@@ -252,7 +257,7 @@ impl<'a> Asker<'a> {
             return true;
         }
         let (rules, principal) = (&self.access.rules, self.connection.principal());
-        let decision = security.acls().decide(rules, &principal, &self.host(), operation, kind, name);
+        let decision = security.acls().decide(rules, &principal, self.host(), operation, kind, name);
         if decision.is_allowed() {
             self.connection.allowed.hold().keep(security, operation, kind, name);
         }
@@ -271,7 +276,7 @@ impl<'a> Asker<'a> {
         }
         let image = self.access.metadata.image();
         let acls = image.security().acls();
-        acls.decide_for_any(&self.access.rules, &self.connection.principal(), &self.host(), operation, kind)
+        acls.decide_for_any(&self.access.rules, &self.connection.principal(), self.host(), operation, kind)
     }
 
     /// Everything that they may do with a resource, as bits of Kafka's codes (KIP-430). Where the client has
@@ -292,8 +297,17 @@ impl<'a> Asker<'a> {
         }
     }
 
-    /// The address of the client, as ACLs name it.
-    fn host(self) -> String {
-        self.connection.peer.ip().to_canonical().to_string()
+    /// Whether `principal` is the built-in administrator, whose name nobody else may use.
+    pub(crate) fn is_reserved(self, principal: &Principal) -> bool {
+        self.access.sign_in.is_reserved(principal)
+    }
+
+    /// Whether this node takes the password of `user` from `admin.password.file`.
+    pub(crate) fn has_password_file(self, user: &str) -> bool {
+        self.access.sign_in.administrator().is_some_and(|administrator| administrator.name() == user)
+    }
+
+    fn host(self) -> IpAddr {
+        self.connection.peer.ip()
     }
 }

@@ -74,6 +74,13 @@ impl Administrator {
         Ok(Self { credentials: [of(ScramMechanism::Sha256)?, of(ScramMechanism::Sha512)?] })
     }
 
+    /// The principal that only the administrator's password authenticates, on a node that has an administrator.
+    /// Identity providers and certificate authorities choose their own names, and their `admin` is somebody
+    /// else. `None` if `super.users` lists the name: that applies to every authentication method, as in Kafka.
+    pub fn reserved_principal(config: &NodeConfig) -> Option<Principal> {
+        Some(Principal::user(Self::NAME)).filter(|principal| !config.super_users.0.contains(principal))
+    }
+
     fn credential(&self, mechanism: ScramMechanism) -> Option<ScramCredential> {
         let found = self.credentials.iter().find(|(of, _)| *of == mechanism);
         found.map(|(_, credential)| credential.clone())
@@ -89,6 +96,8 @@ pub(crate) struct SignIn {
     mechanisms: Vec<Mechanism>,
     session_max_ms: u64,
     refusal_delay: Duration,
+    /// See [`Administrator::reserved_principal`].
+    reserved: Option<Principal>,
     administrator: Option<Arc<Administrator>>,
     bearers: Option<Arc<Bearers>>,
     tokens: Arc<Tokens>,
@@ -123,6 +132,7 @@ pub type Passwords = [Option<ScramCredential>; ScramMechanism::ALL.len()];
 /// What this node knows of passwords.
 struct Users {
     image: Arc<Image>,
+    reserved: Option<Principal>,
     administrator: Option<Arc<Administrator>>,
     bearers: Option<Arc<Bearers>>,
     tokens: Arc<Tokens>,
@@ -138,6 +148,11 @@ impl Credentials for Users {
     }
 
     fn delegation_token(&self, id: &str, mechanism: ScramMechanism) -> Option<DelegationToken> {
+        // Another principal may have created it for the administrator before, or on a node that has none.
+        let token = self.image.token(&id.parse().ok()?)?;
+        if self.reserved.as_ref() == Some(&token.owner) && token.requester != token.owner {
+            return None;
+        }
         self.tokens.signing_in(&self.image, &self.strangers, id, mechanism)
     }
 
@@ -168,6 +183,7 @@ impl SignIn {
             mechanisms: mechanisms.collect(),
             session_max_ms: config.connections_max_reauth_ms,
             refusal_delay: Duration::from_millis(config.connection_failed_authentication_delay_ms),
+            reserved: proofs.administrator.as_ref().and(Administrator::reserved_principal(config)),
             administrator: proofs.administrator.map(Arc::new),
             bearers: proofs.bearers,
             tokens: proofs.tokens,
@@ -248,6 +264,12 @@ impl SignIn {
                 Ok(Answer { bytes, session_ms: 0 })
             }
             Ok(Step::Done(done)) => {
+                if mechanism == Mechanism::OauthBearer
+                    && let Err(reason) = self.check_subject(&done.principal)
+                {
+                    self.refuse(connection.peer.ip(), mechanism, reason).await;
+                    return Err(format!("Authentication failed: {reason}"));
+                }
                 self.accepted.inc();
                 let session_ms = done.lifetime_ms(now_ms);
                 tracing::debug!(principal = ?done.principal.to_string(), %mechanism, "{} signed in", connection.peer);
@@ -314,6 +336,10 @@ impl SignIn {
         let checked = self.bearers.as_ref().map(|bearers| bearers.check(token.expose(), self.node.wall_ms()));
         let reason = match checked {
             Some(Ok(bearer)) => {
+                if let Err(reason) = self.check_subject(&bearer.principal) {
+                    self.refuse(peer, Mechanism::OauthBearer, reason).await;
+                    return Err(reason.to_owned());
+                }
                 self.accepted.inc();
                 return Ok(bearer.principal);
             }
@@ -322,6 +348,28 @@ impl SignIn {
         };
         self.refuse(peer, Mechanism::OauthBearer, &reason).await;
         Err("the token is not valid".to_owned())
+    }
+
+    /// See [`Administrator::reserved_principal`].
+    pub(super) fn is_reserved(&self, principal: &Principal) -> bool {
+        self.reserved.as_ref() == Some(principal)
+    }
+
+    /// Rejects a JWT whose subject would get the permissions of a built-in principal.
+    fn check_subject(&self, principal: &Principal) -> Result<(), &'static str> {
+        if self.is_reserved(principal) {
+            return Err(
+                "the token's subject is admin, which is reserved for the password in admin.password.file: \
+                        use another subject, or add User:admin to super.users to make this one a super user",
+            );
+        }
+        if *principal == Principal::anonymous() {
+            return Err(
+                "the token's subject is ANONYMOUS, which is reserved for unauthenticated clients: use \
+                        another subject",
+            );
+        }
+        Ok(())
     }
 
     /// Whether a token is still valid, for those who keep for long that somebody had it.
@@ -355,6 +403,7 @@ impl SignIn {
     fn users(&self) -> Users {
         Users {
             image: self.metadata.image(),
+            reserved: self.reserved.clone(),
             administrator: self.administrator.clone(),
             bearers: self.bearers.clone(),
             tokens: self.tokens.clone(),

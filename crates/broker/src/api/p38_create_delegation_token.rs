@@ -2,7 +2,7 @@
 //!
 //! Who asks must have signed in, and not with a token. From version 3 on the token can be for somebody else,
 //! which takes `CreateTokens` of that user (KIP-373). Unlike in Kafka, there is a limit to the tokens that
-//! one user can have made.
+//! one user can have made, and nobody else can create a token for the administrator of `admin.password.file`.
 
 use std::sync::Arc;
 
@@ -55,6 +55,9 @@ pub(crate) fn handle(
     };
     let is_own = owner == requester;
     if !is_own && !call.asker.may(Operation::CreateTokens, ResourceKind::User, &owner.to_string()) {
+        return refused(ErrorCode::DelegationTokenAuthorizationFailed);
+    }
+    if !is_own && call.asker.is_reserved(&owner) {
         return refused(ErrorCode::DelegationTokenAuthorizationFailed);
     }
     let renewers = match renewers {

@@ -1,5 +1,6 @@
 //! AlterUserScramCredentials (51), version 0: sets and removes passwords (KIP-554). The client has hashed
-//! them already. Each user has an outcome of its own, and may be named once.
+//! them already. Each user has an outcome of its own, and may be named once. The password of `admin` can't
+//! be set while `admin.password.file` overrides it; a credential that was stored earlier can be deleted.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -63,7 +64,7 @@ pub(crate) fn handle(
     let image = metadata.image();
     let mut planned: BTreeMap<Str, Result<Command, Refusal>> = BTreeMap::new();
     let deletions = request.deletions.iter().map(|one| (&one.name, deletion(one, &image)));
-    let upsertions = request.upsertions.iter().map(|one| (&one.name, upsertion(one)));
+    let upsertions = request.upsertions.iter().map(|one| (&one.name, upsertion(call, one)));
     for (user, plan) in deletions.chain(upsertions) {
         let twice = "A user credential cannot be altered twice in the same request";
         let plan = match planned.get(user) {
@@ -91,8 +92,13 @@ fn deletion(deletion: &ScramCredentialDeletion, image: &Image) -> Result<Command
     Ok(Command::DeleteCredential { user: deletion.name.to_string(), mechanism })
 }
 
-fn upsertion(upsertion: &ScramCredentialUpsertion) -> Result<Command, Refusal> {
+fn upsertion(call: &Call<'_>, upsertion: &ScramCredentialUpsertion) -> Result<Command, Refusal> {
     let mechanism = checked(&upsertion.name, upsertion.mechanism)?;
+    if call.asker.has_password_file(&upsertion.name) {
+        let overridden = "The password of admin comes from admin.password.file: change that file on every node and \
+                          restart the nodes, or create a user with another name";
+        return Err(Refusal::new(ErrorCode::UnacceptableCredential, overridden));
+    }
     let iterations = u32::try_from(upsertion.iterations).unwrap_or(0);
     let made = credential_of_salted(&upsertion.salted_password, mechanism, iterations, &upsertion.salt);
     let unacceptable =

@@ -30,11 +30,14 @@ use routine::Routine;
 const TARGET: &str = "chronik_broker::audit";
 /// Log lines of refused requests that may come at a time. The topic gets the others, too.
 const REFUSED_LINES: u64 = 100;
+/// Burst limit for log lines about unauthenticated requests. It is separate, so that they can't displace denials.
+const UNAUTHENTICATED_LINES: u64 = 20;
 
 /// See the module's documentation.
 pub(crate) struct Audit {
     node: Arc<Node>,
     refused: BurstLimit,
+    unauthenticated: BurstLimit,
     routine: Mutex<Routine>,
     outbox: Option<Outbox>,
 }
@@ -45,7 +48,7 @@ pub struct HttpChange {
     pub path: &'static str,
     /// Where the request came from.
     pub peer: IpAddr,
-    /// Who asked, if that is known.
+    /// The principal; `None` if the request failed to authenticate.
     pub principal: Option<Arc<Principal>>,
     /// How it ended.
     pub error: ErrorCode,
@@ -60,14 +63,19 @@ pub(crate) struct By {
     principal: String,
     /// The address, as access control lists name it.
     host: String,
-    /// The number of the connection.
-    connection: u64,
+    /// The id of the Kafka connection. Only its repeated requests are deduplicated: an HTTP request has none.
+    connection: Option<u64>,
     /// What was asked: the name of an API, or the path of a route.
     api: &'static str,
 }
 
 impl By {
-    pub(crate) fn new(principal: &Principal, peer: IpAddr, connection: u64, api: &'static str) -> Self {
+    pub(crate) fn new(
+        principal: &Principal,
+        peer: IpAddr,
+        connection: Option<u64>,
+        api: &'static str,
+    ) -> Self {
         let principal = change::shortened(principal.to_string());
         Self { principal, host: peer.to_canonical().to_string(), connection, api }
     }
@@ -79,6 +87,7 @@ impl Audit {
         Arc::new(Self {
             node,
             refused: BurstLimit::new(REFUSED_LINES),
+            unauthenticated: BurstLimit::new(UNAUTHENTICATED_LINES),
             routine: Mutex::default(),
             outbox: has_topic.then(Outbox::default),
         })
@@ -87,7 +96,7 @@ impl Audit {
     /// The node itself, for what it changes on its own.
     pub(crate) fn by_node(&self) -> By {
         let host = self.node.address.ip().to_canonical().to_string();
-        By { principal: format!("Node:{}", self.node.id), host, connection: 0, api: "node" }
+        By { principal: format!("Node:{}", self.node.id), host, connection: None, api: "node" }
     }
 
     /// Records what one request changed, or was refused.
@@ -120,8 +129,15 @@ impl Audit {
     /// Records a change that was asked for over HTTP.
     pub(crate) fn record_http(&self, change: HttpChange) {
         let HttpChange { path, peer, principal, error, what } = change;
-        let principal = principal.unwrap_or_else(|| Arc::new(Principal::anonymous()));
-        let by = By::new(&principal, peer, 0, path);
+        let Some(principal) = principal else {
+            // Anybody who reaches the port can send these, so they must not fill the audit topic.
+            if let Some(suppressed) = self.unauthenticated.allow(self.node.now_ms()) {
+                let (suppressed, host) = ((suppressed > 0).then_some(suppressed), peer.to_canonical());
+                tracing::info!(target: TARGET, suppressed, %host, api = path, "rejected an unauthenticated request");
+            }
+            return;
+        };
+        let by = By::new(&principal, peer, None, path);
         self.record(&by, [Change::of_cluster(Operation::Alter, error.code(), what)]);
     }
 

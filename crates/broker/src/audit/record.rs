@@ -62,7 +62,7 @@ mod tests {
         let by = By {
             principal: "User:alice".to_owned(),
             host: "10.0.0.7".to_owned(),
-            connection: 1,
+            connection: Some(1),
             api: "CreateTopics",
         };
         let change = Change::new(Operation::Create, ResourceKind::Topic, "orders", 0, "partitions=6");

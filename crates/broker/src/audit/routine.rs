@@ -15,17 +15,19 @@ const KEPT: usize = 1_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Routine {
-    /// By client and resource: how many there were, and when the last was.
+    /// By client, API, operation, outcome and resource: how many there were, and when the last was.
     seen: HashMap<String, (u32, u64)>,
 }
 
 impl Routine {
     /// Whether it is to be recorded that somebody did something with a resource.
     pub(super) fn is_news(&mut self, by: &By, change: &Change, now_ms: u64) -> bool {
-        let By { principal, host, connection, .. } = by;
-        let Change { kind, resource, .. } = change;
+        let By { principal, host, connection: Some(connection), api } = by else { return true };
+        let Change { operation, kind, resource, .. } = change;
+        let outcome = change.outcome();
         // Groups are often named like the topic that they read.
-        let who_and_what = format!("{connection} {host} {principal} {kind} {resource}");
+        let who_and_what =
+            format!("{connection} {host} {principal} {api} {operation} {outcome} {kind} {resource}");
         if self.seen.len() >= KEPT {
             self.seen.retain(|_, (_, last_ms)| now_ms.saturating_sub(*last_ms) < PAUSE_MS);
         }
@@ -48,6 +50,7 @@ mod tests {
     use super::*;
 
     fn client(connection: u64) -> By {
+        let connection = Some(connection);
         By { principal: "User:a".to_owned(), host: "::1".to_owned(), connection, api: "OffsetCommit" }
     }
 
@@ -72,6 +75,26 @@ mod tests {
         let mut is_news = |kind| routine.is_news(&client(1), &reading(kind), 0);
         assert_eq!((0..10).filter(|_| is_news(ResourceKind::Group)).count(), 5);
         assert!(is_news(ResourceKind::Topic));
+    }
+
+    #[test]
+    fn only_identical_requests_of_one_connection_are_deduplicated() {
+        let (mut routine, read) = (Routine::default(), reading(ResourceKind::Topic));
+        assert_eq!((0..10).filter(|_| routine.is_news(&client(1), &read, 0)).count(), 5);
+        assert!(routine.is_news(&By { api: "Fetch", ..client(1) }, &read, 0));
+        assert!(routine.is_news(
+            &client(1),
+            &Change::new(Operation::Write, ResourceKind::Topic, "g", 0, ""),
+            0
+        ));
+        let denied = chronik_base::ErrorCode::TopicAuthorizationFailed.code();
+        assert!(routine.is_news(
+            &client(1),
+            &Change::new(Operation::Read, ResourceKind::Topic, "g", denied, ""),
+            0
+        ));
+        let http = By { connection: None, ..client(1) };
+        assert!((0..10).all(|_| routine.is_news(&http, &read, 0)));
     }
 
     #[test]

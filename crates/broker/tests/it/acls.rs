@@ -318,3 +318,83 @@ async fn without_an_authorizer_there_are_no_acls() {
     assert_eq!(answer.error_code, ErrorCode::SecurityDisabled.code());
     broker.stop().await;
 }
+
+/// Alice connects from 10.0.0.7.
+#[tokio::test]
+async fn cidr_hosts_are_validated_and_enforced() {
+    const DENY: i8 = 2;
+    let world = World::new(&[]).await;
+    let create = async |host: &str, permission_type| {
+        let creation = AclCreation {
+            resource_type: TOPIC,
+            resource_name: Str::from("a"),
+            resource_pattern_type: LITERAL,
+            principal: Str::from("User:alice"),
+            host: Str::from(host),
+            operation: WRITE,
+            permission_type,
+        };
+        let request = CreateAclsRequest { creations: vec![creation] };
+        ErrorCode::from_code(world.broker.ask_by(&world.admin, 3, &request).await.results[0].error_code)
+            .unwrap()
+    };
+    for invalid in ["10.0.0.0/33", ""] {
+        assert_eq!(create(invalid, DENY).await, ErrorCode::InvalidRequest, "{invalid:?}");
+    }
+    let denied = ErrorCode::TopicAuthorizationFailed;
+    for (host, permission, produced) in [
+        ("10.0.1.0/24", ALLOW, denied),
+        ("10.0.0.0/8", ALLOW, ErrorCode::None),
+        ("10.0.0.8/29", DENY, ErrorCode::None),
+        ("::/0", DENY, ErrorCode::None),
+        ("10.0.0.0/29", DENY, denied),
+    ] {
+        assert_eq!(create(host, permission).await, ErrorCode::None);
+        assert_eq!(world.produce("a").await, produced, "{host}");
+    }
+    world.broker.stop().await;
+}
+
+#[tokio::test]
+async fn a_stored_acl_with_an_invalid_host_loads_and_can_be_deleted() {
+    let world = World::new(&[]).await;
+    let acls = ["10.0.0.0/33", ""].map(|host| chronik_access::Acl {
+        kind: chronik_access::ResourceKind::Topic,
+        pattern: chronik_access::Pattern::Literal("a".to_owned()),
+        principal: chronik_access::Principal::user("alice"),
+        host: host.to_owned(),
+        operation: chronik_access::Operation::Write,
+        permission: chronik_access::Permission::Allow,
+    });
+    let create = chronik_meta::Command::CreateAcls { acls: acls.to_vec() };
+    world.broker.broker.quorum().commit(vec![create]).await.remove(0).unwrap();
+    world.broker.stop().await;
+    let settings = [("authorizer.class.name", "acl"), ("super.users", "User:admin")];
+    let world = World { broker: TestBroker::start(world._folder.path(), &settings).await, ..world };
+    assert_eq!(world.produce("a").await, ErrorCode::TopicAuthorizationFailed);
+    for acl in acls {
+        let filter = DeleteAclsFilter {
+            resource_type_filter: ANY,
+            resource_name_filter: None,
+            pattern_type_filter: ANY,
+            principal_filter: None,
+            host_filter: Some(Str::from(acl.host)),
+            operation: ANY,
+            permission_type: ANY,
+        };
+        let deleted =
+            world.broker.ask_by(&world.admin, 3, &DeleteAclsRequest { filters: vec![filter] }).await;
+        assert_eq!(deleted.filter_results[0].matching_acls.len(), 1);
+    }
+    world.broker.stop().await;
+}
+
+#[tokio::test]
+async fn a_huge_topic_name_gets_an_error_where_prefixed_acls_exist() {
+    let world = World::new(&[]).await;
+    world.allow("a", PREFIXED, DESCRIBE).await;
+    let (allowed, denied) = ("a".repeat(32_000), "b".repeat(32_000));
+    assert_eq!(world.seen(&[&denied]).await[0].1, ErrorCode::TopicAuthorizationFailed);
+    assert_eq!(world.produce(&allowed).await, ErrorCode::TopicAuthorizationFailed);
+    world.broker.stop().await;
+}

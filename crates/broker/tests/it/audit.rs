@@ -609,3 +609,30 @@ async fn the_topic_is_made_when_there_is_something_to_record() {
     );
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_http_denial_is_recorded_and_no_unauthenticated_request() {
+    use chronik_access::{Operation, ResourceKind, Wanted};
+    let mut world = World::new().await;
+    let (broker, peer) = (world.broker.broker.clone(), "10.0.0.7".parse().unwrap());
+    let certified = world.alice.certified();
+    let alice = || chronik_broker::HttpAsker {
+        path: "/p",
+        peer,
+        listener: None,
+        certified: certified.clone(),
+        proof: None,
+    };
+    let denial = |operation| format!("User:alice /p: {operation} Topic t denied, TOPIC_AUTHORIZATION_FAILED");
+    for _ in 0..10 {
+        assert!(broker.admit_http(alice(), Wanted::ReadTopics(vec!["t".to_owned()])).await.is_err());
+    }
+    assert_eq!(world.news().await, vec![denial("Read"); 10]);
+    let on_behalf = broker.on_behalf_of(broker.admit_http(alice(), Wanted::Entry).await.unwrap());
+    assert!((0..10).all(|_| !on_behalf.may(Operation::Write, ResourceKind::Topic, "t")));
+    assert_eq!(world.news().await, vec![denial("Write"); 10]);
+    let error = ErrorCode::ClusterAuthorizationFailed;
+    broker.record_http(HttpChange { path: "/p", peer, principal: None, error, what: String::new() });
+    assert_eq!(world.news().await, [""; 0]);
+    world.broker.stop().await;
+}

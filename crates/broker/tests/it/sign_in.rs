@@ -445,3 +445,88 @@ async fn without_a_key_there_are_no_tokens() {
     assert_eq!(make_token(&world, &connection(), None, -1).await.error_code, not_allowed);
     world.broker.stop().await;
 }
+
+#[tokio::test]
+async fn a_password_that_the_password_file_would_override_is_rejected() {
+    let world = World::new(&[("security", "required")]).await;
+    let error = world.set_password("admin", ScramMechanism::Sha512, "new").await;
+    assert_eq!(error, ErrorCode::UnacceptableCredential);
+    let all = DescribeUserScramCredentialsRequest { users: None };
+    assert!(world.broker.ask_by(&world.admin().await, 0, &all).await.results.is_empty());
+    world.broker.stop().await;
+}
+
+#[tokio::test]
+async fn a_jwt_does_not_authenticate_a_built_in_principal() {
+    let provider: serde_json::Value = serde_json::from_str(include_str!("identity_provider.json")).unwrap();
+    for (has_password_file, super_users, accepted) in [
+        (true, "User:ops", &["alice"][..]),
+        (true, "User:admin", &["alice", "admin"]),
+        (false, "User:ops", &["alice", "admin"]),
+    ] {
+        let (folder, bearers) = (tempfile::tempdir().unwrap(), Bearers::new(BearerRules::default()));
+        bearers.set_keys(&provider["jwks"].to_string(), 0).unwrap();
+        let settings = [
+            ("security", "required"),
+            ("sasl.enabled.mechanisms", "OAUTHBEARER"),
+            ("super.users", super_users),
+        ];
+        let broker = TestBroker::start_with(folder.path(), &settings, |options| {
+            options.bearers = Some(Arc::new(bearers));
+            options.administrator = has_password_file.then(|| {
+                Administrator::with_password(&Secret::from("secret"), &Strangers::default()).unwrap()
+            });
+        })
+        .await;
+        let world = World { broker, _folder: folder };
+        for subject in ["alice", "admin", "ANONYMOUS"] {
+            let token = Secret::from(provider["tokens"][subject].as_str().unwrap());
+            let client = connection();
+            world.choose(&client, Mechanism::OauthBearer).await.unwrap();
+            let sasl = world.talk(&client, SaslClient::with_bearer_token(&token).unwrap()).await;
+            let proof = Some(HttpProof::Token(token));
+            let asker =
+                HttpAsker { path: "/", peer: [10, 0, 0, 7].into(), listener: None, certified: None, proof };
+            let http = world.broker.broker.admit_http(asker, Wanted::Entry).await;
+            assert_eq!(
+                [sasl.is_ok(), world.closed(&client).is_none(), http.is_ok()],
+                [accepted.contains(&subject); 3],
+                "{subject} {has_password_file} {super_users}"
+            );
+        }
+        world.broker.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn only_the_administrator_creates_delegation_tokens_for_the_administrator() {
+    let settings =
+        [("security", "required"), ("delegation.token.secret.key", "key"), ("super.users", "User:ops")];
+    let ops = crate::common::connection("ops");
+    let folder = tempfile::tempdir().unwrap();
+    let world = World { broker: TestBroker::start(folder.path(), &settings).await, _folder: folder };
+    // Without `admin.password.file`, admin is an ordinary user.
+    let earlier = make_token(&world, &ops, Some("admin"), -1).await;
+    assert_eq!(earlier.error_code, 0);
+    let World { broker, _folder: folder } = world;
+    broker.stop().await;
+
+    let administrator = Administrator::with_password(&Secret::from("admin-secret"), &Strangers::default());
+    let broker = TestBroker::start_with(folder.path(), &settings, |options| {
+        options.administrator = administrator.ok()
+    })
+    .await;
+    let world = World { broker, _folder: folder };
+    let error = make_token(&world, &ops, Some("admin"), -1).await.error_code;
+    assert_eq!(error, ErrorCode::DelegationTokenAuthorizationFailed.code());
+    let own = make_token(&world, &world.admin().await, None, -1).await;
+    let of_alice = make_token(&world, &ops, Some("alice"), -1).await;
+    for (token, is_accepted) in [(earlier, false), (own, true), (of_alice, true)] {
+        let (client, password) = (connection(), Secret::from(BASE64_STANDARD.encode(&token.hmac)));
+        let sasl =
+            SaslClient::with_delegation_token(ScramMechanism::Sha256, &token.token_id, &password).unwrap();
+        world.choose(&client, SHA_256).await.unwrap();
+        assert_eq!(world.talk(&client, sasl).await.is_ok(), is_accepted, "{token:?}");
+    }
+    world.broker.stop().await;
+}

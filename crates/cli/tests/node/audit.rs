@@ -104,3 +104,32 @@ fn the_filter_of_the_log_knows_changes_by_their_own_name() {
     let log = node.log_lines().join("\n");
     assert!(!log.contains("CreateTopics") && log.contains("stopped"), "{log}");
 }
+
+#[test]
+fn a_write_that_http_writes_forbids_is_recorded_only_with_a_principal() {
+    let folder = TempDir::new().unwrap();
+    let password = folder.path().join("admin.pw").display().to_string();
+    std::fs::write(&password, "secret").unwrap();
+    let secured = ["--security", "required", "--admin-password-file", &password];
+    let mut node = Node::start(
+        &[&secured[..], &["--ephemeral", "--audit-topic", "changes", "--http-writes", "off"]].concat(),
+    );
+    let promote = |headers| node.send("POST", "/v1/cluster/promote", headers, "").status;
+    // No credentials, admin:wrong, and admin:secret.
+    let headers =
+        ["", "Authorization: Basic YWRtaW46d3Jvbmc=\r\n", "Authorization: Basic YWRtaW46c2VjcmV0\r\n"];
+    assert_eq!(headers.map(promote), [401, 401, 403]);
+    node.expect_log("rejected an unauthenticated request");
+    let deadline = Instant::now() + Duration::from_secs(60);
+    loop {
+        let output =
+            node.admin(&["consume", "changes", "--user", "admin", "--user-password-file", &password]);
+        if let Some(first) = stdout(&output).lines().find(|line| line.contains("/v1/cluster/promote")) {
+            let record: Value = serde_json::from_str(first).unwrap();
+            assert_eq!([&record["principal"], &record["outcome"]], ["User:admin", "denied"]);
+            return;
+        }
+        assert!(Instant::now() < deadline, "{}", stderr(&output));
+        std::thread::sleep(Duration::from_millis(100));
+    }
+}

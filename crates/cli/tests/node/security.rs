@@ -163,3 +163,33 @@ fn no_secret_is_ever_shown() {
         assert_eq!(found, None, "in {place}");
     }
 }
+
+#[test]
+fn only_the_password_file_authenticates_the_administrator() {
+    let folder = tempfile::tempdir().unwrap();
+    make_certificates(folder.path());
+    let file = |name: &str| folder.path().join(name).display().to_string();
+    let both = ["client.pem", "client.key"].map(|name| fs::read_to_string(file(name)).unwrap());
+    fs::write(file("both.pem"), both.concat()).unwrap();
+    let (trusted, rules) = (file("ca.pem"), "RULE:^CN=client$/admin/");
+    let mtls = ["--ssl-client-auth", "requested", "--ssl-truststore-location", &trusted];
+    for (super_users, is_accepted) in [("User:ops", false), ("User:admin", true)] {
+        let more = ["--ssl-principal-mapping-rules", rules, "--super-users", super_users];
+        let mut secured = Secured::start(&[&mtls[..], &more].concat());
+        let properties = format!(
+            "security.protocol=SSL\nssl.truststore.location={}\nssl.keystore.location={}\n",
+            secured.file("certs/ca.pem").display(),
+            file("both.pem")
+        );
+        fs::write(file("client.properties"), properties).unwrap();
+        let created =
+            secured.node.admin(&["topic", "create", "t", "--command-config", &file("client.properties")]);
+        assert_eq!(created.status.success(), is_accepted, "{}", stderr(&created));
+        if !is_accepted {
+            secured.node.expect_log("reserved for the password in admin.password.file");
+        }
+        let password = secured.file("alice.pw").display().to_string();
+        let changed = secured.run_as("admin", &["user", "create", "admin", "--password-file", &password]);
+        assert!(!changed.status.success() && stderr(&changed).contains("admin.password.file"), "{changed:?}");
+    }
+}
