@@ -13,6 +13,9 @@ pub(crate) struct LogCounters {
     pub(crate) flush_us: AtomicU64,
     pub(crate) flush_us_max: AtomicU64,
     pub(crate) checkpoints: AtomicU64,
+    pub(crate) scrubbed_bytes: AtomicU64,
+    pub(crate) scrub_passes: AtomicU64,
+    pub(crate) scrub_damaged_ranges: AtomicU64,
     /// Logs that the cleaner leaves alone, as of its last look.
     pub(crate) uncleanable: AtomicU64,
     /// Bytes in memory that are not in their segment yet.

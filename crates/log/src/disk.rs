@@ -74,6 +74,10 @@ pub trait Disk: Send + Sync + 'static {
     fn set_modified_ms(&self, path: &Path, ms: i64) -> io::Result<()>;
     /// Bytes that can still be written, as far as the file system tells.
     fn free_bytes(&self, path: &Path) -> io::Result<u64>;
+    /// Files and folders that can still be created; `None` if the file system has no limit or doesn't report it.
+    fn free_inodes(&self, _path: &Path) -> Option<u64> {
+        None
+    }
 }
 
 /// The machine's own file system.
@@ -157,6 +161,10 @@ impl Disk for OsDisk {
     fn free_bytes(&self, path: &Path) -> io::Result<u64> {
         let stat = rustix::fs::statvfs(path)?;
         Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
+    }
+
+    fn free_inodes(&self, path: &Path) -> Option<u64> {
+        rustix::fs::statvfs(path).ok().filter(|stat| stat.f_files > 0).map(|stat| stat.f_favail)
     }
 }
 

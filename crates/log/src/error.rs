@@ -34,6 +34,18 @@ pub enum LogError {
         /// What is wrong there.
         what: String,
     },
+    /// The scrubber found these records damaged. The rest of the log is readable.
+    #[error(
+        "the records from offset {first} up to {next} are damaged in {path}; unless another replica repairs them, seek to offset {next}"
+    )]
+    Corrupt {
+        /// The segment's file.
+        path: PathBuf,
+        /// The first damaged offset.
+        first: i64,
+        /// The first offset after the damage.
+        next: i64,
+    },
     /// A file holds what a later version wrote.
     #[error(
         "{path}, byte {position}: {what} that this version doesn't know, of data format {DATA_FORMAT_VERSION}: run the version that wrote it, or a newer one"
@@ -186,6 +198,7 @@ impl ReadError {
     pub fn error_code(&self) -> ErrorCode {
         match self {
             ReadError::OutOfRange(_) => ErrorCode::OffsetOutOfRange,
+            ReadError::Log(LogError::Corrupt { .. }) => ErrorCode::CorruptMessage,
             ReadError::Log(_) => ErrorCode::KafkaStorageError,
         }
     }

@@ -40,8 +40,9 @@ pub trait LogListener: Send + Sync + 'static {
         i64::MAX
     }
 
-    /// A partition went offline, because its data is damaged. The caller may hold its locks.
-    fn on_offline(&self, _partition: PartitionKey) {}
+    /// A partition went offline because of damage, or the scrubber found
+    /// [damaged ranges](PartitionLog::damaged_ranges) in it. The caller may hold its locks.
+    fn on_damage(&self, _partition: PartitionKey) {}
 
     /// The storage takes writes again, or takes none any more.
     fn on_state(&self, _state: &StorageState) {}

@@ -8,7 +8,7 @@ use chronik_base::Clock;
 
 use crate::disk::Disk;
 use crate::error::LogError;
-use crate::housekeeping::{Cleaner, CleanerOptions, Housekeeping};
+use crate::housekeeping::{Cleaner, CleanerOptions, Housekeeping, Scrubber, ScrubberOptions};
 use crate::ids::PartitionKey;
 use crate::journal::Journal;
 use crate::layout::DataDir;
@@ -16,7 +16,7 @@ use crate::listener::LogListener;
 use crate::options::{LogOptions, PartitionOptions};
 use crate::partition::PartitionLog;
 use crate::recovery;
-use crate::storage::StorageState;
+use crate::storage::{Shortage, StorageState};
 use crate::summary::{LogStats, RecoverySummary};
 use crate::sync::Lock;
 
@@ -24,6 +24,7 @@ use crate::sync::Lock;
 pub struct LogManager {
     pub(crate) house: Arc<Housekeeping>,
     cleaner: Arc<Cleaner>,
+    scrubber: Arc<Scrubber>,
     threads: Mutex<Threads>,
     /// Holds the lock of the data directory, until the log is closed.
     dir: Mutex<Option<DataDir>>,
@@ -33,7 +34,7 @@ pub struct LogManager {
 struct Threads {
     writer: Option<JoinHandle<()>>,
     flushers: Vec<JoinHandle<()>>,
-    /// The keeper and the cleaner.
+    /// The keeper, the cleaner and the scrubber.
     keepers: Vec<JoinHandle<()>>,
 }
 
@@ -52,6 +53,7 @@ impl LogManager {
         listener: Arc<dyn LogListener>,
     ) -> Result<(Arc<Self>, RecoverySummary), LogError> {
         let (house, summary) = recovery::open(&dir, disk, clock, options, listener.clone())?;
+        let scrubber = Arc::new(Scrubber::new(&house, listener.clone()));
         let cleaner = Arc::new(Cleaner::new(&house, listener));
         let journal = &house.journal;
         let threads = Threads {
@@ -63,10 +65,11 @@ impl LogManager {
             keepers: vec![
                 start("log-keeper", &dir, &house, Housekeeping::run_keeper)?,
                 start("log-cleaner", &dir, &cleaner, Cleaner::run)?,
+                start("log-scrubber", &dir, &scrubber, Scrubber::run)?,
             ],
         };
         let (threads, dir) = (Mutex::new(threads), Mutex::new(Some(dir)));
-        Ok((Arc::new(Self { house, cleaner, threads, dir }), summary))
+        Ok((Arc::new(Self { house, cleaner, scrubber, threads, dir }), summary))
     }
 
     /// The log of a partition, made if it is not there yet. Options given for one that is there replace its
@@ -148,6 +151,11 @@ impl LogManager {
         self.house.storage.state()
     }
 
+    /// What the disk has run out of, while it is [full](StorageState::Full).
+    pub fn shortage(&self) -> Option<Shortage> {
+        self.house.storage.is_full().then(|| self.house.storage.shortage().0)
+    }
+
     /// Figures since the start.
     pub fn stats(&self) -> LogStats {
         let c = &self.house.shared.counters;
@@ -165,6 +173,9 @@ impl LogManager {
             memory_bytes: get(&c.tail_bytes),
             checkpoints: get(&c.checkpoints),
             uncleanable: get(&c.uncleanable),
+            scrubbed_bytes: get(&c.scrubbed_bytes),
+            scrub_passes: get(&c.scrub_passes),
+            scrub_damaged_ranges: get(&c.scrub_damaged_ranges),
             partitions: self.house.partitions.count() as u64,
         }
     }
@@ -183,6 +194,16 @@ impl LogManager {
     /// own thread does it at intervals.
     pub fn clean(&self, now_ms: i64) -> bool {
         self.cleaner.clean_dirtiest(now_ms)
+    }
+
+    /// Sets the scrubber's options, with immediate effect.
+    pub fn set_scrubber(&self, options: ScrubberOptions) {
+        self.scrubber.set_options(options);
+    }
+
+    /// Checks all segments now, unthrottled. The scrubber's own thread does it at intervals.
+    pub fn scrub(&self) {
+        self.scrubber.scrub_all(&|_| true);
     }
 
     /// Makes a checkpoint now.
@@ -204,6 +225,10 @@ impl LogManager {
         // Nothing may follow the checkpoint that says that the log was closed: neither another one nor
         // cleaned segments.
         self.end_keepers();
+        if self.house.storage.is_full() {
+            // The checkpoint must not use up what the next run needs to delete data.
+            let _ = self.house.storage.claim_reserve();
+        }
         let result = if flushed {
             self.house.checkpoint(true)
         } else {
@@ -218,6 +243,7 @@ impl LogManager {
     fn end_keepers(&self) {
         self.house.shared.requests.stop();
         self.cleaner.stop();
+        self.scrubber.stop();
         let keepers = std::mem::take(&mut self.threads.hold().keepers);
         for thread in keepers {
             let _ = thread.join();

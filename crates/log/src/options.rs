@@ -44,6 +44,10 @@ pub struct LogOptions {
     /// [`PartitionLog::set_high_watermark`](crate::PartitionLog::set_high_watermark) says so. Else everything
     /// does that is flushed.
     pub is_replicated: bool,
+    /// Keep up to 4 MiB and 16 inodes in the folder `reserve`, and release them when the disk is full: for deletions,
+    /// and for the logs of [`PartitionLog::allow_reserve`](crate::PartitionLog::allow_reserve). Free space is then
+    /// checked every second, and on a full disk retention is applied every second.
+    pub keeps_reserve: bool,
 }
 
 impl Default for LogOptions {
@@ -60,6 +64,7 @@ impl Default for LogOptions {
             producer_id_expiration_ms: 86_400_000,
             aborted_in_memory: 4_096,
             is_replicated: false,
+            keeps_reserve: false,
         }
     }
 }

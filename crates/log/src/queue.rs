@@ -15,6 +15,10 @@ use crate::sync::Lock;
 
 /// Bytes of a buffer that groups are collected in; it also serves the readers of the logs' tails.
 const CHUNK: usize = 256 << 10;
+/// What an entry is charged to the reserve beside its batch: its header, a definition, a flush mark.
+const RESERVE_OVERHEAD: u64 = 64;
+/// Less than this is left of a budget that counts as used up.
+const RESERVE_LOW: u64 = 1 << 10;
 /// "No entry follows."
 pub(crate) const NONE: u32 = u32::MAX;
 
@@ -152,6 +156,9 @@ struct Refusal {
 struct Collecting<P> {
     /// Why nothing is taken, if so.
     refusing: Option<Refusal>,
+    /// Bytes that a full disk still accepts from the logs that may use its reserve, while `is_reserve_open`.
+    reserve_budget: u64,
+    is_reserve_open: bool,
     group: AppendGroup<P>,
     /// Complete groups that wait for the writer, because the file was left.
     ready: VecDeque<AppendGroup<P>>,
@@ -185,6 +192,8 @@ impl<P> Queue<P> {
         Self {
             collecting: Mutex::new(Collecting {
                 refusing: None,
+                reserve_budget: 0,
+                is_reserve_open: false,
                 group,
                 ready: VecDeque::new(),
                 spare: Vec::new(),
@@ -221,7 +230,7 @@ impl<P> Queue<P> {
     }
 
     /// Adds an entry of a partition whose lock the caller holds; `define` says how its log stands before the
-    /// entry. Fails with the reason if the storage takes no writes.
+    /// entry. Fails with the reason if the storage takes no writes. `uses_reserve` is called only on a full disk.
     pub(crate) fn push(
         &self,
         partition: &Arc<P>,
@@ -229,12 +238,11 @@ impl<P> Queue<P> {
         end: i64,
         define: impl FnOnce() -> Definition,
         item: &Item<'_>,
+        uses_reserve: impl FnOnce() -> bool,
     ) -> Result<(), Arc<str>> {
         let mut collecting = self.collecting.hold();
-        if let Some(refusal) = &collecting.refusing
-            && !(refusal.for_space && matches!(item, Item::LogStart(_)))
-        {
-            return Err(refusal.reason.clone());
+        if collecting.refusing.is_some() {
+            collecting.admit_despite_refusal(item, uses_reserve())?;
         }
         if collecting.file_bytes >= collecting.file_limit {
             collecting.leave_file();
@@ -345,6 +353,7 @@ impl<P> Queue<P> {
     pub(crate) fn refuse(&self, reason: Arc<str>) -> Vec<AppendGroup<P>> {
         let mut collecting = self.collecting.hold();
         collecting.refusing = Some(Refusal { reason, for_space: false });
+        collecting.is_reserve_open = false;
         let mut groups = Vec::new();
         while let Some(group) = collecting.take() {
             groups.push(group);
@@ -364,7 +373,25 @@ impl<P> Queue<P> {
         let mut collecting = self.collecting.hold();
         if !collecting.stop {
             collecting.refusing = None;
+            (collecting.reserve_budget, collecting.is_reserve_open) = (0, false);
         }
+    }
+
+    /// Sets how many bytes may be written to the reserve of a full disk.
+    pub(crate) fn set_reserve_budget(&self, bytes: u64) {
+        self.collecting.hold().reserve_budget = bytes;
+    }
+
+    /// Accepts entries within that budget, until the next [`Queue::refuse`].
+    pub(crate) fn open_reserve(&self) {
+        self.collecting.hold().is_reserve_open = true;
+    }
+
+    /// True while entries are accepted within that budget.
+    pub(crate) fn has_reserve(&self) -> bool {
+        let collecting = self.collecting.hold();
+        let is_full = collecting.refusing.as_ref().is_some_and(|refusal| refusal.for_space);
+        is_full && collecting.is_reserve_open && collecting.reserve_budget >= RESERVE_LOW
     }
 
     /// Lets the writer end once it has written what is there.
@@ -379,6 +406,23 @@ impl<P> Queue<P> {
 }
 
 impl<P> Collecting<P> {
+    /// Admits what a full disk still accepts, and charges it to the reserve.
+    #[cold]
+    fn admit_despite_refusal(&mut self, item: &Item<'_>, uses_reserve: bool) -> Result<(), Arc<str>> {
+        let Some(refusal) = &self.refusing else { return Ok(()) };
+        let payload = match item {
+            Item::LogStart(_) if refusal.for_space => return Ok(()),
+            Item::Batch { bytes, .. } if uses_reserve => Some(bytes.len() as u64),
+            // The first consumer group creates the offsets topic.
+            Item::Create | Item::Delete => Some(0),
+            _ => None,
+        };
+        let cost = payload.filter(|_| refusal.for_space && self.is_reserve_open);
+        let left = cost.and_then(|cost| self.reserve_budget.checked_sub(cost + RESERVE_OVERHEAD));
+        self.reserve_budget = left.ok_or_else(|| refusal.reason.clone())?;
+        Ok(())
+    }
+
     fn take(&mut self) -> Option<AppendGroup<P>> {
         if let Some(group) = self.ready.pop_front() {
             return Some(group);

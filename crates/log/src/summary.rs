@@ -52,4 +52,10 @@ pub struct LogStats {
     pub partitions: u64,
     /// Partitions that can't be compacted, and are tried again after a while.
     pub uncleanable: u64,
+    /// Bytes that the scrubber has read.
+    pub scrubbed_bytes: u64,
+    /// Completed passes of the scrubber.
+    pub scrub_passes: u64,
+    /// Damaged ranges that the scrubber has found.
+    pub scrub_damaged_ranges: u64,
 }

@@ -30,6 +30,8 @@ impl SimulatedDisk {
             random: contents.random(u64::MAX),
             next_inode: contents.next_inode,
             capacity: contents.capacity,
+            is_quota: contents.is_quota,
+            inode_limit: contents.inode_limit,
             reserves_nothing: contents.reserves_nothing,
             ..Contents::default()
         };

@@ -66,6 +66,10 @@ struct Contents {
     stop_at: Option<u64>,
     stopped: bool,
     capacity: Option<usize>,
+    /// The capacity is a quota, which the free bytes don't show.
+    is_quota: bool,
+    /// Files and folders that the disk can hold.
+    inode_limit: Option<usize>,
     /// At this operation the disk is as full as it is by then.
     full_at: Option<u64>,
     /// Changes of files with this in their path are lost, and said to be done.
@@ -201,6 +205,18 @@ impl Contents {
         Ok(false)
     }
 
+    fn free_inodes(&self) -> Option<u64> {
+        self.inode_limit.map(|limit| limit.saturating_sub(self.names.len()) as u64)
+    }
+
+    fn take_inode(&self) -> io::Result<()> {
+        if self.free_inodes() == Some(0) { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
+    }
+
+    fn out_of_bytes(&self) -> io::Error {
+        if self.is_quota { io::ErrorKind::QuotaExceeded.into() } else { io::ErrorKind::StorageFull.into() }
+    }
+
     fn used(&self) -> usize {
         let files = self.names.values().filter_map(|e| match e {
             Entry::File(inode) => self.inodes.get(inode),
@@ -317,6 +333,18 @@ impl SimulatedDisk {
         (contents.capacity, contents.full_at) = (bytes, None);
     }
 
+    /// Like [`SimulatedDisk::set_capacity`], but the limit is a quota: the disk reports plenty of free bytes.
+    pub fn set_quota(&self, bytes: usize) {
+        let mut contents = hold(&self.contents);
+        (contents.capacity, contents.is_quota) = (Some(bytes), true);
+    }
+
+    /// Lets only `more` further files and folders fit; `None` lifts the limit.
+    pub fn limit_inodes(&self, more: Option<usize>) {
+        let mut contents = hold(&self.contents);
+        contents.inode_limit = more.map(|more| contents.names.len() + more);
+    }
+
     /// The disk is full at the operation that comes after `operations` more, until
     /// [`SimulatedDisk::set_capacity`] says otherwise.
     pub fn fill_after(&self, operations: u64) {
@@ -417,6 +445,7 @@ impl Disk for SimulatedDisk {
                     return Err(io::ErrorKind::NotFound.into());
                 }
                 contents.operation()?;
+                contents.take_inode()?;
                 let inode = contents.next_inode;
                 contents.next_inode += 1;
                 contents.inodes.insert(inode, Inode::default());
@@ -478,6 +507,7 @@ impl Disk for SimulatedDisk {
         for folder in path.ancestors() {
             if !contents.names.contains_key(folder) {
                 contents.operation()?;
+                contents.take_inode()?;
                 contents.names.insert(folder.to_owned(), Entry::Folder);
                 // The root of the disk, and what holds the data directory, was there before.
                 if folder.parent().is_none_or(|p| p.parent().is_none()) {
@@ -555,7 +585,12 @@ impl Disk for SimulatedDisk {
 
     fn free_bytes(&self, _: &Path) -> io::Result<u64> {
         let contents = hold(&self.contents);
-        Ok(contents.capacity.map_or(1 << 40, |capacity| capacity.saturating_sub(contents.used()) as u64))
+        let capacity = contents.capacity.filter(|_| !contents.is_quota);
+        Ok(capacity.map_or(1 << 40, |capacity| capacity.saturating_sub(contents.used()) as u64))
+    }
+
+    fn free_inodes(&self, _: &Path) -> Option<u64> {
+        hold(&self.contents).free_inodes()
     }
 }
 
@@ -616,7 +651,7 @@ impl DiskFile for SimulatedFile {
         }
         match (last, full) {
             (true, _) => Err(stopped()),
-            (_, true) if whole > 0 => Err(io::ErrorKind::StorageFull.into()),
+            (_, true) if whole > 0 => Err(contents.out_of_bytes()),
             _ => Ok(()),
         }
     }
@@ -673,7 +708,7 @@ impl DiskFile for SimulatedFile {
         };
         let have = self.len()?;
         if length.saturating_sub(have) > free {
-            return Err(io::ErrorKind::StorageFull.into());
+            return Err(hold(&self.contents).out_of_bytes());
         }
         if length > have { self.set_len(length) } else { Ok(()) }
     }

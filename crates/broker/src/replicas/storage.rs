@@ -129,7 +129,7 @@ impl LogListener for Storage {
         pressed.into_iter().for_each(Waker::wake);
     }
 
-    fn on_offline(&self, partition: PartitionKey) {
+    fn on_damage(&self, partition: PartitionKey) {
         if let Some(replicas) = self.replicas() {
             replicas.yield_damaged(partition);
         }

@@ -59,8 +59,10 @@ impl Housekeeping {
                 state.dirty = false;
                 partition.mark_dirty(&mut state);
             }
-            if e.is_full() {
-                self.journal.refuse_for_space(0);
+            if let LogError::Io { source, .. } = &e
+                && e.is_full()
+            {
+                self.journal.refuse_for_space(Some(source), &e.to_string());
             }
             return Err(e);
         }

@@ -3,40 +3,46 @@
 
 use std::time::Duration;
 
+use super::full_disk::FullDisk;
 use super::{DELETED, Housekeeping};
 
 /// How often the keeper looks around without being asked.
 const TICK: Duration = Duration::from_millis(200);
+/// Free space is checked at this interval in milliseconds, because other processes may fill the disk.
+const SPACE_CHECK_MS: u64 = 1_000;
 
 impl Housekeeping {
     /// Keeps house until stopped.
     pub(crate) fn run_keeper(&self) {
         self.remove_deleted();
         let mut last_checkpoint = self.shared.clock.monotonic_ms();
-        let mut last_retention = last_checkpoint;
+        let (mut last_retention, mut last_space_check) = (last_checkpoint, last_checkpoint);
+        let mut full_disk = FullDisk::default();
         loop {
             let asked = self.shared.requests.wait(TICK);
             if asked.stop {
                 return;
             }
-            if asked.spill || self.holds_much() {
+            if !self.storage.is_full() && (asked.spill || self.holds_much()) {
                 self.spill_all();
             }
             let now = self.shared.clock.monotonic_ms();
-            let due = now.saturating_sub(last_checkpoint) >= self.shared.options.checkpoint_interval_ms;
-            if asked.checkpoint || (due && self.partitions.has_news()) {
-                last_checkpoint = now;
-                if let Err(e) = self.checkpoint(false) {
-                    tracing::warn!("no checkpoint could be made, the journal grows on: {e}");
-                }
+            if self.shared.options.keeps_reserve && now.saturating_sub(last_space_check) >= SPACE_CHECK_MS {
+                last_space_check = now;
+                self.journal.check_free_space();
             }
-            // A checkpoint that the start could not make comes first. It may fail although there is space, as
-            // where too many files are open; then it is tried again with the next tick.
-            if self.storage.is_full()
-                && self.storage.look().is_ok()
-                && (!self.journal.owes_checkpoint() || self.checkpoint(false).is_ok())
+            let due = now.saturating_sub(last_checkpoint) >= self.shared.options.checkpoint_interval_ms;
+            let wants_checkpoint = asked.checkpoint || (due && self.partitions.has_news());
+            if wants_checkpoint {
+                last_checkpoint = now;
+            }
+            if self.storage.is_full() {
+                self.handle_full_disk(&mut full_disk, wants_checkpoint || asked.spill);
+            } else if wants_checkpoint
+                && let Err(e) = self.checkpoint(false)
+                && !e.is_full()
             {
-                self.journal.space_is_back();
+                tracing::warn!("no checkpoint could be made, the journal grows on: {e}");
             }
             self.journal.drop_idle_spares(now);
             if now.saturating_sub(last_retention) >= self.shared.options.retention_check_ms {
@@ -47,12 +53,17 @@ impl Housekeeping {
         }
     }
 
-    /// Removes what was deleted and still had its files when the last run ended.
-    fn remove_deleted(&self) {
-        let names = self.shared.disk.list(&self.shared.root.join("partitions")).unwrap_or_default();
-        for name in names.iter().filter(|n| n.ends_with(DELETED)) {
-            self.remove_folder(name);
+    /// Removes the folders of deleted partitions without waiting for a checkpoint. True if there were any.
+    pub(super) fn remove_deleted(&self) -> bool {
+        let folder = self.shared.root.join("partitions");
+        let mut names = self.shared.disk.list(&folder).unwrap_or_default();
+        names.retain(|name| name.ends_with(DELETED));
+        // A power loss must not bring a folder back under its old name with some of its files missing.
+        if names.is_empty() || self.shared.disk.sync_dir(&folder).is_err() {
+            return false;
         }
+        names.iter().for_each(|name| self.remove_folder(name));
+        true
     }
 
     pub(super) fn remove_folder(&self, name: &str) {

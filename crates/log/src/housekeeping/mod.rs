@@ -2,9 +2,11 @@
 
 mod checkpoints;
 mod cleaner;
+mod full_disk;
 mod keeper;
 mod partitions;
 mod retention;
+mod scrubber;
 mod spill;
 
 use std::io;
@@ -27,6 +29,8 @@ use checkpoints::ToNote;
 pub(crate) use cleaner::Cleaner;
 pub use cleaner::CleanerOptions;
 pub(crate) use partitions::PartitionLogs;
+pub(crate) use scrubber::Scrubber;
+pub use scrubber::ScrubberOptions;
 
 /// What the folder of a partition that was deleted ends with.
 const DELETED: &str = ".deleted";
@@ -57,7 +61,7 @@ impl Housekeeping {
         first_file: u64,
         checkpoint: CheckpointFile,
     ) -> Arc<Self> {
-        let storage = Arc::new(NodeStorage::new(disk.clone(), root.clone()));
+        let storage = Arc::new(NodeStorage::new(disk.clone(), root.clone(), options.keeps_reserve));
         let queue = Queue::new(first_file, storage.journal_file_bytes(&options));
         Arc::new_cyclic(|this: &Weak<Self>| {
             let shared = Arc::new(LogShared::new(root, disk, clock, options, queue, this.clone()));
@@ -118,7 +122,7 @@ impl Housekeeper for Housekeeping {
     }
 
     fn went_offline(&self, partition: PartitionKey) {
-        self.journal.listener().on_offline(partition);
+        self.journal.listener().on_damage(partition);
     }
 
     fn note_changed(&self, log: &Arc<PartitionLog>) {

@@ -86,7 +86,8 @@ impl Housekeeping {
             Ok(()) => true,
             Err(e) if is_full(&e) => {
                 // Nothing is lost: the journal has it, and it stays in memory.
-                self.journal.refuse_for_space(0);
+                let cause = format!("writing segments of partition {} failed: {e}", partition.key());
+                self.journal.refuse_for_space(Some(&e), &cause);
                 false
             }
             Err(e) => {

@@ -1,5 +1,6 @@
 //! The storage takes no more: who had appended is told, and what can't be written is taken out of the logs.
 
+use std::io;
 use std::sync::Arc;
 
 use super::Journal;
@@ -37,8 +38,15 @@ impl Journal {
 
     /// The disk has no space for these groups (nor for what waits behind them): takes them back out of their
     /// logs.
-    pub(crate) fn out_of_space(&self, mut groups: Vec<AppendGroup<PartitionLog>>, what: &str) {
-        let reason = full_reason(what);
+    pub(crate) fn out_of_space(
+        &self,
+        mut groups: Vec<AppendGroup<PartitionLog>>,
+        what: &str,
+        error: &io::Error,
+    ) {
+        let cause = format!("{what} failed: {error}");
+        self.storage.note_shortage(Some(error), &cause);
+        let reason = self.full_reason(&cause);
         let mut failed: Vec<Progress> = Vec::new();
         let mut last_sequence = 0;
         // Nothing is taken again before they are told: it would get the offsets that they hear of.
@@ -65,9 +73,6 @@ impl Journal {
         };
         // Whoever waits for a flush of what is gone must not wait for ever.
         self.flush.skip_to(last_sequence);
-        if changed {
-            tracing::error!("{reason}");
-        }
         self.listener.on_failed(&failed, &reason);
         drop(refusing);
         self.drop_spares();
@@ -78,17 +83,40 @@ impl Journal {
     }
 
     /// Space gets short: takes nothing new while what is there can still be written.
-    pub(crate) fn refuse_for_space(&self, free: u64) {
-        let reason =
-            full_reason(&format!("{free} bytes are free, {} are kept in reserve", self.storage.reserve()));
+    pub(crate) fn refuse_for_space(&self, error: Option<&io::Error>, cause: &str) {
+        self.storage.note_shortage(error, cause);
+        let reason = self.full_reason(cause);
         let refuse = || self.shared.queue.refuse_new(reason.as_str().into(), true);
         if !self.storage.change(StorageState::Full, refuse).is_some_and(|(changed, ())| changed) {
             return;
         }
-        tracing::error!("{reason}");
         self.drop_spares();
         self.storage.tell(|state| self.listener.on_state(state));
         self.shared.requests.ask_for_checkpoint();
+    }
+
+    /// Rejects further writes if too few bytes or inodes are free, even without the spare journal files.
+    pub(crate) fn check_free_space(&self) {
+        let mut checked = self.storage.check_free_space();
+        if checked.is_err() && self.drop_spares() {
+            checked = self.storage.check_free_space();
+        }
+        if let Err(cause) = checked {
+            self.refuse_for_space(None, &cause);
+        }
+    }
+
+    /// Accepts the writes that may use the reserve of a full disk, until one of them fails.
+    pub(crate) fn open_reserve(&self) {
+        // As in `space_is_back`: a new append would reuse the offsets of one whose failure is still being reported.
+        let _all_are_told = self.refusing.hold();
+        if !self.owes_checkpoint() {
+            self.shared.queue.open_reserve();
+        }
+    }
+
+    fn full_reason(&self, cause: &str) -> String {
+        format!("the disk is full ({cause}); to resume writes, {}", self.storage.shortage().0.remedy())
     }
 
     /// There is space again.
@@ -102,13 +130,6 @@ impl Journal {
         if !is_back {
             return;
         }
-        tracing::info!("there is space on the disk again: writes are taken");
         self.storage.tell(|state| self.listener.on_state(state));
     }
-}
-
-fn full_reason(what: &str) -> String {
-    format!(
-        "{what}: writes are refused and reads go on; free space on the disk of the data directory, or add some, and writes are taken again by themselves"
-    )
 }

@@ -10,7 +10,7 @@ const BACKLOG_BYTES: u64 = 256 << 10;
 impl Journal {
     /// Bytes that may wait in memory for their segments.
     pub(crate) fn memory_limit(&self) -> u64 {
-        self.shared.options.journal_memory_bytes.min(self.storage.reserve()).max(64 << 10)
+        self.shared.options.journal_memory_bytes.min(self.storage.min_free_bytes()).max(64 << 10)
     }
 
     /// True while connections should read no further. Not while the storage takes no writes: then nothing that

@@ -105,7 +105,7 @@ impl Journal {
             Ok(start) => start,
             Err((what, e)) if is_full(&e) => {
                 self.shared.queue.release(&group);
-                self.out_of_space(vec![group], &format!("{what} failed: {e}"));
+                self.out_of_space(vec![group], &what, &e);
                 return;
             }
             Err((what, e)) => {
@@ -163,13 +163,8 @@ impl Journal {
         } else if unspilled > limit / 2 {
             self.shared.requests.ask_for_spill();
         }
-        if let Some(mut free) = self.storage.wrote(written) {
-            if self.drop_spares() {
-                free = self.storage.look().err().unwrap_or(u64::MAX);
-            }
-            if free < self.storage.reserve() {
-                self.refuse_for_space(free);
-            }
+        if self.storage.wrote(written).is_some() {
+            self.check_free_space();
         }
         self.check_relief();
     }
@@ -259,6 +254,8 @@ impl Journal {
         let end = journal.at.position + before + group.journal_bytes;
         if end > journal.allocated {
             let step = ALLOCATION.min(self.storage.journal_file_bytes(&self.shared.options));
+            // What is left of a full disk is not the journal's alone.
+            let step = if self.storage.is_full() { 1 } else { step };
             journal.allocated = end.next_multiple_of(step);
             // Where that doesn't work (some file systems can't, or space is short), the file grows as it is
             // written.

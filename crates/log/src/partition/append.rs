@@ -209,7 +209,7 @@ impl PartitionLog {
             _ => state.end,
         };
         let define = || state.definition(self.key, self.log_start_offset());
-        let pushed = self.shared.queue.push(self, &mut mark, end, define, item);
+        let pushed = self.shared.queue.push(self, &mut mark, end, define, item, || state.uses_reserve);
         state.mark = mark;
         pushed.map_err(|reason| AppendError::Storage(reason.to_string()))
     }

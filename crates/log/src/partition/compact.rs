@@ -227,6 +227,7 @@ impl PartitionLog {
         let finished = exchanged.and_then(|()| finish());
         // Also after an error: who met the files in between has to look again. An index that is missing is made then.
         self.lock().forget_hints();
+        self.lock().damage.on_rewrite(|range| old.iter().any(|segment| segment.base == range.segment));
         // Readers are to see the same, whether memory or a file serves them.
         if let Some(last) = old.last() {
             self.evict(last.end);

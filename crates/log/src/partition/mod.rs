@@ -3,6 +3,7 @@
 mod aborted;
 mod append;
 mod compact;
+mod damage;
 pub(crate) mod epochs;
 mod read;
 mod rebuild;
@@ -36,6 +37,8 @@ pub(crate) use aborted::AbortedRanges;
 pub use aborted::AbortedTransaction;
 pub use append::Appended;
 pub(crate) use compact::{Cleaned, Dirt};
+pub use damage::DamagedRange;
+pub(crate) use damage::RANGES_MAX;
 pub use read::ReadPlan;
 pub(crate) use segments::StoredSegment;
 pub(crate) use shared::{Housekeeper, LogShared};
@@ -241,6 +244,18 @@ impl PartitionLog {
     /// Sets new options, in force from the next append on.
     pub fn set_options(&self, options: Arc<PartitionOptions>) {
         self.lock().options = options;
+    }
+
+    /// Lets appends to this log continue on a full disk, for as long as the
+    /// [reserve](crate::LogOptions::keeps_reserve) lasts.
+    pub fn allow_reserve(&self) {
+        self.lock().uses_reserve = true;
+    }
+
+    /// True if the disk is full, and this log can be appended to all the same.
+    pub fn is_using_reserve(&self) -> bool {
+        let uses_reserve = self.lock().uses_reserve;
+        uses_reserve && self.shared.queue.has_reserve()
     }
 
     /// Why the partition is offline, if it is.

@@ -75,8 +75,17 @@ impl PartitionLog {
                 Source::Nothing => return Ok(ReadPlan { next_offset: offset, ..ReadPlan::default() }),
                 Source::Memory(batches) => (None, self.plan_of(batches, offset).map(Some)),
                 Source::Stored(segment, hint) => {
-                    let read =
-                        self.read_stored(&segment, hint, version, from, max_bytes, limit, at_least_one);
+                    let (segment, begin) = self.lock().damage.intact_part(segment, from)?;
+                    let read = self.read_stored(
+                        &segment,
+                        begin,
+                        hint,
+                        version,
+                        from,
+                        max_bytes,
+                        limit,
+                        at_least_one,
+                    );
                     (Some(segment), read)
                 }
             };
@@ -174,11 +183,12 @@ impl PartitionLog {
         Ok((source, state.version))
     }
 
-    /// Batches of a stored segment; `None` if it has none from `offset` on.
+    /// Batches of a stored segment; `None` if it has none from `offset` on. Nothing before byte `begin` is read.
     #[allow(clippy::too_many_arguments, reason = "one caller; a struct would only repeat the names")]
     fn read_stored(
         &self,
         segment: &StoredSegment,
+        begin: u64,
         hint: Option<u64>,
         version: u64,
         offset: i64,
@@ -188,13 +198,14 @@ impl PartitionLog {
     ) -> Result<Option<ReadPlan>, LogError> {
         let path = self.segment_path(segment.base);
         let file = self.segment_file(segment.base, OpenMode::Read).map_err(LogError::io("open", &path))?;
+        let floor = |offset| {
+            let entry = |index: &Index<'_>| Ok(index.by_offset(offset)?.filter(|e| e.position >= begin));
+            self.floor(segment, &*file, entry).map(|position| position.max(begin))
+        };
         let start = match hint {
             // What a reader that was here before had read ended there.
             Some(position) => self.first_from(segment, &*file, position, offset, offset)?,
-            None => {
-                let position = self.floor(segment, &*file, |index| index.by_offset(offset))?;
-                self.first_from(segment, &*file, position, offset, segment.base)?
-            }
+            None => self.first_from(segment, &*file, floor(offset)?, offset, segment.base)?,
         };
         let Some((start, first)) = start else { return Ok(None) };
         let empty = ReadPlan { next_offset: offset, ..ReadPlan::default() };
@@ -203,7 +214,7 @@ impl PartitionLog {
         }
         let (mut end, mut next_offset) = (segment.size, segment.end);
         if limit < segment.end {
-            let position = self.floor(segment, &*file, |index| index.by_offset(limit))?;
+            let position = floor(limit)?;
             // The batch that holds the limit may begin before the entry found, never the one before that.
             let mut scanner = Scanner::new(&*file, position.max(start), segment.size);
             next_offset = limit;

@@ -101,6 +101,7 @@ impl PartitionLog {
         state.settled_segment = i64::MIN;
         state.began_anew = Some(offset);
         state.offline = None;
+        state.damage.on_rewrite(|_| true);
         state.forget_hints();
         for place in [&self.log_start, &self.log_end, &self.written, &self.flushed] {
             place.store(offset, Ordering::Release);

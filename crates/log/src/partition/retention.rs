@@ -2,27 +2,32 @@
 
 use std::sync::Arc;
 
-use super::PartitionLog;
+use super::state::TailBatch;
+use super::{LogState, PartitionLog, Stored};
+use crate::counters::uncount;
 use crate::error::{AppendError, LogError};
 use crate::producers::idle::forget_producers;
 use crate::queue::Item;
+use crate::segment::Sealed;
 
 impl PartitionLog {
     /// Moves the log's start up as `retention.ms` and `retention.bytes` demand. True if there are segments to
-    /// remove once that is flushed.
-    pub(crate) fn expire(self: &Arc<Self>, now_ms: i64) -> Result<bool, LogError> {
-        let (options, sealed_bytes, active_bytes) = {
+    /// remove once that is flushed. With `is_disk_full`, nothing is written to segments.
+    pub(crate) fn expire(self: &Arc<Self>, now_ms: i64, is_disk_full: bool) -> Result<bool, LogError> {
+        let (options, sealed_bytes, active_bytes, is_emptied) = {
             let mut state = self.lock();
             if state.deleted || state.offline.is_some() {
                 return Ok(false);
             }
             forget_producers(&mut state.producers, now_ms, self.shared.options.producer_id_expiration_ms);
-            (state.options.clone(), state.stored.sealed_bytes, state.stored.position)
+            let is_emptied = state.is_emptied(self.log_start_offset());
+            (state.options.clone(), state.stored.sealed_bytes, state.stored.position, is_emptied)
         };
         // Most partitions of a node have one segment, or nothing at all: no look at their files.
         let by_time = options.cleanup.delete && options.retention_ms >= 0;
         let nothing_stays = options.cleanup.delete && options.retention_bytes == 0;
-        if sealed_bytes == 0 && (active_bytes == 0 || !(by_time || nothing_stays)) {
+        let active_may_expire = (active_bytes > 0 || is_disk_full) && (by_time || nothing_stays);
+        if sealed_bytes == 0 && !active_may_expire && !is_emptied {
             return Ok(false);
         }
         let settled = self.settled_offset();
@@ -47,7 +52,7 @@ impl PartitionLog {
             if !over && !old {
                 break;
             }
-            if !segment.sealed {
+            if !segment.sealed && !is_disk_full {
                 match self.roll() {
                     Ok(true) => {}
                     Ok(false) => break,
@@ -58,6 +63,18 @@ impl PartitionLog {
             }
             size = size.saturating_sub(segment.size);
             start = segment.end;
+        }
+        if is_disk_full && (by_time || nothing_stays) {
+            // Batches that are not in a segment yet may never get there.
+            let is_expired = |batch: &TailBatch| {
+                let age = now_ms.saturating_sub(batch.max_timestamp);
+                nothing_stays || (batch.max_timestamp >= 0 && age > options.retention_ms)
+            };
+            let state = self.lock();
+            let mut unspilled = state.tail.iter().skip(state.spilled);
+            if start >= state.stored.end && state.end <= settled && unspilled.all(is_expired) {
+                start = state.end;
+            }
         }
         if start > log_start {
             match self.delete_records(start) {
@@ -74,7 +91,8 @@ impl PartitionLog {
         let first_end = state.sealed.get(1).map_or(state.stored.segment, |next| next.base);
         let log_start = self.log_start_offset();
         // While the log is cut, the journal must not get to hear how it was before.
-        if state.cutting.is_some() || state.sealed.is_empty() || first_end > log_start {
+        let has_old_segments = !state.sealed.is_empty() && first_end <= log_start;
+        if state.cutting.is_some() || !(has_old_segments || state.is_emptied(log_start)) {
             return Ok(false);
         }
         Ok(!state.taken_back || self.queue(&mut state, &Item::LogStart(log_start)).is_ok())
@@ -99,7 +117,7 @@ impl PartitionLog {
 
     /// Removes the segments that lie wholly below the log's start, as far as the caller made sure that it is
     /// `flushed`; where the disk had no room for it, they stay.
-    pub(crate) fn remove_old_segments(&self, flushed: i64) -> Result<usize, LogError> {
+    pub(crate) fn remove_old_segments(self: &Arc<Self>, flushed: i64) -> Result<usize, LogError> {
         let _io = self.lock_io();
         self.ensure_listed_locked()?;
         // The log may have begun anew, further below.
@@ -109,6 +127,9 @@ impl PartitionLog {
             state.usable()?;
             if state.taken_back {
                 return Ok(0);
+            }
+            if state.is_emptied(log_start) {
+                self.seal_deleted(&mut state);
             }
             let mut count = 0;
             for (i, _) in state.sealed.iter().enumerate() {
@@ -125,6 +146,8 @@ impl PartitionLog {
             state.new_segments.retain(|s| !gone.iter().any(|g| g.base == *s));
             if !gone.is_empty() {
                 state.forget_hints();
+                let first = state.sealed.first().map_or(state.stored.segment, |first| first.base);
+                state.damage.forget_before(first);
             }
             self.recount(&state);
             gone
@@ -135,6 +158,28 @@ impl PartitionLog {
             self.remove_segment(segment.base).map_err(LogError::io("remove", path))?;
         }
         Ok(gone.len())
+    }
+
+    /// Ends the segments of a log whose records are all deleted, so that they can be removed. Unlike
+    /// [`PartitionLog::roll`] it writes nothing, and drops the batches in memory. The caller holds the I/O lock.
+    fn seal_deleted(self: &Arc<Self>, state: &mut LogState) {
+        let (stored, end) = (state.stored, state.end);
+        let tail = std::mem::take(&mut state.tail);
+        let unspilled = tail.iter().skip(std::mem::take(&mut state.spilled));
+        state.sealed.push(Sealed { base: stored.segment, size: stored.position, max_timestamp: None });
+        // Large batches are in files of their own segments already.
+        for batch in unspilled.clone() {
+            if state.sealed.last().is_none_or(|last| last.base != batch.segment) {
+                state.sealed.push(Sealed { base: batch.segment, size: 0, max_timestamp: None });
+            }
+        }
+        uncount(&self.shared.counters.unspilled, unspilled.map(TailBatch::memory).sum());
+        uncount(&self.shared.counters.tail_bytes, tail.iter().map(TailBatch::memory).sum());
+        let sealed_bytes = stored.sealed_bytes + stored.position;
+        state.stored =
+            Stored { end, segment: end, sealed_bytes, applied: state.applied, ..Stored::default() };
+        (state.active.segment, state.active.position) = (end, 0);
+        self.mark_dirty(state);
     }
 
     /// Ends the active segment, if all of it is stored and it holds something. True if there is a new one.
@@ -157,5 +202,13 @@ impl PartitionLog {
             state.stored
         };
         self.seal_stored(stored).map_err(LogError::io("end a segment of", self.dir()))
+    }
+}
+
+impl LogState {
+    /// True if the last segment, or the memory, holds batches, and all of them are below `log_start`.
+    fn is_emptied(&self, log_start: i64) -> bool {
+        let has_batches = self.stored.position > 0 || self.spilled < self.tail.len();
+        has_batches && self.end <= log_start && self.written().0 == self.end && self.cutting.is_none()
     }
 }

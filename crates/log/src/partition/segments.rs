@@ -272,8 +272,12 @@ impl PartitionLog {
         written
     }
 
-    /// Takes the partition offline if `error` says that its data is damaged.
+    /// Takes the partition offline if `error` says that its data is damaged, unless the scrubber knows how far the
+    /// damage reaches.
     pub(crate) fn damage(&self, error: LogError) -> LogError {
+        if let Some(known) = self.lock().damage.explain(&error) {
+            return known;
+        }
         if matches!(error, LogError::Damaged { .. }) {
             self.take_offline(&error.to_string());
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::damage::KnownDamage;
 use super::epochs::Epochs;
 use super::verify::CheckedPart;
 use crate::entry::{Definition, JournalPosition};
@@ -92,6 +93,9 @@ pub(crate) enum Cutting {
 pub(crate) struct LogState {
     pub(crate) options: Arc<PartitionOptions>,
     pub(crate) offline: Option<Arc<str>>,
+    pub(crate) damage: KnownDamage,
+    /// See [`PartitionLog::allow_reserve`](super::PartitionLog::allow_reserve).
+    pub(crate) uses_reserve: bool,
     pub(crate) deleted: bool,
     /// A cut that was begun: appends have to wait for the end of it.
     pub(crate) cutting: Option<Cutting>,
@@ -165,6 +169,8 @@ impl LogState {
         Self {
             options,
             offline: None,
+            damage: KnownDamage::default(),
+            uses_reserve: false,
             deleted: false,
             cutting: None,
             files_cut: false,

@@ -223,6 +223,7 @@ impl PartitionLog {
         state.cleaned.to = state.cleaned.to.min(end);
         state.cuts += 1;
         state.whole_to = -1;
+        state.damage.on_rewrite(|range| range.next_offset > end);
         state.forget_hints();
         let last = state.active.segment;
         state.dirty_segments.retain(|s| *s <= last);

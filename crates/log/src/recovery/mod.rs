@@ -42,6 +42,41 @@ pub(crate) fn open(
     options: LogOptions,
     listener: Arc<dyn LogListener>,
 ) -> Result<(Arc<Housekeeping>, RecoverySummary), LogError> {
+    let attempt =
+        |claims| recover(dir, disk.clone(), clock.clone(), options.clone(), listener.clone(), claims);
+    if !options.keeps_reserve {
+        return attempt(true);
+    }
+    let (house, summary) = match attempt(true) {
+        Err(error) if error.is_full() => {
+            let (house, summary) = attempt(false)?;
+            let source = if let LogError::Io { source, .. } = &error { Some(source) } else { None };
+            house.journal.refuse_for_space(source, &error.to_string());
+            (house, summary)
+        }
+        opened => opened?,
+    };
+    house.journal.check_free_space();
+    if let Err(error) = house.storage.claim_reserve().and_then(|()| house.storage.probe(1)) {
+        house.journal.refuse_for_space(Some(&error), &format!("creating the reserve failed: {error}"));
+    }
+    if house.storage.is_full() {
+        // The node writes to its metadata next.
+        house.storage.release_reserve();
+    }
+    Ok((house, summary))
+}
+
+/// Recovers the logs. With `claims_reserve` the reserve is claimed first, so that the replay can't use it up.
+/// Otherwise it is released.
+fn recover(
+    dir: &DataDir,
+    disk: Arc<dyn Disk>,
+    clock: Arc<dyn Clock>,
+    options: LogOptions,
+    listener: Arc<dyn LogListener>,
+    claims_reserve: bool,
+) -> Result<(Arc<Housekeeping>, RecoverySummary), LogError> {
     let began = Instant::now();
     let root = dir.path().to_owned();
     let journal_dir = root.join("journal");
@@ -65,6 +100,12 @@ pub(crate) fn open(
     let journal = &house.journal;
 
     journal.remove_old_spares(&names);
+    if claims_reserve {
+        // A shortage is reported after the recovery.
+        let _ = house.storage.claim_reserve();
+    } else {
+        house.storage.release_reserve();
+    }
     let has_old_files = !lost && files.first().is_some_and(|first| *first < loaded.replay_from);
     let mut partitions = FoundLogs::new();
     if !lost {

@@ -1,15 +1,66 @@
 //! What the node's storage is like: it takes writes, it is full, or it failed.
 
+mod reserve;
 mod space;
 
+use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex};
 
-use crate::disk::Disk;
+use crate::disk::{Disk, are_too_many_open};
 use crate::options::LogOptions;
 use crate::sync::Lock;
+pub(crate) use reserve::RESERVE_FILES;
 use space::Space;
+
+/// With fewer free inodes the disk counts as full. Writes resume at twice as many.
+const MIN_FREE_INODES: u64 = 16;
+
+/// What a full disk has run out of.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Shortage {
+    /// Free bytes.
+    #[default]
+    Bytes,
+    /// Free inodes.
+    Inodes,
+    /// The quota of the node's user, group or project.
+    Quota,
+    /// File descriptors.
+    OpenFiles,
+}
+
+impl Shortage {
+    /// What an operator can do about it.
+    pub fn remedy(self) -> &'static str {
+        match self {
+            Shortage::Bytes => {
+                "delete topics (`chronik topic delete`) or records (`chronik topic empty`), lower retention.ms or retention.bytes, or enlarge the disk"
+            }
+            Shortage::Inodes => {
+                "delete topics (`chronik topic delete`) or records (`chronik topic empty`), or remove other files from the disk; a partition takes one inode, and each segment two"
+            }
+            Shortage::Quota => {
+                "delete topics (`chronik topic delete`) or records (`chronik topic empty`), lower retention.ms or retention.bytes, or raise the quota"
+            }
+            Shortage::OpenFiles => {
+                "raise the node's limit of open files (`ulimit -n`), or lower max.open.files or max.connections"
+            }
+        }
+    }
+}
+
+impl std::fmt::Display for Shortage {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Shortage::Bytes => "too few free bytes",
+            Shortage::Inodes => "too few free inodes",
+            Shortage::Quota => "disk quota exceeded",
+            Shortage::OpenFiles => "too many open files",
+        })
+    }
+}
 
 /// Whether the node's storage takes writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,6 +93,10 @@ pub(crate) struct NodeStorage {
     disk: Arc<dyn Disk>,
     root: PathBuf,
     space: Space,
+    /// See [`LogOptions::keeps_reserve`].
+    keeps_reserve: bool,
+    /// Why the disk was last found full, and the details.
+    shortage: Mutex<(Shortage, String)>,
     state: Mutex<StorageState>,
     /// The same, to be read without a lock.
     code: AtomicU8,
@@ -51,13 +106,15 @@ pub(crate) struct NodeStorage {
 
 impl NodeStorage {
     /// Storage that takes writes, below the folder `root`.
-    pub(crate) fn new(disk: Arc<dyn Disk>, root: PathBuf) -> Self {
+    pub(crate) fn new(disk: Arc<dyn Disk>, root: PathBuf, keeps_reserve: bool) -> Self {
         let space = Space::new(&*disk, &root);
         let state = StorageState::Writable;
         Self {
             disk,
             root,
             space,
+            keeps_reserve,
+            shortage: Mutex::default(),
             code: AtomicU8::new(state.code()),
             state: Mutex::new(state),
             telling: Mutex::default(),
@@ -97,8 +154,63 @@ impl NodeStorage {
     }
 
     /// Bytes that are kept free.
-    pub(crate) fn reserve(&self) -> u64 {
+    pub(crate) fn min_free_bytes(&self) -> u64 {
         self.space.reserve()
+    }
+
+    /// Why the disk was last found full, and the details.
+    pub(crate) fn shortage(&self) -> (Shortage, String) {
+        self.shortage.hold().clone()
+    }
+
+    /// Records why the disk is about to count as full: because of `error`, or of too little free space.
+    pub(crate) fn note_shortage(&self, error: Option<&io::Error>, cause: &str) {
+        if self.is_full() {
+            return;
+        }
+        let shortage = match error {
+            Some(error) if error.kind() == io::ErrorKind::QuotaExceeded => Shortage::Quota,
+            Some(error) if are_too_many_open(error) => Shortage::OpenFiles,
+            _ if self.free_inodes() < MIN_FREE_INODES => Shortage::Inodes,
+            _ => Shortage::Bytes,
+        };
+        *self.shortage.hold() = (shortage, cause.to_owned());
+    }
+
+    fn free_inodes(&self) -> u64 {
+        self.disk.free_inodes(&self.root).unwrap_or(u64::MAX)
+    }
+
+    /// Checks free bytes and inodes. The error says what is too low.
+    pub(crate) fn check_free_space(&self) -> Result<(), String> {
+        match (self.look(), self.free_inodes()) {
+            (_, free @ ..MIN_FREE_INODES) => {
+                Err(format!("{free} inodes are free, and {MIN_FREE_INODES} must stay free"))
+            }
+            (Err(free), _) => {
+                Err(format!("{free} bytes are free, and {} must stay free", self.min_free_bytes()))
+            }
+            (Ok(_), _) => Ok(()),
+        }
+    }
+
+    /// Whether a full disk has enough room again. It takes more than the minimum: otherwise the next journal file
+    /// would make the disk full again.
+    pub(crate) fn has_room_to_resume(&self) -> bool {
+        self.look().is_ok_and(|free| free >= self.min_free_bytes() / 2 * 3)
+            && self.free_inodes() >= 2 * MIN_FREE_INODES
+    }
+
+    /// Bytes that may still be appended to a full disk, given that the reserve is claimed and about to be released.
+    /// They are written twice, and half of the room stays for deletions.
+    pub(crate) fn reserve_budget(&self) -> u64 {
+        let (Ok(free) | Err(free)) = self.look();
+        match self.shortage().0 {
+            _ if !self.keeps_reserve => 0,
+            // The free bytes say nothing about a quota.
+            Shortage::Quota => self.reserve_bytes() / 4,
+            _ => (free.min(self.min_free_bytes()) + self.reserve_bytes()) / 4,
+        }
     }
 
     /// The size at which a journal file is left.
@@ -113,7 +225,7 @@ impl NodeStorage {
     }
 
     /// Looks at the disk. `Err(free)` if there is less than the reserve.
-    pub(crate) fn look(&self) -> Result<u64, u64> {
+    fn look(&self) -> Result<u64, u64> {
         self.space.look(&*self.disk, &self.root)
     }
 }

@@ -1,0 +1,123 @@
+//! Housekeeping while the disk is full: free what was deleted, and accept writes again once there is room.
+//!
+//! A checkpoint moves records from memory to segments, which can use up any amount of space. So it runs only while
+//! the reserve is claimed. At all other times the reserve is released, for deletions and consumer offsets.
+
+use std::time::{Duration, Instant};
+
+use super::Housekeeping;
+use crate::storage::RESERVE_FILES;
+use crate::sync::Lock;
+
+/// Retention is applied at this interval, so that deleting records takes effect at once.
+const RETENTION_INTERVAL: Duration = Duration::from_secs(1);
+/// Shortest and longest wait between two attempts to resume writes.
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
+const BACKOFF_MAX: Duration = Duration::from_secs(2);
+/// A disk that fills up again and again is logged once in this time.
+const LOG_INTERVAL: Duration = Duration::from_secs(5);
+
+/// What the checkpointer remembers about a full disk.
+#[derive(Default)]
+pub(super) struct FullDisk {
+    outage: Option<Outage>,
+    logged_at: Option<Instant>,
+}
+
+/// One period in which writes are rejected.
+struct Outage {
+    /// The last checkpoint failed. Another one is pointless until space was freed.
+    needs_checkpoint: bool,
+    /// Deleted partitions that wait for a checkpoint.
+    deleted: usize,
+    next_retention: Instant,
+    next_attempt: Instant,
+    backoff: Duration,
+    is_logged: bool,
+}
+
+impl Housekeeping {
+    /// One round of the checkpointer while the disk is full.
+    pub(super) fn handle_full_disk(&self, full: &mut FullDisk, wants_checkpoint: bool) {
+        let now = Instant::now();
+        let is_new = full.outage.is_none();
+        let outage = full.outage.get_or_insert(Outage {
+            needs_checkpoint: false,
+            deleted: 0,
+            next_retention: now + RETENTION_INTERVAL,
+            next_attempt: now,
+            backoff: BACKOFF_MIN,
+            is_logged: false,
+        });
+        if !outage.is_logged && full.logged_at.is_none_or(|at| now >= at + LOG_INTERVAL) {
+            (outage.is_logged, full.logged_at) = (true, Some(now));
+            let (shortage, cause) = self.storage.shortage();
+            tracing::error!(
+                %shortage,
+                %cause,
+                remedy = shortage.remedy(),
+                "the disk is full: rejecting writes until there is room; reads continue"
+            );
+        }
+        let has_freed = self.free_deleted(outage, wants_checkpoint, now);
+        let checkpoint_now = is_new || has_freed || (wants_checkpoint && !outage.needs_checkpoint);
+        if checkpoint_now || (now >= outage.next_attempt && self.storage.has_room_to_resume()) {
+            if self.has_recovered(outage, checkpoint_now) {
+                self.journal.space_is_back();
+                if outage.is_logged {
+                    tracing::info!("the disk has room again: accepting writes");
+                }
+                full.outage = None;
+                return;
+            }
+            if is_new {
+                self.shared.queue.set_reserve_budget(self.storage.reserve_budget());
+            }
+            self.storage.release_reserve();
+            outage.next_attempt = Instant::now() + outage.backoff;
+            outage.backoff = (outage.backoff * 2).min(BACKOFF_MAX);
+        }
+        self.journal.open_reserve();
+    }
+
+    /// Removes deleted partitions and records. True if a checkpoint has a better chance now.
+    fn free_deleted(&self, outage: &mut Outage, was_woken: bool, now: Instant) -> bool {
+        let deleted = self.partitions.deleted().len();
+        let mut has_freed = deleted > std::mem::replace(&mut outage.deleted, deleted);
+        // A deletion wakes this thread once the folder is renamed.
+        if deleted > 0 && (has_freed || was_woken) {
+            let _no_checkpoint = self.checkpoint.hold();
+            has_freed |= self.remove_deleted();
+        }
+        if self.shared.options.keeps_reserve && now >= outage.next_retention {
+            has_freed |= self.retain(self.shared.clock.wall_ms());
+            outage.next_retention = Instant::now() + RETENTION_INTERVAL;
+        }
+        has_freed
+    }
+
+    /// Claims the reserve, and makes a checkpoint if one is due. True if writes can resume.
+    fn has_recovered(&self, outage: &mut Outage, checkpoint_now: bool) -> bool {
+        let storage = &self.storage;
+        let has_room = || {
+            storage.claim_reserve().is_ok()
+                && storage.has_room_to_resume()
+                && storage.probe(RESERVE_FILES).is_ok()
+        };
+        let had_room = has_room();
+        let is_pending = outage.needs_checkpoint || self.journal.owes_checkpoint();
+        if !(checkpoint_now || (had_room && is_pending)) {
+            return had_room;
+        }
+        let made = self.checkpoint(false);
+        if let Err(error) = &made
+            && outage.is_logged
+            && !outage.needs_checkpoint
+        {
+            tracing::warn!(%error, "checkpoint failed; retrying when the disk has more room");
+        }
+        outage.needs_checkpoint = made.is_err();
+        outage.deleted = self.partitions.deleted().len();
+        made.is_ok() && has_room()
+    }
+}

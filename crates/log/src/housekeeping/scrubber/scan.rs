@@ -1,0 +1,193 @@
+//! Checks one segment, a step at a time: the CRC and the offsets of each batch.
+
+use std::io;
+use std::path::PathBuf;
+
+use chronik_records::{BatchHeader, CRC_COVERS_FROM, HEADER_SIZE};
+
+use crate::disk::DiskFile;
+use crate::partition::{DamagedRange, RANGES_MAX, StoredSegment};
+use crate::segment::{ScanFault, Scanner};
+
+/// Bytes that a step reads, unless one batch is larger. It also bounds the memory: a damaged length field can claim
+/// the rest of the segment.
+const STEP: u64 = 256 << 10;
+
+/// The progress through a segment.
+pub(super) struct Scan {
+    path: PathBuf,
+    segment: StoredSegment,
+    /// Only headers are checked below this offset: recovery may have left nothing else there.
+    log_start: i64,
+    position: u64,
+    /// Offset after the last intact batch.
+    expected: i64,
+    /// The last range of `found` reaches to the segment's end, until an intact batch is found.
+    is_in_damage: bool,
+    pub(super) found: Vec<DamagedRange>,
+    /// What is wrong with the first of them.
+    pub(super) cause: Option<String>,
+}
+
+impl Scan {
+    pub(super) fn new(path: PathBuf, segment: StoredSegment, log_start: i64) -> Self {
+        let (position, expected) = (0, segment.base);
+        Self {
+            path,
+            segment,
+            log_start,
+            position,
+            expected,
+            is_in_damage: false,
+            found: Vec::new(),
+            cause: None,
+        }
+    }
+
+    pub(super) fn is_done(&self) -> bool {
+        self.position >= self.segment.size
+    }
+
+    /// Checks the next part of the file. Returns the bytes that it read.
+    pub(super) fn step(&mut self, file: &dyn DiskFile) -> io::Result<u64> {
+        let mut read = 0;
+        if self.is_in_damage {
+            self.find_intact_batch(file, &mut read)?;
+        } else {
+            self.check_batches(file, &mut read)?;
+        }
+        Ok(read)
+    }
+
+    /// The rest of the segment is lost.
+    pub(super) fn give_up(&mut self, cause: String) {
+        if !self.is_in_damage {
+            self.begin_damage(cause);
+        }
+        self.position = self.segment.size;
+    }
+
+    fn begin_damage(&mut self, cause: String) {
+        self.cause.get_or_insert(cause);
+        self.found.push(DamagedRange {
+            path: self.path.clone(),
+            first_offset: self.expected,
+            next_offset: self.segment.end,
+            segment: self.segment.base,
+            bytes: self.position..self.segment.size,
+        });
+        self.is_in_damage = true;
+        self.position = if self.found.len() < RANGES_MAX { self.position + 1 } else { self.segment.size };
+    }
+
+    fn check_batches(&mut self, file: &dyn DiskFile, read: &mut u64) -> io::Result<()> {
+        let mut scanner = Scanner::new(file, self.position, self.segment.size);
+        while *read < STEP && !self.is_done() {
+            match self.check_batch(file, &mut scanner, read) {
+                Ok(header) => {
+                    self.position += header.total_size() as u64;
+                    self.expected = header.next_offset();
+                }
+                Err(fault) => {
+                    self.begin_damage(cause_of(fault)?);
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the batch at the scanner's position, and moves the scanner behind it.
+    fn check_batch(
+        &self,
+        file: &dyn DiskFile,
+        scanner: &mut Scanner<'_>,
+        read: &mut u64,
+    ) -> Result<BatchHeader, ScanFault> {
+        let bad = |what: String| ScanFault::Bad { position: self.position, what };
+        let (position, header) = scanner.next_header()?.ok_or_else(|| bad("no batch".to_owned()))?;
+        let (first, last, size) = (header.base_offset, header.last_offset(), header.total_size() as u64);
+        // The CRC does not cover the base offset.
+        if first < self.expected || first >= self.segment.end || last >= self.segment.end {
+            let (from, to) = (self.expected, self.segment.end - 1);
+            return Err(bad(format!("a batch has offsets {first} to {last}, outside of {from} to {to}")));
+        }
+        *read += size;
+        if last >= self.log_start && size <= STEP {
+            scanner.back_to(position);
+            scanner.next_batch()?;
+        } else if last >= self.log_start && crc_of(file, position, size).map_err(ScanFault::Io)? != header.crc
+        {
+            return Err(bad("a batch fails its CRC check".to_owned()));
+        }
+        // Compaction leaves gaps, and so does a base offset that has grown. Only the latter overlaps the next batch.
+        if first > self.expected {
+            let overlaps = matches!(scanner.next_header(), Ok(Some((_, next))) if next.base_offset <= last);
+            scanner.back_to(position + size);
+            if overlaps {
+                return Err(bad(format!("the batch at offset {first} overlaps the next one")));
+            }
+        }
+        Ok(header)
+    }
+
+    /// Looks for the end of the damage at every byte, because the damaged batch's length can't be trusted.
+    fn find_intact_batch(&mut self, file: &dyn DiskFile, read: &mut u64) -> io::Result<()> {
+        let (from, end) = (self.position, self.segment.size);
+        let count = STEP.min(end - from);
+        let mut window = vec![0; count as usize + HEADER_SIZE];
+        match file.read_at(&mut window, from) {
+            Ok(length) => window.truncate(length),
+            Err(error) => cause_of(ScanFault::Io(error)).map(|_| window.clear())?,
+        }
+        self.position = from + count;
+        for (position, bytes) in (from..from + count).zip(window.windows(HEADER_SIZE)) {
+            let is_plausible =
+                |h: BatchHeader| h.base_offset > self.expected && h.base_offset < self.segment.end;
+            if !BatchHeader::parse(bytes).is_ok_and(is_plausible) {
+                continue;
+            }
+            let mut scanner = Scanner::new(file, position, end);
+            // A record's value may be a whole batch, but no header follows that one.
+            let checked = self.check_batch(file, &mut scanner, read);
+            match checked.and_then(|header| scanner.next_header().map(|_| header)) {
+                Ok(header) => {
+                    if let Some(range) = self.found.last_mut() {
+                        (range.next_offset, range.bytes.end) = (header.base_offset, position);
+                    }
+                    (self.position, self.expected, self.is_in_damage) = (position, header.base_offset, false);
+                    break;
+                }
+                Err(fault) => drop(cause_of(fault)?),
+            }
+            if *read >= STEP {
+                self.position = position + 1;
+                break;
+            }
+        }
+        *read += count;
+        Ok(())
+    }
+}
+
+/// What is damaged. An I/O error counts only if it is the one of an unreadable sector.
+fn cause_of(fault: ScanFault) -> io::Result<String> {
+    match fault {
+        ScanFault::Bad { what, .. } => Ok(what),
+        ScanFault::Io(error) if error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error()) => {
+            Ok(error.to_string())
+        }
+        ScanFault::Io(error) => Err(error),
+    }
+}
+
+/// The CRC of the batch of `size` bytes at `position`, read in pieces.
+fn crc_of(file: &dyn DiskFile, position: u64, size: u64) -> io::Result<u32> {
+    let (mut crc, mut piece, end) = (0, Vec::new(), position + size);
+    for at in (position + CRC_COVERS_FROM as u64..end).step_by(STEP as usize) {
+        piece.resize(STEP.min(end - at) as usize, 0);
+        let length = file.read_at(&mut piece, at)?;
+        crc = crc32c::crc32c_append(crc, piece.get(..length).unwrap_or_default());
+    }
+    Ok(crc)
+}

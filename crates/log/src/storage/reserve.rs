@@ -1,0 +1,83 @@
+//! Files that occupy bytes and inodes while the disk has room, and are deleted when it is full.
+//!
+//! Deleting data needs a little space: for the metadata record, the journal entry, the next journal file. A free
+//! space threshold can't guarantee it, because quotas are not reported and other processes share the disk.
+
+use std::io::{self, IoSlice};
+use std::ops::Range;
+use std::path::PathBuf;
+
+use super::NodeStorage;
+use crate::disk::{OpenMode, is_full};
+
+/// Number of files in the reserve.
+pub(crate) const RESERVE_FILES: u64 = 16;
+
+impl NodeStorage {
+    /// Bytes in the complete reserve: from 256 KiB on the smallest disks to 4 MiB. 0 if none is kept.
+    pub(crate) fn reserve_bytes(&self) -> u64 {
+        if self.keeps_reserve { (self.min_free_bytes() / 16).max(256 << 10) } else { 0 }
+    }
+
+    /// Creates the missing files of the reserve, as far as the disk has room.
+    ///
+    /// # Errors
+    /// The disk has no room for all of them.
+    pub(crate) fn claim_reserve(&self) -> io::Result<()> {
+        self.create_files(0..RESERVE_FILES)
+    }
+
+    /// Gives the space of the reserve to whoever writes next.
+    pub(crate) fn release_reserve(&self) {
+        self.remove_files(0..2 * RESERVE_FILES);
+    }
+
+    /// Checks that `count` more files fit beside the reserve, [`RESERVE_FILES`] at most. Only a write finds a quota.
+    ///
+    /// # Errors
+    /// They don't fit.
+    pub(crate) fn probe(&self, count: u64) -> io::Result<()> {
+        let files = RESERVE_FILES..RESERVE_FILES + count.min(RESERVE_FILES);
+        let created = self.create_files(files.clone());
+        self.remove_files(files);
+        created
+    }
+
+    fn reserve_dir(&self) -> PathBuf {
+        self.root.join("reserve")
+    }
+
+    fn create_files(&self, numbers: Range<u64>) -> io::Result<()> {
+        if !self.keeps_reserve {
+            return Ok(());
+        }
+        let (dir, size) = (self.reserve_dir(), self.reserve_bytes() / RESERVE_FILES);
+        let create = |number: u64| {
+            let file = self.disk.open(&dir.join(number.to_string()), OpenMode::Create)?;
+            match file.allocate(size) {
+                // Some file systems can't allocate.
+                Err(error) if !is_full(&error) => {
+                    file.write_at(&mut [IoSlice::new(&vec![0xa5; size as usize])], 0)
+                }
+                allocated => allocated,
+            }
+        };
+        match self.disk.create_dir_all(&dir).and_then(|()| numbers.into_iter().try_for_each(create)) {
+            // The log works without a reserve. If the disk is broken, the log's own writes find that.
+            Err(error) if !is_full(&error) => {
+                tracing::debug!(path = %dir.display(), %error, "failed to create the disk reserve");
+                Ok(())
+            }
+            created => created,
+        }
+    }
+
+    fn remove_files(&self, numbers: Range<u64>) {
+        for number in numbers.filter(|_| self.keeps_reserve) {
+            let path = self.reserve_dir().join(number.to_string());
+            if let Err(error) = self.disk.remove(&path) {
+                tracing::debug!(path = %path.display(), %error, "failed to release the disk reserve");
+            }
+        }
+    }
+}

@@ -1,0 +1,207 @@
+//! A disk without bytes, inodes or quota: one state, offsets are still written, and deleting data ends it.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::common::*;
+use chronik_log::{LogManager, LogOptions, PartitionLog, PartitionOptions, Shortage, StorageState};
+use chronik_simulated_disk::{Crash, SimulatedDisk};
+
+const SHORTAGES: [Shortage; 3] = [Shortage::Bytes, Shortage::Inodes, Shortage::Quota];
+/// Partitions that are on the disk, and those that are only in the journal, when it fills up.
+const STORED: std::ops::Range<i32> = 0..80;
+const PENDING: std::ops::Range<i32> = 80..90;
+/// The partition that may use the reserve.
+const OFFSETS: i32 = 99;
+
+fn forever() -> Arc<PartitionOptions> {
+    topic(PartitionOptions { retention_ms: -1, ..PartitionOptions::default() })
+}
+
+fn open(disk: &SimulatedDisk) -> Arc<LogManager> {
+    let options = LogOptions {
+        keeps_reserve: true,
+        checkpoint_interval_ms: 600_000,
+        journal_segment_bytes: 256 << 10,
+        direct_bytes: 50_000,
+        ..small_options()
+    };
+    let (manager, summary, _) = open_on(Arc::new(disk.clone()), Path::new("/data"), options);
+    assert!(summary.offline.is_empty(), "{summary:?}");
+    manager.partitions().iter().for_each(|log| log.set_options(forever()));
+    manager
+}
+
+fn flush(manager: &LogManager, log: &PartitionLog) {
+    manager.request_flush();
+    manager.kick();
+    until("flushed", || log.flushed_offset() == log.log_end_offset());
+}
+
+fn used(disk: &SimulatedDisk) -> usize {
+    disk.files().iter().map(|file| file.1).sum()
+}
+
+/// Somebody else takes all that is left of the disk, while the journal holds more than the reserve.
+fn full(shortage: Shortage) -> (SimulatedDisk, Arc<LogManager>) {
+    let disk = SimulatedDisk::new(1);
+    match shortage {
+        Shortage::Quota => disk.set_quota(32 << 20),
+        _ => disk.set_capacity(Some(32 << 20)),
+    }
+    let manager = open(&disk);
+    for n in STORED {
+        let log = manager.create_partition(key(n), forever()).unwrap();
+        log.append_leader(batch(1, 90_000, 0), 0, 0).unwrap();
+    }
+    // A clean stop leaves no spare journal files.
+    manager.close().unwrap();
+    let manager = open(&disk);
+    // Checkpoints become rarer with each one: none is due for what follows.
+    (0..8).for_each(|_| manager.checkpoint().unwrap());
+    for n in PENDING {
+        let log = manager.create_partition(key(n), forever()).unwrap();
+        (0..3).for_each(|tag| assert!(log.append_leader(batch(1, 30_000, tag), 0, 0).is_ok()));
+        flush(&manager, &log);
+    }
+    match shortage {
+        Shortage::Inodes => disk.limit_inodes(Some(0)),
+        Shortage::Quota => disk.set_quota(used(&disk)),
+        _ => disk.set_capacity(Some(used(&disk))),
+    }
+    if shortage == Shortage::Quota {
+        // Only a write finds it.
+        manager.checkpoint().unwrap_err();
+    }
+    until("full", || manager.state() == StorageState::Full);
+    (disk, manager)
+}
+
+/// Writes a record like a committed offset, to a new partition if need be.
+fn commit(manager: &LogManager) {
+    until("committed", || {
+        let Ok(log) = manager.create_partition(key(OFFSETS), forever()) else { return false };
+        log.allow_reserve();
+        let Ok(appended) = log.append_leader(batch(1, 50, 0), 0, 0) else { return false };
+        flush(manager, &log);
+        log.flushed_offset() > appended.last_offset
+    });
+}
+
+/// The node as it is, after a kill, or after a clean stop.
+fn in_each_run(test: impl Fn(&SimulatedDisk, &LogManager, Shortage) + Sync) {
+    sum_of_seeds(0..9, |n| {
+        let shortage = SHORTAGES[n as usize % 3];
+        let (mut disk, mut manager) = full(shortage);
+        commit(&manager);
+        if n >= 3 {
+            if n >= 6 {
+                // The checkpoint may have no room.
+                let _ = manager.close();
+            }
+            drop(manager);
+            disk = disk.crash(Crash::Kill);
+            manager = open(&disk);
+        }
+        test(&disk, &manager, shortage);
+        0
+    });
+}
+
+fn is_writable_again(manager: &LogManager) {
+    until("writable", || manager.state() == StorageState::Writable);
+    for n in PENDING {
+        let log = manager.partition(&key(n)).unwrap();
+        assert_eq!(log.append_leader(batch(1, 100, 0), 0, 0).unwrap().base_offset, 3);
+        flush(manager, &log);
+        assert_eq!(read_all(&log, 100_000).len() as i64, 4 - log.log_start_offset());
+    }
+}
+
+#[test]
+fn the_state_is_steady_and_consumers_keep_working() {
+    in_each_run(|_, manager, shortage| {
+        let log = manager.partition(&key(PENDING.start)).unwrap();
+        for _ in 0..50 {
+            assert_eq!((manager.state(), manager.shortage()), (StorageState::Full, Some(shortage)));
+            let refused = log.append_leader(batch(1, 100, 0), 0, 0).unwrap_err();
+            assert!(refused.to_string().contains(shortage.remedy()), "{refused}");
+            commit(manager);
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        assert_eq!(read_all(&log, 100_000).len(), 3);
+    });
+}
+
+#[test]
+fn deleting_partitions_frees_the_disk() {
+    in_each_run(|_, manager, _| {
+        STORED.for_each(|n| assert!(manager.delete_partition(&key(n)).unwrap()));
+        is_writable_again(manager);
+    });
+}
+
+#[test]
+fn deleting_all_records_frees_the_last_segments() {
+    in_each_run(|disk, manager, _| {
+        for log in manager.partitions().iter().filter(|log| log.key() != key(OFFSETS)) {
+            log.delete_records(log.log_end_offset()).unwrap();
+        }
+        manager.kick();
+        is_writable_again(manager);
+        let segments = disk.files().into_iter().filter(|file| file.0.starts_with("/data/partitions"));
+        assert!(segments.map(|file| file.1).sum::<usize>() < 10_000);
+        let manager = open(&disk.crash(Crash::PowerLoss));
+        let offsets =
+            |n| manager.partition(&key(n)).map(|log| (log.log_start_offset(), log.log_end_offset()));
+        assert_eq!((offsets(STORED.start), offsets(PENDING.start)), (Some((1, 1)), Some((3, 4))));
+    });
+}
+
+#[test]
+fn shorter_retention_frees_the_disk_without_waiting_for_its_interval() {
+    in_each_run(|_, manager, _| {
+        let short = topic(PartitionOptions { retention_ms: 1, ..PartitionOptions::default() });
+        STORED.for_each(|n| manager.partition(&key(n)).unwrap().set_options(short.clone()));
+        is_writable_again(manager);
+    });
+}
+
+#[test]
+fn offsets_leave_room_for_deletions() {
+    for shortage in SHORTAGES {
+        let (_disk, manager) = full(shortage);
+        commit(&manager);
+        let log = manager.partition(&key(OFFSETS)).unwrap();
+        until("the budget is used up", || {
+            let _ = log.append_leader(batch(1, 500, 0), 0, 0);
+            let _ = log.append_leader(batch(1, 20_000, 0), 0, 0);
+            flush(&manager, &log);
+            log.size() > 40_000 && !log.is_using_reserve()
+        });
+        STORED.for_each(|n| assert_eq!(manager.partition(&key(n)).unwrap().delete_records(1).unwrap(), 1));
+        is_writable_again(&manager);
+    }
+}
+
+#[test]
+fn retention_removes_a_last_segment_whose_records_are_deleted() {
+    let disk = SimulatedDisk::new(2);
+    let manager = open(&disk);
+    let log = manager.create_partition(key(0), forever()).unwrap();
+    log.append_leader(batch(1, 400, 0), 0, 0).unwrap();
+    manager.checkpoint().unwrap();
+    log.append_leader(batch(1, 400, 1), 0, 0).unwrap();
+    flush(&manager, &log);
+    log.delete_records(2).unwrap();
+    manager.maintain(0);
+    assert_eq!((log.size(), manager.stats().memory_bytes), (0, 0));
+    assert!(disk.files().iter().all(|file| !file.0.starts_with("/data/partitions")));
+    log.append_leader(batch(1, 400, 2), 0, 0).unwrap();
+    flush(&manager, &log);
+    for crash in [Crash::Kill, Crash::PowerLoss] {
+        let log = open(&disk.crash(crash));
+        assert_eq!(read_all(&log.partition(&key(0)).unwrap(), 10_000).len(), 1);
+    }
+}
