@@ -58,7 +58,10 @@ families! {
     LOG_MEMORY = gauge "chronik_log_memory_bytes" [], "Bytes of records held in memory";
     LOG_CHECKPOINTS = counter "chronik_log_checkpoints" [], "Checkpoints";
     LOG_UNCLEANABLE = gauge "chronik_log_uncleanable_partitions" [], "Partitions that can't be compacted, and are tried again every ten minutes";
-    LOG_DAMAGED = gauge "chronik_log_damaged_partitions" [], "Partitions that are offline on this node, because their log is damaged";
+    LOG_DAMAGED = gauge "chronik_log_damaged_partitions" [], "Partitions whose log on this node is damaged: it is offline, or the scrubber found records that can't be read";
+    LOG_SCRUBBED = counter "chronik_log_scrubbed_bytes" [], "Bytes of segments that the scrubber has checked";
+    LOG_SCRUB_PASSES = counter "chronik_log_scrub_passes" [], "Completed passes of the scrubber over all logs";
+    LOG_SCRUB_DAMAGE = counter "chronik_log_scrub_damaged_ranges" [], "Ranges of damaged records that the scrubber has found, repaired or not";
     STORAGE_STATE = gauge "chronik_storage_state" ["state"], "1 for the state that storage is in: writable, full or failed";
 }
 

@@ -386,6 +386,10 @@ node_settings! {
     log_cleaner_dedupe_buffer_size: usize = "log.cleaner.dedupe.buffer.size", Kind::Long { min: 1 << 20, max: 1 << 40 }, Bytes, Some("32MiB"), Running, Cleaning;
     /// Bytes a second that the cleaner reads and writes at most.
     log_cleaner_io_max_bytes_per_second: f64 = "log.cleaner.io.max.bytes.per.second", Kind::Double { min: 1024.0, max: f64::MAX }, Bytes, Some("67108864"), Running, Cleaning;
+    /// Bytes per second that the scrubber reads to find damaged records in stored segments. 0 turns it off.
+    log_scrubber_io_max_bytes_per_second: u64 = "log.scrubber.io.max.bytes.per.second", Kind::long_from(0), Bytes, Some("8MiB"), Running, Cleaning;
+    /// The pause between two passes of the scrubber. The first pass begins at most ten minutes after a start.
+    log_scrubber_interval_ms: u64 = "log.scrubber.interval.ms", Kind::long_from(1), Millis, Some("7d"), Running, Cleaning;
 
     /// Whether HTTP requests may change state: `local` where the listener is loopback or clients must sign in,
     /// `on` everywhere, `off` never.

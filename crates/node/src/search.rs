@@ -37,7 +37,8 @@ impl Host for BrokerHost {
     }
 
     fn is_ready(&self) -> bool {
-        self.broker.not_ready().is_none()
+        // Also on a full disk: removing the indexes of deleted topics frees space.
+        self.broker.quorum().not_ready().is_none()
     }
 
     fn version(&self) -> (u64, bool) {

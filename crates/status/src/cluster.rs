@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::lag::FollowerTotal;
 use crate::problem::Problem;
+use crate::storage::StorageStatus;
 
 /// The most partitions that [`ClusterStatus::partitions`] lists.
 pub const PARTITIONS_MAX: usize = 1_000;
@@ -26,6 +27,8 @@ pub struct ClusterStatus {
     pub uptime_ms: u64,
     /// Why the node doesn't serve everything; `None` when it does.
     pub not_ready: Option<String>,
+    /// The disk and the logs of the responding node.
+    pub storage: StorageStatus,
     /// The metadata's quorum.
     pub metadata: MetadataStatus,
     /// Every registered broker, by id.

@@ -27,11 +27,14 @@ impl ClusterStatus {
         problems.extend(self.offline());
         problems.extend(self.under_min_isr());
         problems.extend(self.not_ready.as_ref().map(|reason| Problem {
-            severity: Severity::AtRisk,
+            severity: if self.storage.remedy.is_some() { Severity::Failing } else { Severity::AtRisk },
             kind: Kind::NotReady,
             what: format!("node {} doesn't serve everything: {reason}", self.node_id),
-            action: format!("wait if it has just started; else see the log of node {}", self.node_id),
+            action: self.storage.remedy.clone().unwrap_or_else(|| {
+                format!("wait if it has just started; else see the log of node {}", self.node_id)
+            }),
         }));
+        problems.extend(self.storage.damage(self.node_id));
         problems.extend(self.brokers.iter().filter_map(|broker| self.fenced(broker)));
         problems.extend(self.unreachable());
         problems.extend(self.out_of_sync());
@@ -264,6 +267,12 @@ impl ClusterStatus {
         }
         let problem = |(id, number): (NodeId, u64)| {
             let cause = self.followers.iter().filter(|f| f.id == id).find_map(|f| f.cause.as_ref());
+            let action = if cause.is_some_and(|cause| cause.contains("disk")) {
+                format!("it catches up once the disk of node {id} accepts writes")
+            } else {
+                "it catches up by itself; `chronik cluster lag --watch` shows how fast, and why not"
+                    .to_owned()
+            };
             let cause = cause.map(|cause| format!(" ({cause})")).unwrap_or_default();
             Problem {
                 severity: Severity::AtRisk,
@@ -272,8 +281,7 @@ impl ClusterStatus {
                     "node {id} isn't in sync on {}{cause}",
                     count(number, "partition", "partitions")
                 ),
-                action: "it catches up by itself; `chronik cluster lag --watch` shows how fast, and why not"
-                    .to_owned(),
+                action,
             }
         };
         by_node.into_iter().map(problem).collect()

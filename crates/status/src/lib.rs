@@ -15,6 +15,7 @@ mod find;
 mod lag;
 mod problem;
 mod promote;
+mod storage;
 mod text;
 mod topic;
 
@@ -25,5 +26,6 @@ pub use cluster::{
 pub use lag::{FollowerLag, FollowerTotal, LagReport, PARTITIONS_DEFAULT, PartitionLag};
 pub use problem::{Kind, Problem, Severity};
 pub use promote::{PromoteAnswer, PromoteRequest, Refusal};
+pub use storage::{DAMAGED_MAX, DamagedLog, StorageStatus};
 pub use text::{bytes, count, duration, names};
 pub use topic::TopicSummary;

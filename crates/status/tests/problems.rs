@@ -1,8 +1,8 @@
 //! The exact texts about clusters with one problem or another.
 
 use chronik_status::{
-    BrokerStatus, ClusterStatus, FollowerTotal, Kind, MetadataRole, MetadataStatus, PartitionStatus,
-    PeerState, PeerStatus, Severity, Totals, VoterStatus,
+    BrokerStatus, ClusterStatus, DamagedLog, FollowerTotal, Kind, MetadataRole, MetadataStatus,
+    PartitionStatus, PeerState, PeerStatus, Severity, Totals, VoterStatus,
 };
 
 /// Three nodes, one topic with three partitions, all well.
@@ -196,6 +196,39 @@ fn a_follower_behind_and_one_out_of_sync() {
     let problems = problems(&status);
     assert_eq!(problems[0].2, "node 3 isn't in sync on 2 partitions (disk full)");
     assert_eq!(problems[1].2, "node 2 is 7 s behind node 1 (3,400 records, 5.0 MiB)");
+}
+
+#[test]
+fn a_full_disk_is_a_failure_with_a_remedy() {
+    let mut status = healthy();
+    status.not_ready = Some("the disk is full".to_owned());
+    status.storage.remedy = Some("delete topics".to_owned());
+    let what = "node 1 doesn't serve everything: the disk is full".to_owned();
+    assert_eq!(problems(&status), [(Severity::Failing, Kind::NotReady, what, "delete topics".to_owned())]);
+}
+
+#[test]
+fn damage_names_its_offsets_and_what_repairs_it() {
+    let mut status = healthy();
+    let log = |replicas, is_repairing| DamagedLog {
+        topic: "orders".to_owned(),
+        first_offset: Some(40),
+        next_offset: Some(50),
+        replicas,
+        is_repairing,
+        ..Default::default()
+    };
+    status.storage.damaged = vec![log(1, false), log(2, false), log(3, true)];
+    let problems = problems(&status);
+    assert_eq!(problems[0].2, "offsets 40 to 49 of orders-0 are damaged on node 1");
+    let expected = [
+        (Severity::Failing, "to offset 50"),
+        (Severity::Failing, "min.insync.replicas"),
+        (Severity::AtRisk, "being copied"),
+    ];
+    for (problem, (severity, advice)) in problems.iter().zip(expected) {
+        assert!(problem.0 == severity && problem.3.contains(advice), "{problem:?}");
+    }
 }
 
 #[test]

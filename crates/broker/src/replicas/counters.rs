@@ -139,6 +139,9 @@ fn write_log(log: &LogStats, storage: Option<&StorageState>, page: &mut Page) {
     page.value(&families::LOG_MEMORY, log.memory_bytes);
     page.value(&families::LOG_CHECKPOINTS, log.checkpoints);
     page.value(&families::LOG_UNCLEANABLE, log.uncleanable);
+    page.value(&families::LOG_SCRUBBED, log.scrubbed_bytes);
+    page.value(&families::LOG_SCRUB_PASSES, log.scrub_passes);
+    page.value(&families::LOG_SCRUB_DAMAGE, log.scrub_damaged_ranges);
     let now = match storage {
         None | Some(StorageState::Writable) => "writable",
         Some(StorageState::Full) => "full",

@@ -59,7 +59,7 @@ impl Replicas {
     /// Whether the log is damaged and has to be copied from the leader again. Not while this node may be
     /// elected: it counts as one that has these records.
     fn is_to_be_restored(&self, partition: &Partition) -> bool {
-        partition.log.offline().is_some() && !self.is_eligible(partition, self.node.id)
+        self.repair_of(partition).is_some_and(|repair| repair.can_copy)
     }
 
     /// Whether `node` may be elected leader as the metadata stand. True also if they don't know the
@@ -169,8 +169,12 @@ pub(super) fn on_append(replicas: &Arc<Replicas>, from: NodeId, payload: Bytes) 
 pub(super) fn on_progress(replicas: &Arc<Replicas>, payload: Bytes) -> Result<(), BadFrame> {
     let mut wakers = Wakers::default();
     let mut later = Vec::new();
+    let is_full = replicas.storage.is_full();
     for marks in wire::decode_marks(payload)? {
         let Some(partition) = replicas.hosted(marks.key) else { continue };
+        if is_full && partition.delete_while_idle(&marks) {
+            continue;
+        }
         // Marks of a stream that is over say nothing.
         if let Err(FollowError::Log(error)) = partition.marks_from_leader(&marks, &mut wakers) {
             tracing::debug!(topic = %partition.topic, partition = partition.index, "the leader's log start is not taken over: {error}");
@@ -250,6 +254,29 @@ impl Partition {
             }
             _ => false,
         }
+    }
+
+    /// Stops following. Returns the leader and the stream, if there was one.
+    pub(super) fn end_stream(&self) -> Option<(NodeId, StreamId)> {
+        let ReplicaRole::Follower(follower) = &mut self.role.hold().role else { return None };
+        let ended = (follower.leader(), follower.stream()?);
+        follower.on_disconnected();
+        Some(ended)
+    }
+
+    /// Deletes what the leader has deleted, on a follower that has no stream because its disk is full. Nothing below
+    /// the leader's log start offset is needed, whether or not the logs have diverged. False if there is a stream.
+    fn delete_while_idle(&self, marks: &Marks) -> bool {
+        let state = self.role.hold();
+        let ReplicaRole::Follower(follower) = &state.role else { return false };
+        if follower.state() != FollowerState::Idle {
+            return false;
+        }
+        if follower.epoch() == marks.leader_epoch && !state.is_cutting {
+            // After an error, the leader's next message repeats it.
+            let _ = self.log.delete_records(marks.log_start.min(self.log.flushed_offset()));
+        }
+        true
     }
 
     fn stream_ended(&self, stream: StreamId) -> bool {

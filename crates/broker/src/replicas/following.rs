@@ -34,6 +34,8 @@ pub(super) struct Following {
     acks: Mutex<HashMap<NodeId, Vec<PartitionAck>>>,
     /// When leaders were told last that nothing can be written here.
     unable_told_ms: AtomicU64,
+    /// The partitions to name the next time.
+    unable_untold: Mutex<HashSet<PartitionKey>>,
     log_line: RateLimit,
 }
 
@@ -110,9 +112,15 @@ impl Following {
         };
         // If a leader took this replica for in sync, its producers would wait for a disk that takes no
         // writes.
-        if !replicas.storage.takes_writes() {
-            self.refuse_to_follow(replicas, broker_epoch, &wanted);
-            return wanted;
+        let takes_writes = replicas.storage.takes_writes();
+        let is_unable = |partition: Arc<Partition>| {
+            let leaves_isr = replicas.repair_of(&partition).is_some_and(|repair| repair.can_leave_isr);
+            leaves_isr || !(takes_writes || partition.log.is_using_reserve())
+        };
+        let (mut later, wanted): (Vec<_>, Vec<_>) =
+            wanted.into_iter().partition(|key| replicas.hosted(*key).is_some_and(is_unable));
+        if !later.is_empty() {
+            self.refuse_to_follow(replicas, broker_epoch, &later);
         }
         let mut by_leader: HashMap<NodeId, Vec<(PartitionKey, Subscription)>> = HashMap::new();
         for key in wanted {
@@ -123,7 +131,6 @@ impl Following {
                 by_leader.entry(leader).or_default().push((key, subscription));
             }
         }
-        let mut later = Vec::new();
         for (leader, subscriptions) in by_leader {
             for some in subscriptions.chunks(wire::SUBSCRIPTIONS_MAX) {
                 let payload = vec![Chunk::Bytes(wire::encode_subscribe(some))];
@@ -145,15 +152,17 @@ impl Following {
     /// a second.
     fn refuse_to_follow(&self, replicas: &Replicas, broker_epoch: i64, wanted: &[PartitionKey]) {
         let now_ms = replicas.node.now_ms();
+        self.unable_untold.hold().extend(wanted);
         if now_ms.saturating_sub(self.unable_told_ms.load(Ordering::Relaxed)) < UNABLE_INTERVAL_MS {
             return;
         }
         self.unable_told_ms.store(now_ms, Ordering::Relaxed);
         let mut by_leader: HashMap<NodeId, Vec<(PartitionKey, StreamId)>> = HashMap::new();
-        for key in wanted {
-            if let Some(leader) = replicas.hosted(*key).and_then(|partition| partition.would_follow()) {
+        let untold = std::mem::take(&mut *self.unable_untold.hold());
+        for key in untold {
+            if let Some(leader) = replicas.hosted(key).and_then(|partition| partition.would_follow()) {
                 let number = self.streams.fetch_add(1, Ordering::Relaxed);
-                by_leader.entry(leader).or_default().push((*key, StreamId { broker_epoch, number }));
+                by_leader.entry(leader).or_default().push((key, StreamId { broker_epoch, number }));
             }
         }
         by_leader.iter().for_each(|(leader, streams)| self.unable(replicas, *leader, streams));

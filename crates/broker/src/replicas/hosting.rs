@@ -15,7 +15,7 @@ use super::role::{RoleChange, RoleContext};
 use super::topics::Topic;
 use crate::ground::sync::Hold;
 use crate::settings::{Dynamic, TopicSettings};
-use crate::topic_names::is_internal;
+use crate::topic_names::{OFFSETS_TOPIC, is_internal};
 
 /// How long to wait for metadata that are known to be up to date, before logs without a topic are removed.
 const STRAY_WAIT: Duration = Duration::from_secs(3600);
@@ -149,6 +149,10 @@ impl Replicas {
                             continue;
                         }
                     };
+                    if &*topic.name == OFFSETS_TOPIC {
+                        // Groups can't rebalance or commit without it.
+                        log.allow_reserve();
+                    }
                     let partition = Partition::new(name.clone(), index, log, settings);
                     *place = Some(partition.clone());
                     partition
@@ -179,7 +183,7 @@ impl Replicas {
             RoleChange::None => {}
             RoleChange::Leads => {
                 self.counters.leader_elections.inc();
-                if partition.log.offline().is_some() {
+                if partition.log.is_damaged() {
                     self.yield_damaged(partition.key());
                 }
                 let is_connected = |node| self.peers.inbound_link(node).is_some();

@@ -15,7 +15,7 @@ use super::feed::Feed;
 use super::partition::{FeedOf, Partition};
 use super::produce_wait::{ProduceShare, Wakers};
 use super::role::{Epochs, ReplicaRole};
-use super::wire::{self, BadFrame};
+use super::wire::{self, BadFrame, Marks};
 use crate::ground::sync::{Hold, Share};
 
 /// Who asks for a subscription.
@@ -107,19 +107,33 @@ pub(super) fn on_acks(replicas: &Arc<Replicas>, follower: NodeId, payload: Bytes
     Ok(())
 }
 
-/// A follower's disk takes nothing.
-pub(super) fn on_unable(replicas: &Arc<Replicas>, follower: NodeId, payload: Bytes) -> Result<(), BadFrame> {
-    let now_ms = replicas.node.now_ms();
+/// A follower's disk takes nothing. The response has the log start offsets, so that deleting records frees that disk too.
+pub(super) fn on_unable(
+    replicas: &Arc<Replicas>,
+    link: &InboundLink,
+    payload: Bytes,
+) -> Result<(), BadFrame> {
+    let (follower, now_ms) = (link.peer().node(), replicas.node.now_ms());
+    let mut progress = Vec::new();
     for (key, stream) in wire::decode_places(wire::UNABLE, payload)? {
         let Some(partition) = replicas.hosted(key) else { continue };
         if let ReplicaRole::Leader(leader) = &mut partition.role.hold().role {
             leader.on_follower_unable(follower, stream, now_ms);
+            let (leader_epoch, high_watermark) = (leader.epoch(), leader.high_watermark());
+            let log_start = partition.log.log_start_offset();
+            if log_start > 0 {
+                let marks = Marks { key, stream, leader_epoch, high_watermark, log_start };
+                progress.extend_from_slice(&wire::encode_marks(&marks));
+            }
         }
         if let Some(feed) = partition.feeds().iter().find(|of| of.feed.follower == follower) {
             feed.feed.leave(key, stream);
         }
         replicas.isr.consider(&partition);
         replicas.waits.add(&partition);
+    }
+    if !progress.is_empty() {
+        replicas.feed_of(link).tell(wire::PROGRESS, progress.into());
     }
     Ok(())
 }

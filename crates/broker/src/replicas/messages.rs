@@ -30,7 +30,7 @@ impl Replicas {
             wire::SUBSCRIBE => lead::on_subscribe(self, link, payload),
             wire::ACK => lead::on_acks(self, from, payload),
             wire::FLUSH => tail::on_flush_wanted(self, payload),
-            wire::UNABLE => lead::on_unable(self, from, payload),
+            wire::UNABLE => lead::on_unable(self, link, payload),
             _ => {
                 tracing::warn!(from, "a message of the unknown kind {kind} was dropped");
                 Ok(())

@@ -43,7 +43,7 @@ use chronik_config::{Flush, NodeConfig};
 use chronik_log::disk::OsDisk;
 use chronik_log::{
     AppendError, CleanerOptions, DataDir, FlushMode, LogError, LogManager, LogOptions, ProducerInfo,
-    RecoverySummary,
+    RecoverySummary, ScrubberOptions, Shortage,
 };
 use chronik_metrics::Page;
 use chronik_peer::Peers;
@@ -135,10 +135,12 @@ impl OpenLog {
             direct_bytes: config.journal_direct_bytes,
             producer_id_expiration_ms: config.producer_id_expiration_ms,
             is_replicated: true,
+            keeps_reserve: true,
             ..LogOptions::default()
         };
         let (log, recovery) = LogManager::open(data_dir, Arc::new(OsDisk), clock, options, storage.clone())?;
         log.set_cleaner(cleaner_options(config));
+        log.set_scrubber(scrubber_options(config));
         Ok((Self { log, storage }, recovery))
     }
 }
@@ -181,6 +183,10 @@ impl Replicas {
         self.runtime.spawn(IsrChanges::run(Arc::downgrade(self)));
         self.runtime.spawn(Marks::run(Arc::downgrade(self)));
         self.runtime.spawn(Waits::run(Arc::downgrade(self)));
+        // The log reported that before anybody listened.
+        if self.storage.is_full() {
+            self.yield_while_full();
+        }
     }
 
     /// `watcher` hears of topics from now on.
@@ -193,13 +199,19 @@ impl Replicas {
         self.watchers.shared().iter().filter_map(Weak::upgrade).collect()
     }
 
-    /// Takes over altered settings of the cleaner and of replication.
+    /// Takes over altered settings of the cleaner, the scrubber and replication.
     fn take_settings(&self, before: &Dynamic) {
         let now = self.settings.now();
         self.throttle.set_rate(throttle_rate(&now.config));
         if cleaner_options(&now.config) != cleaner_options(&before.config) {
             self.log.set_cleaner(cleaner_options(&now.config));
         }
+        self.log.set_scrubber(scrubber_options(&now.config));
+    }
+
+    /// What the disk has run out of, while it is full.
+    pub(crate) fn shortage(&self) -> Shortage {
+        self.log.shortage().unwrap_or_default()
     }
 
     /// Starts the write of everything that was appended. Call it once for all requests of one read from a
@@ -366,6 +378,13 @@ fn cleaner_options(config: &NodeConfig) -> CleanerOptions {
         backoff_ms: config.log_cleaner_backoff_ms,
         dedupe_buffer_bytes: config.log_cleaner_dedupe_buffer_size,
         io_bytes_per_second: config.log_cleaner_io_max_bytes_per_second,
+    }
+}
+
+fn scrubber_options(config: &NodeConfig) -> ScrubberOptions {
+    ScrubberOptions {
+        io_bytes_per_second: config.log_scrubber_io_max_bytes_per_second,
+        interval_ms: config.log_scrubber_interval_ms,
     }
 }
 

@@ -15,6 +15,7 @@ use super::appends::Flushed;
 use super::partition::Partition;
 use super::produce_wait::Wakers;
 use super::wire::PartitionAck;
+use crate::ground::rate_limit::RateLimit;
 use crate::ground::sync::Hold;
 
 /// What the log tells.
@@ -27,6 +28,7 @@ pub(crate) struct Storage {
     /// Whose followers and leaders hear of it; set once they are there.
     replicas: OnceLock<Weak<Replicas>>,
     state: Mutex<Option<StorageState>>,
+    failed_appends: RateLimit,
 }
 
 impl Storage {
@@ -42,6 +44,11 @@ impl Storage {
     /// Whether the log takes writes, as far as it has told.
     pub(crate) fn takes_writes(&self) -> bool {
         matches!(self.state(), None | Some(StorageState::Writable))
+    }
+
+    /// Whether the log has reported a full disk.
+    pub(super) fn is_full(&self) -> bool {
+        self.state() == Some(StorageState::Full)
     }
 
     /// Wakes a task once storage is not behind any more.
@@ -98,9 +105,12 @@ impl LogListener for Storage {
     }
 
     fn on_failed(&self, from: &[Progress], error: &str) {
-        tracing::error!(partitions = from.len(), "appends were not acknowledged: {error}");
         let mut wakers = Wakers::default();
         let replicas = self.replicas();
+        if let Some(suppressed) = self.failed_appends.allow(replicas.as_ref().map_or(0, |r| r.node.now_ms()))
+        {
+            tracing::error!(suppressed, partitions = from.len(), error, "appends were not acknowledged");
+        }
         let mut over: HashMap<NodeId, Vec<(PartitionKey, StreamId)>> = HashMap::new();
         for (log, offset) in from {
             let Some(partition) = partition_of(log) else { continue };
@@ -132,6 +142,7 @@ impl LogListener for Storage {
     fn on_damage(&self, partition: PartitionKey) {
         if let Some(replicas) = self.replicas() {
             replicas.yield_damaged(partition);
+            replicas.unfollow_damaged(partition);
         }
     }
 

@@ -7,13 +7,70 @@ use chronik_log::PartitionKey;
 use chronik_meta::Command;
 
 use super::Replicas;
+use super::partition::Partition;
 
 /// A disk that is full for so long has others lead.
 const YIELD_AFTER: Duration = Duration::from_millis(500);
 /// How often a node with a full disk or a damaged log looks whether it leads again.
 const YIELD_AGAIN: Duration = Duration::from_secs(5);
 
+/// Whether a damaged log can be replaced by a copy of another replica.
+#[derive(Clone, Copy)]
+pub(crate) struct Repair {
+    /// The partition's replication factor.
+    pub(crate) replicas: usize,
+    is_leader: bool,
+    /// This replica is in the ISR, and the ISR is large enough without it. It has to leave before its log is replaced.
+    pub(super) can_leave_isr: bool,
+    /// It can't be elected, so its log may be replaced now.
+    pub(super) can_copy: bool,
+}
+
+impl Repair {
+    /// False while the partition depends on the damaged replica.
+    pub(crate) fn is_possible(self) -> bool {
+        self.can_leave_isr || self.can_copy
+    }
+}
+
 impl Replicas {
+    /// How the repair of a partition's log stands. `None` unless it is damaged.
+    pub(crate) fn repair_of(&self, partition: &Partition) -> Option<Repair> {
+        if !partition.log.is_damaged() {
+            return None;
+        }
+        let (key, id, image) = (partition.key(), self.node.id, self.metadata.image());
+        let topic = image.topic_by_id(&key.topic_id)?;
+        let state = topic.partitions.get(key.partition)?;
+        let is_in_isr = state.isr.contains(&id);
+        Some(Repair {
+            replicas: state.replicas.len(),
+            is_leader: state.leader == id,
+            can_leave_isr: is_in_isr && state.isr.len() > state.needed_in_sync(image.min_in_sync(topic)),
+            can_copy: !is_in_isr && !state.eligible_leaders.contains(&id),
+        })
+    }
+
+    /// Ends the replication stream of a damaged log as soon as a repair is possible. The next subscription carries it
+    /// out. An idle follower would otherwise stay in the ISR with its damage.
+    pub(super) fn unfollow_damaged(self: &Arc<Self>, key: PartitionKey) {
+        let weak = Arc::downgrade(self);
+        self.runtime.spawn(async move {
+            while let Some(replicas) = weak.upgrade() {
+                let Some(partition) = replicas.hosted(key) else { return };
+                let Some(repair) = replicas.repair_of(&partition) else { return };
+                if repair.is_possible()
+                    && let Some((leader, stream)) = partition.end_stream()
+                {
+                    replicas.following.unable(&replicas, leader, &[(key, stream)]);
+                    replicas.want_later(vec![key]);
+                }
+                drop((replicas, partition));
+                tokio::time::sleep(YIELD_AGAIN).await;
+            }
+        });
+    }
+
     /// Hands all leaderships to other nodes, because this one can't write any more.
     pub(super) fn hand_over(self: &Arc<Self>) {
         let replicas = self.clone();
@@ -75,19 +132,19 @@ impl Replicas {
     /// Whether this node would leave the ISR of a damaged partition by yielding. If it stayed, it could be elected
     /// again. `None` unless it leads the partition, with a damaged log and other replicas.
     fn can_leave_damaged(&self, key: PartitionKey) -> Option<bool> {
-        self.hosted(key)?.log.offline()?;
-        let image = self.metadata.image();
-        let topic = image.topic_by_id(&key.topic_id)?;
-        let state = topic.partitions.get(key.partition)?;
-        (state.leader == self.node.id && state.replicas.len() > 1)
-            .then(|| state.isr.len() > state.needed_in_sync(image.min_in_sync(topic)))
+        let repair = self.repair_of(&*self.hosted(key)?)?;
+        (repair.is_leader && repair.replicas > 1).then_some(repair.can_leave_isr)
     }
 
-    /// Whether this node leads anything that another one could.
+    /// Whether this node leads anything that it can't write to, and that another one could lead.
     fn leads_with_others(&self) -> bool {
         self.metadata.image().topics().any(|topic| {
             let mut partitions = topic.partitions.iter();
-            partitions.any(|(_, partition)| partition.leader == self.node.id && partition.isr.len() > 1)
+            partitions.any(|(index, partition)| {
+                let hosted = || self.hosted(PartitionKey { topic_id: topic.id, partition: index });
+                let is_written = || hosted().is_some_and(|hosted| hosted.log.is_using_reserve());
+                partition.leader == self.node.id && partition.isr.len() > 1 && !is_written()
+            })
         })
     }
 

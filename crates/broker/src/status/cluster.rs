@@ -133,6 +133,7 @@ impl Status {
             // The node's clock begins with the node.
             uptime_ms: self.node.now_ms(),
             not_ready: self.not_ready(),
+            storage: self.storage(),
             metadata: metadata(&quorum, &image),
             brokers: brokers(&quorum, &image, &survey),
             peers: self.peer_status(),

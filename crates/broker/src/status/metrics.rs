@@ -31,7 +31,7 @@ pub(crate) fn write(status: &Status, page: &mut Page) {
         .filter(|partition| partition.is_leader())
         .collect();
     let hosted = topics.iter().flat_map(|topic| topic.partitions());
-    page.value(&families::LOG_DAMAGED, hosted.filter(|partition| partition.log.offline().is_some()).count());
+    page.value(&families::LOG_DAMAGED, hosted.filter(|partition| partition.log.is_damaged()).count());
     write_series(&led, &image, most, page);
     write_followers(status, &led, most, page);
     write_peers(status, page);

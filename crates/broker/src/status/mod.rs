@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 use chronik_log::StorageState;
 use chronik_metrics::Page;
 use chronik_peer::Peers;
+use chronik_status::{DAMAGED_MAX, DamagedLog, StorageStatus};
 
 use crate::ground::sync::Hold;
 use crate::metadata::Metadata;
@@ -45,9 +46,53 @@ impl Status {
         }
         match self.replicas.storage.state() {
             None | Some(StorageState::Writable) => self.metadata.quorum().not_ready(),
-            Some(StorageState::Full) => Some("the disk is full: writes are refused, reads go on".to_owned()),
+            Some(StorageState::Full) => Some(format!(
+                "the disk is full ({}): writes are refused, reads go on",
+                self.replicas.shortage()
+            )),
             Some(StorageState::Poisoned(error)) => Some(format!("storage failed: {error}")),
         }
+    }
+
+    /// The state of this node's disk and logs.
+    fn storage(&self) -> StorageStatus {
+        let remedy = match self.replicas.storage.state() {
+            None | Some(StorageState::Writable) => None,
+            Some(StorageState::Full) => Some(self.replicas.shortage().remedy().to_owned()),
+            Some(StorageState::Poisoned(_)) => {
+                Some("check or replace the disk, then restart the node".to_owned())
+            }
+        };
+        let mut status = StorageStatus { remedy, ..StorageStatus::default() };
+        let mut topics = self.replicas.topics.all();
+        topics.sort_by(|a, b| a.name.cmp(&b.name));
+        for partition in topics.iter().flat_map(|topic| topic.partitions()) {
+            let Some(repair) = self.replicas.repair_of(partition) else { continue };
+            let log = DamagedLog {
+                topic: partition.topic.to_string(),
+                partition: partition.index,
+                replicas: repair.replicas as u64,
+                is_repairing: repair.is_possible(),
+                ..DamagedLog::default()
+            };
+            let ranges = match partition.log.offline() {
+                Some(_) => vec![(None, None)],
+                None => partition
+                    .log
+                    .damaged_ranges()
+                    .iter()
+                    .map(|r| (Some(r.first_offset), Some(r.next_offset)))
+                    .collect(),
+            };
+            for (first_offset, next_offset) in ranges {
+                if status.damaged.len() < DAMAGED_MAX {
+                    status.damaged.push(DamagedLog { first_offset, next_offset, ..log.clone() });
+                } else {
+                    status.damaged_left_out += 1;
+                }
+            }
+        }
+        status
     }
 
     /// Notes why the node at `address`, which is to follow this one (`replication.followers`), does not;

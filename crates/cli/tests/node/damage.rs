@@ -17,6 +17,11 @@ fn lines() -> String {
 
 /// Stops a node, and flips a bit in the magic byte of its first batch.
 fn stop_and_damage(node: &mut Node, data: &Path) {
+    stop_and_flip(node, data, 16);
+}
+
+/// Stops a node, and flips a bit in this byte of a segment.
+fn stop_and_flip(node: &mut Node, data: &Path, byte: usize) {
     node.signal(Signal::TERM);
     assert_eq!(node.wait(), Some(0));
     let folders = std::fs::read_dir(data.join("partitions")).unwrap();
@@ -24,7 +29,7 @@ fn stop_and_damage(node: &mut Node, data: &Path) {
     let mut paths = files.map(|file| file.unwrap().path());
     let segment = paths.find(|path| path.extension().is_some_and(|ending| ending == "log")).unwrap();
     let mut bytes = std::fs::read(&segment).unwrap();
-    bytes[16] ^= 1;
+    bytes[byte] ^= 1;
     std::fs::write(segment, bytes).unwrap();
 }
 
@@ -82,4 +87,61 @@ fn a_damaged_log_without_other_replicas_shows_in_the_metrics() {
     let node = Node::start(&["--data-dir", &data]);
     assert_ne!(consume(&node), lines());
     assert!(has_damaged(&node, 1));
+}
+
+const SCRUB_OFTEN: &str = "--log-scrubber-interval-ms=500";
+
+/// Nobody reads or writes the partition.
+#[test]
+fn the_scrubber_repairs_a_follower_and_a_leader() {
+    let directory = TempDir::new().unwrap();
+    let first = free_ports(3).unwrap();
+    let flags = ["--leader-imbalance-check-interval-seconds=1".to_owned(), SCRUB_OFTEN.to_owned()];
+    let mut nodes: Vec<Node> = (0..3).map(|at| start_of_three(&directory, first, at, &flags)).collect();
+    wait_for_status(&nodes[0], "three nodes and nothing wrong", is_well);
+    ok(&nodes[0], &["topic", "create", "orders", "-p", "1", "-r", "3"]);
+    assert!(nodes[0].admin_with_input(&["produce", "orders"], lines()).status.success());
+    let segment = |at: usize| {
+        let folder =
+            std::fs::read_dir(directory.path().join(format!("data-{at}/partitions"))).ok()?.next()?;
+        Some(folder.ok()?.path().join(format!("{:020}.log", 0)))
+    };
+    // A clean stop moves the records to their segment.
+    for (at, node) in (0..).zip(&mut nodes) {
+        node.signal(Signal::TERM);
+        assert_eq!(node.wait(), Some(0));
+        *node = start_of_three(&directory, first, at, &flags);
+        wait_for_status(node, "nothing wrong after a restart", is_well);
+    }
+    let intact = std::fs::read(segment(0).unwrap()).unwrap();
+    for (at, node) in nodes.iter_mut().enumerate() {
+        let file = std::fs::OpenOptions::new().write(true).open(segment(at).unwrap()).unwrap();
+        std::os::unix::fs::FileExt::write_all_at(&file, &[intact[100] ^ 1], 100).unwrap();
+        node.expect_log("the scrubber found damaged records");
+        wait_until("repaired", || has_damaged(node, 0));
+        wait_for_status(node, "nothing wrong after the repair", is_well);
+    }
+    assert_eq!(consume(&nodes[0]), lines());
+    for (at, node) in nodes.iter_mut().enumerate() {
+        node.signal(Signal::TERM);
+        assert_eq!(node.wait(), Some(0));
+        assert!(std::fs::read(segment(at).unwrap()).unwrap() == intact, "node {at}");
+    }
+}
+
+#[test]
+fn without_other_replicas_the_scrubber_reports_damage_and_the_rest_is_served() {
+    let directory = TempDir::new().unwrap();
+    let data = data_dir(&directory);
+    let mut node = Node::start(&["--data-dir", &data]);
+    for line in ["first\n", "second\n"] {
+        assert!(node.admin_with_input(&["produce", "orders"], line.to_owned()).status.success());
+    }
+    stop_and_flip(&mut node, Path::new(&data), 69);
+    let node = Node::start(&["--data-dir", &data, SCRUB_OFTEN]);
+    let status = wait_for_status(&node, "damage", |status| status["problems"][0].is_object());
+    assert_eq!(status["problems"][0]["what"], "offsets 0 to 0 of orders-0 are damaged on node 1");
+    assert!(has_damaged(&node, 1));
+    assert!(node.admin_with_input(&["produce", "orders"], "third\n".to_owned()).status.success());
+    assert_eq!(ok(&node, &["consume", "orders", "--from", "1"]), "second\nthird\n");
 }
