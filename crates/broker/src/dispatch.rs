@@ -22,7 +22,7 @@ pub(crate) fn dispatch(parts: &Parts, connection: &Arc<ConnectionContext>, frame
     }
     let began = Instant::now();
     let request_bytes = frame.len();
-    let mut reader = Reader::of_request(frame);
+    let mut reader = Reader::new(frame);
     let header = match RequestHeader::decode(&mut reader) {
         Ok(header) => header,
         Err(error) => return close("unreadable request header", error.to_string()),
@@ -54,6 +54,7 @@ pub(crate) fn dispatch(parts: &Parts, connection: &Arc<ConnectionContext>, frame
             ),
         );
     }
+    reader.limit_request(parts.settings.fixed.request_max_elements);
     if matches!(key, ApiKey::CreateTopics | ApiKey::AlterConfigs | ApiKey::IncrementalAlterConfigs) {
         reader.allow_long_texts();
     }

@@ -41,6 +41,21 @@ pub enum DecodeError {
         /// Elements that would fit.
         most: usize,
     },
+    /// A request has more array elements than `request.max.elements` allows.
+    #[error(
+        "{field} has {count} elements (each counts as {weight}; more than 1 below long names), which takes the \
+         request over the {most} of request.max.elements; split the request, or raise the setting"
+    )]
+    TooManyElements {
+        /// Where it happened.
+        field: &'static str,
+        /// The elements of this array.
+        count: usize,
+        /// What each of them counts for.
+        weight: usize,
+        /// The limit for the whole request.
+        most: usize,
+    },
     /// The decoded structs would take more memory than one message may.
     #[error(
         "{field} would take {needed} bytes of memory when decoded, {left} are left of the limit for one message \

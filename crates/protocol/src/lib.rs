@@ -20,7 +20,7 @@ pub use first_bytes::{FIRST_BYTES, FirstBytes, PEER_MAGIC, first_bytes};
 pub use frame::{request_frame, response_frame, set_throttle_time};
 pub use header::{RequestHeader, ResponseHeader};
 pub use payload::{decode_member_payload, decode_payload, encode_payload, payload_version};
-pub use reader::{DECODED_MEMORY_LIMIT, Reader};
+pub use reader::{CONFIG_VALUE_MAX, DECODED_MEMORY_LIMIT, Reader};
 pub use str::{NotUtf8, Str};
 pub use writer::Writer;
 

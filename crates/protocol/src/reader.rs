@@ -14,8 +14,12 @@ pub const DECODED_MEMORY_LIMIT: usize = 64 << 20;
 /// The longest text in a request, in bytes.
 const REQUEST_TEXT_MAX: usize = i16::MAX as usize;
 
-/// What an element of an array in a request counts for at least, in bytes of memory.
-const REQUEST_ELEMENT_LEAST: usize = 64;
+/// The longest value of a setting in a request, in bytes: enough for the throttled replicas of 100,000
+/// partitions. A list takes up to 30 times its length in memory while it is parsed.
+pub const CONFIG_VALUE_MAX: usize = 4 << 20;
+
+/// An element of a request counts once more for each this many bytes of a string above it.
+const BYTES_PER_ELEMENT: usize = 256;
 
 /// An array reserves memory for this many elements at once. Longer ones grow as their elements are read.
 const RESERVED_AT_ONCE: usize = 1024;
@@ -31,7 +35,11 @@ pub struct Reader {
     end: usize,
     memory_left: usize,
     text_max: usize,
-    element_least: usize,
+    /// The array elements that the message may have, and those that are left of them.
+    elements_max: usize,
+    elements_left: usize,
+    /// What an element counts for: one, and more for the long strings of the structs around it.
+    element_weight: usize,
 }
 
 macro_rules! integers {
@@ -58,19 +66,38 @@ impl Reader {
     /// The same, with another limit on the memory of the decoded structs, in bytes.
     pub fn with_memory_limit(bytes: Bytes, limit: usize) -> Self {
         let end = bytes.len();
-        Self { bytes, position: 0, end, memory_left: limit, text_max: usize::MAX, element_least: 0 }
+        Self {
+            bytes,
+            position: 0,
+            end,
+            memory_left: limit,
+            text_max: usize::MAX,
+            elements_max: usize::MAX,
+            elements_left: usize::MAX,
+            element_weight: 1,
+        }
     }
 
-    /// Reads a client's request. As in Kafka, its texts have 32,767 bytes at most in every version: names are kept, and
-    /// repeated in records and answers. It has about a million elements at most: a partition is named in four bytes, and
-    /// takes some hundred while it is looked at and answered.
-    pub fn of_request(bytes: Bytes) -> Self {
-        Self { text_max: REQUEST_TEXT_MAX, element_least: REQUEST_ELEMENT_LEAST, ..Self::new(bytes) }
+    /// Treats the rest as the body of a client's request, with at most `elements_max` elements in all of its
+    /// arrays (`request.max.elements`). An element takes a few bytes on the wire, and hundreds while it is
+    /// handled.
+    ///
+    /// Handlers look up, compare and store a name once for each element below it, such as a group id for each
+    /// partition. So an element counts once more for every 256 bytes of each string that precedes it in the
+    /// structs around it, which bounds that product in every API.
+    ///
+    /// As in Kafka, strings have at most 32,767 bytes in every version.
+    #[inline]
+    pub fn limit_request(&mut self, elements_max: usize) {
+        self.text_max = REQUEST_TEXT_MAX;
+        // The limit on elements bounds it.
+        self.memory_left = usize::MAX;
+        (self.elements_max, self.elements_left, self.element_weight) = (elements_max, elements_max, 1);
     }
 
-    /// Reads texts of any length from here on: values of settings may be long.
+    /// Accepts strings of up to [`CONFIG_VALUE_MAX`] bytes from here on.
     pub fn allow_long_texts(&mut self) {
-        self.text_max = usize::MAX;
+        self.text_max = CONFIG_VALUE_MAX;
     }
 
     /// Bytes not yet read.
@@ -198,6 +225,7 @@ impl Reader {
             return Err(DecodeError::TextTooLong { field, length, most: self.text_max });
         }
         let slice = self.slice(length, field)?;
+        self.element_weight += length / BYTES_PER_ELEMENT;
         Str::from_utf8(slice).map(Some).map_err(|source| DecodeError::Utf8 { field, source })
     }
 
@@ -236,7 +264,8 @@ impl Reader {
     /// Reads an array that may be null, of elements that take at least `least` bytes each.
     ///
     /// # Errors
-    /// Those of the elements; and [`DecodeError::CountBeyondFrame`], [`DecodeError::MemoryLimit`].
+    /// Those of the elements; and [`DecodeError::CountBeyondFrame`], [`DecodeError::TooManyElements`],
+    /// [`DecodeError::MemoryLimit`].
     #[inline]
     pub fn nullable_array<T>(
         &mut self,
@@ -251,7 +280,12 @@ impl Reader {
         if count > most {
             return Err(DecodeError::CountBeyondFrame { field, count, remaining, most });
         }
-        let needed = count.saturating_mul(size_of::<T>().max(self.element_least));
+        let weight = self.element_weight;
+        let Some(left) = self.elements_left.checked_sub(count.saturating_mul(weight)) else {
+            return Err(DecodeError::TooManyElements { field, count, weight, most: self.elements_max });
+        };
+        self.elements_left = left;
+        let needed = count.saturating_mul(size_of::<T>());
         let Some(left) = self.memory_left.checked_sub(needed) else {
             return Err(DecodeError::MemoryLimit { field, needed, left: self.memory_left });
         };
@@ -259,6 +293,7 @@ impl Reader {
         let mut elements = Vec::with_capacity(count.min(RESERVED_AT_ONCE));
         for _ in 0..count {
             elements.push(element(self)?);
+            self.element_weight = weight;
         }
         Ok(Some(elements))
     }
@@ -357,6 +392,12 @@ mod tests {
         Reader::new(Bytes::from_static(bytes))
     }
 
+    fn request(bytes: Bytes, elements_max: usize) -> Reader {
+        let mut reader = Reader::new(bytes);
+        reader.limit_request(elements_max);
+        reader
+    }
+
     #[test]
     fn integers_of_variable_length() {
         assert_eq!(reader(&[0x00]).uvarint("f"), Ok(0));
@@ -397,9 +438,14 @@ mod tests {
             writer.into_bytes().unwrap()
         };
         assert!(Reader::new(text(32_768)).string(true, "f").is_ok());
-        assert!(Reader::of_request(text(32_767)).string(true, "f").is_ok());
+        assert!(request(text(32_767), 0).string(true, "f").is_ok());
         let error = DecodeError::TextTooLong { field: "f", length: 32_768, most: 32_767 };
-        assert_eq!(Reader::of_request(text(32_768)).string(true, "f"), Err(error));
+        assert_eq!(request(text(32_768), 0).string(true, "f"), Err(error));
+        for (length, is_accepted) in [(CONFIG_VALUE_MAX, true), (CONFIG_VALUE_MAX + 1, false)] {
+            let mut reader = request(text(length), 0);
+            reader.allow_long_texts();
+            assert_eq!(reader.string(true, "f").is_ok(), is_accepted);
+        }
     }
 
     #[test]
@@ -417,17 +463,30 @@ mod tests {
     }
 
     #[test]
-    fn requests_have_a_million_elements_at_most() {
-        let named = |count: i32| {
-            let mut frame = count.to_be_bytes().to_vec();
-            frame.resize(4 + 4 * count as usize, 0);
-            Bytes::from(frame)
+    fn elements_count_more_below_long_names() {
+        // Topics, each with the length of its name and the number of its partitions.
+        let read = |topics: &[(usize, usize)]| {
+            let mut writer = crate::Writer::new();
+            writer.length(true, Some(topics.len()));
+            for &(name, partitions) in topics {
+                writer.string(true, &Str::from("a".repeat(name)));
+                writer.length(true, Some(partitions));
+                (0..partitions).for_each(|_| writer.i32(0));
+            }
+            let topic = |r: &mut Reader| {
+                r.string(true, "name")?;
+                r.array(true, 4, "partitions", |r| r.i32("partition"))
+            };
+            request(writer.into_bytes().unwrap(), 100).array(true, 2, "topics", topic).map(drop)
         };
-        let read = |mut reader: Reader| reader.array(false, 4, "f", |r| r.i32("e")).map(|read| read.len());
-        assert_eq!(read(Reader::of_request(named(1_000_000))), Ok(1_000_000));
-        assert_eq!(read(Reader::new(named(1_100_000))), Ok(1_100_000));
-        let error = read(Reader::of_request(named(1_100_000)));
-        assert!(matches!(error, Err(DecodeError::MemoryLimit { .. })), "{error:?}");
+        let too_many = |count, weight| {
+            Err(DecodeError::TooManyElements { field: "partitions", count, weight, most: 100 })
+        };
+        assert_eq!(read(&[(255, 49), (255, 49)]), Ok(()));
+        assert_eq!(read(&[(255, 49), (255, 50)]), too_many(50, 1));
+        assert_eq!(read(&[(512, 33)]), Ok(()));
+        assert_eq!(read(&[(512, 34)]), too_many(34, 3));
+        assert_eq!(read(&[(32_000, 0), (1, 98)]), Ok(()), "a name does not weigh on the next topic");
     }
 
     #[test]

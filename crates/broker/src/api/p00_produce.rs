@@ -14,7 +14,8 @@
 //! A batch that opens a transaction in its partition waits until the transaction's coordinator has said that it
 //! may (KIP-890); from version 12 on the partition joins the transaction by this. One with the sequence of a
 //! batch that was aborted is no repetition, and gets `UNKNOWN_PRODUCER_ID`. An answer names at most 1000
-//! records that were refused (KIP-467).
+//! records that were refused (KIP-467). Once decompression has added 256 MiB to the batches of a request, the
+//! remaining ones get the retriable `NOT_ENOUGH_REPLICAS`.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -28,7 +29,7 @@ use chronik_protocol::messages::produce::{
     ProduceResponse, TopicProduceData, TopicProduceResponse,
 };
 use chronik_protocol::{ApiKey, Str};
-use chronik_records::{RECORD_ISSUES_MAX, RecordError, validate_produce};
+use chronik_records::{BatchHeader, Compression, RECORD_ISSUES_MAX, RecordError, validate_produce};
 
 use super::ask_transactions::{may_write, producer};
 use crate::access::{Asker, ConnectionContext};
@@ -170,6 +171,7 @@ impl Producing<'_> {
         let mut slot = 0;
         // Each batch may have that many, and a request any number of batches.
         let mut record_errors_left = RECORD_ISSUES_MAX;
+        let mut expansion = Expansion::default();
         let mut response = ProduceResponse {
             responses: Vec::with_capacity(request.topic_data.len()),
             ..ProduceResponse::default()
@@ -198,6 +200,7 @@ impl Producing<'_> {
                         time,
                         transaction.as_mut(),
                         if refusals.is_empty() { None } else { refusals.remove(&slot) },
+                        &mut expansion,
                     ),
                     Err(error) => {
                         // It may lead a moment later, when what the producer sent after this arrives.
@@ -316,6 +319,36 @@ struct InTransaction<'a> {
     opened: Vec<(usize, Opened)>,
 }
 
+/// What decompression has added to the batches of one request. `max.decompressed.bytes` bounds a single batch,
+/// but 2 KiB on the wire can reach it, and a request can have thousands of those.
+#[derive(Default)]
+struct Expansion {
+    bytes: u64,
+}
+
+impl Expansion {
+    /// Beyond this, no further batch of the request is validated.
+    const MAX: u64 = 256 << 20;
+    /// The highest ratio of any codec: zstd stores a run of 128 KiB in 4 bytes.
+    const RATIO_MAX: usize = 32 << 10;
+
+    /// It is not known how far a rejected batch was decompressed, so it counts for the most that it can hold.
+    #[cold]
+    fn add_rejected(&mut self, records: &Bytes, max_decompressed_bytes: usize) {
+        let codec = BatchHeader::parse(records).ok().and_then(|header| header.attributes.compression());
+        if codec.is_some_and(|codec| codec != Compression::None) {
+            self.bytes += records.len().saturating_mul(Self::RATIO_MAX).min(max_decompressed_bytes) as u64;
+        }
+    }
+
+    /// Every client retries after this code, and the first batch of its next request is always validated.
+    #[cold]
+    fn refusal() -> RecordError {
+        let message = "The earlier batches of this request decompress to over 256 MiB. Retry this batch.";
+        RecordError { code: ErrorCode::NotEnoughReplicas, message: message.to_owned(), records: Vec::new() }
+    }
+}
+
 #[allow(clippy::too_many_arguments, reason = "one call for each partition of a request")]
 fn append(
     version: i16,
@@ -327,11 +360,13 @@ fn append(
     time: AppendTime,
     transaction: Option<&mut InTransaction<'_>>,
     refusal: Option<RecordError>,
+    expansion: &mut Expansion,
 ) -> PartitionProduceResponse {
     let index = partition.index;
     let settings = partition.settings();
     let checked = match refusal {
         Some(refusal) => Err(refusal),
+        None if expansion.bytes > Expansion::MAX => Err(Expansion::refusal()),
         None => validate_produce(records.clone(), &settings.produce_rules(version), time.wall_ms),
     };
     let batch = match checked {
@@ -340,6 +375,8 @@ fn append(
             // Nobody can tell now whether it is right, and the producer tries again.
             if error.code == ErrorCode::NotEnoughReplicas {
                 partition.log.note_refused(&records, error.code, time.wall_ms);
+            } else {
+                expansion.add_rejected(&records, settings.produce_rules(version).max_decompressed_bytes);
             }
             share.settle(error.code);
             replicas.counters.refused_batches.inc();
@@ -356,6 +393,7 @@ fn append(
             };
         }
     };
+    expansion.bytes += batch.uncompressed_size.saturating_sub(records.len() as u64);
     let (size, count) = (batch.size(), batch.count());
     let bytes = if batch.rewritten { batch.to_bytes(0, 0) } else { records };
     if batch.header.attributes.is_transactional() {

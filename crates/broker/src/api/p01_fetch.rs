@@ -138,7 +138,9 @@ fn open(
     let session = sessions.resume(request.session_id, request.session_epoch, by_id, now)?;
     {
         let mut session = session.hold();
+        let before = session.partitions().len();
         session.update(wanted);
+        let grown = session.partitions().len();
         session.forget(request.forgotten_topics_data.into_iter().flat_map(|topic| {
             let reference = topic_ref(by_id, topic.topic, topic.topic_id);
             topic
@@ -146,6 +148,9 @@ fn open(
                 .into_iter()
                 .map(move |partition| PartitionRef { topic: reference.clone(), partition })
         }));
+        if grown != before || session.partitions().len() != before {
+            sessions.resize(request.session_id, &session, now)?;
+        }
     }
     Ok(Fetch::new(fetches, consumer, session, request.session_id, true, limits))
 }

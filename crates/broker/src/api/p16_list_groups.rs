@@ -16,12 +16,29 @@ use crate::ground::text::{arc, text};
 use crate::groups::Groups;
 use crate::outcome::Outcome;
 
+const GROUP_TYPE: &str = "classic";
+
+/// A short filter that matches the same of the `known` names, because every coordinator gets a copy of it.
+fn reduced(filter: &[Str], known: &[&str]) -> Vec<Arc<str>> {
+    let is_wanted = |name: &&str| filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(name));
+    // The first stays in any case: an empty filter matches everything.
+    filter
+        .first()
+        .map(Str::as_str)
+        .into_iter()
+        .chain(known.iter().copied().filter(is_wanted))
+        .map(arc)
+        .collect()
+}
+
 pub(crate) fn handle(call: &Call<'_>, request: ListGroupsRequest, groups: &Arc<Groups>) -> Outcome {
     let asker = call.asker.later();
-    let texts = |filter: &[Str]| filter.iter().map(|text| arc(text)).collect();
     let request = coordinator::Request::ListGroups(coordinator::ListGroupsRequest {
-        states_filter: texts(&request.states_filter),
-        types_filter: texts(&request.types_filter),
+        states_filter: reduced(
+            &request.states_filter,
+            &coordinator::GroupState::ALL.map(|state| state.name()),
+        ),
+        types_filter: reduced(&request.types_filter, &[GROUP_TYPE]),
     });
     ask_groups::answer(call, groups.ask_all(&request), move |responses| {
         let mut answer = answer(responses);
@@ -47,7 +64,7 @@ fn answer(responses: Vec<coordinator::Response>) -> ListGroupsResponse {
             group_id: text(&group.group_id),
             protocol_type: text(&group.protocol_type),
             group_state: text(group.state.name()),
-            group_type: Str::from_static("classic"),
+            group_type: Str::from_static(GROUP_TYPE),
         }));
     }
     answer

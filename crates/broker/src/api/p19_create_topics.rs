@@ -39,6 +39,10 @@ use crate::replicas::Replicas;
 use crate::settings::Dynamic;
 use crate::topic_names::{is_internal, is_reserved};
 
+/// The most topics in one request. The response lists every setting of each, which takes 10 KB of memory. Kafka
+/// rejects a request with more partitions than this.
+const TOPICS_MAX: usize = 10_000;
+
 /// What is recorded.
 pub(crate) fn changes(request: &CreateTopicsRequest) -> Option<Changes<CreateTopicsResponse>> {
     let (topics, is_checked_only) = (request.topics.clone(), request.validate_only);
@@ -124,6 +128,11 @@ fn plan_all(
     quotas: &Quotas,
     request: &CreateTopicsRequest,
 ) -> Planned {
+    if request.topics.len() > TOPICS_MAX {
+        let message = format!("A request can create at most {TOPICS_MAX} topics: split it.");
+        let refusal = Refusal::new(ErrorCode::PolicyViolation, message);
+        return request.topics.iter().map(|topic| (topic.name.clone(), Err(refusal.clone()))).collect();
+    }
     let asker = call.asker;
     let image = administration.image();
     let dynamic = administration.settings();
@@ -318,7 +327,7 @@ fn answer(
         describe_topic(&plan.configs, &administration.settings().settings).into_iter().map(|described| {
             let written = plan.written.get(described.name).cloned();
             CreatableTopicConfigs {
-                name: Str::from(described.name),
+                name: Str::from_static(described.name),
                 value: written.or(described.value.map(Str::from)),
                 read_only: described.read_only,
                 config_source: described.source as i8,

@@ -1,10 +1,12 @@
 //! DeleteAcls (31), versions 1 to 3: removes the access control lists that filters find, and names them
 //! (KIP-140, KIP-290). Without an authorizer (`authorizer.class.name`) each filter is refused with
-//! `SECURITY_DISABLED`, as in Kafka.
+//! `SECURITY_DISABLED`, as in Kafka. An ACL is listed for every filter that matches it. A request whose filters
+//! would take too many comparisons, or match the same ACLs too often, gets `INVALID_REQUEST` and deletes nothing.
 
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use chronik_access::{Acl, Operation};
+use chronik_access::{Acl, AclFilter, Operation, PatternFilter};
 use chronik_base::ErrorCode;
 use chronik_meta::Command;
 use chronik_protocol::Str;
@@ -19,6 +21,12 @@ use crate::audit::Change;
 use crate::call::Call;
 use crate::outcome::Outcome;
 use crate::refusal::Refusal;
+
+/// The most comparisons of a filter with an ACL in one request. A filter with an exact name is compared only
+/// with the ACLs of that name.
+const COMPARISONS_MAX: usize = 20_000_000;
+/// The most bytes of ACLs that a response lists again because several filters match them.
+const REPEATED_BYTES_MAX: usize = 4 << 20;
 
 /// The answer to a client that may not ask.
 pub(crate) fn refused(request: &DeleteAclsRequest, error: ErrorCode) -> DeleteAclsResponse {
@@ -79,8 +87,11 @@ pub(crate) fn handle(
     call.spawn(async move {
         // Another node may have taken in a moment ago what is to go.
         administration.catch_up().await;
-        let found: Vec<Result<Vec<Acl>, Refusal>> =
-            request.filters.iter().map(|filter| find(&administration, filter)).collect();
+        let image = administration.image();
+        let found = match find_all(image.security().acls().iter().collect(), &request.filters) {
+            Ok(found) => found,
+            Err(refusal) => return answer(vec![Err(refusal); request.filters.len()]),
+        };
         if found.iter().flatten().all(Vec::is_empty) {
             return answer(found);
         }
@@ -91,7 +102,45 @@ pub(crate) fn handle(
     })
 }
 
-fn find(administration: &Administration, filter: &DeleteAclsFilter) -> Result<Vec<Acl>, Refusal> {
+/// What each filter matches of `all`, or why the whole request is rejected.
+fn find_all(all: Vec<&Acl>, filters: &[DeleteAclsFilter]) -> Result<Vec<Result<Vec<Acl>, Refusal>>, Refusal> {
+    let mut by_name: HashMap<&str, Vec<&Acl>> = HashMap::new();
+    all.iter().for_each(|acl| by_name.entry(acl.pattern.name()).or_default().push(acl));
+    let candidates = |filter: &AclFilter| match &filter.name {
+        Some(name) if filter.pattern != PatternFilter::Match => {
+            by_name.get(&**name).map_or(&[][..], Vec::as_slice)
+        }
+        _ => &all[..],
+    };
+    let filters: Vec<_> = filters.iter().map(read).collect();
+    let comparisons: usize = filters.iter().flatten().flatten().map(|filter| candidates(filter).len()).sum();
+    if comparisons > COMPARISONS_MAX {
+        let message = format!("The filters take over {COMPARISONS_MAX} comparisons with ACLs: send fewer.");
+        return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+    }
+    let (mut found, mut matched, mut repeated_bytes) = (Vec::new(), HashSet::new(), 0);
+    for filter in filters {
+        let acls = filter
+            .iter()
+            .flatten()
+            .flat_map(|filter| candidates(filter).iter().copied().filter(move |acl| filter.finds(acl)));
+        let acls: Vec<&Acl> = acls.collect();
+        for acl in acls.iter().filter(|acl| !matched.insert(std::ptr::from_ref::<Acl>(acl))) {
+            let principal = acl.principal.kind().len() + acl.principal.name().len();
+            repeated_bytes += size_of::<Acl>() + acl.pattern.name().len() + principal + acl.host.len();
+        }
+        if repeated_bytes > REPEATED_BYTES_MAX {
+            let message =
+                "The filters match over 4 MiB of ACLs more than once: send filters that overlap less.";
+            return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+        }
+        found.push(filter.map(|_| acls.into_iter().cloned().collect()));
+    }
+    Ok(found)
+}
+
+/// `None` for a filter that can match nothing.
+fn read(filter: &DeleteAclsFilter) -> Result<Option<AclFilter>, Refusal> {
     let filter = WireFilter {
         kind: filter.resource_type_filter,
         name: filter.resource_name_filter.as_ref(),
@@ -101,8 +150,7 @@ fn find(administration: &Administration, filter: &DeleteAclsFilter) -> Result<Ve
         operation: filter.operation,
         permission: filter.permission_type,
     };
-    let Some(filter) = filter.read()? else { return Ok(Vec::new()) };
-    Ok(administration.image().security().acls().find(&filter).cloned().collect())
+    filter.read()
 }
 
 fn answer(found: Vec<Result<Vec<Acl>, Refusal>>) -> DeleteAclsResponse {

@@ -15,11 +15,11 @@ use chronik_access::Operation;
 use chronik_base::ErrorCode;
 use chronik_config::{Described, describe_cluster_defaults, describe_node, describe_topic};
 use chronik_meta::Image;
-use chronik_protocol::Str;
 use chronik_protocol::messages::describe_configs::{
-    DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult, DescribeConfigsResponse,
-    DescribeConfigsResult, DescribeConfigsSynonym,
+    DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult, DescribeConfigsResult,
+    DescribeConfigsSynonym,
 };
+use chronik_protocol::{ApiKey, Encode, Str, Writer};
 
 use super::alter_settings::may_configure;
 use super::repeats::Repeats;
@@ -43,7 +43,7 @@ pub(crate) fn handle(
         let broker = name.parse::<i32>().ok().filter(|_| kind == BROKER);
         repeats.allow(met.insert((kind, broker, if broker.is_some() { "" } else { name })))
     });
-    let results = answered.map(|resource| {
+    let result = |resource: &DescribeConfigsResource| {
         let described = describe(call.asker, administration, &image, resource);
         let (error_code, error_message) = outcome_of(&described);
         let wanted = resource.configuration_keys.as_ref().filter(|names| !names.is_empty());
@@ -60,9 +60,25 @@ pub(crate) fn handle(
             resource_name: resource.resource_name.clone(),
             configs: configs.collect(),
         }
-    });
-    let results = results.collect();
-    call.ready(&DescribeConfigsResponse { results, ..DescribeConfigsResponse::default() })
+    };
+    call.ready(&LazyResponse { resources: answered.collect(), result })
+}
+
+/// A `DescribeConfigsResponse` that holds one result at a time: as structs, the settings of a topic take several
+/// times their size on the wire.
+struct LazyResponse<'a, F> {
+    resources: Vec<&'a DescribeConfigsResource>,
+    result: F,
+}
+
+impl<F: Fn(&DescribeConfigsResource) -> DescribeConfigsResult> Encode for LazyResponse<'_, F> {
+    fn encode(&self, writer: &mut Writer, version: i16) {
+        let (flexible, throttle_time_ms) = (ApiKey::DescribeConfigs.is_flexible(version), 0);
+        writer.i32(throttle_time_ms);
+        writer.length(flexible, Some(self.resources.len()));
+        self.resources.iter().for_each(|resource| (self.result)(resource).encode(writer, version));
+        writer.no_tags(flexible);
+    }
 }
 
 fn describe(
@@ -99,7 +115,7 @@ fn describe(
 fn entry(described: Described, request: &DescribeConfigsRequest) -> DescribeConfigsResourceResult {
     let synonyms = described.synonyms.into_iter().filter(|_| request.include_synonyms);
     DescribeConfigsResourceResult {
-        name: Str::from(described.name),
+        name: Str::from_static(described.name),
         value: described.value.map(Str::from),
         read_only: described.read_only,
         config_source: described.source as i8,
@@ -112,6 +128,6 @@ fn entry(described: Described, request: &DescribeConfigsRequest) -> DescribeConf
             })
             .collect(),
         config_type: described.config_type,
-        documentation: request.include_documentation.then(|| Str::from(described.documentation)),
+        documentation: request.include_documentation.then(|| Str::from_static(described.documentation)),
     }
 }

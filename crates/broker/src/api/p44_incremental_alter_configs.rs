@@ -12,11 +12,11 @@ use std::sync::Arc;
 use chronik_base::ErrorCode;
 use chronik_config::{AlterOp, alter as altered_setting};
 use chronik_meta::{Command, Image};
-use chronik_protocol::Str;
 use chronik_protocol::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterConfigsResourceResponse, AlterableConfig, IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse,
 };
+use chronik_protocol::{CONFIG_VALUE_MAX, Str};
 
 use super::alter_settings::{self, Altered, Wanted, alter, setting_in_words};
 use super::recorded::{Changes, unless_checked_only};
@@ -92,6 +92,13 @@ impl Wanted for AlterConfigsResource {
             let value = config.value.as_deref().unwrap_or_default();
             let change = altered_setting(resource.scope(), name, op, value, &current, settings)
                 .map_err(|error| Refusal::new(ErrorCode::InvalidConfig, error.to_string()))?;
+            let length = change.1.as_ref().map_or(0, String::len);
+            if op == AlterOp::Append && length > CONFIG_VALUE_MAX {
+                let message = format!(
+                    "{name} would have {length} bytes, and a value can have {CONFIG_VALUE_MAX}: remove entries first."
+                );
+                return Err(Refusal::new(ErrorCode::InvalidConfig, message));
+            }
             changes.push(change);
         }
         resource.command(administration, image, changes)

@@ -24,15 +24,35 @@ use crate::transactions::Transactions;
 /// States of Kafka that no transaction is ever seen in here.
 const NEVER_SEEN: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
+/// The longest pattern, in bytes. A Unicode class of 3 bytes takes tens of kilobytes to compile.
+const PATTERN_MAX: usize = 4096;
+/// The longest pattern with the flag `i`, in bytes. Folding the case of one large class takes milliseconds.
+const CASE_INSENSITIVE_PATTERN_MAX: usize = 128;
+
+/// `None` if the pattern is invalid or too long.
+fn compile(pattern: &str) -> Option<Regex> {
+    // As in `(?i)` and `(?si:...)`.
+    let sets_flag = |rest: &str| {
+        let end = rest.find(|c| !"imsxRUu-".contains(c)).and_then(|at| rest.split_at_checked(at));
+        end.is_some_and(|(flags, rest)| flags.contains('i') && rest.starts_with([')', ':']))
+    };
+    let is_case_insensitive = pattern.split('?').skip(1).any(sets_flag);
+    if pattern.len() > if is_case_insensitive { CASE_INSENSITIVE_PATTERN_MAX } else { PATTERN_MAX } {
+        return None;
+    }
+    Regex::new(&format!("^(?:{pattern})$")).ok()
+}
+
 pub(crate) fn handle(
     call: &Call<'_>,
     request: ListTransactionsRequest,
     transactions: &Arc<Transactions>,
 ) -> Outcome {
     let pattern = request.transactional_id_pattern.filter(|pattern| !pattern.is_empty());
-    let pattern = match pattern.map(|pattern| Regex::new(&format!("^(?:{pattern})$"))).transpose() {
-        Ok(pattern) => pattern,
-        Err(_) => {
+    let pattern = match pattern.map(|pattern| compile(&pattern)) {
+        None => None,
+        Some(Some(pattern)) => Some(pattern),
+        Some(None) => {
             let error_code = ErrorCode::InvalidRegularExpression.code();
             return call
                 .ready(&ListTransactionsResponse { error_code, ..ListTransactionsResponse::default() });
@@ -81,4 +101,17 @@ pub(crate) fn handle(
         }
         answer
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn patterns_have_a_length_limit() {
+        let compiles = |start: &str, length: usize| compile(&format!("{start:a<length$}")).is_some();
+        for (start, most) in [("", 4096), ("x?id(?:i)", 4096), ("(?i)", 128), ("x(?s-m)(?mi:y)", 128)] {
+            assert!(compiles(start, most) && !compiles(start, most + 1), "{start}");
+        }
+    }
 }

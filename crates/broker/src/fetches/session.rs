@@ -14,6 +14,10 @@ pub(crate) const FINAL_EPOCH: i32 = -1;
 pub(crate) const INITIAL_EPOCH: i32 = 0;
 /// A session that was not used for so long may give its slot to a new one.
 const EVICTION_MS: u64 = 120_000;
+/// The memory of all sessions together, in bytes. A session keeps partitions that don't exist as well.
+const CACHE_BYTES: usize = 128 << 20;
+/// The memory of one partition in a session, in bytes, without its topic's name.
+const PARTITION_BYTES: usize = 256;
 
 /// A topic as the request named it: by name up to version 12, by id from version 13 on.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -107,8 +111,19 @@ impl Session {
         }
         if any {
             self.partitions.retain(|known| self.positions.contains_key(&known.partition));
+            self.partitions.shrink_to(2 * self.partitions.len());
+            self.positions.shrink_to(2 * self.partitions.len());
             self.renumber();
         }
+    }
+
+    /// An estimate of its memory, in bytes.
+    fn bytes(&self) -> usize {
+        let name = |known: &SessionPartition| match &known.partition.topic {
+            TopicRef::Name(name) => name.as_bytes().len(),
+            TopicRef::Id(_) => 0,
+        };
+        self.partitions.iter().map(|known| PARTITION_BYTES + name(known)).sum()
     }
 
     /// Remembers what the client was told. Partitions that got data move to the end, so that a busy partition
@@ -151,6 +166,8 @@ struct Slot {
     next_epoch: i32,
     last_used_ms: u64,
     by_id: bool,
+    /// [`Session::bytes`] when its partitions last changed.
+    bytes: usize,
 }
 
 /// All sessions of the node.
@@ -164,12 +181,32 @@ pub(crate) struct SessionCache {
 struct OpenSessions {
     sessions: HashMap<i32, Slot>,
     seed: u64,
+    /// The sum of the slots' bytes.
+    bytes: usize,
+}
+
+impl OpenSessions {
+    fn remove(&mut self, id: i32) -> Option<Slot> {
+        self.sessions.remove(&id).inspect(|slot| self.bytes -= slot.bytes)
+    }
+
+    /// Evicts unused sessions until one more of `bytes` fits; false if it can't.
+    fn make_room(&mut self, slots: usize, bytes: usize, now_ms: u64) -> bool {
+        while self.sessions.len() >= slots || self.bytes + bytes > CACHE_BYTES {
+            let oldest = self.sessions.iter().min_by_key(|(_, slot)| slot.last_used_ms);
+            match oldest.map(|(&id, slot)| (id, now_ms.saturating_sub(slot.last_used_ms))) {
+                Some((id, unused_ms)) if unused_ms >= EVICTION_MS => self.remove(id),
+                _ => return false,
+            };
+        }
+        true
+    }
 }
 
 impl SessionCache {
     /// Room for `slots` sessions (`max.incremental.fetch.session.cache.slots`).
     pub(crate) fn new(slots: usize, seed: u64) -> Self {
-        Self { slots, open: Mutex::new(OpenSessions { sessions: HashMap::new(), seed }) }
+        Self { slots, open: Mutex::new(OpenSessions { seed, ..OpenSessions::default() }) }
     }
 
     /// Opens a session if there is room, or takes the place of an unused one. Without room the session is
@@ -180,13 +217,10 @@ impl SessionCache {
         by_id: bool,
         now_ms: u64,
     ) -> Result<(i32, Arc<Mutex<Session>>), Session> {
+        let bytes = session.bytes();
         let mut open = self.open.hold();
-        if open.sessions.len() >= self.slots {
-            let oldest = open.sessions.iter().min_by_key(|(_, slot)| slot.last_used_ms);
-            match oldest.map(|(&id, slot)| (id, now_ms.saturating_sub(slot.last_used_ms))) {
-                Some((id, unused_ms)) if unused_ms >= EVICTION_MS => open.sessions.remove(&id),
-                _ => return Err(session),
-            };
+        if !open.make_room(self.slots, bytes, now_ms) {
+            return Err(session);
         }
         let id = loop {
             // A fixed sequence of well-mixed numbers (splitmix64): ids only have to be hard to hit by
@@ -201,8 +235,9 @@ impl SessionCache {
             }
         };
         let session = Arc::new(Mutex::new(session));
+        open.bytes += bytes;
         open.sessions
-            .insert(id, Slot { session: session.clone(), next_epoch: 1, last_used_ms: now_ms, by_id });
+            .insert(id, Slot { session: session.clone(), next_epoch: 1, last_used_ms: now_ms, by_id, bytes });
         Ok((id, session))
     }
 
@@ -227,9 +262,24 @@ impl SessionCache {
         Ok(slot.session.clone())
     }
 
+    /// Accounts for a session whose partitions have changed. One that no longer fits is evicted, and its client
+    /// falls back to full fetches.
+    pub(crate) fn resize(&self, id: i32, session: &Session, now_ms: u64) -> Result<(), ErrorCode> {
+        let bytes = session.bytes();
+        let mut open = self.open.hold();
+        match open.remove(id) {
+            Some(slot) if open.make_room(self.slots, bytes, now_ms) => {
+                open.bytes += bytes;
+                open.sessions.insert(id, Slot { bytes, ..slot });
+                Ok(())
+            }
+            _ => Err(ErrorCode::FetchSessionIdNotFound),
+        }
+    }
+
     /// Ends a session.
     pub(crate) fn close(&self, id: i32) {
-        self.open.hold().sessions.remove(&id);
+        self.open.hold().remove(id);
     }
 
     /// How many there are.
@@ -295,6 +345,31 @@ mod tests {
         assert!(cache.resume(id, 2, true, 0).is_ok());
         cache.close(id);
         assert_eq!(cache.resume(id, 3, true, 0).unwrap_err(), ErrorCode::FetchSessionIdNotFound);
+    }
+
+    #[test]
+    fn sessions_share_a_memory_limit() {
+        // Each partition takes a little over a quarter of the limit.
+        let topic = TopicRef::Name(Str::from("t".repeat(CACHE_BYTES / 4)));
+        let of = |count: i32| {
+            let partition = |partition| SessionPartition {
+                partition: PartitionRef { topic: topic.clone(), partition },
+                wanted: WANTED,
+                told: None,
+            };
+            Session { partitions: (0..count).map(partition).collect(), ..Session::default() }
+        };
+        let cache = SessionCache::new(10, 42);
+        let (first, _) = cache.open(of(2), false, 0).unwrap();
+        assert!(cache.open(of(2), false, 0).is_err());
+        assert_eq!(cache.resize(first, &of(1), 0), Ok(()));
+        let (second, _) = cache.open(of(2), false, 0).unwrap();
+        assert_eq!(cache.resize(first, &of(2), 0), Err(ErrorCode::FetchSessionIdNotFound));
+        assert_eq!(cache.len(), 1);
+        let (third, _) = cache.open(of(3), false, EVICTION_MS).unwrap();
+        assert_eq!(cache.resume(second, 1, false, 0).unwrap_err(), ErrorCode::FetchSessionIdNotFound);
+        cache.close(third);
+        assert_eq!(cache.open.hold().bytes, 0);
     }
 
     #[test]

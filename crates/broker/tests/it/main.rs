@@ -11,6 +11,7 @@ mod common;
 mod docs;
 mod groups;
 mod leader_epochs;
+mod limits;
 mod near_replicas;
 mod quotas;
 mod refusals;

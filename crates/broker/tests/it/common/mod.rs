@@ -48,7 +48,12 @@ impl TestBroker {
         change: impl FnOnce(&mut BrokerOptions),
     ) -> Self {
         let address = "127.0.0.1:9092".parse().unwrap();
-        let settings = Settings::from_pairs(settings).unwrap();
+        // Tests of linear cost send more elements than a request may have by default.
+        let mut settings = settings.to_vec();
+        if settings.iter().all(|(name, _)| *name != "request.max.elements") {
+            settings.push(("request.max.elements", "1000000"));
+        }
+        let settings = Settings::from_pairs(&settings).unwrap();
         let (incarnation, directory_id) = (chronik_broker::random_uuid(), Uuid([7; 16]));
         let ear = Arc::new(PeerEar::default());
         let me = Hello {
