@@ -45,7 +45,8 @@ pub(crate) static REFUSED: &[(&[&str], &str)] = &[
     (&["security.protocol"], "`security` and `tls.required` say it, or `listener.security.protocol.map`"),
     (
         &["sasl.jaas.config"],
-        "the cluster keeps its users: `chronik user` creates them, and `admin.password.file` the first",
+        "the cluster keeps its users: `chronik user` creates them, and `admin.password.file` the first. \
+         For a JWKS URL with a private CA, set `sasl.oauthbearer.jwks.endpoint.truststore.location`",
     ),
     (&["sasl.kerberos."], "Kerberos is not served"),
     (

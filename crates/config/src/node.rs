@@ -271,7 +271,12 @@ node_settings! {
     /// Where the identity provider publishes the keys that OAUTHBEARER tokens are signed with: `https://…` or
     /// `file:///…`.
     sasl_oauthbearer_jwks_endpoint_url: Option<String> = "sasl.oauthbearer.jwks.endpoint.url", Kind::Text, None, None, AtStart, Security;
-    /// How old these keys may become. New ones are also fetched when a token needs them.
+    /// The CAs to trust for an `https` JWKS URL instead of the operating system's, in a PEM, PKCS#12 or JKS file.
+    /// The file is read again for each request. Kafka takes this from the options in `sasl.jaas.config`.
+    sasl_oauthbearer_jwks_endpoint_truststore_location: Option<String> = "sasl.oauthbearer.jwks.endpoint.truststore.location", Kind::Text, None, None, AtStart, Security;
+    /// The password of that trust store.
+    sasl_oauthbearer_jwks_endpoint_truststore_password: Option<Password> = "sasl.oauthbearer.jwks.endpoint.truststore.password", Kind::Secret, None, None, AtStart, Security;
+    /// How old the keys of the JWKS may become. New ones are also fetched when a token needs them.
     sasl_oauthbearer_jwks_endpoint_refresh_ms: i64 = "sasl.oauthbearer.jwks.endpoint.refresh.ms", Kind::long_from(1), Millis, Some("1h"), AtStart, Security;
     /// The provider that a token must name as its issuer.
     sasl_oauthbearer_expected_issuer: Option<String> = "sasl.oauthbearer.expected.issuer", Kind::Text, None, None, AtStart, Security;
