@@ -121,6 +121,14 @@ families! {
 }
 
 families! {
+    COORDINATOR_SECTION, "Coordinator limits",
+    "The resources are `groups`, `offsets`, `members`, `group_bytes`, `transactional_ids` and `transaction_partitions`.";
+    COORDINATOR_USAGE = gauge "chronik_coordinator_usage" ["resource"], "How much of a resource the group and transaction coordinators of this node hold";
+    COORDINATOR_LIMIT = gauge "chronik_coordinator_limit" ["resource"], "The limit of a resource: `max.groups.per.node` and the related settings";
+    COORDINATOR_REJECTIONS = counter "chronik_coordinator_rejections" ["resource"], "Requests rejected with POLICY_VIOLATION because they would have exceeded the limit";
+}
+
+families! {
     TRANSACTION_SECTION, "Transactions", "Told by the transaction's coordinator.";
     TRANSACTIONAL_IDS = gauge "chronik_transactional_ids" ["state"], "Transactional ids, by where their last transaction is";
     TRANSACTION_AGE = gauge "chronik_transaction_age_max_seconds" [], "For how long the oldest transaction has been open: consumers with read_committed wait for it";
@@ -157,5 +165,6 @@ pub const METRIC_SECTIONS: &[Section] = &[
     FOLLOWER_SECTION,
     GROUP_SECTION,
     TRANSACTION_SECTION,
+    COORDINATOR_SECTION,
     QUORUM_SECTION,
 ];

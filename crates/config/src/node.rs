@@ -358,11 +358,28 @@ node_settings! {
     group_initial_rebalance_delay_ms: i32 = "group.initial.rebalance.delay.ms", Kind::int_from(0), Millis, Some("50ms"), AtStart, Groups;
     /// Members of one group at most.
     group_max_size: i32 = "group.max.size", Kind::int_from(1), None, Some("2147483647"), AtStart, Groups;
+    /// The most groups that one node coordinates. A request that would create another one is rejected with
+    /// `POLICY_VIOLATION`; stored groups always load.
+    max_groups_per_node: usize = "max.groups.per.node", Kind::int_from(1), None, Some("250000"), Running, Groups;
+    /// The most committed offsets, over all groups that one node coordinates. At the limit, a group can commit
+    /// only for partitions that it already has an offset for.
+    max_offsets_per_node: usize = "max.offsets.per.node", Kind::int_from(1), None, Some("2500000"), Running, Groups;
+    /// The most members, over all groups that one node coordinates. Member ids that were handed out and not
+    /// yet used count as well.
+    max_group_members_per_node: usize = "max.group.members.per.node", Kind::int_from(1), None, Some("100000"), Running, Groups;
+    /// The most bytes of group ids, member ids, subscriptions, assignments and offset metadata, over all groups
+    /// that one node coordinates.
+    max_group_bytes_per_node: usize = "max.group.bytes.per.node", Kind::Long { min: 1024, max: 1 << 40 }, Bytes, Some("256MiB"), Running, Groups;
 
     /// The longest timeout that a transactional producer may ask for.
     transaction_max_timeout_ms: i32 = "transaction.max.timeout.ms", Kind::int_from(1), Millis, Some("15min"), AtStart, Transactions;
     /// A transactional id is forgotten this long after its last transaction.
     transactional_id_expiration_ms: i32 = "transactional.id.expiration.ms", Kind::int_from(1), Millis, Some("7d"), AtStart, Transactions;
+    /// The most transactional ids that one node coordinates; a long id counts once for every 256 bytes. Another
+    /// one is rejected with `POLICY_VIOLATION`; stored ids always load.
+    max_transactional_ids_per_node: usize = "max.transactional.ids.per.node", Kind::int_from(1), None, Some("500000"), Running, Transactions;
+    /// The most partitions in open transactions, over all transactional ids that one node coordinates.
+    max_transaction_partitions_per_node: usize = "max.transaction.partitions.per.node", Kind::int_from(1), None, Some("500000"), Running, Transactions;
     /// How often the node looks for transactional ids to forget.
     transaction_remove_expired_interval_ms: u64 = "transaction.remove.expired.transaction.cleanup.interval.ms", Kind::int_from(1), Millis, Some("1h"), AtStart, Transactions;
     /// Partitions of the topic of transactions when it is created.

@@ -156,7 +156,7 @@ topic_settings! {
     /// A record stays uncompacted at least this long.
     min_compaction_lag_ms: i64 = "min.compaction.lag.ms", Kind::long_from(0), Millis, "0",
         ["log.cleaner.min.compaction.lag.ms" Millis Some("0")];
-    /// `acks=all` is refused while fewer replicas than this are in sync.
+    /// `acks=all` is refused while fewer replicas than this are in sync. It is capped at the replication factor.
     min_insync_replicas: i32 = "min.insync.replicas", Kind::int_from(1), None, "1",
         ["min.insync.replicas" None Some("1")];
     /// Accepted and without effect: segments are not allocated in advance.
