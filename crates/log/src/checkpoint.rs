@@ -4,12 +4,12 @@
 //! The file is a list of blocks, each with what changed since the one before; when it has grown to twice its
 //! size, it is written anew and replaced at once. A block counts if it is whole.
 
+use std::cell::Cell;
 use std::collections::HashMap;
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use bytes::{Buf, Bytes};
 use chronik_base::Uuid;
 use chronik_files::Steps;
 
@@ -35,8 +35,8 @@ const STANDS: u8 = 1;
 const HAS_TRANSACTIONS: u8 = 2;
 /// The file is written anew when it has grown by its size and so much more.
 const SLACK: u64 = 1 << 20;
-/// Producer snapshots of at least this many bytes are written from where they are, without a copy.
-const SHARED_BYTES: usize = 1 << 10;
+/// A block is written in pieces of about this many bytes.
+const WRITE_BYTES: usize = 256 << 10;
 
 /// How a partition stood.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,33 +69,24 @@ pub(crate) struct Block {
     pub(crate) records: Vec<(PartitionKey, Option<Record>)>,
 }
 
-/// Encoded records, in pieces.
-#[derive(Default)]
-struct Encoded {
-    pieces: Vec<Bytes>,
-    /// Bytes in `pieces`.
-    length: usize,
-    /// The piece that is being filled.
-    last: Vec<u8>,
-}
+/// Takes encoded bytes, a few at a time.
+type Sink<'a> = &'a mut dyn FnMut(&[u8]);
 
-impl Encoded {
-    fn len(&self) -> usize {
-        self.length + self.last.len()
-    }
-
-    fn share(&mut self, bytes: &Bytes) {
-        if bytes.len() < SHARED_BYTES {
-            self.last.extend_from_slice(bytes);
-        } else {
-            self.length = self.len() + bytes.len();
-            self.pieces.extend([std::mem::take(&mut self.last).into(), bytes.clone()]);
-        }
+fn write_record(sink: Sink<'_>, key: &PartitionKey, record: Option<&Record>) {
+    let mut out = Vec::new();
+    put_record(&mut out, key, record);
+    sink(&out);
+    let Some(record) = record else { return };
+    record.producers.write(record.has_transactions(), sink);
+    if record.has_transactions() {
+        out.clear();
+        put_transactions(&mut out, record);
+        sink(&out);
     }
 }
 
-fn put_record(encoded: &mut Encoded, key: &PartitionKey, record: Option<&Record>) {
-    let out = &mut encoded.last;
+/// The part of a record before its producers.
+fn put_record(out: &mut Vec<u8>, key: &PartitionKey, record: Option<&Record>) {
     out.push(match record {
         None => DELETED,
         Some(r) if r.has_transactions() => HAS_TRANSACTIONS,
@@ -127,11 +118,6 @@ fn put_record(encoded: &mut Encoded, key: &PartitionKey, record: Option<&Record>
         out.extend_from_slice(&epoch.to_le_bytes());
         out.extend_from_slice(&start.to_le_bytes());
     }
-    encoded.share(&r.producers.producers);
-    if r.has_transactions() {
-        encoded.share(r.producers.transactional.as_ref().unwrap_or(&Bytes::from_static(&[0; 4])));
-        put_transactions(&mut encoded.last, r);
-    }
 }
 
 fn put_transactions(out: &mut Vec<u8>, r: &Record) {
@@ -159,34 +145,20 @@ fn put_transactions(out: &mut Vec<u8>, r: &Record) {
     }
 }
 
-/// Adds a block of so many records, which are encoded.
-fn put_block(out: &mut Vec<Bytes>, replay_from: u64, clean: bool, count: u32, records: Encoded) {
-    let mut head = replay_from.to_le_bytes().to_vec();
-    head.push(u8::from(clean));
-    head.extend_from_slice(&count.to_le_bytes());
-    let length = ((head.len() + records.len()) as u32).to_le_bytes();
-    let mut pieces = records.pieces;
-    pieces.push(records.last.into());
-    let covered = [&length[..], &head].into_iter().chain(pieces.iter().map(|piece| &piece[..]));
-    let crc = covered.fold(0, crc32c::crc32c_append);
-    out.push([&BLOCK_MAGIC.to_le_bytes()[..], &length, &crc.to_le_bytes(), &head].concat().into());
-    out.extend(pieces.into_iter().filter(|piece| !piece.is_empty()));
-}
-
 impl Record {
     fn has_transactions(&self) -> bool {
-        !self.transactions.is_empty() || self.producers.transactional.is_some()
+        !self.transactions.is_empty() || self.producers.has_transactions()
     }
 }
 
 /// Takes fixed-size numbers off the front of bytes.
-struct Fields(Bytes);
+struct Fields<'a>(&'a [u8]);
 
-impl Fields {
+impl Fields<'_> {
     fn take<const N: usize>(&mut self) -> Option<[u8; N]> {
-        let head = *self.0.first_chunk::<N>()?;
-        self.0.advance(N);
-        Some(head)
+        let (head, rest) = self.0.split_first_chunk::<N>()?;
+        self.0 = rest;
+        Some(*head)
     }
 
     fn i64(&mut self) -> Option<i64> {
@@ -223,15 +195,15 @@ impl Fields {
         let sealed_bytes = self.u64()?;
         let applied = JournalPosition { file: self.u64()?, position: self.u64()? };
         let length = self.u32()? as usize;
-        let text = self.0.get(..length)?;
+        let (text, rest) = self.0.split_at_checked(length)?;
+        self.0 = rest;
         let offline = (length > 0).then(|| String::from_utf8_lossy(text).into_owned());
-        self.0.advance(length);
         // The counts are not trusted with memory: what they promise has to be there.
         let mut epochs = Vec::new();
         for _ in 0..self.u32()? {
             epochs.push((self.i32()?, self.i64()?));
         }
-        let producers = ProducerSnapshot::split_from(&mut self.0, kind == HAS_TRANSACTIONS)?;
+        let producers = ProducerSnapshot::read(&mut self.0, kind == HAS_TRANSACTIONS)?;
         let transactions = match kind {
             HAS_TRANSACTIONS => self.transactions()?,
             _ => Transactions::default(),
@@ -294,31 +266,71 @@ impl Block {
     /// Its bytes. Where the records take more than `most`, they are in several blocks. Those before the last one
     /// have a start read the journal from file `replay_before` on, as the block before this one does: where a
     /// crash tore the last one, what that would have said is found there.
-    fn encode(&self, replay_before: u64, most: usize) -> Vec<Bytes> {
-        let mut out = Vec::new();
-        let mut records = Encoded::default();
-        let mut count = 0;
-        for (key, record) in &self.records {
-            if records.len() >= most {
-                put_block(&mut out, replay_before, false, count, std::mem::take(&mut records));
-                count = 0;
+    fn encode(&self, replay_before: u64, most: usize, sink: Sink<'_>) {
+        let mut rest = &self.records[..];
+        loop {
+            // The header needs the length and the CRC. Encoding twice saves holding the block in memory.
+            let (mut count, mut size, mut records_crc) = (0, 0, 0);
+            while let Some((key, record)) = rest.get(count).filter(|_| size < most) {
+                let mut measure = |bytes: &[u8]| {
+                    size += bytes.len();
+                    records_crc = crc32c::crc32c_append(records_crc, bytes);
+                };
+                write_record(&mut measure, key, record.as_ref());
+                count += 1;
             }
-            put_record(&mut records, key, record.as_ref());
-            count += 1;
+            let records = rest.split_off(..count).unwrap_or_default();
+            let (replay_from, clean) =
+                if rest.is_empty() { (self.replay_from, self.clean) } else { (replay_before, false) };
+            let head =
+                [&replay_from.to_le_bytes()[..], &[u8::from(clean)], &(count as u32).to_le_bytes()].concat();
+            let length = ((head.len() + size) as u32).to_le_bytes();
+            let head_crc = crc32c::crc32c_append(crc32c::crc32c(&length), &head);
+            let crc = crc32c::crc32c_combine(head_crc, records_crc, size);
+            sink(&[&BLOCK_MAGIC.to_le_bytes()[..], &length, &crc.to_le_bytes(), &head].concat());
+            for (key, record) in records {
+                write_record(sink, key, record.as_ref());
+            }
+            if rest.is_empty() {
+                return;
+            }
         }
-        put_block(&mut out, self.replay_from, self.clean, count, records);
-        out
+    }
+
+    /// Writes `first` and then the block at `position`. Returns the position after it.
+    fn write_at(
+        &self,
+        file: &dyn DiskFile,
+        position: u64,
+        first: &[u8],
+        replay_before: u64,
+    ) -> io::Result<u64> {
+        let write = |position: u64, bytes: &[u8]| {
+            file.write_at(&mut [IoSlice::new(bytes)], position).map(|()| position + bytes.len() as u64)
+        };
+        let (mut written, mut buffer) = (Ok(position), first.to_vec());
+        self.encode(replay_before, BLOCK_BYTES, &mut |bytes| {
+            if buffer.len() >= WRITE_BYTES {
+                if let Ok(position) = written {
+                    written = write(position, &buffer);
+                }
+                buffer.clear();
+            }
+            buffer.extend_from_slice(bytes);
+        });
+        write(written?, &buffer)
     }
 }
 
 /// A checkpoint file is read one block at a time, so that superseded blocks don't pile up in memory.
 trait Source {
     /// `count` bytes at `position`, or fewer at the end.
-    fn read(&self, position: u64, count: usize) -> io::Result<Bytes>;
+    fn read(&self, position: u64, count: usize) -> io::Result<Vec<u8>>;
 
     /// The payload of the block at `position`, if it is whole.
-    fn payload(&self, position: u64) -> io::Result<Option<Bytes>> {
-        let mut header = Fields(self.read(position, BLOCK_HEADER)?);
+    fn payload(&self, position: u64) -> io::Result<Option<Vec<u8>>> {
+        let header = self.read(position, BLOCK_HEADER)?;
+        let mut header = Fields(&header);
         let (Some(BLOCK_MAGIC), Some(length), Some(crc)) = (header.u32(), header.u32(), header.u32()) else {
             return Ok(None);
         };
@@ -331,39 +343,39 @@ trait Source {
 
 /// A file with its length.
 impl Source for (Arc<dyn DiskFile>, u64) {
-    fn read(&self, position: u64, count: usize) -> io::Result<Bytes> {
+    fn read(&self, position: u64, count: usize) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; (count as u64).min(self.1.saturating_sub(position)) as usize];
         let read = self.0.read_at(&mut bytes, position)?;
         bytes.truncate(read);
-        Ok(bytes.into())
+        Ok(bytes)
     }
 }
 
-/// Replaces a file with the given first bytes, followed by these pieces.
-struct WithPieces<'a>(&'a dyn Disk, &'a [Bytes]);
+/// Replaces a file with the given first bytes, followed by a block.
+struct WithBlock<'a> {
+    disk: &'a dyn Disk,
+    block: &'a Block,
+    replay_before: u64,
+    /// The length of the new file.
+    length: Cell<u64>,
+}
 
-impl Steps for WithPieces<'_> {
+impl Steps for WithBlock<'_> {
     fn write(&self, path: &Path, first: &[u8], flush: bool) -> io::Result<()> {
         // What an earlier attempt left may be longer.
-        self.0.remove(path)?;
-        let file = self.0.open(path, OpenMode::Create)?;
-        let mut slices = slices(self.1);
-        slices.insert(0, IoSlice::new(first));
-        file.write_at(&mut slices, 0)?;
+        self.disk.remove(path)?;
+        let file = self.disk.open(path, OpenMode::Create)?;
+        self.length.set(self.block.write_at(&*file, 0, first, self.replay_before)?);
         if flush { file.sync_data() } else { Ok(()) }
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.0.rename(from, to)
+        self.disk.rename(from, to)
     }
 
     fn flush_folder(&self, folder: &Path) -> io::Result<()> {
-        self.0.sync_dir(folder)
+        self.disk.sync_dir(folder)
     }
-}
-
-fn slices(pieces: &[Bytes]) -> Vec<IoSlice<'_>> {
-    pieces.iter().map(|piece| IoSlice::new(piece)).collect()
 }
 
 /// What a checkpoint file says.
@@ -425,25 +437,21 @@ impl CheckpointFile {
 
     /// Writes a block and flushes it; gives its bytes.
     pub(crate) fn write(&mut self, disk: &dyn Disk, block: &Block, all: bool) -> io::Result<u64> {
-        let pieces = block.encode(self.replay_from, BLOCK_BYTES);
-        let length = pieces.iter().map(|piece| piece.len() as u64).sum();
         if all {
             self.file = None;
-            chronik_files::replace_on(&WithPieces(disk, &pieces), &self.path, &MAGIC, true)
-                .map_err(|error| error.source)?;
+            let new = WithBlock { disk, block, replay_before: self.replay_from, length: Cell::new(0) };
+            chronik_files::replace_on(&new, &self.path, &MAGIC, true).map_err(|error| error.source)?;
             self.file = Some(disk.open(&self.path, OpenMode::Write)?);
-            self.length = MAGIC.len() as u64 + length;
+            self.length = new.length.get();
             self.first_length = self.length;
             self.replay_from = block.replay_from;
             return Ok(self.length);
         }
         let Some(file) = &self.file else { return Ok(0) };
         // After an error the file is written anew: what of the block is in it then doesn't matter.
-        let written = file.write_at(&mut slices(&pieces), self.length).and_then(|()| file.sync_data());
-        if let Err(e) = written {
-            self.file = None;
-            return Err(e);
-        }
+        let written = block.write_at(&**file, self.length, &[], self.replay_from);
+        let end = written.and_then(|end| file.sync_data().map(|()| end)).inspect_err(|_| self.file = None)?;
+        let length = end - self.length;
         self.length += length;
         self.replay_from = block.replay_from;
         Ok(length)
@@ -467,7 +475,7 @@ impl Loaded {
         let mut position = MAGIC.len();
         while let Some(payload) = source.payload(position as u64)? {
             let length = BLOCK_HEADER + payload.len();
-            let Some(block) = Fields(payload).block() else { return Ok(Err(Newer(position))) };
+            let Some(block) = Fields(&payload).block() else { return Ok(Err(Newer(position))) };
             position += length;
             self.found = true;
             self.replay_from = block.replay_from;
@@ -492,8 +500,16 @@ mod tests {
     use crate::producers::{BatchMark, Producer};
 
     impl Source for &[u8] {
-        fn read(&self, position: u64, count: usize) -> io::Result<Bytes> {
+        fn read(&self, position: u64, count: usize) -> io::Result<Vec<u8>> {
             Ok(self.iter().skip(position as usize).take(count).copied().collect())
+        }
+    }
+
+    impl Block {
+        fn bytes(&self, replay_before: u64, most: usize) -> Vec<u8> {
+            let mut all = Vec::new();
+            self.encode(replay_before, most, &mut |bytes| all.extend_from_slice(bytes));
+            all
         }
     }
 
@@ -509,7 +525,7 @@ mod tests {
     }
 
     fn snapshot(ids: std::ops::Range<i64>, producer: &Producer) -> ProducerSnapshot {
-        ProducerSnapshot::encode(ids.map(|id| (id, Cow::Borrowed(producer))))
+        ProducerSnapshot::new(ids.map(|id| (id, Cow::Borrowed(producer))))
     }
 
     fn record(end: i64) -> Record {
@@ -565,9 +581,9 @@ mod tests {
             records: vec![(key(0), None), (key(1), Some(last.clone()))],
         };
         let mut bytes = MAGIC.to_vec();
-        bytes.extend(first.encode(1, BLOCK_BYTES).concat());
+        bytes.extend(first.bytes(1, BLOCK_BYTES));
         let end_of_first = bytes.len();
-        bytes.extend(second.encode(1, BLOCK_BYTES).concat());
+        bytes.extend(second.bytes(1, BLOCK_BYTES));
 
         let mut loaded = Loaded::default();
         loaded.parse(&bytes).unwrap();
@@ -593,14 +609,17 @@ mod tests {
     }
 
     #[test]
-    fn a_large_producer_snapshot_is_written_without_a_copy() {
-        let large = Record { producers: snapshot(0..100, &producer()), ..with_transactions() };
-        let records = vec![(key(0), Some(large.clone())), (key(1), Some(record(3)))];
-        let pieces = Block { replay_from: 1, clean: true, records }.encode(1, BLOCK_BYTES);
-        assert!(pieces.iter().any(|piece| piece.as_ptr() == large.producers.producers.as_ptr()));
-        let mut loaded = Loaded::default();
-        loaded.parse(&[&MAGIC[..], &pieces.concat()].concat()).unwrap();
-        assert_eq!(loaded.records, [(key(0), large), (key(1), record(3))].into());
+    fn a_block_that_takes_several_writes_is_read_back() {
+        let (folder, disk) = (tempfile::tempdir().unwrap(), crate::disk::OsDisk);
+        let large = Record { producers: snapshot(0..10_000, &producer()), ..with_transactions() };
+        let block = |n| Block { replay_from: 1, clean: true, records: vec![(key(n), Some(large.clone()))] };
+        let (mut file, _) = CheckpointFile::load(&disk, folder.path()).unwrap();
+        let written =
+            file.write(&disk, &block(0), true).unwrap() + file.write(&disk, &block(1), false).unwrap();
+        assert_eq!(written, disk.file_len(&folder.path().join("checkpoint")).unwrap());
+        let (_, loaded) = CheckpointFile::load(&disk, folder.path()).unwrap();
+        assert!(!loaded.broken);
+        assert_eq!(loaded.records, [(key(0), large.clone()), (key(1), large)].into());
     }
 
     #[test]
@@ -608,8 +627,8 @@ mod tests {
         let records = (0..5).map(|n| (key(n), Some(record(i64::from(n)))));
         let block = Block { replay_from: 9, clean: true, records: records.collect() };
         // One record is more than that.
-        let bytes = [&MAGIC[..], &block.encode(7, 10).concat()].concat();
-        assert!(bytes.len() > MAGIC.len() + block.encode(7, BLOCK_BYTES).concat().len());
+        let bytes = [&MAGIC[..], &block.bytes(7, 10)].concat();
+        assert!(bytes.len() > MAGIC.len() + block.bytes(7, BLOCK_BYTES).len());
         let mut known = 0;
         for end in MAGIC.len()..=bytes.len() {
             let mut loaded = Loaded::default();
@@ -630,7 +649,7 @@ mod tests {
             [("checkpoint block", record(2)), ("checkpoint block with transactions", with_transactions())];
         for (sort, first) in sorts {
             let records = vec![(key(0), Some(first)), (key(1), None)];
-            let block = Block { replay_from: 1, clean: true, records }.encode(1, BLOCK_BYTES).concat();
+            let block = Block { replay_from: 1, clean: true, records }.bytes(1, BLOCK_BYTES);
             let today = format!("CRC-32C {:08x}", crc32c::crc32c(&block));
             assert_eq!(crate::formats::brought(sort).last(), Some(&today), "{}", crate::formats::HOW);
         }
@@ -644,7 +663,7 @@ mod tests {
             [&BLOCK_MAGIC.to_le_bytes()[..], &length, &crc.to_le_bytes(), payload].concat()
         };
         let block = Block { replay_from: 1, clean: true, records: vec![(key(0), Some(record(2)))] };
-        let block = block.encode(1, BLOCK_BYTES).concat();
+        let block = block.bytes(1, BLOCK_BYTES);
         let first = [&MAGIC[..], &block].concat();
         // A further field at the end of the block.
         let longer = whole(&[&block[BLOCK_HEADER..], &[7]].concat());

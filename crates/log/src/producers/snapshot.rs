@@ -1,108 +1,169 @@
-//! A partition's producers in the form in which a checkpoint stores them (`docs/storage-format.md`).
+//! A partition's producers at one moment, on their way to or from a checkpoint (`docs/storage-format.md`).
 //!
-//! A checkpoint holds these bytes, and no second copy of the producer table.
+//! A checkpoint holds the snapshots of all its partitions until it is written. So a snapshot is delta-encoded, at
+//! about a quarter of its stored size, and is expanded only while it is written.
 
 use std::borrow::Cow;
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::{Buf, BufMut};
 
 use super::table::ProducerTable;
 use super::transactions::{Extent, Transactions};
 use super::{BatchMark, Producer, Producers};
 
-/// Encoded sizes: a producer without its batches, one of its batches, and its transactional state.
+/// Stored sizes: a producer without its batches, one of its batches, and its transactional state.
 const PRODUCER_BYTES: usize = 19;
 const BATCH_BYTES: usize = 24;
 const TRANSACTIONAL_BYTES: usize = 29;
+/// How the absence of an open transaction is stored.
+const NOT_OPEN: Extent = Extent { first: -1, last: -1 };
 
-/// Two lists that each begin with their length and are ordered by producer id.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Producers, ordered by id.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ProducerSnapshot {
-    /// Every producer, with its epoch and its last batches.
-    pub(crate) producers: Bytes,
-    /// The transactional state of those that have one; `None` if none has.
-    pub(crate) transactional: Option<Bytes>,
+    /// For each producer a row of eight numbers, then a row of four for each of its batches. See [`put_row`].
+    rows: Vec<u8>,
+    count: u32,
+    /// Producers with transactional state.
+    transactional: u32,
+}
+
+/// Appends each number as a zigzag varint of its difference to the same column of the previous row.
+fn put_row<const N: usize>(out: &mut Vec<u8>, previous: &mut [i64; N], row: [i64; N]) {
+    for (before, number) in previous.iter().zip(row) {
+        let delta = number.wrapping_sub(*before);
+        let mut rest = ((delta << 1) ^ (delta >> 63)) as u64;
+        while rest >= 0x80 {
+            out.push(rest as u8 | 0x80);
+            rest >>= 7;
+        }
+        out.push(rest as u8);
+    }
+    *previous = row;
+}
+
+fn take_row<const N: usize>(bytes: &mut &[u8], previous: &mut [i64; N]) -> Option<[i64; N]> {
+    for number in previous.iter_mut() {
+        let mut zigzag = 0u64;
+        for shift in (0..64).step_by(7) {
+            let byte = *bytes.split_off_first()?;
+            zigzag |= u64::from(byte & 0x7f) << shift;
+            if byte < 0x80 {
+                break;
+            }
+        }
+        *number = number.wrapping_add((zigzag >> 1) as i64 ^ -((zigzag & 1) as i64));
+    }
+    Some(*previous)
 }
 
 impl ProducerSnapshot {
-    /// Encodes producers, which must be ordered by id.
-    pub(crate) fn encode<'a>(all: impl Iterator<Item = (i64, Cow<'a, Producer>)> + Clone) -> Self {
-        // Exact sizes first: a growing buffer would need up to twice the memory.
-        let (mut count, mut batches, mut transactional_count) = (0, 0, 0);
-        for (_, producer) in all.clone() {
-            count += 1;
-            batches += producer.batches.len();
-            transactional_count += usize::from(producer.is_transactional());
+    /// The producers must be ordered by id.
+    pub(crate) fn new<'a>(all: impl Iterator<Item = (i64, Cow<'a, Producer>)>) -> Self {
+        let mut new = Self::default();
+        let (mut previous, mut previous_batch) = ([0; 8], [0; 4]);
+        for (id, p) in all {
+            let open = p.transaction.unwrap_or(NOT_OPEN);
+            let (epoch, coordinator_epoch) = (p.epoch.into(), p.coordinator_epoch.into());
+            let (from_zero, batches) = (p.from_zero.into(), p.batches.len() as i64);
+            let row =
+                [id, epoch, p.last_append_ms, coordinator_epoch, from_zero, open.first, open.last, batches];
+            put_row(&mut new.rows, &mut previous, row);
+            for b in &p.batches {
+                let row = [b.first_sequence.into(), b.last_sequence.into(), b.base_offset, b.last_offset];
+                put_row(&mut new.rows, &mut previous_batch, row);
+            }
+            new.count += 1;
+            new.transactional += u32::from(p.is_transactional());
         }
-        let mut producers = Vec::with_capacity(4 + count * PRODUCER_BYTES + batches * BATCH_BYTES);
-        let mut transactional = Vec::with_capacity(4 + transactional_count * TRANSACTIONAL_BYTES);
-        producers.put_u32_le(count as u32);
-        transactional.put_u32_le(transactional_count as u32);
-        for (id, producer) in all {
-            producers.put_i64_le(id);
-            producers.put_i16_le(producer.epoch);
-            producers.put_i64_le(producer.last_append_ms);
-            producers.put_u8(producer.batches.len().min(255) as u8);
+        new
+    }
+
+    fn iter(&self) -> impl Iterator<Item = (i64, Producer)> {
+        let (mut rest, mut previous, mut previous_batch) = (&self.rows[..], [0; 8], [0; 4]);
+        std::iter::from_fn(move || {
+            let [id, epoch, last_append_ms, coordinator_epoch, from_zero, first, last, count] =
+                take_row(&mut rest, &mut previous)?;
+            let mut batches = Vec::with_capacity(count as usize);
+            for _ in 0..count {
+                let [first, last, base_offset, last_offset] = take_row(&mut rest, &mut previous_batch)?;
+                let (first_sequence, last_sequence) = (first as i32, last as i32);
+                batches.push(BatchMark { first_sequence, last_sequence, base_offset, last_offset });
+            }
+            let producer = Producer {
+                transaction: (first >= 0).then_some(Extent { first, last }),
+                coordinator_epoch: coordinator_epoch as i32,
+                from_zero: from_zero != 0,
+                ..Producer::new(epoch as i16, last_append_ms, batches)
+            };
+            Some((id, producer))
+        })
+    }
+
+    /// Whether any producer has transactional state.
+    pub(crate) fn has_transactions(&self) -> bool {
+        self.transactional > 0
+    }
+
+    /// Writes the stored form: the list of all producers, and `with_transactions` that of the transactional ones.
+    pub(crate) fn write(&self, with_transactions: bool, sink: &mut dyn FnMut(&[u8])) {
+        let mut out = Vec::new();
+        sink(&self.count.to_le_bytes());
+        for (id, producer) in self.iter() {
+            out.clear();
+            out.put_i64_le(id);
+            out.put_i16_le(producer.epoch);
+            out.put_i64_le(producer.last_append_ms);
+            out.put_u8(producer.batches.len().min(255) as u8);
             for batch in producer.batches.iter().take(255) {
-                producers.put_i32_le(batch.first_sequence);
-                producers.put_i32_le(batch.last_sequence);
-                producers.put_i64_le(batch.base_offset);
-                producers.put_i64_le(batch.last_offset);
+                out.put_i32_le(batch.first_sequence);
+                out.put_i32_le(batch.last_sequence);
+                out.put_i64_le(batch.base_offset);
+                out.put_i64_le(batch.last_offset);
             }
-            if producer.is_transactional() {
-                let open = producer.transaction.unwrap_or(Extent { first: -1, last: -1 });
-                transactional.put_i64_le(id);
-                transactional.put_i64_le(open.first);
-                transactional.put_i64_le(open.last);
-                transactional.put_i32_le(producer.coordinator_epoch);
-                transactional.put_u8(u8::from(producer.from_zero));
-            }
+            sink(&out);
         }
-        let transactional = (transactional_count > 0).then(|| transactional.into());
-        Self { producers: producers.into(), transactional }
+        if !with_transactions {
+            return;
+        }
+        sink(&self.transactional.to_le_bytes());
+        for (id, producer) in self.iter().filter(|(_, producer)| producer.is_transactional()) {
+            let open = producer.transaction.unwrap_or(NOT_OPEN);
+            out.clear();
+            out.put_i64_le(id);
+            out.put_i64_le(open.first);
+            out.put_i64_le(open.last);
+            out.put_i32_le(producer.coordinator_epoch);
+            out.put_u8(u8::from(producer.from_zero));
+            sink(&out);
+        }
     }
 
-    /// Splits a snapshot off the front of `bytes`, without copying. `None` if it is malformed.
-    pub(crate) fn split_from(bytes: &mut Bytes, has_transactions: bool) -> Option<Self> {
-        let mut rest = &bytes[..];
-        for _ in 0..rest.try_get_u32_le().ok()? {
-            let batches = usize::from(*rest.get(PRODUCER_BYTES - 1)?);
-            rest = rest.get(PRODUCER_BYTES + batches * BATCH_BYTES..)?;
+    /// Reads the stored form from the front of `bytes`. `None` if it is malformed.
+    pub(crate) fn read(bytes: &mut &[u8], with_transactions: bool) -> Option<Self> {
+        let count = bytes.try_get_u32_le().ok()?;
+        let mut producers = *bytes;
+        for _ in 0..count {
+            let batches = usize::from(*bytes.get(PRODUCER_BYTES - 1)?);
+            *bytes = bytes.get(PRODUCER_BYTES + batches * BATCH_BYTES..)?;
         }
-        let producers_length = bytes.len() - rest.len();
-        let count = if has_transactions { Some(rest.try_get_u32_le().ok()? as usize) } else { None };
-        rest = rest.get(count.unwrap_or(0) * TRANSACTIONAL_BYTES..)?;
-        let mut transactional = bytes.split_to(bytes.len() - rest.len());
-        let producers = transactional.split_to(producers_length);
-        Some(Self { producers, transactional: count.is_some_and(|count| count > 0).then_some(transactional) })
-    }
-
-    /// The lists are well-formed: `encode` made them, or `split_from` checked them.
-    fn decode(&self) -> ProducerTable {
-        let mut table = ProducerTable::default();
-        let mut rest = self.producers.get(4..).unwrap_or_default();
-        while let Ok((id, producer)) = read_producer(&mut rest) {
-            table.get_or_insert(id, || producer);
-        }
-        let mut rest = self.transactional.as_ref().and_then(|list| list.get(4..)).unwrap_or_default();
-        while let Ok((id, open, coordinator_epoch, from_zero)) = read_transactional(&mut rest) {
-            if let Some(producer) = table.get_mut(id) {
-                producer.transaction = (open.first >= 0).then_some(open);
-                producer.coordinator_epoch = coordinator_epoch;
-                producer.from_zero = from_zero;
-            }
-        }
-        table.pack();
-        table
+        let transactional_count = if with_transactions { bytes.try_get_u32_le().ok()? } else { 0 };
+        let mut transactional = bytes.split_off(..transactional_count as usize * TRANSACTIONAL_BYTES)?;
+        let all = (0..count).map_while(|_| read_producer(&mut producers, &mut transactional).ok());
+        let snapshot = Self::new(all.map(|(id, producer)| (id, Cow::Owned(producer))));
+        transactional.is_empty().then_some(snapshot)
     }
 }
 
-fn read_producer(bytes: &mut &[u8]) -> Result<(i64, Producer), bytes::TryGetError> {
+/// Reads the next producer, and its transactional state if that is next in the second list.
+fn read_producer(
+    bytes: &mut &[u8],
+    transactional: &mut &[u8],
+) -> Result<(i64, Producer), bytes::TryGetError> {
     let (id, epoch, last_append_ms) =
         (bytes.try_get_i64_le()?, bytes.try_get_i16_le()?, bytes.try_get_i64_le()?);
-    let count = bytes.try_get_u8()?;
-    let mut batches = Vec::with_capacity(usize::from(count));
-    for _ in 0..count {
+    let mut batches = Vec::new();
+    for _ in 0..bytes.try_get_u8()? {
         batches.push(BatchMark {
             first_sequence: bytes.try_get_i32_le()?,
             last_sequence: bytes.try_get_i32_le()?,
@@ -110,19 +171,25 @@ fn read_producer(bytes: &mut &[u8]) -> Result<(i64, Producer), bytes::TryGetErro
             last_offset: bytes.try_get_i64_le()?,
         });
     }
-    Ok((id, Producer::new(epoch, last_append_ms, batches)))
-}
-
-fn read_transactional(bytes: &mut &[u8]) -> Result<(i64, Extent, i32, bool), bytes::TryGetError> {
-    let id = bytes.try_get_i64_le()?;
-    let open = Extent { first: bytes.try_get_i64_le()?, last: bytes.try_get_i64_le()? };
-    Ok((id, open, bytes.try_get_i32_le()?, bytes.try_get_u8()? != 0))
+    let mut producer = Producer::new(epoch, last_append_ms, batches);
+    if let Some(rest) = transactional.strip_prefix(&id.to_le_bytes()) {
+        *transactional = rest;
+        let open = Extent { first: transactional.try_get_i64_le()?, last: transactional.try_get_i64_le()? };
+        producer.transaction = (open.first >= 0).then_some(open);
+        producer.coordinator_epoch = transactional.try_get_i32_le()?;
+        producer.from_zero = transactional.try_get_u8()? != 0;
+    }
+    Ok((id, producer))
 }
 
 impl Producers {
     /// The state that a checkpoint stored.
     pub(crate) fn restore(snapshot: &ProducerSnapshot, transactions: Transactions) -> Self {
-        let mut restored = Self { by_id: snapshot.decode(), transactions, ..Self::default() };
+        let mut by_id = ProducerTable::default();
+        for (id, producer) in snapshot.iter() {
+            by_id.get_or_insert(id, || producer);
+        }
+        let mut restored = Self { by_id, transactions, ..Self::default() };
         restored.open_again();
         restored
     }
@@ -147,6 +214,57 @@ impl Producers {
         ids.extend(then.by_id.ids().filter(|id| !self.by_id.contains(*id)));
         ids.sort_unstable();
         let all = ids.iter().filter_map(|&id| Some((id, then.by_id.get(id).or_else(|| self.by_id.get(id))?)));
-        (ProducerSnapshot::encode(all), then.transactions)
+        (ProducerSnapshot::new(all), then.transactions)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn producer() -> impl Strategy<Value = Producer> {
+        let batch = any::<(i32, i32, i64, i64)>().prop_map(
+            |(first_sequence, last_sequence, base_offset, last_offset)| BatchMark {
+                first_sequence,
+                last_sequence,
+                base_offset,
+                last_offset,
+            },
+        );
+        let transactional =
+            prop::option::of((prop::option::of((0..i64::MAX, any::<i64>())), 0..i32::MAX, any::<bool>()));
+        (any::<(i16, i64)>(), prop::collection::vec(batch, 0..3), transactional).prop_map(
+            |((epoch, time), batches, transactional)| {
+                let (open, coordinator_epoch, from_zero) = transactional.unwrap_or((None, -1, false));
+                let transaction = open.map(|(first, last)| Extent { first, last });
+                Producer { transaction, coordinator_epoch, from_zero, ..Producer::new(epoch, time, batches) }
+            },
+        )
+    }
+
+    proptest! {
+        #[test]
+        fn producers_survive_the_stored_form(all in prop::collection::btree_map(any::<i64>(), producer(), 0..6)) {
+            let snapshot = ProducerSnapshot::new(all.iter().map(|(id, producer)| (*id, Cow::Borrowed(producer))));
+            let mut stored = Vec::new();
+            snapshot.write(true, &mut |bytes| stored.extend_from_slice(bytes));
+            let mut rest = &stored[..];
+            let read = ProducerSnapshot::read(&mut rest, true).unwrap();
+            prop_assert!(rest.is_empty() && read.iter().eq(all));
+            for cut in 0..stored.len() {
+                prop_assert_eq!(ProducerSnapshot::read(&mut &stored[..cut], true), None);
+            }
+        }
+    }
+
+    #[test]
+    fn a_producer_with_one_batch_takes_about_twelve_bytes() {
+        let producer = |id| {
+            let batch = BatchMark { first_sequence: 0, last_sequence: 0, base_offset: id, last_offset: id };
+            (id, Cow::Owned(Producer::new(0, 1_700_000_000_000 + id, vec![batch])))
+        };
+        assert_eq!(ProducerSnapshot::new((0..1_000).map(producer)).rows.len() / 1_000, 12);
     }
 }
