@@ -13,6 +13,9 @@ pub(crate) struct LogCounters {
     pub(crate) flush_us: AtomicU64,
     pub(crate) flush_us_max: AtomicU64,
     pub(crate) checkpoints: AtomicU64,
+    /// Producer ids, each counted once for every partition that remembers it.
+    pub(crate) producer_ids: AtomicU64,
+    pub(crate) producer_id_rejections: AtomicU64,
     pub(crate) scrubbed_bytes: AtomicU64,
     pub(crate) scrub_passes: AtomicU64,
     pub(crate) scrub_damaged_ranges: AtomicU64,

@@ -102,6 +102,16 @@ pub enum AppendError {
     /// It doesn't fit the transactions of its producer.
     #[error(transparent)]
     Transaction(#[from] TransactionError),
+    /// The batch would add a producer id while the node is at its limit.
+    #[error(
+        "producer {producer_id} is new to this partition, and the node already tracks {limit} producer ids (max.producer.ids.per.node): reuse producers instead of creating new ones, raise the setting, or lower producer.id.expiration.ms"
+    )]
+    TooManyProducers {
+        /// The producer.
+        producer_id: i64,
+        /// The limit.
+        limit: u64,
+    },
     /// The batch is larger than a segment may be.
     #[error("a batch of {size} bytes is larger than segment.bytes ({limit})")]
     LargerThanSegment {
@@ -159,6 +169,7 @@ impl AppendError {
         match self {
             AppendError::Sequence(e) => e.error_code(),
             AppendError::Transaction(e) => e.error_code(),
+            AppendError::TooManyProducers { .. } => ErrorCode::PolicyViolation,
             AppendError::LargerThanSegment { .. } => ErrorCode::RecordListTooLarge,
             AppendError::NotContiguous { .. } | AppendError::OutOfRange(_) => ErrorCode::OffsetOutOfRange,
             AppendError::LaterEpoch { .. } => ErrorCode::UnknownLeaderEpoch,

@@ -54,6 +54,9 @@ impl LogManager {
     ) -> Result<(Arc<Self>, RecoverySummary), LogError> {
         let (house, summary) = recovery::open(&dir, disk, clock, options, listener.clone())?;
         let scrubber = Arc::new(Scrubber::new(&house, listener.clone()));
+        for partition in house.partitions.all() {
+            partition.count_producers(&mut partition.lock());
+        }
         let cleaner = Arc::new(Cleaner::new(&house, listener));
         let journal = &house.journal;
         let threads = Threads {
@@ -172,6 +175,8 @@ impl LogManager {
             queued_bytes: self.house.shared.queue.bytes(),
             memory_bytes: get(&c.tail_bytes),
             checkpoints: get(&c.checkpoints),
+            producer_ids: get(&c.producer_ids),
+            producer_id_rejections: get(&c.producer_id_rejections),
             uncleanable: get(&c.uncleanable),
             scrubbed_bytes: get(&c.scrubbed_bytes),
             scrub_passes: get(&c.scrub_passes),
@@ -183,6 +188,12 @@ impl LogManager {
     /// Applies retention as of wall clock time `now_ms`. The log's own thread calls it at intervals.
     pub fn maintain(&self, now_ms: i64) {
         self.house.retain(now_ms);
+    }
+
+    /// Sets `max.producer.ids.per.node`. While [`LogStats::producer_ids`] is at the limit, a client's batch is
+    /// rejected unless its partition knows the producer. Replication and transaction markers are not limited.
+    pub fn set_max_producer_ids(&self, limit: u64) {
+        self.house.shared.max_producer_ids.store(limit, Ordering::Relaxed);
     }
 
     /// Sets the cleaner's options, in force from its next pass on.

@@ -48,6 +48,10 @@ pub struct LogStats {
     pub memory_bytes: u64,
     /// Checkpoints made.
     pub checkpoints: u64,
+    /// Producer ids, each counted once for every partition that remembers it.
+    pub producer_ids: u64,
+    /// Batches that were rejected because of the limit on producer ids.
+    pub producer_id_rejections: u64,
     /// Partitions.
     pub partitions: u64,
     /// Partitions that can't be compacted, and are tried again after a while.

@@ -79,6 +79,7 @@ impl PartitionLog {
         if header.attributes.is_transactional() || state.producers.transactions.is_any_open() {
             state.producers.check_transaction(&header, guard)?;
         }
+        self.check_producer_limit(&state, &header)?;
         // A follower takes what its leader has, whatever the limit is by now.
         let (size, limit) = (batch.len() as u64, state.options.segment_bytes);
         if size > limit {
@@ -243,6 +244,8 @@ impl PartitionLog {
         if header.attributes.is_transactional() || header.attributes.is_control() {
             state.note_marker(header, bytes, now_ms);
             self.publish_unstable(state);
+        } else if header.has_producer_id() {
+            self.count_producers(state);
         }
         self.log_end.store(state.end, Ordering::Release);
         self.size.fetch_add(size, Ordering::Relaxed);

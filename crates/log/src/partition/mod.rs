@@ -5,6 +5,7 @@ mod append;
 mod compact;
 mod damage;
 pub(crate) mod epochs;
+mod producer_ids;
 mod read;
 mod rebuild;
 mod record;
@@ -284,6 +285,7 @@ impl PartitionLog {
         // Where the storage takes no writes the next checkpoint says it.
         let _ = self.queue(&mut state, &Item::Delete);
         state.deleted = true;
+        self.count_producers(&mut state);
         let memory: u64 = state.tail.iter().map(|b| b.memory()).sum();
         let unspilled: u64 = state.tail.iter().skip(state.spilled).map(|b| b.memory()).sum();
         state.tail = Default::default();

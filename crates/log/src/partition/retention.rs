@@ -20,6 +20,7 @@ impl PartitionLog {
                 return Ok(false);
             }
             forget_producers(&mut state.producers, now_ms, self.shared.options.producer_id_expiration_ms);
+            self.count_producers(&mut state);
             let is_emptied = state.is_emptied(self.log_start_offset());
             (state.options.clone(), state.stored.sealed_bytes, state.stored.position, is_emptied)
         };

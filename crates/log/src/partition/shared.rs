@@ -47,6 +47,8 @@ pub(crate) struct LogShared {
     pub(crate) options: LogOptions,
     pub(crate) queue: Queue<PartitionLog>,
     pub(crate) counters: LogCounters,
+    /// See [`LogManager::set_max_producer_ids`](crate::LogManager::set_max_producer_ids).
+    pub(crate) max_producer_ids: AtomicU64,
     pub(crate) requests: KeeperRequests,
     pub(super) files: FileCache,
     /// Held while a piece of a segment is flushed on the way to a checkpoint, so that the disk has one of
@@ -68,6 +70,7 @@ impl LogShared {
         Self {
             queue,
             counters: LogCounters::default(),
+            max_producer_ids: AtomicU64::new(u64::MAX),
             requests: KeeperRequests::default(),
             files: FileCache::new(options.max_open_files),
             settling: Mutex::default(),

@@ -114,6 +114,8 @@ pub(crate) struct LogState {
     pub(crate) end: i64,
     pub(crate) active: Active,
     pub(crate) producers: Producers,
+    /// This partition's share of the node's count of producer ids.
+    pub(crate) counted_producers: u64,
     /// Since when this node leads the partition, if another one may have done so before, and from which
     /// offset on; in milliseconds of the wall clock.
     pub(crate) led_since: Option<(i64, i64)>,
@@ -180,6 +182,7 @@ impl LogState {
             end: start,
             active: Active { segment: start, position: 0, created_ms: 0 },
             producers: Producers::default(),
+            counted_producers: 0,
             led_since: None,
             epochs: Epochs::default(),
             mark: QueueMark::default(),

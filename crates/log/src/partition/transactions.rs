@@ -117,9 +117,10 @@ impl PartitionLog {
         self.publish_unstable(&mut self.lock());
     }
 
-    /// Brings what readers are told of transactions in line with the state. To be called before what was
-    /// appended can be read.
+    /// Brings what readers are told of transactions in line with the state, and the count of producer ids. To
+    /// be called before what was appended can be read.
     pub(crate) fn publish_unstable(&self, state: &mut LogState) {
+        self.count_producers(state);
         let stored = state.stored.end;
         let unstable = state.producers.transactions.settle(self.high_watermark(), stored);
         let first =

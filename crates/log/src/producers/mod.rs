@@ -254,6 +254,15 @@ impl Refused {
 }
 
 impl Producers {
+    /// The number of producer ids.
+    pub(crate) fn len(&self) -> usize {
+        self.by_id.len()
+    }
+
+    pub(crate) fn contains(&self, producer_id: i64) -> bool {
+        self.by_id.contains(producer_id)
+    }
+
     /// Frees memory that producers only need while they write.
     pub(crate) fn pack(&mut self) {
         self.by_id.pack();

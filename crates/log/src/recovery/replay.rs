@@ -295,6 +295,7 @@ impl<'a> Replay<'a> {
             }
             Kind::Delete => {
                 partition.lock().deleted = true;
+                partition.count_producers(&mut partition.lock());
                 self.partitions.remove(&key);
                 self.house.partitions.note_deleted(key);
             }

@@ -19,6 +19,7 @@ mod known_faults;
 mod little;
 mod neighbours;
 mod newer;
+mod producer_limit;
 mod quick_cuts;
 mod races;
 mod replica;

@@ -1,0 +1,75 @@
+//! The count of producer ids on a node, and its limit.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use chronik_base::{Clock, ErrorCode};
+use chronik_log::{LogManager, PartitionLog, PartitionOptions};
+use chronik_simulated_disk::{Crash, SimulatedDisk};
+
+use crate::common::*;
+
+const DAY: i64 = 86_400_000;
+
+fn open(disk: &SimulatedDisk) -> (Arc<LogManager>, [Arc<PartitionLog>; 2]) {
+    let (manager, _, _) = open_on(Arc::new(disk.clone()), Path::new("/data"), small_options());
+    let options = topic(PartitionOptions { retention_ms: -1, ..PartitionOptions::default() });
+    let logs = [0, 1].map(|n| manager.create_partition(key(n), options.clone()).unwrap());
+    (manager, logs)
+}
+
+fn produce(log: &Arc<PartitionLog>, producer_id: i64, sequence: i32) -> Result<i64, ErrorCode> {
+    let appended = log.append_leader(idempotent(producer_id, 0, sequence, 1), 0, RealClock.wall_ms());
+    appended.map(|appended| appended.base_offset).map_err(|error| error.error_code())
+}
+
+#[test]
+fn at_the_limit_only_new_producers_are_rejected() {
+    let (manager, [first, second]) = open(&SimulatedDisk::new(1));
+    manager.set_max_producer_ids(3);
+    for (log, producer_id) in [(&first, 1), (&first, 2), (&second, 1)] {
+        produce(log, producer_id, 0).unwrap();
+    }
+    assert_eq!(produce(&first, 3, 0), Err(ErrorCode::PolicyViolation));
+    assert_eq!(produce(&second, 2, 0), Err(ErrorCode::PolicyViolation));
+    assert_eq!((manager.stats().producer_ids, manager.stats().producer_id_rejections), (3, 2));
+
+    assert_eq!(produce(&first, 1, 1), Ok(2));
+    assert_eq!(produce(&first, 2, 0), Ok(1), "a duplicate");
+    first.append_leader(batch(1, 10, 0), 0, 0).unwrap();
+    // Transactions must end, and followers must follow.
+    first.append_marker(8, 1, false, 0, 2, 0, 0).unwrap().unwrap();
+    let mut replicated = idempotent(9, 0, 0, 1).to_vec();
+    replicated[..8].copy_from_slice(&second.log_end_offset().to_be_bytes());
+    second.append_follower(replicated.into()).unwrap();
+    assert_eq!(manager.stats().producer_ids, 5);
+
+    manager.set_max_producer_ids(6);
+    assert_eq!(produce(&first, 3, 0), Ok(5));
+}
+
+#[test]
+fn the_count_follows_restarts_expiry_and_deletion() {
+    let disk = SimulatedDisk::new(1);
+    let (manager, logs) = open(&disk);
+    for producer_id in 0..100 {
+        logs.iter().for_each(|log| assert_eq!(produce(log, producer_id, 0), Ok(producer_id)));
+        if producer_id == 50 {
+            manager.checkpoint().unwrap();
+        }
+    }
+    manager.kick();
+    until("written", || logs.iter().all(|log| log.written_offset() == 100));
+    drop((manager, logs));
+
+    let (manager, [first, second]) = open(&disk.crash(Crash::Kill));
+    assert_eq!(manager.stats().producer_ids, 200);
+    manager.delete_partition(&second.key()).unwrap();
+    assert_eq!(manager.stats().producer_ids, 100);
+    manager.maintain(RealClock.wall_ms() + 2 * DAY);
+    // The last few idle producers stay.
+    assert!(first.producers().len() <= 32);
+    assert_eq!(manager.stats().producer_ids, first.producers().len() as u64);
+    first.reset_to(500).unwrap();
+    assert_eq!(manager.stats().producer_ids, 0);
+}
