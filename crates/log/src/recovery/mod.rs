@@ -56,6 +56,7 @@ pub(crate) fn open(
         }
         opened => opened?,
     };
+    house.storage.note_stored(house.partitions.all().iter().map(|log| log.size()).sum());
     house.journal.check_free_space();
     if let Err(error) = house.storage.claim_reserve().and_then(|()| house.storage.probe(1)) {
         house.journal.refuse_for_space(Some(&error), &format!("creating the reserve failed: {error}"));

@@ -158,6 +158,13 @@ impl NodeStorage {
         self.space.reserve()
     }
 
+    /// A start found logs of so many bytes. They count towards the disk's size, or each restart of a full node would
+    /// lower [`NodeStorage::min_free_bytes`].
+    pub(crate) fn note_stored(&self, bytes: u64) {
+        let (Ok(free) | Err(free)) = self.look();
+        self.space.note_capacity(free.saturating_add(bytes));
+    }
+
     /// Why the disk was last found full, and the details.
     pub(crate) fn shortage(&self) -> (Shortage, String) {
         self.shortage.hold().clone()

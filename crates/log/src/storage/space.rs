@@ -47,6 +47,11 @@ impl Space {
         options.journal_segment_bytes.min(self.most_free.load(Ordering::Relaxed) / 32).max(256 << 10)
     }
 
+    /// Takes note that the logs could use so many bytes if they were empty.
+    pub(crate) fn note_capacity(&self, bytes: u64) {
+        self.most_free.fetch_max(bytes, Ordering::Relaxed);
+    }
+
     fn note(&self, free: u64) {
         self.most_free.fetch_max(free, Ordering::Relaxed);
         self.written_since.store(0, Ordering::Relaxed);

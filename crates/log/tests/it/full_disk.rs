@@ -205,3 +205,15 @@ fn retention_removes_a_last_segment_whose_records_are_deleted() {
         assert_eq!(read_all(&log.partition(&key(0)).unwrap(), 10_000).len(), 1);
     }
 }
+
+#[test]
+fn a_restart_does_not_lower_the_threshold() {
+    let disk = SimulatedDisk::new(3);
+    let manager = open(&disk);
+    let log = manager.create_partition(key(0), forever()).unwrap();
+    (0..24).for_each(|tag| assert!(log.append_leader(batch(1, 1 << 20, tag), 0, 0).is_ok()));
+    manager.close().unwrap();
+    // Less than an eighth of the disk, and more than the smallest threshold.
+    disk.set_capacity(Some(used(&disk) + (2 << 20)));
+    assert_eq!(open(&disk).state(), StorageState::Full);
+}
