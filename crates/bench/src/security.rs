@@ -90,6 +90,11 @@ pub fn translate(settings: &SecuritySettings) -> Result<Vec<(&'static str, Strin
     };
     let mut all = vec![("security.protocol", protocol.to_owned())];
     if let Some(login) = &settings.login {
+        if login.is_delegation_token {
+            bail!(
+                "librdkafka does not support delegation tokens (tokenauth=\"true\"): use a user and a password"
+            );
+        }
         all.push(("sasl.mechanism", login.mechanism.to_string()));
         all.push(("sasl.username", login.user.clone()));
         all.push(("sasl.password", login.password.expose().to_owned()));

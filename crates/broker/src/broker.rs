@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_access::{Operation, Wanted};
-use chronik_auth::{Bearers, Secret};
+use chronik_auth::{Bearers, Mechanism, SaslServer, Secret, Step};
 use chronik_base::{Clock, NodeId, Schemas};
 use chronik_config::{FeaturesUpgrade, NodeConfig, Settings};
 use chronik_log::{DataDir, RecoverySummary};
@@ -18,7 +18,7 @@ use chronik_quorum::{Quorum, QuorumError, RaftTiming, Timing};
 use chronik_status::{ClusterStatus, LagReport, PromoteAnswer, PromoteRequest, Refusal, TopicSummary};
 
 use crate::access::{
-    Access, Administrator, Admitted, ConnectionContext, HttpAsker, Passwords, Proofs, Unwelcome,
+    Access, Administrator, Admitted, ConnectionContext, HttpAsker, Listener, Passwords, Proofs, Unwelcome,
 };
 use crate::administration::Administration;
 use crate::audit::{Audit, Change, HttpChange};
@@ -217,6 +217,24 @@ impl Broker {
     /// Why not.
     pub async fn admit_http(&self, asker: HttpAsker, wanted: Wanted) -> Result<Admitted, Unwelcome> {
         self.parts.access.admit_http(asker, wanted).await
+    }
+
+    /// A listener's `sasl.enabled.mechanisms`, which also apply to HTTP.
+    pub fn http_mechanisms<'a>(&'a self, listener: Option<&'a Listener>) -> &'a [Mechanism] {
+        self.parts.access.sign_in().enabled(listener)
+    }
+
+    /// Checks one message of a SCRAM exchange over HTTP.
+    ///
+    /// # Errors
+    /// The message for the client, after `connection.failed.authentication.delay.ms`.
+    pub async fn scram_step(
+        &self,
+        peer: IpAddr,
+        server: SaslServer,
+        message: Bytes,
+    ) -> Result<(SaslServer, Step), String> {
+        self.parts.access.sign_in().scram_step(peer, server, message).await
     }
 
     /// Waits, for some seconds after the start, until the node knows the user if there is one.

@@ -133,7 +133,7 @@ pub fn run(args: &AclArgs) -> ExitCode {
                 list(args, &args.cluster.connect().await?, principal.as_ref(), resources).await
             }
             Action::Remove { principal, resources } => {
-                remove(args, &args.cluster.connect().await?, principal.as_ref(), resources).await
+                remove(args, &args.cluster.connect_to_change().await?, principal.as_ref(), resources).await
             }
         }
     })
@@ -169,7 +169,7 @@ fn creations(rule: &Rule, permission: Permission) -> anyhow::Result<Vec<Acl>> {
 
 async fn create(args: &AclArgs, rule: &Rule, permission: Permission) -> anyhow::Result<ExitCode> {
     let creations = creations(rule, permission)?;
-    let client = args.cluster.connect().await?;
+    let client = args.cluster.connect_to_change().await?;
     let created = client.create_acls(creations).await?;
     Ok(print(args, created))
 }

@@ -2,81 +2,200 @@
 
 use std::future::Future;
 use std::process::ExitCode;
+use std::sync::OnceLock;
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, anyhow};
 use chronik_base::ErrorCode;
-use chronik_client::{Client, ClientError, Options, Security, SecurityFlags};
+use chronik_client::{Client, ClientError, Login, Options, Security, SecurityFlags, SecuritySettings};
 use clap::Args;
 
 use crate::{output, typed};
 
+/// The brokers that are used if neither a flag nor the client properties name any.
+const DEFAULT_SERVERS: &str = "localhost:9092";
+
+/// The default of `--timeout`.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How long to wait for a connection to one broker before trying the next.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long to wait for each of several nodes over HTTP, unless `--timeout` is given.
+const NODE_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// Which cluster, and in which form to answer.
 #[derive(Args)]
 pub struct ConnectArgs {
-    /// Brokers to begin with
-    #[arg(long, value_name = "HOST:PORT[,...]", default_value = "localhost:9092", global = true)]
-    pub bootstrap_server: String,
-    /// Sign in and use TLS as in this file of client properties, the one that Kafka's tools take
+    /// Brokers to begin with [default: bootstrap.servers of --command-config, else localhost:9092]
+    #[arg(long, value_name = "HOST:PORT[,...]", global = true)]
+    bootstrap_server: Option<String>,
+    /// A file of client properties, as Kafka's tools take it: brokers, authentication, TLS. Flags override it
     #[arg(long, value_name = "FILE", env = chronik_config::COMMAND_CONFIG_VARIABLE, global = true)]
-    pub command_config: Option<String>,
-    /// Sign in as this user (SCRAM-SHA-512)
+    command_config: Option<String>,
+    /// Authenticate as this user, with the sasl.mechanism of --command-config or else SCRAM-SHA-512
     #[arg(long, value_name = "NAME", requires = "user_password_file", global = true)]
-    pub user: Option<String>,
+    user: Option<String>,
     /// The file with the user's password, in its first line
     #[arg(long, value_name = "FILE", requires = "user", global = true)]
-    pub user_password_file: Option<String>,
+    user_password_file: Option<String>,
     /// Use TLS, and trust the nodes that this certificate vouches for
     #[arg(long, value_name = "FILE", global = true)]
-    pub ca: Option<String>,
+    ca: Option<String>,
     /// Print JSON
     #[arg(long, global = true)]
     pub json: bool,
-    /// How long to wait for an answer: seconds, or a length of time such as 500ms or 2m
-    #[arg(long, value_name = "SECONDS", default_value = "30", value_parser = typed::wait, global = true)]
-    pub timeout: Duration,
+    /// How long to wait for an answer: seconds, or a length of time such as 500ms or 2m [default: 30]
+    #[arg(long, value_name = "SECONDS", value_parser = typed::wait, global = true)]
+    timeout: Option<Duration>,
+    /// The file is read once: it may be a pipe, and its warnings must not repeat.
+    #[arg(skip)]
+    settings: OnceLock<Result<ClientSettings, String>>,
+}
+
+/// The flags, combined with the client properties.
+pub struct ClientSettings {
+    servers: Vec<String>,
+    /// Where `servers` come from.
+    origin: String,
+    client_id: Option<String>,
+    timeout: Duration,
+    connect_timeout: Duration,
+    /// SASL and TLS.
+    pub security: SecuritySettings,
+    /// The credentials for an external schema registry, or why they are invalid.
+    pub registry_login: Result<Option<Login>, String>,
+    /// `schema.registry.url`.
+    pub registry_url: Option<String>,
+    /// `acks`.
+    pub acks: Option<String>,
+    /// `compression.type`.
+    pub compression: Option<String>,
+    /// `isolation.level`.
+    pub isolation_level: Option<String>,
 }
 
 impl ConnectArgs {
-    /// Connects.
-    pub async fn connect(&self) -> anyhow::Result<Client> {
-        let security = self.security()?;
-        let request_timeout = self.timeout;
-        let connect_timeout = request_timeout.min(Duration::from_secs(5));
-        let bootstrap = self.bootstrap_server.clone();
-        let options = Options { bootstrap, connect_timeout, request_timeout, security, ..Options::default() };
-        Ok(Client::connect(options).await?)
+    /// The effective settings. The first call warns about each property that has no effect.
+    pub fn settings(&self) -> anyhow::Result<&ClientSettings> {
+        let settings =
+            self.settings.get_or_init(|| self.read_settings().map_err(|error| format!("{error:#}")));
+        settings.as_ref().map_err(|error| anyhow!("{error}"))
     }
 
-    /// How to prove who asks, and to know who answers.
-    pub fn security(&self) -> anyhow::Result<Security> {
-        Ok(self.security_flags().settings()?.load()?)
-    }
-
-    /// The same as it was given.
-    pub fn security_flags(&self) -> SecurityFlags<'_> {
-        SecurityFlags {
+    fn read_settings(&self) -> anyhow::Result<ClientSettings> {
+        let flags = SecurityFlags {
             command_config: self.command_config.as_deref(),
             user: self.user.as_deref(),
             user_password_file: self.user_password_file.as_deref(),
             ca: self.ca.as_deref(),
+        };
+        let path = flags.command_config.unwrap_or_default();
+        let properties = flags.properties()?;
+        let (servers, origin) = match (self.bootstrap_server.as_deref(), properties.bootstrap_servers()) {
+            (Some(servers), _) => (servers, "--bootstrap-server".to_owned()),
+            (None, Ok(Some(servers))) => (servers, format!("bootstrap.servers in {path}")),
+            (None, Ok(None)) => (DEFAULT_SERVERS, "the default".to_owned()),
+            (None, Err(reason)) => return Err(flags.invalid(reason).into()),
+        };
+        let text = |name: &str| properties.get(name).map(str::to_owned);
+        let millis = |name: &str| {
+            let parse = |value: &str| {
+                typed::positive::<u32>(value)
+                    .map_err(|problem| anyhow!("{path}: {name} = {value}: {problem}"))
+            };
+            properties
+                .get(name)
+                .map(|value| parse(value).map(|ms| Duration::from_millis(ms.into())))
+                .transpose()
+        };
+        // One timeout covers both a request and its retries.
+        let from_file = millis("default.api.timeout.ms")?.max(millis("request.timeout.ms")?);
+        let timeout = self.timeout.or(from_file).unwrap_or(DEFAULT_TIMEOUT);
+        let settings = ClientSettings {
+            servers: match chronik_base::parse_servers(servers) {
+                Err(error) if self.bootstrap_server.is_none() => anyhow::bail!("{origin}: {error}"),
+                servers => servers?,
+            },
+            origin,
+            client_id: text("client.id"),
+            timeout,
+            connect_timeout: timeout
+                .min(millis("socket.connection.setup.timeout.ms")?.unwrap_or(CONNECT_TIMEOUT)),
+            security: flags.settings_with(&properties)?,
+            registry_login: properties.registry_login().map_err(|reason| flags.invalid(reason).to_string()),
+            registry_url: text("schema.registry.url"),
+            acks: text("acks"),
+            compression: text("compression.type"),
+            isolation_level: text("isolation.level"),
+        };
+        for name in properties.unused() {
+            let reason = match name.split_once('.') {
+                Some(("sasl", _)) if settings.security.login.is_none() => {
+                    "security.protocol does not enable SASL"
+                }
+                Some(("ssl", _)) if settings.security.tls.is_none() => {
+                    "security.protocol does not enable TLS"
+                }
+                _ => "chronik does not use it",
+            };
+            output::warning(&format!("{path}: ignoring the property {name}: {reason}"));
         }
+        Ok(settings)
+    }
+
+    /// Connects.
+    pub async fn connect(&self) -> anyhow::Result<Client> {
+        let settings = self.settings()?;
+        let options = Options {
+            bootstrap: settings.servers.join(","),
+            client_id: settings.client_id.clone().unwrap_or_else(|| Options::default().client_id),
+            connect_timeout: settings.connect_timeout,
+            request_timeout: settings.timeout,
+            security: self.security()?,
+        };
+        Ok(Client::connect(options).await?)
+    }
+
+    /// Connects for a command that deletes or overwrites something, and names the cluster first.
+    pub async fn connect_to_change(&self) -> anyhow::Result<Client> {
+        let client = self.connect().await?;
+        self.name_cluster(client.metadata(Some(&[]), false).await?.cluster_id.as_deref())?;
+        Ok(client)
+    }
+
+    /// Prints which cluster is about to be changed, and why that one. Standard output stays as scripts expect it.
+    pub fn name_cluster(&self, id: Option<&str>) -> anyhow::Result<()> {
+        let ClientSettings { servers, origin, .. } = self.settings()?;
+        let id = id.map(|id| format!(" {id}")).unwrap_or_default();
+        output::note(&format!("cluster{id} at {} ({origin})", servers.join(",")));
+        Ok(())
+    }
+
+    /// How to prove who asks, and to know who answers.
+    pub fn security(&self) -> anyhow::Result<Security> {
+        Ok(self.settings()?.security.load()?)
     }
 
     /// The servers to begin with.
-    pub fn servers(&self) -> Result<Vec<String>, ClientError> {
-        Ok(chronik_base::parse_servers(&self.bootstrap_server)?)
+    pub fn servers(&self) -> anyhow::Result<Vec<String>> {
+        Ok(self.settings()?.servers.clone())
+    }
+
+    /// How long to wait for a response. Invalid settings are reported when connecting.
+    pub fn timeout(&self) -> Duration {
+        self.settings().map_or(DEFAULT_TIMEOUT, |settings| settings.timeout)
     }
 
     /// How long to wait for one of several nodes to answer over HTTP. One that doesn't must not delay the
     /// others.
     pub fn http_limit(&self) -> Duration {
-        self.timeout.min(Duration::from_secs(3))
+        self.timeout.unwrap_or_else(|| self.timeout().min(NODE_TIMEOUT))
     }
 
     /// The timeout as requests carry it.
     pub fn timeout_ms(&self) -> i32 {
-        i32::try_from(self.timeout.as_millis()).unwrap_or(i32::MAX)
+        i32::try_from(self.timeout().as_millis()).unwrap_or(i32::MAX)
     }
 }
 
@@ -129,4 +248,49 @@ impl Refusals {
 /// The name of an error code, or its number.
 pub fn error_name(code: i16) -> String {
     ErrorCode::from_code(code).map_or_else(|| format!("error {code}"), |error| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Command {
+        #[command(flatten)]
+        cluster: ConnectArgs,
+    }
+
+    /// Resolves the settings without connecting.
+    fn resolved(properties: &str, flags: &[&str]) -> ConnectArgs {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, properties).unwrap();
+        let command = ["chronik", "--command-config", file.path().to_str().unwrap()];
+        let args = Command::parse_from([&command, flags].concat()).cluster;
+        let _ = args.settings();
+        args
+    }
+
+    #[test]
+    fn a_flag_overrides_the_file_and_the_file_overrides_the_default() {
+        let properties = "bootstrap.servers=a:1, b:2\nrequest.timeout.ms=7000\nclient.id=ops";
+        let from_file = resolved(properties, &[]);
+        assert_eq!(from_file.servers().unwrap(), ["a:1", "b:2"]);
+        assert_eq!((from_file.timeout().as_secs(), from_file.http_limit().as_secs()), (7, 3));
+        assert_eq!(from_file.settings().unwrap().client_id.as_deref(), Some("ops"));
+        let from_flags = resolved(properties, &["--bootstrap-server", "localhost:9092", "--timeout", "9"]);
+        assert_eq!(from_flags.servers().unwrap(), ["localhost:9092"]);
+        assert_eq!((from_flags.timeout().as_secs(), from_flags.http_limit().as_secs()), (9, 9));
+        assert_eq!(resolved("", &[]).servers().unwrap(), ["localhost:9092"]);
+    }
+
+    #[test]
+    fn a_file_with_unusable_brokers_never_falls_back_to_the_default() {
+        for properties in ["bootstrap.server=a:1", "bootstrap.servers=", "bootstrap.servers=a:port"] {
+            let error = resolved(properties, &[]).servers().unwrap_err().to_string();
+            assert!(error.contains("bootstrap.servers"), "{error}");
+            assert_eq!(resolved(properties, &["--bootstrap-server", "c:3"]).servers().unwrap(), ["c:3"]);
+        }
+    }
 }

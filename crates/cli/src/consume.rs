@@ -13,7 +13,7 @@ use clap::Args;
 use crate::connect::{self, ConnectArgs};
 use crate::schema::{Meaning, SchemaReader, record_part, registry_url};
 use crate::typed::{self, Separator};
-use crate::{names, timestamp};
+use crate::{names, output, timestamp};
 
 const EXAMPLES: &str = "\
 Prints what is there and ends; with --follow it goes on until it is interrupted. It does not join a group and
@@ -81,6 +81,31 @@ impl ConsumeArgs {
     fn has_keys(&self) -> bool {
         self.cluster.json || self.keys || self.key_separator.is_some()
     }
+
+    /// Whether only committed records are read: unless `--uncommitted` or `isolation.level` says otherwise.
+    fn is_read_committed(&self) -> anyhow::Result<bool> {
+        match self.cluster.settings()?.isolation_level.as_deref() {
+            _ if self.uncommitted => Ok(false),
+            None | Some("read_committed") => Ok(true),
+            Some("read_uncommitted") => Ok(false),
+            Some(other) => {
+                anyhow::bail!(
+                    "isolation.level = {other} in --command-config: use read_committed or read_uncommitted"
+                )
+            }
+        }
+    }
+
+    fn warn_about_ignored_flags(&self) {
+        if self.cluster.json && self.key_separator.is_some() {
+            output::warning("ignoring --key-separator: with --json, the key is a field of its own");
+        }
+        if self.schema == [RecordPart::Key] && !self.has_keys() {
+            output::warning(
+                "ignoring --schema=key: keys are printed only with --keys, --key-separator or --json",
+            );
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -107,6 +132,7 @@ fn parse_from(text: &str) -> Result<From, String> {
 /// Runs the command.
 pub fn run(args: &ConsumeArgs) -> ExitCode {
     connect::run(async {
+        args.warn_about_ignored_flags();
         let client = args.cluster.connect().await?;
         consume(args, &client).await?;
         Ok(ExitCode::SUCCESS)
@@ -126,7 +152,7 @@ async fn consume(args: &ConsumeArgs, client: &Client) -> anyhow::Result<()> {
         partitions = vec![wanted];
     }
     let positions = starts(args, client, &partitions).await?;
-    let options = ReadOptions { read_committed: !args.uncommitted, ..ReadOptions::default() };
+    let options = ReadOptions { read_committed: args.is_read_committed()?, ..ReadOptions::default() };
     let mut left = args.max.unwrap_or(u64::MAX);
     let mut reader = client.read(&args.topic, positions, options);
     let mut schemas = match args.schema.as_slice() {
@@ -143,7 +169,7 @@ async fn consume(args: &ConsumeArgs, client: &Client) -> anyhow::Result<()> {
         });
         let count = match read.await {
             // A node that restarts is soon back, or replaced. What was shown is not read again.
-            Err(error) if is_cut_off(&error) && answered_at.elapsed() < args.cluster.timeout => {
+            Err(error) if is_cut_off(&error) && answered_at.elapsed() < args.cluster.timeout() => {
                 tokio::time::sleep(PAUSE).await;
                 continue;
             }

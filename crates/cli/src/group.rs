@@ -59,7 +59,10 @@ enum Action {
 /// Runs the command.
 pub fn run(args: &GroupArgs) -> ExitCode {
     connect::run(async {
-        let client = args.cluster.connect().await?;
+        let client = match args.action {
+            Action::List { .. } | Action::Describe { .. } => args.cluster.connect().await?,
+            _ => args.cluster.connect_to_change().await?,
+        };
         match &args.action {
             Action::List { state } => list(args, &client, state).await,
             Action::Describe { groups } => group_describe::run(args.cluster.json, &client, groups).await,

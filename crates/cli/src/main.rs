@@ -10,6 +10,7 @@ mod elect;
 mod group;
 mod group_describe;
 mod group_reset;
+mod home;
 mod input;
 mod log;
 mod moving;
@@ -158,6 +159,22 @@ mod tests {
         assert!(parse("chronik cluster rebalance --dry-run").is_ok());
         let error = parse("chronik cluster rebalance --leaders-only --dry-run").unwrap_err().to_string();
         assert!(error.contains("cannot be used with"), "{error}");
+    }
+
+    #[test]
+    fn flags_that_would_have_no_effect_are_rejected() {
+        for command in [
+            "topic reassign t --replicas 0=1 --replication-factor 3",
+            "topic reassign --plan p.json --replication-factor 3",
+            "topic reassign t --cancel --replication-factor 3",
+            "produce t --value-schema-id 1 --value-schema-type avro",
+            "produce t --value-schema-id 1 --value-schema-reference r",
+            "produce t --key k --key-schema-id 1 --key-schema-type avro",
+            "produce t --key k --key-schema-id 1 --key-schema-reference r",
+        ] {
+            let parsed = super::command().try_get_matches_from(format!("chronik {command}").split(' '));
+            assert!(parsed.is_err(), "{command}");
+        }
     }
 
     #[test]

@@ -18,6 +18,11 @@ pub fn warning(text: &str) {
     let _ = writeln!(io::stderr().lock(), "warning: {text}");
 }
 
+/// Prints context for the reader on standard error.
+pub fn note(text: &str) {
+    let _ = writeln!(io::stderr().lock(), "{text}");
+}
+
 /// Prints a line. A closed pipe is not an error.
 pub fn line(text: &str) {
     let outcome = writeln!(io::stdout().lock(), "{text}");

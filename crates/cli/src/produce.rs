@@ -23,6 +23,7 @@ use batches::Batches;
 const EXAMPLES: &str = "\
 Each line of standard input is a record's value, without its line end. Files of Windows are taken as what they say:
 \\r\\n ends a line, a byte-order mark is none of its text, UTF-16 is sent as UTF-8; --raw sends the bytes as they are.
+With a value schema, blank lines are skipped.
 
 Examples:
   echo hello | chronik produce greetings
@@ -72,13 +73,32 @@ pub struct ProduceArgs {
     raw: bool,
     #[command(flatten)]
     schema: SchemaArgs,
-    /// none, gzip, snappy, lz4 or zstd
-    #[arg(long, default_value = "none", value_name = "CODEC")]
-    compression: Compression,
+    /// none, gzip, snappy, lz4 or zstd [default: compression.type of --command-config, else none]
+    #[arg(long, value_name = "CODEC")]
+    compression: Option<Compression>,
     /// Who must have a record before it counts as sent: all (in-sync replicas; also -1), 1 (the leader), or 0
-    /// (nobody)
-    #[arg(long, default_value = "all", value_parser = ["all", "-1", "1", "0"])]
-    acks: String,
+    /// (nobody) [default: acks of --command-config, else all]
+    #[arg(long, value_parser = ["all", "-1", "1", "0"])]
+    acks: Option<String>,
+}
+
+impl ProduceArgs {
+    fn acks(&self) -> anyhow::Result<i16> {
+        match self.acks.as_deref().or(self.cluster.settings()?.acks.as_deref()) {
+            None | Some("all" | "-1") => Ok(-1),
+            Some("1") => Ok(1),
+            Some("0") => Ok(0),
+            Some(other) => bail!("acks = {other} in --command-config: use all, 1 or 0"),
+        }
+    }
+
+    fn compression(&self) -> anyhow::Result<Compression> {
+        match (self.compression, &self.cluster.settings()?.compression) {
+            (Some(compression), _) => Ok(compression),
+            (None, Some(name)) => name.parse().context("compression.type in --command-config"),
+            (None, None) => Ok(Compression::None),
+        }
+    }
 }
 
 #[derive(Serialize)]
@@ -117,7 +137,7 @@ async fn produce(args: &ProduceArgs, client: &Client, sent: &mut Sent) -> anyhow
         bail!("topic {} has no partition {partition}: it has 0 to {last}", args.topic);
     }
     let schemas = args.schema.writer(&args.cluster, &args.topic).await?;
-    let mut batches = Batches::new(args, client, partitions).await;
+    let mut batches = Batches::new(args, client, partitions).await?;
     let mut lines = read_lines(args.raw)?;
     let (mut without_key, mut is_told) = (0, args.raw);
     while let Some(portion) = lines.recv().await {
@@ -129,6 +149,12 @@ async fn produce(args: &ProduceArgs, client: &Client, sent: &mut Sent) -> anyhow
             }
         };
         for line in portion {
+            // A blank line in JSON Lines is not a record, unless it stands for a tombstone.
+            let is_blank =
+                line.bytes.trim_ascii().is_empty() && !(args.null_when_empty && line.bytes.is_empty());
+            if is_blank && schemas.has_value_schema() {
+                continue;
+            }
             if !is_told && std::str::from_utf8(&line.bytes).is_err() {
                 is_told = true;
                 output::warning(&format!(

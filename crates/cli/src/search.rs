@@ -92,12 +92,14 @@ enum Order {
 /// Runs the command.
 pub fn run(args: &SearchArgs) -> ExitCode {
     connect::run(async {
+        let mut problems = BTreeSet::new();
         if args.follow {
-            follow(args).await?
+            follow(args, &mut problems).await?
         } else {
-            search(args).await?
+            search(args, &mut problems).await?
         }
-        Ok(ExitCode::SUCCESS)
+        // Each problem was printed as an error, and means that the results may be incomplete.
+        Ok(if problems.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
     })
 }
 
@@ -157,7 +159,7 @@ async fn ask(args: &SearchArgs, request: &Map<String, Value>) -> anyhow::Result<
     let security = args.cluster.security()?;
     let mut problem = None;
     for server in args.cluster.servers()? {
-        match post_json::<Answer>(&security, &server, &path, request, args.cluster.timeout).await {
+        match post_json::<Answer>(&security, &server, &path, request, args.cluster.timeout()).await {
             Ok(answer) => return Ok(answer),
             Err(HttpError::NotFound { .. }) => {
                 // A name that is nearly right is the likeliest reason.
@@ -166,7 +168,9 @@ async fn ask(args: &SearchArgs, request: &Map<String, Value>) -> anyhow::Result<
                 }
                 bail!("there is no search for topic {} at {server}: is it a node of Chronik?", args.topic)
             }
-            Err(error @ HttpError::Refused { .. }) => return Err(error.into()),
+            Err(error @ (HttpError::Refused { .. } | HttpError::Authentication { .. })) => {
+                return Err(error.into());
+            }
             Err(error) => problem = Some(error),
         }
     }
@@ -185,7 +189,7 @@ async fn ask_on(
 ) -> anyhow::Result<Answer> {
     loop {
         let answer = ask(args, request).await;
-        let has_time = answered_at.is_some_and(|at| at.elapsed() < args.cluster.timeout);
+        let has_time = answered_at.is_some_and(|at| at.elapsed() < args.cluster.timeout());
         if has_time && answer.as_ref().is_err_and(is_cut_off) {
             tokio::time::sleep(FOLLOW_EVERY).await;
             continue;
@@ -204,7 +208,7 @@ fn is_cut_off(error: &anyhow::Error) -> bool {
     )
 }
 
-async fn search(args: &SearchArgs) -> anyhow::Result<()> {
+async fn search(args: &SearchArgs, told: &mut BTreeSet<String>) -> anyhow::Result<()> {
     let mut request = request(args);
     let sort = match args.sort {
         Order::Newest => "newest",
@@ -219,11 +223,11 @@ async fn search(args: &SearchArgs) -> anyhow::Result<()> {
         request.insert("terms".to_owned(), json!(args.terms));
     }
     let mut left = args.max.unwrap_or(20);
-    let (mut is_first, mut told) = (true, BTreeSet::new());
+    let mut is_first = true;
     loop {
         request.insert("limit".to_owned(), json!(left.min(PAGE)));
         let answer = ask(args, &request).await?;
-        tell_problems(&answer, &mut told);
+        tell_problems(&answer, told);
         let shown = show(args, &answer)?;
         if is_first {
             show_counts(args, &answer);
@@ -243,16 +247,16 @@ async fn search(args: &SearchArgs) -> anyhow::Result<()> {
 }
 
 /// Each partition is asked from where it ended before, up to where its index is.
-async fn follow(args: &SearchArgs) -> anyhow::Result<()> {
+async fn follow(args: &SearchArgs, told: &mut BTreeSet<String>) -> anyhow::Result<()> {
     let mut left = args.max.unwrap_or(u64::MAX);
     let mut positions: BTreeMap<u64, i64> = BTreeMap::new();
-    let (mut told, mut answered_at) = (BTreeSet::new(), None);
+    let mut answered_at = None;
     while left > 0 {
         let mut look = request(args);
         look.insert("limit".to_owned(), json!(0));
         look.insert("q".to_owned(), json!(""));
         let answer = ask_on(args, &look, &mut answered_at).await?;
-        tell_problems(&answer, &mut told);
+        tell_problems(&answer, told);
         let mut came = false;
         for index in answer.rest.get("index").and_then(Value::as_array).into_iter().flatten() {
             let number = |name: &str| index.get(name).and_then(Value::as_i64).unwrap_or(0);
@@ -270,7 +274,7 @@ async fn follow(args: &SearchArgs) -> anyhow::Result<()> {
             let is_searched = loop {
                 one.insert("limit".to_owned(), json!(left.min(PAGE)));
                 let answer = ask_on(args, &one, &mut answered_at).await?;
-                tell_problems(&answer, &mut told);
+                tell_problems(&answer, told);
                 let Some(shown) = show(args, &answer)? else { return Ok(()) };
                 left = left.saturating_sub(shown);
                 match answer.rest.get("next") {

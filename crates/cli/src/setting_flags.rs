@@ -5,7 +5,7 @@ use chronik_config::{
 };
 use clap::{Arg, ArgMatches, Command};
 
-use crate::{SettingArgs, input};
+use crate::{SettingArgs, home, input};
 
 /// Adds a flag for each setting that has an effect. `-h` shows those of the node itself, `--help` all.
 pub fn add(mut command: Command) -> Command {
@@ -109,5 +109,7 @@ pub fn load(mode: Option<Mode>, args: &SettingArgs, matches: &ArgMatches) -> Res
         }
         None => None,
     };
-    Ok(Settings::load(&Sources { mode, flags, environment, file })?)
+    let mut settings = Settings::load(&Sources { mode, flags, environment, file })?;
+    settings.rewrite_paths(home::expand)?;
+    Ok(settings)
 }

@@ -1,13 +1,13 @@
 //! `chronik tls`: certificates for trying things out.
 
-use std::path::PathBuf;
+use std::path::Path;
 use std::process::ExitCode;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use chronik_auth::make_dev_certificates;
 use clap::{Args, Subcommand};
 
-use crate::output;
+use crate::{home, output};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -27,8 +27,8 @@ enum Action {
     /// Make an authority, and certificates for nodes and for a client, valid for a year
     Dev {
         /// The folder to write them to
-        #[arg(long, value_name = "DIR")]
-        out: PathBuf,
+        #[arg(long, value_name = "DIR", value_parser = home::expand)]
+        out: String,
         /// A host name or address by which nodes are reached; this machine alone if none is given
         #[arg(long = "name", value_name = "HOST")]
         names: Vec<String>,
@@ -39,7 +39,7 @@ enum Action {
 pub fn run(args: &TlsArgs) -> ExitCode {
     let Action::Dev { out, names } = &args.action;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
-    match make_dev_certificates(out, names, i64::try_from(now).unwrap_or(i64::MAX)) {
+    match make_dev_certificates(Path::new(out), names, i64::try_from(now).unwrap_or(i64::MAX)) {
         Ok(files) => {
             let [ca, node, key] = [&files.authority, &files.node, &files.node_key].map(|path| path.display());
             output::line(&format!("made {ca}, {node} and {key}, and the same for a client"));

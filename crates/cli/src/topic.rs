@@ -119,7 +119,12 @@ struct Alter {
 /// Runs the command.
 pub fn run(args: &TopicArgs) -> ExitCode {
     connect::run(async {
-        let client = args.cluster.connect().await?;
+        let client = match args.action {
+            Action::Create(_) | Action::List { .. } | Action::Describe { .. } => {
+                args.cluster.connect().await?
+            }
+            _ => args.cluster.connect_to_change().await?,
+        };
         match &args.action {
             Action::Create(create) => self::create(args, &client, create).await,
             Action::List { internal } => list(args, &client, *internal).await,

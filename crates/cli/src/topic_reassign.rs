@@ -41,6 +41,7 @@ pub struct ReassignArgs {
     to_nodes: Vec<NodeId>,
     /// Give every partition that many replicas
     #[arg(long, value_name = "N", value_parser = typed::positive::<u16>, requires = "to_nodes")]
+    #[arg(conflicts_with_all = ["replicas", "plan", "cancel"])]
     replication_factor: Option<u16>,
     /// Stop what is moving: partitions stay where they were
     #[arg(long, conflicts_with_all = ["replicas", "to_nodes", "plan"])]
@@ -164,8 +165,13 @@ async fn cancel(connect: &ConnectArgs, client: &Client, args: &ReassignArgs) -> 
             return Ok(refusals.exit_code());
         }
     }
-    if !connect.json {
+    if connect.json {
+        output::json(&serde_json::json!({ "stopped": targets.len() }));
+    } else {
         output::line(&format!("{} stopped", chronik_status::count(targets.len() as u64, "move", "moves")));
+    }
+    if args.watch {
+        return moving::watch(connect, client, Some(targets)).await;
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -57,7 +57,10 @@ enum Action {
 /// Runs the command.
 pub fn run(args: &TransactionArgs) -> ExitCode {
     connect::run(async {
-        let client = args.cluster.connect().await?;
+        let client = match args.action {
+            Action::List { .. } | Action::Describe { .. } => args.cluster.connect().await?,
+            Action::Abort { .. } => args.cluster.connect_to_change().await?,
+        };
         match &args.action {
             Action::List { open, longer_than } => list(args, &client, *open, *longer_than).await,
             Action::Describe { ids } => describe(args, &client, ids).await,

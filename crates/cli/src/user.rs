@@ -59,10 +59,10 @@ pub fn run(args: &UserArgs) -> ExitCode {
                     Some(path) => read_secret(path)?,
                     None => ask(name)?,
                 };
-                create(args, &args.cluster.connect().await?, name, &password).await
+                create(args, &args.cluster.connect_to_change().await?, name, &password).await
             }
             Action::List => list(args, &args.cluster.connect().await?).await,
-            Action::Delete { names } => delete(args, &args.cluster.connect().await?, names).await,
+            Action::Delete { names } => delete(args, &args.cluster.connect_to_change().await?, names).await,
         }
     })
 }

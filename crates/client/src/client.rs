@@ -11,7 +11,7 @@ use chronik_protocol::{Request, Str};
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::{Instant, sleep};
 
-use crate::connection::Connection;
+use crate::connection::{Connection, OpenError};
 use crate::{ClientError, Security, Unreachable};
 
 /// What FindCoordinator looks for.
@@ -163,7 +163,8 @@ impl Client {
     /// Connects to the first bootstrap server that answers.
     ///
     /// # Errors
-    /// [`ClientError::BadAddress`]; [`ClientError::NoBootstrap`] with the reason for each server.
+    /// [`ClientError::BadAddress`]; [`ClientError::Authentication`] if no server accepts the connection and one
+    /// rejects it; otherwise [`ClientError::NoBootstrap`] with the reason for each server.
     pub async fn connect(options: Options) -> Result<Self, ClientError> {
         let bootstrap = chronik_base::parse_servers(&options.bootstrap)?;
         let client = Self::new(options, bootstrap, None);
@@ -293,7 +294,7 @@ impl Client {
     }
 
     /// The connection to `address`. Opens one if there is none that can be used.
-    async fn open(&self, address: &str) -> Result<Arc<AsyncMutex<Connection>>, String> {
+    async fn open(&self, address: &str) -> Result<Arc<AsyncMutex<Connection>>, OpenError> {
         let mut connections = self.shared.connections.lock().await;
         if let Some(connection) = connections.get(address) {
             // A locked connection is in use, so it works.
@@ -312,16 +313,19 @@ impl Client {
         if let Some(connection) = self.open_within(None).await {
             return connection.map_err(|reason| none(vec![("this node".to_owned(), reason)]));
         }
-        let mut tried = Vec::new();
+        let (mut tried, mut rejected) = (Vec::new(), None);
         let brokers: Vec<String> = self.known(|known| known.brokers.values().cloned().collect());
         for address in self.shared.bootstrap.iter().chain(&brokers) {
             match self.open(address).await {
                 Ok(connection) => return Ok(connection),
-                Err(reason) => tried.push((address.clone(), reason)),
+                Err(OpenError::Unreachable(reason)) => tried.push((address.clone(), reason)),
+                Err(OpenError::Rejected(reason)) => {
+                    rejected.get_or_insert(ClientError::Authentication { address: address.clone(), reason });
+                }
             }
         }
         tried.dedup();
-        Err(none(tried))
+        Err(rejected.unwrap_or_else(|| none(tried)))
     }
 
     /// Asks whichever broker answers. One may have ended the connection since its last answer: because nobody
@@ -367,7 +371,10 @@ impl Client {
                 known: self.known(|known| known.brokers.keys().copied().collect()),
             });
         };
-        self.open(&address).await.map_err(|reason| unreachable(address.clone(), reason))
+        self.open(&address).await.map_err(|error| match error {
+            OpenError::Unreachable(reason) => unreachable(address.clone(), reason),
+            OpenError::Rejected(reason) => ClientError::Authentication { address: address.clone(), reason },
+        })
     }
 
     /// The broker that coordinates `group`. Asks again while the cluster has not found one yet.

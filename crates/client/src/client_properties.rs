@@ -1,9 +1,11 @@
 //! Reads the client properties that people have for Kafka's tools (`--command-config`) and for librdkafka.
 
-use std::collections::HashMap;
+use std::cell::Cell;
+use std::collections::{BTreeMap, HashMap};
 use std::iter::Peekable;
 use std::str::Chars;
 
+use chronik_access::ScramMechanism;
 use chronik_auth::{ClientTls, Identity, Mechanism, Protocols, Secret, Source, TrustStore};
 
 use crate::{Login, SecuritySettings};
@@ -27,6 +29,9 @@ pub enum PropertiesError {
     /// Another property is missing.
     #[error("{0}")]
     Missing(&'static str),
+    /// A property looks as if it named the cluster, but `bootstrap.servers` has no value.
+    #[error("{0} names no usable brokers: set bootstrap.servers=HOST:PORT, or pass --bootstrap-server")]
+    NoServers(String),
 }
 
 impl SecuritySettings {
@@ -36,7 +41,7 @@ impl SecuritySettings {
     /// # Errors
     /// What can't be used of it.
     pub fn from_properties(text: &str) -> Result<Self, PropertiesError> {
-        Self::from_pairs(read(text)?)
+        ClientProperties::parse(text)?.security(None, None)
     }
 
     /// The same of properties that are already names and values.
@@ -46,8 +51,80 @@ impl SecuritySettings {
     pub fn from_pairs(
         properties: impl IntoIterator<Item = (String, String)>,
     ) -> Result<Self, PropertiesError> {
-        let properties = Properties(properties.into_iter().collect());
-        let protocol = properties.get("security.protocol").unwrap_or("PLAINTEXT").to_ascii_uppercase();
+        ClientProperties::from_pairs(properties).security(None, None)
+    }
+}
+
+/// The properties of a file. Tracks which of them were read, so that the caller can report the others.
+#[derive(Default)]
+pub struct ClientProperties(BTreeMap<String, Property>);
+
+struct Property {
+    value: String,
+    is_used: Cell<bool>,
+}
+
+impl ClientProperties {
+    /// Parses a file in Java's properties format.
+    ///
+    /// # Errors
+    /// It is in another format.
+    pub fn parse(text: &str) -> Result<Self, PropertiesError> {
+        let text = text.trim_start_matches('\u{feff}');
+        let mut reader =
+            java_properties::PropertiesIter::new_with_encoding(text.as_bytes(), encoding_rs::UTF_8);
+        let mut pairs = Vec::new();
+        reader
+            .read_into(|name, value| pairs.push((name, value.trim().to_owned())))
+            .map_err(|error| PropertiesError::Form(error.to_string()))?;
+        Ok(Self::from_pairs(pairs))
+    }
+
+    fn from_pairs(pairs: impl IntoIterator<Item = (String, String)>) -> Self {
+        let property = |(name, value)| (name, Property { value, is_used: Cell::new(false) });
+        Self(pairs.into_iter().map(property).collect())
+    }
+
+    /// The value of a property, unless it is missing or empty. The property now counts as used.
+    pub fn get(&self, name: &str) -> Option<&str> {
+        self.get_even_empty(name).filter(|value| !value.is_empty())
+    }
+
+    fn get_even_empty(&self, name: &str) -> Option<&str> {
+        let property = self.0.get(name)?;
+        property.is_used.set(true);
+        Some(&property.value)
+    }
+
+    /// The names of the properties that have not been read, in alphabetical order.
+    pub fn unused(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().filter(|(_, property)| !property.is_used.get()).map(|(name, _)| name.as_str())
+    }
+
+    /// `bootstrap.servers`, or librdkafka's other name for it.
+    ///
+    /// # Errors
+    /// The file tries to name a cluster in another way. A default address would then be the wrong cluster.
+    pub fn bootstrap_servers(&self) -> Result<Option<&str>, PropertiesError> {
+        let servers = self.get("bootstrap.servers").or_else(|| self.get("metadata.broker.list"));
+        let names_cluster = |name: &&String| {
+            let name = name.to_ascii_lowercase();
+            name.contains("bootstrap") || name.ends_with("broker.list")
+        };
+        match self.0.keys().find(names_cluster) {
+            Some(name) if servers.is_none() => Err(PropertiesError::NoServers(name.clone())),
+            _ => Ok(servers),
+        }
+    }
+
+    /// The security settings. `user` (with its password) and `ca` come from flags: they enable SASL and TLS, and
+    /// replace the file's credentials and trust store.
+    pub(crate) fn security(
+        &self,
+        user: Option<(&str, Secret)>,
+        ca: Option<&str>,
+    ) -> Result<SecuritySettings, PropertiesError> {
+        let protocol = self.get("security.protocol").unwrap_or("PLAINTEXT").to_ascii_uppercase();
         let (is_tls, is_sasl) = match protocol.as_str() {
             "PLAINTEXT" => (false, false),
             "SSL" => (true, false),
@@ -61,46 +138,43 @@ impl SecuritySettings {
                 });
             }
         };
-        let login = if is_sasl { Some(properties.login()?) } else { None };
-        Ok(Self { tls: is_tls.then(|| properties.tls()), login })
+        let login = match user {
+            Some((user, password)) => {
+                for replaced in ["sasl.jaas.config", "sasl.username", "sasl.password"] {
+                    self.get(replaced);
+                }
+                let mechanism = is_sasl.then(|| self.mechanism().ok()).flatten();
+                Some(Login::new(
+                    mechanism.unwrap_or(Mechanism::Scram(ScramMechanism::Sha512)),
+                    user,
+                    password,
+                ))
+            }
+            None => is_sasl.then(|| self.login()).transpose()?,
+        };
+        let mut tls = (is_tls || ca.is_some()).then(|| self.tls());
+        if let (Some(tls), Some(ca)) = (&mut tls, ca) {
+            tls.trust = Some(TrustStore { source: Source::File(ca.into()), password: None });
+        }
+        Ok(SecuritySettings { tls, login })
     }
-}
 
-/// Who signs in at a registry of schemas, as Confluent's clients are told it. The user of the cluster does
-/// only if that is said: nobody else needs to know the password.
-pub(crate) fn registry_login(text: &str) -> Result<Option<Login>, PropertiesError> {
-    let properties = Properties(read(text)?);
-    let get =
-        |name: &str| properties.get(name).or_else(|| properties.get(&format!("schema.registry.{name}")));
-    if get("basic.auth.credentials.source") == Some("SASL_INHERIT") {
-        return properties.login().map(Some);
-    }
-    let pair = get("basic.auth.user.info").and_then(|pair| pair.split_once(':'));
-    Ok(pair.map(|(user, password)| Login {
-        mechanism: Mechanism::Plain,
-        user: user.to_owned(),
-        password: Secret::from(password),
-    }))
-}
-
-fn read(text: &str) -> Result<HashMap<String, String>, PropertiesError> {
-    let text = text.trim_start_matches('\u{feff}');
-    let mut reader = java_properties::PropertiesIter::new_with_encoding(text.as_bytes(), encoding_rs::UTF_8);
-    let mut properties = HashMap::new();
-    reader
-        .read_into(|name, value| {
-            properties.insert(name, value.trim().to_owned());
-        })
-        .map_err(|error| PropertiesError::Form(error.to_string()))?;
-    Ok(properties)
-}
-
-struct Properties(HashMap<String, String>);
-
-impl Properties {
-    /// A property that is there and not empty.
-    fn get(&self, name: &str) -> Option<&str> {
-        self.0.get(name).map(String::as_str).filter(|value| !value.is_empty())
+    /// The HTTP Basic credentials for an external schema registry, as Confluent's clients are given them. The
+    /// cluster's credentials are used only with `SASL_INHERIT`.
+    ///
+    /// # Errors
+    /// `SASL_INHERIT` without usable SASL credentials, or credentials without a colon.
+    pub fn registry_login(&self) -> Result<Option<Login>, PropertiesError> {
+        let get = |name: &str| self.get(name).or_else(|| self.get(&format!("schema.registry.{name}")));
+        if get("basic.auth.credentials.source") == Some("SASL_INHERIT") {
+            let Login { user, password, .. } = self.login()?;
+            return Ok(Some(Login::new(Mechanism::Plain, &user, password)));
+        }
+        let Some(pair) = get("basic.auth.user.info") else { return Ok(None) };
+        let (user, password) = pair
+            .split_once(':')
+            .ok_or(PropertiesError::Missing("basic.auth.user.info has no password: write USER:PASSWORD"))?;
+        Ok(Some(Login::new(Mechanism::Plain, user, Secret::from(password))))
     }
 
     /// What one of these properties has: the names of files first, then those of texts in PEM.
@@ -114,26 +188,51 @@ impl Properties {
         self.get(name).map(Secret::from)
     }
 
-    fn login(&self) -> Result<Login, PropertiesError> {
+    fn mechanism(&self) -> Result<Mechanism, PropertiesError> {
         let name = self.get("sasl.mechanism").or_else(|| self.get("sasl.mechanisms")).unwrap_or("GSSAPI");
         let mechanism = name.parse().ok().filter(|mechanism| *mechanism != Mechanism::OauthBearer);
-        let mechanism = mechanism.ok_or_else(|| PropertiesError::Value {
+        mechanism.ok_or_else(|| PropertiesError::Value {
             name: "sasl.mechanism",
             value: name.to_owned(),
             problem: "use SCRAM-SHA-512, SCRAM-SHA-256 or PLAIN".to_owned(),
-        })?;
+        })
+    }
+
+    fn login(&self) -> Result<Login, PropertiesError> {
+        let mechanism = self.mechanism()?;
         let mut jaas = jaas_options(self.get("sasl.jaas.config").unwrap_or_default());
+        let is_delegation_token =
+            jaas.remove("tokenauth").is_some_and(|value| value.eq_ignore_ascii_case("true"));
+        if is_delegation_token && mechanism == Mechanism::Plain {
+            return Err(PropertiesError::Value {
+                name: "sasl.mechanism",
+                value: mechanism.to_string(),
+                problem: "a delegation token (tokenauth=\"true\") needs SCRAM-SHA-512 or SCRAM-SHA-256"
+                    .to_owned(),
+            });
+        }
         let user = self.get("sasl.username").map(str::to_owned).or_else(|| jaas.remove("username"));
         let password = self.get("sasl.password").map(str::to_owned).or_else(|| jaas.remove("password"));
         match (user, password) {
-            (Some(user), Some(password)) => Ok(Login { mechanism, user, password: Secret::from(password) }),
+            (Some(user), Some(password)) => {
+                Ok(Login { mechanism, user, password: Secret::from(password), is_delegation_token })
+            }
             _ => Err(PropertiesError::Missing(
                 "there is no user or no password: set sasl.jaas.config, or sasl.username and sasl.password",
             )),
         }
     }
 
+    /// `ssl.enabled.protocols`, without the obsolete versions that many files still list.
+    fn tls_versions(&self) -> Vec<String> {
+        let versions = self.get("ssl.enabled.protocols").unwrap_or_default().split(',').map(str::trim);
+        versions.filter(|version| !["", "TLSv1", "TLSv1.1"].contains(version)).map(str::to_owned).collect()
+    }
+
     fn tls(&self) -> ClientTls {
+        // The type of a store is detected from its content.
+        self.get("ssl.keystore.type");
+        self.get("ssl.truststore.type");
         let key = self.source(&["ssl.key.location"], &["ssl.keystore.key", "ssl.key.pem"]);
         let certificate = self.source(
             &["ssl.keystore.location", "ssl.certificate.location"],
@@ -154,10 +253,10 @@ impl Properties {
             trust: trust
                 .map(|source| TrustStore { source, password: self.secret("ssl.truststore.password") }),
             any_name: matches!(
-                self.0.get("ssl.endpoint.identification.algorithm").map(String::as_str),
+                self.get_even_empty("ssl.endpoint.identification.algorithm"),
                 Some("" | "none")
             ),
-            protocols: Protocols::default(),
+            protocols: Protocols { versions: self.tls_versions(), ..Protocols::default() },
         }
     }
 }
@@ -223,7 +322,8 @@ mod tests {
         let login = |text: &str| {
             let cluster =
                 "security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\nsasl.username=a\nsasl.password=b\n";
-            let login = registry_login(&format!("{cluster}{text}")).unwrap();
+            let login =
+                ClientProperties::parse(&format!("{cluster}{text}")).unwrap().registry_login().unwrap();
             login.map(|login| (login.user, login.password.expose().to_owned()))
         };
         assert_eq!(login(""), None);
@@ -280,6 +380,69 @@ mod tests {
             let identity = tls.identity.unwrap();
             assert_eq!(identity.certificate, source(certificate, "c"));
             assert_eq!(identity.key, Some(source(key, "d")));
+        }
+    }
+
+    #[test]
+    fn tokenauth_selects_a_delegation_token() {
+        let login = |mechanism: &str, option: &str| {
+            let text = format!(
+                "security.protocol=SASL_PLAINTEXT\nsasl.mechanism={mechanism}\n\
+                 sasl.jaas.config=M required username=\"id\" password=\"hmac\" {option};"
+            );
+            SecuritySettings::from_properties(&text).map(|settings| settings.login.unwrap())
+        };
+        let first = |option: &str| {
+            String::from_utf8(login("SCRAM-SHA-256", option).unwrap().start().unwrap().1).unwrap()
+        };
+        assert!(first("tokenauth=\"true\"").ends_with(",tokenauth=true"));
+        assert!(!first("tokenauth=\"false\"").contains("tokenauth") && !first("").contains("tokenauth"));
+        assert!(login("PLAIN", "tokenauth=true").unwrap_err().to_string().contains("needs SCRAM-SHA-512"));
+    }
+
+    #[test]
+    fn flags_replace_the_credentials_and_the_trust_store_only() {
+        let text = "security.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-256\nssl.truststore.location=old.pem\n\
+                    sasl.jaas.config=M required username=admin password=a tokenauth=true;\nssl.keystore.location=me.pem";
+        let properties = ClientProperties::parse(text).unwrap();
+        let settings = properties.security(Some(("alice", Secret::from("b"))), Some("new.pem")).unwrap();
+        let (login, tls) = (settings.login.unwrap(), settings.tls.unwrap());
+        assert_eq!(
+            (login.mechanism.name(), &*login.user, login.password.expose()),
+            ("SCRAM-SHA-256", "alice", "b")
+        );
+        assert!(!login.is_delegation_token);
+        assert_eq!(tls.trust.unwrap().source, Source::File("new.pem".into()));
+        assert_eq!(tls.identity.unwrap().certificate, Source::File("me.pem".into()));
+        assert_eq!(properties.unused().count(), 0);
+    }
+
+    #[test]
+    fn properties_without_effect_are_listed() {
+        let properties = ClientProperties::parse("sasl.username=a\nssl.ca.location=b\nlinger.ms=5").unwrap();
+        properties.security(None, None).unwrap();
+        assert_eq!(
+            properties.unused().collect::<Vec<_>>(),
+            ["linger.ms", "sasl.username", "ssl.ca.location"]
+        );
+    }
+
+    #[test]
+    fn a_file_that_fails_to_name_its_cluster_is_rejected() {
+        let servers = |text: &str| {
+            let properties = ClientProperties::parse(text).unwrap();
+            properties.bootstrap_servers().map(|servers| servers.map(str::to_owned)).ok()
+        };
+        assert_eq!(servers("bootstrap.servers=a:1"), Some(Some("a:1".to_owned())));
+        assert_eq!(servers("metadata.broker.list=b:2"), Some(Some("b:2".to_owned())));
+        assert_eq!(servers("acks=all"), Some(None));
+        for text in [
+            "bootstrap.servers=",
+            "bootstrap.server=a:1",
+            "bootstrap.controllers=a:1",
+            "BOOTSTRAP_SERVERS=a:1",
+        ] {
+            assert_eq!(servers(text), None, "{text}");
         }
     }
 

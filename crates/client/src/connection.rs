@@ -9,7 +9,6 @@ use std::task::{Context, Waker};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use chronik_auth::SaslClient;
 use chronik_base::{Chunk, ErrorCode, KafkaApi, NodeId};
 use chronik_protocol::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 use chronik_protocol::messages::sasl_authenticate::SaslAuthenticateRequest;
@@ -39,7 +38,24 @@ const FIRST_API_VERSIONS: i16 = 3;
 /// # Errors
 /// Why that did not work, without the address.
 pub async fn greet(address: &str, options: &Options) -> Result<ApiVersionsResponse, String> {
-    Connection::greet(address, options).await.map(|(_, served)| served)
+    match Connection::greet(address, options).await {
+        Ok((_, served)) => Ok(served),
+        Err(OpenError::Unreachable(reason) | OpenError::Rejected(reason)) => Err(reason),
+    }
+}
+
+/// Why a connection could not be opened, without the address.
+pub(crate) enum OpenError {
+    /// No broker responded.
+    Unreachable(String),
+    /// SASL authentication or the TLS handshake failed.
+    Rejected(String),
+}
+
+impl From<ClientError> for OpenError {
+    fn from(error: ClientError) -> Self {
+        Self::Unreachable(error.to_string())
+    }
 }
 
 /// How requests reach a broker.
@@ -62,8 +78,8 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Connects, asks for the broker's versions, and signs in. The error is a text.
-    pub(crate) async fn open(address: &str, options: &Options) -> Result<Self, String> {
+    /// Connects, asks for the broker's versions, and signs in.
+    pub(crate) async fn open(address: &str, options: &Options) -> Result<Self, OpenError> {
         Self::greet(address, options).await.map(|(connection, _)| connection)
     }
 
@@ -92,14 +108,22 @@ impl Connection {
         }
     }
 
-    async fn greet(address: &str, options: &Options) -> Result<(Self, ApiVersionsResponse), String> {
+    async fn greet(address: &str, options: &Options) -> Result<(Self, ApiVersionsResponse), OpenError> {
         let stream = match timeout(options.connect_timeout, options.security.connect(address)).await {
             Ok(Ok(stream)) => stream,
-            Ok(Err(error)) => return Err(error.to_string()),
-            Err(_) => return Err(format!("no connection in {:?}", options.connect_timeout)),
+            Ok(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {
+                return Err(OpenError::Rejected(error.to_string()));
+            }
+            Ok(Err(error)) => return Err(OpenError::Unreachable(error.to_string())),
+            Err(_) => {
+                return Err(OpenError::Unreachable(format!(
+                    "no connection in {:?}",
+                    options.connect_timeout
+                )));
+            }
         };
         let mut connection = Self::new(address.to_owned(), Way::Stream(stream), options);
-        let served = connection.negotiate().await.map_err(|error| error.to_string())?;
+        let served = connection.negotiate().await?;
         if let Some(login) = options.security.login() {
             connection.sign_in(login).await?;
         }
@@ -128,13 +152,11 @@ impl Connection {
         Ok(response)
     }
 
-    /// Proves who the user is. The error is a text.
-    async fn sign_in(&mut self, login: &Login) -> Result<(), String> {
-        let Login { mechanism, user, password } = login;
-        let refused = |problem: &str| format!("{user} can't sign in with {mechanism}: {problem}");
-        let text = |error: ClientError| error.to_string();
-        let request = SaslHandshakeRequest { mechanism: Str::from_static(mechanism.name()) };
-        let chosen = self.call(1, Duration::ZERO, |_| request).await.map_err(text)?;
+    /// Authenticates with SASL.
+    async fn sign_in(&mut self, login: &Login) -> Result<(), OpenError> {
+        let refused = |problem: &str| OpenError::Rejected(login.failure(problem));
+        let request = SaslHandshakeRequest { mechanism: Str::from_static(login.mechanism.name()) };
+        let chosen = self.call(1, Duration::ZERO, |_| request).await?;
         if chosen.error_code != 0 {
             let offered: Vec<&str> = chosen.mechanisms.iter().map(|name| &**name).collect();
             return Err(refused(&match offered.is_empty() {
@@ -142,11 +164,10 @@ impl Connection {
                 false => format!("the broker takes {}", offered.join(", ")),
             }));
         }
-        let (mut client, mut message) = SaslClient::with_password(*mechanism, user, password)
-            .map_err(|error| refused(&error.to_string()))?;
+        let (mut client, mut message) = login.start().map_err(|error| refused(&error.to_string()))?;
         loop {
             let request = SaslAuthenticateRequest { auth_bytes: message.into() };
-            let answer = self.call(2, Duration::ZERO, |_| request).await.map_err(text)?;
+            let answer = self.call(2, Duration::ZERO, |_| request).await?;
             if answer.error_code != 0 {
                 return Err(refused(answer.error_message.as_deref().unwrap_or("it is refused")));
             }

@@ -33,6 +33,14 @@ pub enum ClientError {
     /// None of the bootstrap servers answers.
     #[error("no broker can be reached ({0}); is it running, and are these its addresses?")]
     NoBootstrap(Unreachable),
+    /// A broker is reachable, but SASL authentication or the TLS handshake failed. Retrying does not help.
+    #[error("{address}: {reason}")]
+    Authentication {
+        /// The broker's address.
+        address: String,
+        /// What was rejected.
+        reason: String,
+    },
     /// A broker that the cluster named does not answer.
     #[error(
         "broker {id} cannot be reached at the address it advertises ({tried}); if that address is not meant for this \

@@ -3,11 +3,10 @@
 
 use std::io;
 
-use chronik_access::ScramMechanism;
-use chronik_auth::{ClientTls, Mechanism, Secret, Source, TrustStore};
+use chronik_auth::Secret;
 use chronik_base::text;
 
-use crate::{Login, PropertiesError, SecuritySettings, client_properties};
+use crate::{ClientProperties, PropertiesError, SecuritySettings};
 
 /// What was given.
 #[derive(Clone, Copy, Debug, Default)]
@@ -25,9 +24,6 @@ pub struct SecurityFlags<'a> {
 /// Why nothing can be made of the flags.
 #[derive(Debug, thiserror::Error)]
 pub enum FlagsError {
-    /// They say it twice.
-    #[error("--command-config says it all: leave out --user and --ca, or --command-config")]
-    Twice,
     /// A file can't be read, or is no text.
     #[error("can't read {path}: {reason}")]
     Unreadable {
@@ -58,37 +54,35 @@ impl SecurityFlags<'_> {
     /// # Errors
     /// See [`FlagsError`].
     pub fn settings(&self) -> Result<SecuritySettings, FlagsError> {
-        if let Some(path) = self.command_config.filter(|path| !path.is_empty()) {
-            if self.user.is_some() || self.ca.is_some() {
-                return Err(FlagsError::Twice);
-            }
-            return SecuritySettings::from_properties(&read(path)?)
-                .map_err(|reason| FlagsError::Properties { path: path.to_owned(), reason });
-        }
-        let login = match (self.user, self.user_password_file) {
-            (Some(user), Some(file)) => Some(Login {
-                mechanism: Mechanism::Scram(ScramMechanism::Sha512),
-                user: user.to_owned(),
-                password: read_secret(file)?,
-            }),
-            _ => None,
-        };
-        let tls = self.ca.map(|ca| ClientTls {
-            trust: Some(TrustStore { source: Source::File(ca.into()), password: None }),
-            ..ClientTls::default()
-        });
-        Ok(SecuritySettings { tls, login })
+        self.settings_with(&self.properties()?)
     }
 
-    /// Who signs in at a registry of schemas that is not the cluster's own: whom the file of client
-    /// properties names for that.
+    /// The properties of `--command-config`; none without that flag.
+    ///
+    /// # Errors
+    /// The file can't be read or parsed.
+    pub fn properties(&self) -> Result<ClientProperties, FlagsError> {
+        match self.command_config.filter(|path| !path.is_empty()) {
+            Some(path) => ClientProperties::parse(&read(path)?).map_err(|reason| self.invalid(reason)),
+            None => Ok(ClientProperties::default()),
+        }
+    }
+
+    /// [`SecurityFlags::settings`] with properties that were already read. `--user` and `--ca` override them.
     ///
     /// # Errors
     /// See [`FlagsError`].
-    pub fn registry_login(&self) -> Result<Option<Login>, FlagsError> {
-        let Some(path) = self.command_config.filter(|path| !path.is_empty()) else { return Ok(None) };
-        client_properties::registry_login(&read(path)?)
-            .map_err(|reason| FlagsError::Properties { path: path.to_owned(), reason })
+    pub fn settings_with(&self, properties: &ClientProperties) -> Result<SecuritySettings, FlagsError> {
+        let user = match (self.user, self.user_password_file) {
+            (Some(user), Some(file)) => Some((user, read_secret(file)?)),
+            _ => None,
+        };
+        properties.security(user, self.ca).map_err(|reason| self.invalid(reason))
+    }
+
+    /// Adds the file's path to an error in its properties.
+    pub fn invalid(&self, reason: PropertiesError) -> FlagsError {
+        FlagsError::Properties { path: self.command_config.unwrap_or_default().to_owned(), reason }
     }
 }
 
@@ -129,10 +123,9 @@ mod tests {
     }
 
     #[test]
-    fn what_is_said_twice_or_not_there_is_refused() {
+    fn missing_and_empty_files_are_rejected() {
         let flags = SecurityFlags { command_config: Some("/no/such"), ..SecurityFlags::default() };
         assert!(refused(flags).starts_with("can't read /no/such: "));
-        assert!(refused(SecurityFlags { ca: Some("ca.pem"), ..flags }).contains("leave out --user and --ca"));
         let user =
             SecurityFlags { user: Some("a"), user_password_file: Some("/dev/null"), ..Default::default() };
         assert!(refused(user).contains("/dev/null is empty"));

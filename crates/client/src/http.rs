@@ -1,5 +1,7 @@
 //! JSON over HTTP: what a node serves besides Kafka's protocol, on the same port. Each request has its own
 //! connection.
+//!
+//! A SCRAM login authenticates with SCRAM (RFC 7804) and never sends its password. Only a PLAIN login uses Basic.
 
 use std::io;
 use std::time::Duration;
@@ -7,16 +9,22 @@ use std::time::Duration;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
+use chronik_auth::Mechanism;
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue};
-use hyper::{Method, Request, StatusCode};
+use hyper::client::conn::http1::SendRequest;
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue, WWW_AUTHENTICATE};
+use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::timeout;
 
-use crate::Security;
+use crate::{Login, ScramParameters, Security};
+
+/// The route of the first SCRAM message. It requires authentication and changes nothing, so the actual request and
+/// its body are sent only once.
+const SCRAM_PATH: &str = "/v1/cluster/status";
 
 /// The largest answer that is read: 256 MiB.
 const ANSWER_BYTES_MAX: usize = 256 << 20;
@@ -31,6 +39,14 @@ pub enum HttpError {
         address: String,
         /// What the operating system says.
         source: io::Error,
+    },
+    /// The SCRAM exchange or the TLS handshake failed. Retrying does not help.
+    #[error("{address}: {reason}")]
+    Authentication {
+        /// The node's address.
+        address: String,
+        /// What was rejected.
+        reason: String,
     },
     /// No answer in time.
     #[error("{address} didn't answer in {timeout:?}")]
@@ -184,36 +200,26 @@ async fn send(
     path: &str,
     body: Bytes,
 ) -> Result<(StatusCode, Bytes), HttpError> {
-    let stream = security
-        .connect(address)
+    let stream = security.connect(address).await.map_err(|source| match source.kind() {
+        io::ErrorKind::InvalidData => {
+            HttpError::Authentication { address: address.to_owned(), reason: source.to_string() }
+        }
+        _ => HttpError::Unreachable { address: address.to_owned(), source },
+    })?;
+    let (sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
         .await
-        .map_err(|source| HttpError::Unreachable { address: address.to_owned(), source })?;
-    let not_http = |reason: String| HttpError::NotHttp { address: address.to_owned(), reason };
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
-        .await
-        .map_err(|error| not_http(error.to_string()))?;
-    let mut request = Request::builder().method(method);
-    if let Some(login) = security.login() {
-        let pair = format!("{}:{}", login.user, login.password.expose());
-        let mut value = HeaderValue::from_str(&format!("Basic {}", BASE64_STANDARD.encode(pair)))
-            .map_err(|error| unreadable(address, path, error.to_string()))?;
-        value.set_sensitive(true);
-        request = request.header(AUTHORIZATION, value);
-    }
-    let request = request
-        .uri(path)
-        .header(HOST, address)
-        .header(CONTENT_TYPE, "application/json")
-        .body(Full::new(body))
-        .map_err(|error| unreadable(address, path, error.to_string()))?;
+        .map_err(|error| not_http(address, &error))?;
+    let mut sender = Sender { sender, address };
     let exchange = async {
-        let response = sender.send_request(request).await.map_err(|error| not_http(error.to_string()))?;
-        let status = response.status();
-        let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX)
-            .collect()
-            .await
-            .map_err(|error| unreadable(address, path, error.to_string()))?;
-        Ok((status, body.to_bytes()))
+        let response = match security.login() {
+            None => sender.send(method, path, None, body).await?,
+            Some(login) if login.mechanism == Mechanism::Plain => {
+                let pair = BASE64_STANDARD.encode(format!("{}:{}", login.user, login.password.expose()));
+                sender.send(method, path, Some(format!("Basic {pair}")), body).await?
+            }
+            Some(login) => sender.send_with_scram(login, method, path, body).await?,
+        };
+        Ok((response.status(), response.into_body()))
     };
     // The connection must be polled until the answer is there. How it ends afterwards doesn't matter.
     tokio::pin!(exchange);
@@ -221,6 +227,111 @@ async fn send(
     tokio::select! {
         answer = &mut exchange => answer,
         _ = &mut connection => exchange.await,
+    }
+}
+
+fn not_http(address: &str, error: &hyper::Error) -> HttpError {
+    HttpError::NotHttp { address: address.to_owned(), reason: error.to_string() }
+}
+
+/// The sending half of one connection.
+struct Sender<'a> {
+    sender: SendRequest<Full<Bytes>>,
+    address: &'a str,
+}
+
+impl Sender<'_> {
+    async fn send(
+        &mut self,
+        method: Method,
+        path: &str,
+        authorization: Option<String>,
+        body: Bytes,
+    ) -> Result<Response<Bytes>, HttpError> {
+        let address = self.address;
+        let mut request = Request::builder().method(method);
+        if let Some(authorization) = authorization {
+            let mut value = HeaderValue::try_from(authorization)
+                .map_err(|error| unreadable(address, path, error.to_string()))?;
+            value.set_sensitive(true);
+            request = request.header(AUTHORIZATION, value);
+        }
+        let request = request
+            .uri(path)
+            .header(HOST, address)
+            .header(CONTENT_TYPE, "application/json")
+            .body(Full::new(body))
+            .map_err(|error| unreadable(address, path, error.to_string()))?;
+        self.sender.ready().await.map_err(|error| not_http(address, &error))?;
+        let response = self.sender.send_request(request).await.map_err(|error| not_http(address, &error))?;
+        let (head, body) = response.into_parts();
+        let body = Limited::new(body, ANSWER_BYTES_MAX)
+            .collect()
+            .await
+            .map_err(|error| unreadable(address, path, error.to_string()))?;
+        Ok(Response::from_parts(head, body.to_bytes()))
+    }
+
+    /// Sends the request as the second step of a SCRAM exchange, and verifies the server's signature.
+    async fn send_with_scram(
+        &mut self,
+        login: &Login,
+        method: Method,
+        path: &str,
+        body: Bytes,
+    ) -> Result<Response<Bytes>, HttpError> {
+        let address = self.address;
+        let failed = |problem: &str| HttpError::Authentication {
+            address: address.to_owned(),
+            reason: login.failure(problem),
+        };
+        let invalid = |error: chronik_auth::ClientError| failed(&error.to_string());
+        let header = |sid, data| Some(format!("{} {}", login.mechanism, ScramParameters { sid, data }));
+
+        let (mut client, first) = login.start().map_err(invalid)?;
+        let response = self.send(Method::GET, SCRAM_PATH, header(None, first), Bytes::new()).await?;
+        match response.status() {
+            StatusCode::UNAUTHORIZED => {}
+            // The node authenticates nobody (`security = open`).
+            status if status.is_success() => return self.send(method, path, None, body).await,
+            _ => return Ok(response),
+        }
+        let Some(challenge) = scram_challenge(&response, login.mechanism) else {
+            return Err(failed(&why_no_challenge(&response)));
+        };
+        let proof = client.step(&challenge.data).map_err(invalid)?.unwrap_or_default();
+        let response = self.send(method, path, header(challenge.sid, proof), body).await?;
+        if response.status() == StatusCode::UNAUTHORIZED {
+            let json: Option<Value> = serde_json::from_slice(response.body()).ok();
+            return Err(failed(&message(json.as_ref(), response.body())));
+        }
+        if response.status().is_success() {
+            let info = response.headers().get("authentication-info").and_then(|info| info.to_str().ok());
+            let info = info.and_then(ScramParameters::parse);
+            let info =
+                info.ok_or_else(|| failed("the response has no server signature (Authentication-Info)"))?;
+            client.step(&info.data).map_err(invalid)?;
+        }
+        Ok(response)
+    }
+}
+
+/// The server's first SCRAM message in a response.
+fn scram_challenge(response: &Response<Bytes>, mechanism: Mechanism) -> Option<ScramParameters> {
+    response.headers().get_all(WWW_AUTHENTICATE).iter().find_map(|header| {
+        let (scheme, parameters) = header.to_str().ok()?.split_once(' ')?;
+        ScramParameters::parse(parameters).filter(|_| scheme.eq_ignore_ascii_case(mechanism.name()))
+    })
+}
+
+/// Why a node responded to the first SCRAM message with 401 and no challenge.
+fn why_no_challenge(response: &Response<Bytes>) -> String {
+    let json: Option<Value> = serde_json::from_slice(response.body()).ok();
+    match json.as_ref().and_then(|json| json.get("code")).and_then(Value::as_str) {
+        Some("mechanism_not_enabled" | "scram_failed") => message(json.as_ref(), response.body()),
+        _ => "the node does not support SCRAM over HTTP, and the password was not sent; upgrade the node, or set \
+              sasl.mechanism=PLAIN in --command-config to send the password as HTTP Basic (use TLS for that)"
+            .to_owned(),
     }
 }
 

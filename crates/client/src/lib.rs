@@ -14,6 +14,7 @@ mod error;
 mod flags;
 mod groups;
 mod http;
+mod http_scram;
 mod json_record;
 mod member;
 mod offset_moves;
@@ -31,13 +32,14 @@ pub use chronik_auth::{ClientTls, Identity, Mechanism, Secret, Source, TrustStor
 /// The messages, for callers that build requests.
 pub use chronik_protocol as protocol;
 pub use client::{Client, Options, PartitionMetadata, To, TopicMetadata};
-pub use client_properties::PropertiesError;
+pub use client_properties::{ClientProperties, PropertiesError};
 pub use configs::ConfigOwner;
 pub use connection::greet;
 pub use error::{ClientError, Unreachable};
 pub use flags::{FlagsError, SecurityFlags, read_secret};
 pub use groups::{GroupDescription, GroupMember, GroupOffset, GroupSummary, Groups};
 pub use http::{HttpError, HttpUrl, get_json, post_json};
+pub use http_scram::ScramParameters;
 pub use json_record::{JsonRecord, json_headers};
 pub use member::Consumer;
 pub use offset_moves::{MoveTo, OffsetMove};

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use chronik_auth::{ClientTls, Mechanism, Secret, TlsError, TlsSettings};
+use chronik_auth::{ClientTls, Mechanism, SaslClient, Secret, TlsError, TlsSettings};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -26,6 +26,31 @@ pub struct Login {
     pub user: String,
     /// The user's password.
     pub password: Secret,
+    /// Whether `user` and `password` are the id and the HMAC of a delegation token (KIP-48). SCRAM only.
+    pub is_delegation_token: bool,
+}
+
+impl Login {
+    /// A user with a password.
+    pub fn new(mechanism: Mechanism, user: &str, password: Secret) -> Self {
+        Self { mechanism, user: user.to_owned(), password, is_delegation_token: false }
+    }
+
+    /// Starts a SASL exchange, and returns its first message.
+    pub(crate) fn start(&self) -> Result<(SaslClient, Vec<u8>), chronik_auth::ClientError> {
+        match self.mechanism {
+            Mechanism::Scram(mechanism) if self.is_delegation_token => {
+                SaslClient::with_delegation_token(mechanism, &self.user, &self.password)
+            }
+            mechanism => SaslClient::with_password(mechanism, &self.user, &self.password),
+        }
+    }
+
+    /// The message for a failed authentication.
+    pub(crate) fn failure(&self, problem: &str) -> String {
+        let kind = if self.is_delegation_token { "delegation token" } else { "user" };
+        format!("authentication of {kind} {} with {} failed: {problem}", self.user, self.mechanism)
+    }
 }
 
 /// How the client proves who it is, and how it knows whom it talks to. The default is neither.
@@ -81,7 +106,7 @@ impl Security {
         self
     }
 
-    /// Connects to `HOST:PORT`.
+    /// Connects to `HOST:PORT`. A TLS handshake that either side rejects is of the kind `InvalidData`.
     pub(crate) async fn connect(&self, address: &str) -> std::io::Result<Box<dyn Stream>> {
         let stream = TcpStream::connect(address).await?;
         // Each request is written at once, so waiting for more bytes would gain nothing.
@@ -91,9 +116,9 @@ impl Security {
         let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
         let name = ServerName::try_from(host).map_err(std::io::Error::other)?;
         let stream = TlsConnector::from(config.clone()).connect(name, stream).await;
-        Ok(Box::new(
-            stream.map_err(|error| std::io::Error::other(format!("the TLS handshake failed: {error}")))?,
-        ))
+        Ok(Box::new(stream.map_err(|error| {
+            std::io::Error::new(error.kind(), format!("the TLS handshake failed: {error}"))
+        })?))
     }
 }
 

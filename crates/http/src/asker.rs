@@ -5,8 +5,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::FromRequestParts;
+use axum::extract::{FromRequestParts, Request};
+use axum::http::HeaderValue;
 use axum::http::request::Parts;
+use axum::middleware::Next;
+use axum::response::Response;
 use bytes::Bytes;
 use chronik_access::{Operation, Principal, ResourceKind};
 use chronik_base::{BoxFuture, KafkaApi, NodeId};
@@ -40,6 +43,18 @@ pub struct Asker {
     pub may_sign_in: bool,
     /// Whether requests like theirs may change state (`http.writes`).
     pub may_write: bool,
+    /// The `Authentication-Info` header of the response: with SCRAM, the server's signature (RFC 7804).
+    pub authentication_info: Option<HeaderValue>,
+}
+
+/// Middleware that adds [`Asker::authentication_info`] to the handler's response.
+pub(crate) async fn add_authentication_info(request: Request, next: Next) -> Response {
+    let info = request.extensions().get::<Asker>().and_then(|asker| asker.authentication_info.clone());
+    let mut response = next.run(request).await;
+    if let Some(info) = info {
+        response.headers_mut().insert("authentication-info", info);
+    }
+    response
 }
 
 impl fmt::Debug for Asker {

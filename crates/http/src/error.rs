@@ -34,6 +34,7 @@ pub struct NumberedError {
 pub struct ApiError {
     status: StatusCode,
     body: ErrorBody,
+    challenge: Option<Box<str>>,
 }
 
 impl ApiError {
@@ -42,7 +43,7 @@ impl ApiError {
     pub fn new(status: StatusCode, code: &str, message: impl Into<String>) -> Self {
         let body =
             ErrorBody { code: code.to_owned(), message: message.into(), hint: String::new(), position: None };
-        Self { status, body }
+        Self { status, body, challenge: None }
     }
 
     /// Says what to do about it.
@@ -56,6 +57,13 @@ impl ApiError {
     #[must_use]
     pub fn position(mut self, position: u64) -> Self {
         self.body.position = Some(position);
+        self
+    }
+
+    /// Sets the `WWW-Authenticate` header of a response with status 401. The default asks for Basic.
+    #[must_use]
+    pub fn challenge(mut self, challenge: String) -> Self {
+        self.challenge = Some(challenge.into());
         self
     }
 
@@ -74,7 +82,9 @@ impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         let mut response = (self.status, Json(&self.body)).into_response();
         if self.status == StatusCode::UNAUTHORIZED {
-            let way = HeaderValue::from_static("Basic realm=\"chronik\", charset=\"UTF-8\"");
+            let own = self.challenge.as_deref().and_then(|challenge| HeaderValue::from_str(challenge).ok());
+            let way =
+                own.unwrap_or_else(|| HeaderValue::from_static("Basic realm=\"chronik\", charset=\"UTF-8\""));
             response.headers_mut().insert(header::WWW_AUTHENTICATE, way);
         }
         // For operations with errors of another form.

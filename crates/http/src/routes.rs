@@ -2,8 +2,10 @@
 //! match.
 
 use axum::handler::Handler;
+use axum::middleware::from_fn;
 use axum::routing::{MethodFilter, MethodRouter, on};
 
+use crate::asker::add_authentication_info;
 use crate::document::Tag;
 use crate::operation::Operation;
 
@@ -38,7 +40,8 @@ impl<S: Clone + Send + Sync + 'static> Routes<S> {
         T: 'static,
     {
         if let Ok(method) = MethodFilter::try_from(operation.method.clone()) {
-            self.routes.push(Route { operation, handler: on(method, handler) });
+            let handler = on(method, handler).layer(from_fn(add_authentication_info));
+            self.routes.push(Route { operation, handler });
         }
         self
     }

@@ -1,20 +1,24 @@
 //! Who asks over HTTP, and whether they may: the broker decides, as for Kafka's clients. It also has the
 //! record of changes.
 
+mod scram;
+
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use chronik_access::{Operation, ResourceKind, Wanted};
-use chronik_auth::Secret;
+use chronik_access::{Operation, Principal, ResourceKind, Wanted};
+use chronik_auth::{Mechanism, Secret};
 use chronik_base::{BoxFuture, ErrorCode, KafkaApi, NodeId};
 use chronik_broker::{Broker, HttpAsker, HttpChange, HttpProof, Listener, OnBehalf, Passwords, Unwelcome};
+use chronik_client::ScramParameters;
 use chronik_http::axum::http::{HeaderValue, StatusCode};
 use chronik_http::{ApiError, Asker, Caller, Changed, Credentials, Guard, Recorder, Rights};
 
 use crate::sessions::Sessions;
+pub(crate) use scram::PendingExchanges;
 
 /// Where browsers sign in, for the record of changes.
 const SIGN_IN: &str = "/console/sign-in";
@@ -41,35 +45,60 @@ impl Guard for HttpGuard {
         let (broker, listener, is_open) = (self.broker.clone(), self.listener.clone(), self.is_open);
         let sessions = self.sessions.clone();
         Box::pin(async move {
-            let Some(Caller { peer, certified, .. }) = caller else { return Err(unknown("nobody asks")) };
+            let Some(caller) = caller else { return Err(unknown("nobody asks")) };
+            let enabled = Enabled::new(broker.http_mechanisms(listener.as_deref()), &caller);
+            let Caller { peer, certified, .. } = caller;
             let Credentials { authorization, session } = credentials;
+            // A session stands for a password, and may have begun at another listener.
+            let session = session.filter(|_| enabled.takes_passwords());
             let passwords_of = |user: &str| broker.passwords_of(user);
             let signed_in = session.as_deref().and_then(|session| sessions.principal(session, passwords_of));
-            let proof = authorization.filter(|_| !is_open).map(|header| {
-                proof(&header).ok_or_else(|| {
-                    unknown("the header Authorization has neither a user with a password (Basic) nor a token (Bearer)")
-                })
-            });
-            let proof = proof.transpose()?;
+            let (mut proof, mut by_scram) = (None, None);
+            if let Some(header) = authorization.filter(|_| !is_open) {
+                if let Some((mechanism, parameters)) = scram_message(&header) {
+                    enabled.check(mechanism)?;
+                    by_scram = Some(sessions.scram.step(&broker, peer, mechanism, parameters).await?);
+                } else {
+                    proof = Some(self::proof(&header).ok_or_else(|| {
+                        unknown("the Authorization header is not valid Basic, Bearer, SCRAM-SHA-256 or SCRAM-SHA-512")
+                    })?);
+                }
+            }
             let proven = match &proof {
                 Some(HttpProof::Password(user, _)) => {
+                    enabled.check_password()?;
                     broker.wait_for_user(user).await;
                     Proven::Password(user.clone(), broker.passwords_of(user))
                 }
-                Some(HttpProof::Token(token)) => Proven::Token(token.clone()),
+                Some(HttpProof::Token(token)) => {
+                    enabled.check(Mechanism::OauthBearer)?;
+                    Proven::Token(token.clone())
+                }
                 None => session.filter(|_| signed_in.is_some()).map_or(Proven::ForGood, Proven::Session),
             };
-            let certified = signed_in.or(certified);
-            let asker = HttpAsker { path, peer: peer.ip(), listener, certified, proof };
+            let (certified, proven, authentication_info) = match by_scram {
+                Some(Authenticated { principal, proven, info }) => {
+                    (Some(principal), proven, info.parse().ok())
+                }
+                None => (signed_in.or(certified), proven, None),
+            };
+            let asker = HttpAsker { path, peer: peer.ip(), listener: listener.clone(), certified, proof };
             let admitted = broker.admit_http(asker, wanted).await.map_err(|unwelcome| match unwelcome {
-                Unwelcome::Unknown(reason) => unknown(&reason),
+                Unwelcome::Unknown(reason) => enabled.with_challenge(unknown(&reason)),
                 Unwelcome::Forbidden(reason) => ApiError::new(StatusCode::FORBIDDEN, "forbidden", reason)
                     .hint("an administrator allows it with `chronik acl allow`"),
             })?;
             let principal = admitted.principal.clone();
             let on_behalf = broker.on_behalf_of(admitted);
             let rights = Arc::new(Granted { on_behalf, proven, broker, sessions });
-            Ok(Asker { principal, rights, is_over_tls: false, may_sign_in: !is_open, may_write: false })
+            Ok(Asker {
+                principal,
+                rights,
+                is_over_tls: false,
+                may_sign_in: !is_open,
+                may_write: false,
+                authentication_info,
+            })
         })
     }
 
@@ -77,6 +106,7 @@ impl Guard for HttpGuard {
         let (broker, sessions) = (self.broker.clone(), self.sessions.clone());
         let listener = self.listener.clone();
         Box::pin(async move {
+            Enabled::new(broker.http_mechanisms(listener.as_deref()), &caller).check_password()?;
             broker.wait_for_user(&user).await;
             // Before the password is looked at: one that is changed meanwhile must not begin a session that lasts.
             let passwords = broker.passwords_of(&user);
@@ -99,6 +129,79 @@ impl Guard for HttpGuard {
     }
 }
 
+/// The ways to authenticate that the listener's `sasl.enabled.mechanisms` leaves to one caller.
+struct Enabled<'a> {
+    mechanisms: &'a [Mechanism],
+    /// Whether the request came over TLS, or from this machine.
+    is_confidential: bool,
+}
+
+impl<'a> Enabled<'a> {
+    fn new(mechanisms: &'a [Mechanism], caller: &Caller) -> Self {
+        Self {
+            mechanisms,
+            is_confidential: caller.is_over_tls || caller.peer.ip().to_canonical().is_loopback(),
+        }
+    }
+
+    fn check(&self, mechanism: Mechanism) -> Result<(), ApiError> {
+        if self.mechanisms.contains(&mechanism) {
+            return Ok(());
+        }
+        Err(self.disabled(&format!("{mechanism} is not enabled"), "use an enabled mechanism"))
+    }
+
+    /// Whether the password itself may be sent: as Basic, or in the console's form. Browsers and most HTTP clients
+    /// have no SCRAM, so SCRAM also allows that where the network can't read it.
+    fn takes_passwords(&self) -> bool {
+        self.mechanisms.contains(&Mechanism::Plain) || self.has_scram() && self.is_confidential
+    }
+
+    fn has_scram(&self) -> bool {
+        self.mechanisms.iter().any(|mechanism| matches!(mechanism, Mechanism::Scram(_)))
+    }
+
+    fn check_password(&self) -> Result<(), ApiError> {
+        if self.takes_passwords() {
+            Ok(())
+        } else if self.has_scram() {
+            let hint = "use TLS or SCRAM, or add PLAIN to sasl.enabled.mechanisms";
+            Err(self.disabled("passwords are not accepted without TLS", hint))
+        } else {
+            Err(self.disabled("passwords are not accepted", "use an enabled mechanism"))
+        }
+    }
+
+    fn disabled(&self, what: &str, hint: &str) -> ApiError {
+        let message =
+            format!("{what} on this listener (sasl.enabled.mechanisms = {})", self.names().join(","));
+        self.with_challenge(
+            ApiError::new(StatusCode::UNAUTHORIZED, "mechanism_not_enabled", message).hint(hint),
+        )
+    }
+
+    /// Keeps a response from asking for a password that would be rejected.
+    fn with_challenge(&self, error: ApiError) -> ApiError {
+        if self.takes_passwords() {
+            return error;
+        }
+        let challenge = |name: &str| format!("{} realm=\"chronik\"", name.replace("OAUTHBEARER", "Bearer"));
+        error.challenge(self.names().into_iter().map(challenge).collect::<Vec<_>>().join(", "))
+    }
+
+    fn names(&self) -> Vec<&'static str> {
+        self.mechanisms.iter().map(|mechanism| mechanism.name()).collect()
+    }
+}
+
+/// The result of a completed SCRAM exchange.
+struct Authenticated {
+    principal: Arc<Principal>,
+    proven: Proven,
+    /// The value of `Authentication-Info`.
+    info: String,
+}
+
 /// What somebody may do, as the broker knows it.
 struct Granted {
     on_behalf: OnBehalf,
@@ -113,6 +216,8 @@ enum Proven {
     Password(String, Passwords),
     Token(Secret),
     Session(String),
+    /// A delegation token that expires at this time, in milliseconds since 1970.
+    Until(i64),
     /// The connection's certificate, or nothing.
     ForGood,
 }
@@ -138,6 +243,10 @@ impl Rights for Granted {
             Proven::Password(user, passwords) => passwords_of(user) != *passwords,
             Proven::Token(token) => !self.broker.is_valid(token),
             Proven::Session(id) => self.sessions.principal(id, passwords_of).is_none(),
+            Proven::Until(expires_ms) => {
+                UNIX_EPOCH + Duration::from_millis(u64::try_from(*expires_ms).unwrap_or(0))
+                    <= SystemTime::now()
+            }
             Proven::ForGood => false,
         }
     }
@@ -164,6 +273,15 @@ fn unknown(reason: &str) -> ApiError {
         .hint("send a user and a password (curl --user NAME), or a client certificate")
 }
 
+/// The SCRAM message in an `Authorization` header (RFC 7804).
+fn scram_message(header: &HeaderValue) -> Option<(Mechanism, ScramParameters)> {
+    let (scheme, parameters) = header.to_str().ok()?.split_once(' ')?;
+    let mechanism = Mechanism::ALL.into_iter().find(|mechanism| {
+        matches!(mechanism, Mechanism::Scram(_)) && scheme.eq_ignore_ascii_case(mechanism.name())
+    })?;
+    Some((mechanism, ScramParameters::parse(parameters)?))
+}
+
 /// What a client sends to prove who it is: a user and a password (RFC 7617), or a token (RFC 6750).
 fn proof(header: &HeaderValue) -> Option<HttpProof> {
     let (scheme, value) = header.to_str().ok()?.split_once(' ')?;
@@ -180,6 +298,24 @@ fn proof(header: &HeaderValue) -> Option<HttpProof> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_password_needs_plain_or_scram_on_a_confidential_connection() {
+        let challenge = |names: &[&str], peer: &str, is_over_tls| {
+            let mechanisms: Vec<Mechanism> = names.iter().map(|name| name.parse().unwrap()).collect();
+            let caller =
+                Caller { peer: peer.parse().unwrap(), is_local: false, is_over_tls, certified: None };
+            let error = Enabled::new(&mechanisms, &caller).check_password().err()?;
+            let response = chronik_http::axum::response::IntoResponse::into_response(error);
+            Some(response.headers()["www-authenticate"].to_str().unwrap().to_owned())
+        };
+        let (remote, scram) = ("10.0.0.1:1", ["SCRAM-SHA-512"]);
+        assert_eq!(challenge(&["PLAIN"], remote, false), None);
+        assert_eq!(challenge(&scram, remote, true), None);
+        assert_eq!(challenge(&scram, "[::ffff:127.0.0.1]:1", false), None);
+        assert_eq!(challenge(&scram, remote, false).unwrap(), "SCRAM-SHA-512 realm=\"chronik\"");
+        assert_eq!(challenge(&["OAUTHBEARER"], "127.0.0.1:1", true).unwrap(), "Bearer realm=\"chronik\"");
+    }
 
     #[test]
     fn passwords_and_tokens_are_read() {

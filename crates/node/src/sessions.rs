@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 use chronik_access::Principal;
 use chronik_broker::Passwords;
 
+use crate::http_guard::PendingExchanges;
+
 /// With more, the one that was unused for longest ends.
 const SESSIONS_MAX: usize = 10_000;
 
@@ -16,6 +18,8 @@ pub(crate) struct Sessions {
     /// How long one may be unused (`http.session.timeout.ms`).
     timeout: Duration,
     by_id: Mutex<HashMap<String, Session>>,
+    /// Clients that are in the middle of authenticating with SCRAM.
+    pub(crate) scram: PendingExchanges,
 }
 
 struct Session {
@@ -27,7 +31,7 @@ struct Session {
 
 impl Sessions {
     pub(crate) fn new(timeout: Duration) -> Self {
-        Self { timeout, by_id: Mutex::default() }
+        Self { timeout, by_id: Mutex::default(), scram: PendingExchanges::default() }
     }
 
     /// Begins a session of a user with these passwords, and returns its id: a secret.

@@ -5,7 +5,7 @@ use chronik_base::Timestamp;
 
 use super::error::Refusal;
 use super::oauthbearer::{self, Refused};
-use super::scram::ScramServer;
+use super::scram::{self, ScramServer};
 use super::{AuthError, Binding, Credentials, MAX_MESSAGE_BYTES, Mechanism, plain};
 
 /// The server's side of one conversation. It ends with [`Step::Done`] or an error; then make a new one.
@@ -74,6 +74,16 @@ impl SaslServer {
             session_max_ms: None,
             before: None,
         }
+    }
+
+    /// The mechanism of this exchange.
+    pub fn mechanism(&self) -> Mechanism {
+        self.mechanism
+    }
+
+    /// The user name that a client claims in its first SCRAM message; `None` if the message is malformed.
+    pub fn scram_user(message: &[u8]) -> Option<String> {
+        scram::user_of(str::from_utf8(message).ok()?)
     }
 
     /// Clients must tie the conversation to this very connection. This is for SCRAM alone.

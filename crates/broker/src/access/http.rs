@@ -82,7 +82,7 @@ impl Access {
         }
         let proven = match proof {
             Some(HttpProof::Password(user, password)) => {
-                Some(self.sign_in.check_password(peer, user, password).await)
+                Some(self.sign_in.check_password(peer, listener, user, password).await)
             }
             Some(HttpProof::Token(token)) => Some(self.sign_in.check_token(peer, &token).await),
             None => None,

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use chronik_access::{Principal, ScramCredential, ScramMechanism};
 use chronik_auth::{
-    Bearers, Credentials, DEFAULT_ITERATIONS, DelegationToken, Mechanism, PasswordProblem, SaslServer,
-    Secret, Step, Strangers, check_password, credential_of,
+    AuthError, Bearers, Credentials, DEFAULT_ITERATIONS, DelegationToken, Mechanism, PasswordProblem,
+    SaslServer, Secret, Step, Strangers, check_password, credential_of,
 };
 use chronik_base::ErrorCode;
 use chronik_config::{NodeConfig, Security};
@@ -19,6 +19,7 @@ use chronik_peer::{ClusterSecret, Peers};
 use prometheus_client::metrics::counter::Counter;
 use tokio::sync::Semaphore;
 
+use super::Listener;
 use super::connection::{ConnectionContext, Exchange};
 use crate::ground::rate_limit::BurstLimit;
 use crate::metadata::Metadata;
@@ -165,6 +166,24 @@ impl Credentials for Users {
     }
 }
 
+/// The passwords that a client could also use with one of a listener's mechanisms.
+struct EnabledUsers<'a> {
+    users: &'a Users,
+    mechanisms: Vec<Mechanism>,
+}
+
+impl Credentials for EnabledUsers<'_> {
+    fn credential(&self, user: &str, mechanism: ScramMechanism) -> Option<ScramCredential> {
+        let is_enabled =
+            [Mechanism::Plain, Mechanism::Scram(mechanism)].iter().any(|one| self.mechanisms.contains(one));
+        self.users.credential(user, mechanism).filter(|_| is_enabled)
+    }
+
+    fn strangers(&self) -> &Strangers {
+        self.users.strangers()
+    }
+}
+
 impl SignIn {
     pub(super) fn new(
         node: Arc<Node>,
@@ -200,9 +219,14 @@ impl SignIn {
     pub(crate) fn mechanisms<'a>(&'a self, connection: &'a ConnectionContext) -> &'a [Mechanism] {
         let listener = connection.listener();
         match listener.and_then(|listener| listener.signs_in).unwrap_or(self.is_offered) {
-            true => listener.map_or(&self.mechanisms, |listener| &listener.mechanisms),
+            true => self.enabled(listener),
             false => &[],
         }
+    }
+
+    /// A listener's `sasl.enabled.mechanisms`.
+    pub(crate) fn enabled<'a>(&'a self, listener: Option<&'a Listener>) -> &'a [Mechanism] {
+        listener.map_or(&self.mechanisms, |listener| &listener.mechanisms)
     }
 
     /// A client has chosen how to sign in. Its next messages are SASL's own: without a request around them if
@@ -242,22 +266,7 @@ impl SignIn {
             self.wait_for_keys().await;
         }
         let now_ms = self.node.wall_ms();
-        let mut server = exchange.server;
-        let step = move |users: &Users| {
-            let step = server.step(&message, users, now_ms);
-            (server, step)
-        };
-        let checked = match mechanism {
-            Mechanism::Plain => self.compute(step).await,
-            // The first use of a delegation token takes milliseconds.
-            Mechanism::Scram(_) if self.metadata.image().tokens().next().is_some() => {
-                let users = self.users();
-                tokio::task::spawn_blocking(move || step(&users)).await.ok()
-            }
-            // Quick to check: nobody waits behind those who try passwords.
-            Mechanism::Scram(_) | Mechanism::OauthBearer => Some(step(&self.users())),
-        };
-        let Some((server, step)) = checked else { return Err(UNCHECKED.to_owned()) };
+        let (server, step) = self.check(exchange.server, message, now_ms).await?;
         match step {
             Ok(Step::Challenge(bytes)) => {
                 connection.begin(Exchange { server, mechanism, is_bare });
@@ -284,15 +293,65 @@ impl SignIn {
         }
     }
 
+    /// Checks one message of an exchange. The outer error is for the client.
+    async fn check(
+        &self,
+        mut server: SaslServer,
+        message: Bytes,
+        now_ms: i64,
+    ) -> Result<(SaslServer, Result<Step, AuthError>), String> {
+        let mechanism = server.mechanism();
+        let step = move |users: &Users| {
+            let step = server.step(&message, users, now_ms);
+            (server, step)
+        };
+        let checked = match mechanism {
+            Mechanism::Plain => self.compute(step).await,
+            // The first use of a delegation token takes milliseconds.
+            Mechanism::Scram(_) if self.metadata.image().tokens().next().is_some() => {
+                let users = self.users();
+                tokio::task::spawn_blocking(move || step(&users)).await.ok()
+            }
+            // Quick to check: nobody waits behind those who try passwords.
+            Mechanism::Scram(_) | Mechanism::OauthBearer => Some(step(&self.users())),
+        };
+        checked.ok_or_else(|| UNCHECKED.to_owned())
+    }
+
+    /// [`SignIn::step`] for SCRAM over HTTP, where the caller keeps the exchange.
+    pub(crate) async fn scram_step(
+        &self,
+        peer: IpAddr,
+        server: SaslServer,
+        message: Bytes,
+    ) -> Result<(SaslServer, Step), String> {
+        let (server, step) = self.check(server, message, self.node.wall_ms()).await?;
+        match step {
+            Ok(step) => {
+                self.accepted.inc_by(u64::from(matches!(step, Step::Done(_))));
+                Ok((server, step))
+            }
+            Err(error) => {
+                self.refuse(peer, server.mechanism(), &error.to_string()).await;
+                Err(error.to_client)
+            }
+        }
+    }
+
     /// Whose password this is, for requests over HTTP. The error is for the client.
     pub(super) async fn check_password(
         &self,
         peer: IpAddr,
+        listener: Option<&Listener>,
         user: String,
         password: Secret,
     ) -> Result<Principal, String> {
         self.wait_for_user(&user).await;
-        let checked = self.compute(move |users| check_password(&user, password.expose(), users)).await;
+        let mechanisms = self.enabled(listener).to_vec();
+        let check = move |users: &Users| {
+            check_password(&user, password.expose(), &EnabledUsers { users, mechanisms })
+        };
+        let checked = self.compute(check).await;
         match checked {
             Some(Ok(principal)) => {
                 self.accepted.inc();

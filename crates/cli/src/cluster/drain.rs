@@ -28,7 +28,7 @@ pub struct DrainArgs {
 
 /// Moves everything off the node.
 pub async fn run(connect: &ConnectArgs, args: &DrainArgs) -> anyhow::Result<ExitCode> {
-    let client = connect.connect().await?;
+    let client = connect.connect_to_change().await?;
     let mut cluster = moving::read(&client, None).await?;
     let node = args.node;
     anyhow::ensure!(

@@ -28,9 +28,10 @@ pub async fn run(connect: &ConnectArgs, args: &PromoteArgs) -> anyhow::Result<Ex
     let (Some(server), 1) = (servers.first(), servers.len()) else {
         anyhow::bail!("name the one node that is to go on: --bootstrap-server HOST:PORT");
     };
+    connect.name_cluster(None)?;
     let request = PromoteRequest { voters_are_gone: args.voters_are_gone, unclean: args.unclean };
     let answer: PromoteAnswer =
-        post_json(&connect.security()?, server, "/v1/cluster/promote", &request, connect.timeout)
+        post_json(&connect.security()?, server, "/v1/cluster/promote", &request, connect.timeout())
             .await
             .context("not promoted")?;
     if connect.json {

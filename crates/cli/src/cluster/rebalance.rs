@@ -20,7 +20,7 @@ pub struct RebalanceArgs {
 
 /// Moves replicas until they are spread evenly, then lets preferred leaders lead.
 pub async fn run(connect: &ConnectArgs, args: &RebalanceArgs) -> anyhow::Result<ExitCode> {
-    let client = connect.connect().await?;
+    let client = connect.connect_to_change().await?;
     if !args.leaders_only {
         let cluster = moving::read(&client, None).await?;
         let moves = chronik_placement::rebalance(&cluster.placements, &cluster.nodes);

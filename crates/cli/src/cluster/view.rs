@@ -77,17 +77,26 @@ async fn first_answer(
     servers: &[String],
     limit: Duration,
 ) -> anyhow::Result<(ClusterStatus, BTreeMap<NodeId, String>)> {
-    let mut failed: Vec<String> = Vec::new();
+    let mut failed: Vec<HttpError> = Vec::new();
     for server in servers {
         match get_json::<ClusterStatus>(security, server, "/v1/cluster/status", limit).await {
             Ok(status) => {
                 let others = addresses(&status);
                 return Ok((status, others));
             }
-            Err(error) => failed.push(error.to_string()),
+            Err(error) => failed.push(error),
         }
     }
-    anyhow::bail!("no node answers: {}", failed.join("; "))
+    // A node that rejects the request is reachable: its reason is the one to report.
+    let is_rejection =
+        |error: &&HttpError| matches!(error, HttpError::Authentication { .. } | HttpError::Refused { .. });
+    if let Some(rejection) = failed.iter().find(is_rejection) {
+        anyhow::bail!("{rejection}");
+    }
+    anyhow::bail!(
+        "no node answers: {}",
+        failed.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
+    )
 }
 
 /// The address for further questions to the answering node: the one that it registered, or else the one that

@@ -32,7 +32,7 @@ struct Changed {
 
 /// Gives a node a vote.
 pub async fn add(connect: &ConnectArgs, voter: &Peer) -> anyhow::Result<ExitCode> {
-    let client = connect.connect().await?;
+    let client = connect.connect_to_change().await?;
     let before = quorum(&client).await?;
     let has_vote = ids(&before.current_voters).contains(&voter.id);
     anyhow::ensure!(
@@ -61,7 +61,7 @@ pub async fn add(connect: &ConnectArgs, voter: &Peer) -> anyhow::Result<ExitCode
 
 /// Takes a node's vote.
 pub async fn remove(connect: &ConnectArgs, id: NodeId) -> anyhow::Result<ExitCode> {
-    let client = connect.connect().await?;
+    let client = connect.connect_to_change().await?;
     let before = quorum(&client).await?;
     let voters = ids(&before.current_voters);
     anyhow::ensure!(voters.contains(&id), "node {id} has no vote; voters are {}", listed(&voters));

@@ -21,6 +21,8 @@ const AROUND_HEADER: usize = 10;
 pub struct Batches<'a> {
     args: &'a ProduceArgs,
     client: &'a Client,
+    acks: i16,
+    compression: Compression,
     partitions: Vec<i32>,
     /// The partition for records without a key. It changes after each sending.
     turn: usize,
@@ -40,9 +42,14 @@ struct PartitionBatch {
 
 impl<'a> Batches<'a> {
     /// Asks what the topic takes.
-    pub async fn new(args: &'a ProduceArgs, client: &'a Client, partitions: Vec<i32>) -> Self {
+    pub async fn new(
+        args: &'a ProduceArgs,
+        client: &'a Client,
+        partitions: Vec<i32>,
+    ) -> anyhow::Result<Self> {
+        let (acks, compression) = (args.acks()?, args.compression()?);
         let limit = topic_describe::largest_batch(client, &args.topic).await;
-        Self { args, client, partitions, turn: 0, limit, waiting: BTreeMap::new() }
+        Ok(Self { args, client, acks, compression, partitions, turn: 0, limit, waiting: BTreeMap::new() })
     }
 
     /// Adds the record of a line. If there is no room for it, the earlier records are sent first. So a line
@@ -68,7 +75,7 @@ impl<'a> Batches<'a> {
         // Sending may have moved the turn on.
         let partition = self.partition_for(key);
         let batch = self.waiting.entry(partition).or_insert_with(|| {
-            let options = BatchOptions { encoding: args.compression.into(), ..BatchOptions::default() };
+            let options = BatchOptions { encoding: self.compression.into(), ..BatchOptions::default() };
             PartitionBatch {
                 records: BatchBuilder::new(options),
                 first_line: line,
@@ -100,11 +107,6 @@ impl<'a> Batches<'a> {
 
     /// Sends everything that waits.
     pub async fn send(&mut self, sent: &mut Sent) -> anyhow::Result<()> {
-        let acks = match self.args.acks.as_str() {
-            "0" => 0,
-            "1" => 1,
-            _ => -1,
-        };
         self.turn = self.turn.wrapping_add(usize::from(!self.waiting.is_empty()));
         for (partition, mut batch) in std::mem::take(&mut self.waiting) {
             let count = batch.records.count() as u64;
@@ -115,7 +117,7 @@ impl<'a> Batches<'a> {
                 return Err(self.too_long(&batch, size));
             }
             let topic = &self.args.topic;
-            match self.client.produce(topic, partition, bytes, acks, self.args.cluster.timeout).await {
+            match self.client.produce(topic, partition, bytes, self.acks, self.args.cluster.timeout()).await {
                 Ok(appended) => {
                     sent.records += count;
                     if let Some(base_offset) = appended.base_offset {
@@ -145,7 +147,7 @@ impl<'a> Batches<'a> {
             Some((limit, setting)) => (format!("at most {limit}"), setting),
             None => ("less".to_owned(), "max.message.bytes"),
         };
-        let compress = match self.args.compression {
+        let compress = match self.compression {
             Compression::None => ", or compress it (--compression zstd)",
             _ => "",
         };

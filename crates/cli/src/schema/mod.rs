@@ -29,15 +29,26 @@ pub fn registry_url(text: &str) -> Result<HttpUrl, String> {
     Ok(url)
 }
 
-/// The registry at these URLs, or that of the cluster itself.
+/// The registry at these URLs, else at `schema.registry.url` of the client properties, else that of the cluster.
 fn registry(cluster: &ConnectArgs, urls: &[HttpUrl]) -> anyhow::Result<SchemaRegistry> {
-    let limit = cluster.timeout;
+    let (settings, servers, limit) = (cluster.settings()?, cluster.servers()?, cluster.timeout());
+    let urls = match &settings.registry_url {
+        Some(list) if urls.is_empty() => {
+            let urls: Result<Vec<HttpUrl>, String> =
+                list.split(',').map(|url| registry_url(url.trim())).collect();
+            urls.map_err(|problem| anyhow!("schema.registry.url in --command-config: {problem}"))?
+        }
+        _ => urls.to_vec(),
+    };
     if urls.is_empty() {
-        return Ok(SchemaRegistry::of_cluster(cluster.servers()?, &cluster.security()?, limit));
+        return Ok(SchemaRegistry::of_cluster(servers, &cluster.security()?, limit));
     }
-    let flags = cluster.security_flags();
-    let login = flags.registry_login()?;
-    Ok(SchemaRegistry::elsewhere(urls, &flags.settings()?, login.as_ref(), limit)?)
+    let login = settings.registry_login.as_ref().map_err(|problem| anyhow!("{problem}"))?;
+    // The cluster's credentials go to its own bootstrap servers only.
+    let is_own =
+        |url: &HttpUrl| servers.contains(&url.address) && url.is_tls == settings.security.tls.is_some();
+    let login = login.as_ref().or(settings.security.login.as_ref().filter(|_| urls.iter().all(is_own)));
+    Ok(SchemaRegistry::elsewhere(&urls, &settings.security, login, limit)?)
 }
 
 /// Why the registry gave no answer, and what to do about it.

@@ -28,11 +28,12 @@ pub struct SchemaArgs {
     #[arg(long, value_name = "FILE", conflicts_with = "value_schema_id")]
     value_schema_file: Option<PathBuf>,
     /// What the file is; without this, its name says it: .avsc, .proto or .json (JSON Schema)
-    #[arg(long, value_name = "TYPE", requires = "value_schema_file")]
+    #[arg(long, value_name = "TYPE", requires = "value_schema_file", conflicts_with = "value_schema_id")]
     value_schema_type: Option<Kind>,
     /// A registered schema that the file refers to, by its name there: an import, the name of a type, a URL.
     /// Without more it is the latest version of the subject of that name
     #[arg(long, value_name = "NAME[=SUBJECT][:VERSION]", value_parser = reference, requires = "value_schema_file")]
+    #[arg(conflicts_with = "value_schema_id")]
     value_schema_reference: Vec<SchemaReference>,
     /// Each key is JSON, and is sent as the schema with this id says
     #[arg(long, value_name = "N", value_parser = typed::positive::<i32>, requires = "keys")]
@@ -44,10 +45,11 @@ pub struct SchemaArgs {
     #[arg(long, value_name = "FILE", conflicts_with = "key_schema_id", requires = "keys")]
     key_schema_file: Option<PathBuf>,
     /// What that file is
-    #[arg(long, value_name = "TYPE", requires = "key_schema_file")]
+    #[arg(long, value_name = "TYPE", requires = "key_schema_file", conflicts_with = "key_schema_id")]
     key_schema_type: Option<Kind>,
     /// A registered schema that it refers to
     #[arg(long, value_name = "NAME[=SUBJECT][:VERSION]", value_parser = reference, requires = "key_schema_file")]
+    #[arg(conflicts_with = "key_schema_id")]
     key_schema_reference: Vec<SchemaReference>,
     /// Where the schemas are, if not at the cluster's own nodes
     #[arg(long, value_name = "URL[,...]", value_delimiter = ',', value_parser = registry_url)]
@@ -172,6 +174,11 @@ impl Chosen<'_> {
 type KeyAndValue<'a> = (Option<Cow<'a, [u8]>>, Cow<'a, [u8]>);
 
 impl SchemaWriter {
+    /// Whether values are read as JSON.
+    pub fn has_value_schema(&self) -> bool {
+        self.value.is_some()
+    }
+
     /// The bytes of a record whose parts are JSON where they have a schema. A tombstone's value has none.
     ///
     /// # Errors

@@ -89,7 +89,11 @@ fn who_signed_in_may_do_what_lists_allow() {
     assert!(stderr(&stranger).contains("--ca"), "{}", stderr(&stranger));
     fs::write(secured.file("alice.pw"), "wrong").unwrap();
     let wrong = secured.run_as("alice", &["topic", "list"]);
-    assert!(stderr(&wrong).contains("alice can't sign in with SCRAM-SHA-512"), "{}", stderr(&wrong));
+    assert!(
+        stderr(&wrong).contains("authentication of user alice with SCRAM-SHA-512 failed"),
+        "{}",
+        stderr(&wrong)
+    );
 }
 
 #[test]

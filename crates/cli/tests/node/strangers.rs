@@ -41,7 +41,7 @@ struct Neighbour {
 impl Neighbour {
     fn sign_in(secured: &Secured) -> Self {
         let mechanism = Mechanism::Scram(ScramMechanism::Sha512);
-        let login = Login { mechanism, user: "admin".to_owned(), password: Secret::from(ADMIN) };
+        let login = Login::new(mechanism, "admin", Secret::from(ADMIN));
         let security = Security::new(Some(&tls(secured)), Some(login)).unwrap();
         let options = Options { bootstrap: secured.node.bootstrap.clone(), security, ..Options::default() };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

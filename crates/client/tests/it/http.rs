@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chronik_client::{HttpError, Security, get_json, post_json};
+use chronik_client::{HttpError, Login, ScramParameters, Security, get_json, post_json};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
@@ -52,6 +52,60 @@ async fn posts_and_reads_an_answer_that_ends_with_the_connection() {
         post_json(&Security::default(), &address, "/do", &json!({"x": "y"}), LIMIT).await.unwrap();
     assert_eq!(answer, json!([true]));
     assert!(asked.await.unwrap().ends_with("\r\n\r\n{\"x\":\"y\"}"));
+}
+
+fn alice(mechanism: &str) -> Security {
+    Security::new(None, Some(Login::new(mechanism.parse().unwrap(), "alice", "secret".into()))).unwrap()
+}
+
+#[tokio::test]
+async fn only_plain_sends_the_password() {
+    let basic_only = "HTTP/1.1 401 Unauthorized\r\nwww-authenticate: Basic\r\ncontent-length: 0\r\n\r\n";
+    let (address, asked) = server(basic_only).await;
+    let error = get_json::<Value>(&alice("SCRAM-SHA-512"), &address, "/x", LIMIT).await.unwrap_err();
+    assert!(error.to_string().contains("does not support SCRAM over HTTP"), "{error}");
+    assert!(asked.await.unwrap().contains("authorization: SCRAM-SHA-512 data="));
+    let (address, asked) = server(basic_only).await;
+    get_json::<Value>(&alice("PLAIN"), &address, "/x", LIMIT).await.unwrap_err();
+    assert!(asked.await.unwrap().contains("authorization: Basic YWxpY2U6c2VjcmV0\r\n"));
+}
+
+#[tokio::test]
+async fn a_response_without_the_right_server_signature_is_rejected() {
+    for (info, expected) in
+        [("", "no server signature"), ("authentication-info: data=dj1BQUFB\r\n", "does not know")]
+    {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        tokio::spawn(async move {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            for is_first in [true, false] {
+                let mut request = Vec::new();
+                while !is_whole(&request) {
+                    assert!(stream.read_buf(&mut request).await.unwrap() > 0);
+                }
+                let request = String::from_utf8(request).unwrap();
+                let header =
+                    request.lines().find_map(|line| line.strip_prefix("authorization: SCRAM-SHA-256 "));
+                let message =
+                    String::from_utf8(ScramParameters::parse(header.unwrap()).unwrap().data).unwrap();
+                let head = if is_first {
+                    let data =
+                        format!("r={}x,s=AAAA,i=4096", message.split_once(",r=").unwrap().1).into_bytes();
+                    let challenge = ScramParameters { sid: Some("1".to_owned()), data };
+                    format!("401 Unauthorized\r\nwww-authenticate: SCRAM-SHA-256 {challenge}\r\n")
+                } else {
+                    format!("200 OK\r\n{info}")
+                };
+                stream
+                    .write_all(format!("HTTP/1.1 {head}content-length: 1\r\n\r\n1").as_bytes())
+                    .await
+                    .unwrap();
+            }
+        });
+        let error = get_json::<Value>(&alice("SCRAM-SHA-256"), &address, "/x", LIMIT).await.unwrap_err();
+        assert!(error.to_string().contains(expected), "{error}");
+    }
 }
 
 #[tokio::test]

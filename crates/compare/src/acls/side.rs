@@ -49,8 +49,7 @@ pub struct Door<'a> {
 
 impl Door<'_> {
     async fn enter(&self, user: &str) -> Result<Client> {
-        let login =
-            Login { mechanism: self.mechanism, user: user.to_owned(), password: self.password.clone() };
+        let login = Login::new(self.mechanism, user, self.password.clone());
         let security = Security::new(None, Some(login))?;
         let options = Options { bootstrap: self.address.to_owned(), security, ..Options::default() };
         Client::connect(options).await.with_context(|| format!("connecting to {} as {user}", self.address))

@@ -140,11 +140,7 @@ impl State {
     async fn sign_in(&self) -> Result<Client> {
         let file = self.secured.password_file(ENCRYPTED);
         let password = std::fs::read_to_string(&file).with_context(|| format!("reading {file}"))?;
-        let login = Login {
-            mechanism: "SCRAM-SHA-512".parse()?,
-            user: ENCRYPTED.to_owned(),
-            password: password.trim().into(),
-        };
+        let login = Login::new("SCRAM-SHA-512".parse()?, ENCRYPTED, password.trim().into());
         let trust = chronik_client::TrustStore {
             source: chronik_client::Source::File(self.secured.authorities().into()),
             password: None,

@@ -1,0 +1,154 @@
+//! SCRAM over HTTP (RFC 7804). The first request gets a challenge with status 401. The second request, on the same
+//! connection, carries the client's proof and is served. Each exchange authenticates one request.
+
+use std::collections::VecDeque;
+use std::net::SocketAddr;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use chronik_auth::{Mechanism, SaslServer, Step};
+use chronik_broker::Broker;
+use chronik_client::ScramParameters;
+use chronik_http::ApiError;
+use chronik_http::axum::http::StatusCode;
+
+use super::{Authenticated, Proven};
+
+/// The most exchanges that wait for their second request. A new one replaces the oldest.
+const PENDING_MAX: usize = 2_048;
+
+/// The longest SCRAM message, in bytes.
+const MESSAGE_BYTES_MAX: usize = 1_024;
+
+/// How long a challenge is valid.
+const CHALLENGE_LIFETIME: Duration = Duration::from_secs(30);
+
+/// The exchanges that wait for their second request, oldest first. Each connection has at most one, so one
+/// connection can't evict those of others.
+#[derive(Default)]
+pub(crate) struct PendingExchanges(Mutex<VecDeque<Pending>>);
+
+struct Pending {
+    connection: SocketAddr,
+    sid: String,
+    started: Instant,
+    server: SaslServer,
+    /// The user's credentials when the challenge was made.
+    proven: Proven,
+}
+
+impl PendingExchanges {
+    fn insert(&self, new: Pending) {
+        let mut pending = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        pending.retain(|other| other.connection != new.connection);
+        if pending.len() >= PENDING_MAX {
+            pending.pop_front();
+        }
+        pending.push_back(new);
+    }
+
+    /// Removes the connection's exchange, so that a proof can't be replayed.
+    fn take(&self, connection: SocketAddr, sid: &str, now: Instant) -> Option<Pending> {
+        let mut pending = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let at = pending.iter().rposition(|one| one.connection == connection)?;
+        pending
+            .remove(at)
+            .filter(|one| one.sid == sid && now.duration_since(one.started) < CHALLENGE_LIFETIME)
+    }
+
+    /// Handles one message of a client. The error is the challenge, or why authentication failed.
+    pub(super) async fn step(
+        &self,
+        broker: &Broker,
+        connection: SocketAddr,
+        mechanism: Mechanism,
+        ScramParameters { sid, data }: ScramParameters,
+    ) -> Result<Authenticated, ApiError> {
+        if data.len() > MESSAGE_BYTES_MAX {
+            return Err(failed(format!(
+                "the SCRAM message has {} bytes; the limit is {MESSAGE_BYTES_MAX}",
+                data.len()
+            )));
+        }
+        let Pending { sid, started, server, proven, .. } = match sid {
+            Some(sid) => self.take(connection, &sid, Instant::now()).ok_or_else(|| {
+                failed("the SCRAM exchange is unknown or has expired")
+                    .hint("start again, and send both requests on the same connection")
+            })?,
+            None => {
+                let user = SaslServer::scram_user(&data).unwrap_or_default();
+                broker.wait_for_user(&user).await;
+                let passwords = broker.passwords_of(&user);
+                Pending {
+                    connection,
+                    sid: chronik_auth::random_id(),
+                    started: Instant::now(),
+                    server: SaslServer::new(mechanism),
+                    proven: Proven::Password(user, passwords),
+                }
+            }
+        };
+        let (server, step) = broker.scram_step(connection.ip(), server, data.into()).await.map_err(failed)?;
+        match step {
+            Step::Challenge(data) => {
+                self.insert(Pending { connection, sid: sid.clone(), started, server, proven });
+                Err(ApiError::new(
+                    StatusCode::UNAUTHORIZED,
+                    "scram_challenge",
+                    "send the final SCRAM message",
+                )
+                .challenge(format!("{mechanism} {}", ScramParameters { sid: Some(sid), data })))
+            }
+            Step::Done(done) => Ok(Authenticated {
+                principal: done.principal.into(),
+                // Only a delegation token has an expiry.
+                proven: done.expires_ms.map_or(proven, Proven::Until),
+                info: ScramParameters { sid: Some(sid), data: done.answer }.to_string(),
+            }),
+        }
+    }
+}
+
+fn failed(message: impl Into<String>) -> ApiError {
+    ApiError::new(StatusCode::UNAUTHORIZED, "scram_failed", message)
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_access::ScramMechanism;
+
+    use super::*;
+
+    fn connection(port: usize) -> SocketAddr {
+        SocketAddr::from(([10, 0, 0, 1], u16::try_from(port).unwrap()))
+    }
+
+    fn start(exchanges: &PendingExchanges, port: usize, started: Instant) {
+        let server = SaslServer::new(Mechanism::Scram(ScramMechanism::Sha256));
+        let (connection, sid) = (connection(port), "id".to_owned());
+        exchanges.insert(Pending { connection, sid, started, server, proven: Proven::ForGood });
+    }
+
+    #[test]
+    fn a_challenge_is_valid_once_on_its_connection_until_it_expires() {
+        let (exchanges, now) = (PendingExchanges::default(), Instant::now());
+        start(&exchanges, 1, now);
+        assert!(exchanges.take(connection(2), "id", now).is_none());
+        assert!(exchanges.take(connection(1), "id", now).is_some());
+        assert!(exchanges.take(connection(1), "id", now).is_none());
+        start(&exchanges, 1, now);
+        assert!(exchanges.take(connection(1), "other", now).is_none());
+        start(&exchanges, 1, now);
+        assert!(exchanges.take(connection(1), "id", now + CHALLENGE_LIFETIME).is_none());
+    }
+
+    #[test]
+    fn pending_exchanges_are_bounded_and_one_connection_evicts_no_other() {
+        let (exchanges, now) = (PendingExchanges::default(), Instant::now());
+        start(&exchanges, 1, now);
+        (0..2 * PENDING_MAX).for_each(|_| start(&exchanges, 2, now));
+        assert!(exchanges.take(connection(1), "id", now).is_some());
+        (0..PENDING_MAX + 10).for_each(|port| start(&exchanges, port, now));
+        assert_eq!(exchanges.0.lock().unwrap().len(), PENDING_MAX);
+    }
+}
