@@ -57,6 +57,8 @@ families! {
     LOG_QUEUED = gauge "chronik_log_queued_bytes" [], "Bytes appended and not yet written to the journal";
     LOG_MEMORY = gauge "chronik_log_memory_bytes" [], "Bytes of records held in memory";
     LOG_CHECKPOINTS = counter "chronik_log_checkpoints" [], "Checkpoints";
+    LOG_PRODUCER_IDS = gauge "chronik_log_producer_ids" [], "Producer ids that the node tracks, each counted once per partition; max.producer.ids.per.node is the limit";
+    LOG_PRODUCER_ID_REJECTIONS = counter "chronik_log_producer_id_rejections" [], "Batches of new producers that were rejected because of max.producer.ids.per.node";
     LOG_UNCLEANABLE = gauge "chronik_log_uncleanable_partitions" [], "Partitions that can't be compacted, and are tried again every ten minutes";
     LOG_DAMAGED = gauge "chronik_log_damaged_partitions" [], "Partitions whose log on this node is damaged: it is offline, or the scrubber found records that can't be read";
     LOG_SCRUBBED = counter "chronik_log_scrubbed_bytes" [], "Bytes of segments that the scrubber has checked";

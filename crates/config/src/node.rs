@@ -177,6 +177,9 @@ node_settings! {
     /// Partitions that the cluster has at most, replicas not counted, so that no node holds more; creating
     /// further ones is refused.
     max_partitions_per_node: usize = "max.partitions.per.node", Kind::int_from(1), None, Some("100000"), Running, Limits;
+    /// Idempotent and transactional producer ids that the node tracks, each counted once for every partition that
+    /// it has written to. At the limit, a batch from a producer that is new to its partition gets POLICY_VIOLATION.
+    max_producer_ids_per_node: u64 = "max.producer.ids.per.node", Kind::long_from(1), None, Some("5000000"), Running, Limits;
     /// How large one batch of records may become when it is decompressed for checking; a larger one is
     /// refused.
     max_decompressed_bytes: usize = "max.decompressed.bytes", Kind::int_from(1024), Bytes, Some("64MiB"), AtStart, Limits;

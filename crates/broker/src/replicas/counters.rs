@@ -138,6 +138,8 @@ fn write_log(log: &LogStats, storage: Option<&StorageState>, page: &mut Page) {
     page.value(&families::LOG_QUEUED, log.queued_bytes);
     page.value(&families::LOG_MEMORY, log.memory_bytes);
     page.value(&families::LOG_CHECKPOINTS, log.checkpoints);
+    page.value(&families::LOG_PRODUCER_IDS, log.producer_ids);
+    page.value(&families::LOG_PRODUCER_ID_REJECTIONS, log.producer_id_rejections);
     page.value(&families::LOG_UNCLEANABLE, log.uncleanable);
     page.value(&families::LOG_SCRUBBED, log.scrubbed_bytes);
     page.value(&families::LOG_SCRUB_PASSES, log.scrub_passes);

@@ -140,6 +140,7 @@ impl OpenLog {
         };
         let (log, recovery) = LogManager::open(data_dir, Arc::new(OsDisk), clock, options, storage.clone())?;
         log.set_cleaner(cleaner_options(config));
+        log.set_max_producer_ids(config.max_producer_ids_per_node);
         log.set_scrubber(scrubber_options(config));
         Ok((Self { log, storage }, recovery))
     }
@@ -199,10 +200,11 @@ impl Replicas {
         self.watchers.shared().iter().filter_map(Weak::upgrade).collect()
     }
 
-    /// Takes over altered settings of the cleaner, the scrubber and replication.
+    /// Takes over altered settings of the cleaner, the scrubber and replication, and the limit on producer ids.
     fn take_settings(&self, before: &Dynamic) {
         let now = self.settings.now();
         self.throttle.set_rate(throttle_rate(&now.config));
+        self.log.set_max_producer_ids(now.config.max_producer_ids_per_node);
         if cleaner_options(&now.config) != cleaner_options(&before.config) {
             self.log.set_cleaner(cleaner_options(&now.config));
         }

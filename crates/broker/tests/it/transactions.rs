@@ -503,3 +503,27 @@ async fn who_has_a_transaction_open_is_described_however_long_ago_it_wrote() {
     assert_eq!(described(&broker).await, [0; 0]);
     Arc::into_inner(broker).unwrap().stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_producer_beyond_the_limit_is_told_the_setting() {
+    let directory = tempfile::tempdir().unwrap();
+    let settings = [("max.producer.ids.per.node", "2")];
+    let broker = start_with(directory.path(), &settings, &[], &[("t", &[&[1]])]).await;
+    let mut responses = Vec::new();
+    for (producer_id, base_sequence) in [(1, 0), (2, 0), (3, 0), (1, 1)] {
+        let options =
+            BatchOptions { producer_id, producer_epoch: 0, base_sequence, ..BatchOptions::default() };
+        let mut batch = BatchBuilder::new(options);
+        batch.append(1, None, Some(b"value"), &[]).unwrap();
+        let partition_data = vec![PartitionProduceData { index: 0, records: Some(batch.finish().unwrap()) }];
+        let topic_data =
+            vec![TopicProduceData { name: Str::from("t"), partition_data, ..Default::default() }];
+        let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 30_000, topic_data };
+        responses.push(broker.ask(11, &request).await.responses.remove(0).partition_responses.remove(0));
+    }
+    let codes: Vec<i16> = responses.iter().map(|response| response.error_code).collect();
+    assert_eq!(codes, [0, 0, ErrorCode::PolicyViolation.code(), 0]);
+    let message = responses[2].error_message.as_deref().unwrap();
+    assert!(message.contains("2 producer ids (max.producer.ids.per.node)"), "{message}");
+    Arc::into_inner(broker).unwrap().stop().await;
+}
