@@ -186,11 +186,13 @@ impl Consumer {
             positions.keys().map(|partition| (topic.to_owned(), *partition)).collect();
         let starts = self.client.offsets_at(&partitions, EARLIEST).await?;
         let ends = self.client.offsets_at(&partitions, LATEST).await?;
+        let resets = self.client.stable_offsets_at(&partitions, self.begin).await?;
         for partition in partitions {
             let (Some(&start), Some(&end)) = (starts.get(&partition), ends.get(&partition)) else { continue };
             let Some(position) = positions.get_mut(&partition.1) else { continue };
+            let Some(&reset) = resets.get(&partition) else { continue };
             if *position < start || *position > end {
-                *position = if self.begin == EARLIEST { start } else { end };
+                *position = reset;
                 self.positions.insert(partition, *position);
             }
         }
@@ -370,7 +372,7 @@ impl Consumer {
         partitions: &[TopicPartition],
     ) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
         let committed = self.client.committed_offsets(&self.group).await?;
-        let mut positions = self.client.offsets_at(partitions, self.begin).await?;
+        let mut positions = self.client.stable_offsets_at(partitions, self.begin).await?;
         for (partition, position) in &mut positions {
             *position = committed.get(partition).copied().unwrap_or(*position);
         }

@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 use crate::client::{Patience, passes};
 use crate::{Client, ClientError, To, TopicPartition};
 
-/// Instead of a timestamp: the offset after the last committed record.
+/// Instead of a timestamp: the high watermark, or the last stable offset with `read_committed`.
 pub const LATEST: Timestamp = -1;
 
 /// Stands for the first offset that is there, in place of a timestamp.
@@ -65,12 +65,37 @@ impl Client {
         partition: i32,
         timestamp: Timestamp,
     ) -> Result<Option<i64>, ClientError> {
+        self.list_offset(topic, partition, timestamp, false).await
+    }
+
+    /// Like [`Client::offset_at`], for a reader with `read_committed`: the partition ends at its last stable
+    /// offset. A reader that starts beyond it misses the first records of an open transaction.
+    ///
+    /// # Errors
+    /// The leader can't be reached, or rejects the request.
+    pub async fn stable_offset_at(
+        &self,
+        topic: &str,
+        partition: i32,
+        timestamp: Timestamp,
+    ) -> Result<Option<i64>, ClientError> {
+        self.list_offset(topic, partition, timestamp, true).await
+    }
+
+    async fn list_offset(
+        &self,
+        topic: &str,
+        partition: i32,
+        timestamp: Timestamp,
+        read_committed: bool,
+    ) -> Result<Option<i64>, ClientError> {
         let mut patience = Patience::new(self.options().request_timeout);
         loop {
             let leader = self.leader(topic, partition).await?;
             let request = ListOffsetsRequest {
                 // No replica but a client; the default is the id of a broker.
                 replica_id: -1,
+                isolation_level: i8::from(read_committed),
                 topics: vec![ListOffsetsTopic {
                     name: Str::from(topic),
                     partitions: vec![ListOffsetsPartition {
@@ -97,7 +122,7 @@ impl Client {
         }
     }
 
-    /// The same for many partitions, with one request to each leader. Those without an answer are left out.
+    /// [`Client::offset_at`] for many partitions, with one request to each leader. Those without an answer are left out.
     ///
     /// # Errors
     /// The cluster can't be asked.
@@ -105,6 +130,27 @@ impl Client {
         &self,
         partitions: &[TopicPartition],
         timestamp: Timestamp,
+    ) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
+        self.list_offsets(partitions, timestamp, false).await
+    }
+
+    /// [`Client::stable_offset_at`] for many partitions. Those without a result are omitted.
+    ///
+    /// # Errors
+    /// The cluster can't be reached.
+    pub async fn stable_offsets_at(
+        &self,
+        partitions: &[TopicPartition],
+        timestamp: Timestamp,
+    ) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
+        self.list_offsets(partitions, timestamp, true).await
+    }
+
+    async fn list_offsets(
+        &self,
+        partitions: &[TopicPartition],
+        timestamp: Timestamp,
+        read_committed: bool,
     ) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
         let mut names: Vec<&str> = partitions.iter().map(|(topic, _)| topic.as_str()).collect();
         names.sort_unstable();
@@ -138,6 +184,7 @@ impl Client {
                 |(name, partitions): (&str, _)| ListOffsetsTopic { name: Str::from(name), partitions };
             let request = ListOffsetsRequest {
                 replica_id: -1,
+                isolation_level: i8::from(read_committed),
                 topics: topics.into_iter().map(topic).collect(),
                 ..Default::default()
             };
