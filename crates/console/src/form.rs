@@ -10,6 +10,9 @@ use chronik_http::axum::response::{IntoResponse, Redirect, Response};
 /// origin.
 const FORM: &str = "application/x-www-form-urlencoded";
 
+/// The most fields of a form: far more than any page has.
+const FIELDS_MAX: usize = 32_768;
+
 /// The fields of a form.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Form(Vec<(String, String)>);
@@ -80,6 +83,9 @@ impl<S: Send + Sync> FromRequest<S> for Form {
             return Err(bad(format!("the content type is {:?}: expected {FORM}", kind.unwrap_or_default())));
         }
         let body = Bytes::from_request(request, state).await.map_err(|error| bad(error.body_text()))?;
+        if body.split(|byte| *byte == b'&').nth(FIELDS_MAX).is_some() {
+            return Err(bad(format!("the form has more than {FIELDS_MAX} fields, the limit")));
+        }
         Ok(Self(pairs(&body)))
     }
 }

@@ -12,6 +12,7 @@ use chronik_http::axum::extract::State;
 use chronik_http::{Asker, Path, Query, Routes};
 use chronik_records::RecordPart;
 use chronik_rest::client_of;
+use chronik_schema_registry::SchemaScope;
 use maud::{Markup, html};
 
 use self::find::{Content, Found, Kept, Wanted};
@@ -20,6 +21,15 @@ use crate::page::{Failure, Page, Place, may_with_topic, page, page_form};
 use crate::topic::tabs;
 use crate::values::{Shown, number, readable, signed, time_of};
 use crate::{Console, Shared};
+
+/// Once a page's records have this many bytes of HTML, further ones get only their summary and a link.
+const PAGE_BYTES_MAX: usize = 4 << 20;
+
+/// Bytes of JSON that the keys of a page are decoded to, and again its values. Further ones are shown as bytes.
+const DECODED_BYTES_MAX: usize = 8 << 20;
+
+/// Bytes that are shown of one decoded key or value.
+const SHOWN_BYTES_MAX: usize = 64 << 10;
 
 pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
     routes
@@ -45,7 +55,7 @@ async fn show(
     let client = client_of(&asker);
     let partitions = client.topic(&topic, false).await?.partitions.len();
     let mut found = find::find(&client, &topic, &wanted).await?;
-    decode(&console, &topic, &mut found.records).await;
+    decode(&console, &asker, &topic, &mut found.records, DECODED_BYTES_MAX).await;
     let may_write = may_with_topic(&asker, Right::Write, &topic);
     let draft = match &wanted.again {
         Some(place) if may_write => Some(write::again(&client, &topic, place).await?),
@@ -58,21 +68,22 @@ async fn show(
             p.hint role="status" { (summary(&found)) }
             (files::links(&topic, &found.records))
         }
-        div #records .records { @for record in &found.records { (row(&topic, record, may_write)) } }
+        div #records .records { (rows(&topic, &found.records, may_write)) }
         @if may_write { (write::form(&topic, partitions, draft.as_ref())) }
     };
     Ok(Page::new(&asker, Place::Topics, format!("Records of {topic}"), body))
 }
 
-/// Finds out what keys and values say that were written by schemas.
-async fn decode(console: &Console, topic: &str, records: &mut [Kept]) {
+/// Decodes keys and values by the schemas that the principal may read, each to at most `bytes_max` in total.
+async fn decode(console: &Console, asker: &Asker, topic: &str, records: &mut [Kept], bytes_max: usize) {
     for part in [RecordPart::Key, RecordPart::Value] {
         let bytes = records.iter_mut().map(|record| {
-            let header = record.header(part.schema_header());
-            (record.part(part).map(|content| content.bytes.clone()).unwrap_or_default(), header)
+            let content = record.part(part);
+            content.map(|content| (content.bytes.clone(), content.schema_header.clone())).unwrap_or_default()
         });
-        let bytes = bytes.collect();
-        for (record, decoded) in records.iter_mut().zip(console.registry.decode(topic, part, bytes).await) {
+        let (scope, bytes) = (SchemaScope::Principal(asker.clone()), bytes.collect());
+        let decoded = console.registry.decode(scope, topic, part, bytes, bytes_max).await;
+        for (record, decoded) in records.iter_mut().zip(decoded) {
             if let Some(content) = record.part(part) {
                 content.meaning = decoded;
             }
@@ -111,7 +122,16 @@ fn summary(found: &Found) -> String {
     }
 }
 
-fn row(topic: &str, record: &Kept, may_write: bool) -> Markup {
+fn rows(topic: &str, records: &[Kept], may_write: bool) -> Markup {
+    let mut page = html! {};
+    for record in records {
+        let has_room = page.0.len() < PAGE_BYTES_MAX;
+        page.0.push_str(&row(topic, record, may_write, has_room).0);
+    }
+    page
+}
+
+fn row(topic: &str, record: &Kept, may_write: bool, has_room: bool) -> Markup {
     let place = Places::of([record]);
     html! {
         details.record {
@@ -121,14 +141,13 @@ fn row(topic: &str, record: &Kept, may_write: bool) -> Markup {
                 span.key { (key_in_short(record).as_deref().unwrap_or("–")) }
                 span.value { (in_short(record)) }
             }
-            @if let Some(key) = &record.key { (whole("Key", key)) }
-            @match &record.value {
-                Some(value) => { (whole("Value", value)) }
-                None => { h3 { "Value" } p.hint { "null: it deletes the key where the topic is compacted" } }
-            }
-            @if !record.headers.is_empty() {
-                h3 { "Headers" }
-                dl.headers { @for (name, value) in &record.headers { dt { (name) } dd { @if let Some(value) = value { (readable(value).1) } @else { "null" } } } }
+            @if has_room {
+                (contents(record))
+            } @else {
+                p.hint {
+                    "This page has reached its size limit. "
+                    a href={ "?from=offset&at=" (record.offset) "&partition=" (record.partition) "&limit=1" } { "Open this record" }
+                }
             }
             p.actions {
                 button.quiet type="button" hidden data-copy=(files::path(topic, "jsonl", &place)) { "Copy as JSON" }
@@ -136,6 +155,30 @@ fn row(topic: &str, record: &Kept, may_write: bool) -> Markup {
             }
         }
     }
+}
+
+fn contents(record: &Kept) -> Markup {
+    html! {
+        @if let Some(key) = &record.key { (whole("Key", key)) }
+        @match &record.value {
+            Some(value) => { (whole("Value", value)) }
+            None => { h3 { "Value" } p.hint { "null: it deletes the key where the topic is compacted" } }
+        }
+        @if !record.headers.is_empty() {
+            h3 { "Headers" }
+            dl.headers { @for (name, value) in &record.headers { dt { (name) } dd { @if let Some(value) = value { (readable(value).1) } @else { "null" } } } }
+        }
+        @if let Some(count) = record.truncated_headers {
+            p.hint { "Headers are truncated: the record has " (number(count as u64)) ". Download it to see more." }
+        }
+    }
+}
+
+/// The part of a key or value that a page shows.
+fn beginning(content: &Content) -> &[u8] {
+    let Some(meaning) = &content.meaning else { return &content.bytes };
+    let end = (0..=SHOWN_BYTES_MAX).rev().find(|end| meaning.json.is_char_boundary(*end));
+    meaning.json.get(..end.unwrap_or_default()).unwrap_or_default().as_bytes()
 }
 
 fn key_in_short(record: &Kept) -> Option<String> {
@@ -148,23 +191,73 @@ fn in_short(record: &Kept) -> String {
 
 /// The first characters in one line.
 fn in_line(content: &Content, characters: usize) -> String {
-    let bytes = content.shown();
-    let text = match readable(&bytes) {
+    let bytes = beginning(content);
+    let text = match readable(bytes) {
         // As it was written.
-        (Shown::Json, _) => String::from_utf8_lossy(&bytes),
+        (Shown::Json, _) => String::from_utf8_lossy(bytes),
         (_, text) => text,
     };
     text.split_whitespace().collect::<Vec<_>>().join(" ").chars().take(characters).collect()
 }
 
 fn whole(name: &str, content: &Content) -> Markup {
-    let bytes = content.shown();
-    let (shown, text) = readable(&bytes);
+    let bytes = beginning(content);
+    let (shown, text) = readable(bytes);
     html! {
         h3 { (name) @if let Some(meaning) = &content.meaning { ", by schema " (meaning.schema_id) } }
         pre data-kind=(match shown { Shown::Json => "json", Shown::Text => "text", Shown::Bytes => "bytes" }) { (text) }
         @if content.bytes.len() < content.size {
             p.hint { "the first " (number(content.bytes.len() as u64)) " of " (number(content.size as u64)) " bytes" }
+        } @else if bytes.len() < content.shown().len() {
+            p.hint { "the first " (number(bytes.len() as u64)) " of " (number(content.shown().len() as u64)) " bytes of its JSON" }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_records::{Batch, BatchBuilder, BatchOptions};
+    use chronik_schema_registry::Decoded;
+
+    use super::*;
+
+    fn kept(value: &[u8], headers: &[(&[u8], Option<&[u8]>)]) -> Kept {
+        let mut builder = BatchBuilder::new(BatchOptions::default());
+        builder.append(0, None, Some(value), headers).unwrap();
+        let bytes = builder.finish().unwrap();
+        let records = Batch::parse(&bytes).unwrap().records(usize::MAX).unwrap();
+        Kept::of(0, &records.iter().next().unwrap().unwrap())
+    }
+
+    #[test]
+    fn a_record_takes_bounded_html() {
+        let nested = "[".repeat(6_000) + &"]".repeat(6_000);
+        let (nested, long) = (nested.as_bytes(), &vec![b'n'; 500_000][..]);
+        let empty: (&[u8], _) = (b"", None);
+        for headers in [vec![(&b"h"[..], Some(nested)); 20], vec![(long, None)], vec![empty; 10_000]] {
+            let page = rows("t", &[kept(nested, &headers)], true).0;
+            assert!(page.len() < 32 << 10 && page.contains("Headers are truncated"), "{}", page.len());
+        }
+        let mut record = kept(b"x", &[(b"h", Some(b"v"))]);
+        let json = format!("\"{}\"", "é".repeat(500_000));
+        record.value.as_mut().unwrap().meaning = Some(Decoded { schema_id: 1, json });
+        let page = rows("t", &[record], true).0;
+        assert!(page.len() < 70 << 10 && page.contains("the first 65,535 of 1,000,002 bytes of its JSON"));
+        assert!(!page.contains("Headers are truncated"));
+    }
+
+    #[test]
+    fn the_schema_header_is_kept_when_headers_are_truncated() {
+        let mut headers: Vec<(&[u8], Option<&[u8]>)> = vec![(b"h", None); 200];
+        headers.push((RecordPart::Value.schema_header().as_bytes(), Some(b"id")));
+        assert_eq!(kept(b"x", &headers).value.unwrap().schema_header.unwrap(), &b"id"[..]);
+    }
+
+    #[test]
+    fn a_full_page_links_to_its_remaining_records() {
+        let page = rows("t", &vec![kept(&[b'"'; 16 << 10], &[]); 500], false).0;
+        assert!(page.len() < PAGE_BYTES_MAX + (1 << 20), "{}", page.len());
+        assert_eq!(page.matches("<summary>").count(), 500);
+        assert!(page.contains("?from=offset&amp;at=0&amp;partition=0&amp;limit=1"));
     }
 }

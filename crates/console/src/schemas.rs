@@ -19,6 +19,11 @@ pub(crate) const PATH: &str = "/console/schemas";
 /// would take minutes.
 pub(crate) const COMPARING: Duration = Duration::from_millis(300);
 
+/// Bytes of schema text on a subject's page. Older versions are omitted.
+const TEXT_BYTES_MAX: usize = 1 << 20;
+/// What a version counts beside its text, for its markup.
+const VERSION_BYTES: usize = 512;
+
 pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
     routes
         .add(page(PATH, "console_schemas").for_the_served(), list)
@@ -85,7 +90,8 @@ async fn show(
         ApiError::new(StatusCode::NOT_FOUND, "not_found", format!("there is no subject {name}"))
     })?;
     let deadline = Instant::now() + COMPARING;
-    let newest_first = subject.versions.iter().enumerate().rev();
+    let shown = newest_that_fit(&subject.versions);
+    let newest_first = subject.versions.iter().enumerate().rev().take(shown);
     let body = html! {
         h1 { (subject.name) }
         @if may_with_topic(&asker, Right::Write, &subject.topic) {
@@ -104,8 +110,25 @@ async fn show(
                 }
             }
         }
+        @if shown < subject.versions.len() {
+            p.hint {
+                "This page has the latest " (shown) " of " (subject.versions.len()) " versions. All are at "
+                code { "/subjects/" (crate::groups::in_path(&subject.name)) "/versions" } "."
+            }
+        }
     };
     Ok(Page::new(&asker, Place::Schemas, name, body))
+}
+
+/// How many of the newest versions a page shows: at least two, if there are two.
+fn newest_that_fit(versions: &[SubjectVersion]) -> usize {
+    let mut bytes = 0;
+    let fit = versions.iter().rev().take_while(|version| {
+        let references = version.references.iter().map(|one| one.name.len() + one.subject.len());
+        bytes += VERSION_BYTES + version.text.len() + references.sum::<usize>();
+        bytes <= TEXT_BYTES_MAX
+    });
+    fit.count().max(2)
 }
 
 fn references(references: &[Reference]) -> Markup {

@@ -13,6 +13,10 @@ use crate::form::bad;
 /// Bytes that are no text are shown so far.
 const HEX_BYTES_MAX: usize = 4096;
 
+/// JSON is indented only if that makes it at most this many times as long. Indentation grows with the square of the
+/// nesting depth.
+const INDENTED_FACTOR_MAX: usize = 8;
+
 /// `12,345`.
 pub(crate) fn number(value: u64) -> String {
     chronik_status::count(value, "", "").trim_end().to_owned()
@@ -98,18 +102,14 @@ pub(crate) fn readable(bytes: &[u8]) -> (Shown, Cow<'_, str>) {
     };
     let is_structured = text.trim_start().starts_with(['{', '[']);
     // Only the layout changes: numbers keep every digit.
-    let laid_out = is_structured
-        .then(|| serde_json::from_str::<serde::de::IgnoredAny>(text).ok())
-        .flatten()
-        .map(|_| lay_out(text));
-    match laid_out {
-        Some(json) => (Shown::Json, Cow::Owned(json)),
-        None => (Shown::Text, Cow::Borrowed(text)),
+    if !is_structured || serde_json::from_str::<serde::de::IgnoredAny>(text).is_err() {
+        return (Shown::Text, Cow::Borrowed(text));
     }
+    (Shown::Json, lay_out(text).map_or(Cow::Borrowed(text), Cow::Owned))
 }
 
-/// Valid JSON with a line for each member and element.
-fn lay_out(json: &str) -> String {
+/// Valid JSON with a line for each member and element. `None` if that would be too long.
+fn lay_out(json: &str) -> Option<String> {
     let mut out = String::with_capacity(json.len() * 2);
     let (mut depth, mut in_text, mut is_escaped) = (0usize, false, false);
     let mut characters = json.chars().peekable();
@@ -118,6 +118,9 @@ fn lay_out(json: &str) -> String {
         out.extend(std::iter::repeat_n("  ", depth));
     };
     while let Some(c) = characters.next() {
+        if out.len() > json.len() * INDENTED_FACTOR_MAX {
+            return None;
+        }
         if in_text {
             out.push(c);
             in_text = is_escaped || c != '"';
@@ -153,7 +156,7 @@ fn lay_out(json: &str) -> String {
             c => out.push(c),
         }
     }
-    out
+    Some(out)
 }
 
 #[cfg(test)]
@@ -174,5 +177,12 @@ mod tests {
         assert_eq!(readable(b"{broken"), (Shown::Text, Cow::Borrowed("{broken")));
         assert_eq!(readable(b"\x00\x01\xff"), (Shown::Bytes, Cow::Borrowed("00 01 ff ")));
         assert_eq!((number(1_234), signed(-1_234)), ("1,234".to_owned(), "-1,234".to_owned()));
+    }
+
+    #[test]
+    fn deeply_nested_json_is_not_indented() {
+        let nested = "[".repeat(6_000) + &"]".repeat(6_000);
+        let (shown, text) = readable(nested.as_bytes());
+        assert_eq!((shown, text.len()), (Shown::Json, nested.len()));
     }
 }

@@ -16,11 +16,12 @@ pub(crate) struct Tag {
 }
 
 /// What may happen to every operation.
-const REFUSALS: [(u16, &str); 7] = [
+const REFUSALS: [(u16, &str); 8] = [
     (400, "The request can't be read"),
     (403, "The request is not allowed here"),
     (414, "The address is too long"),
     (421, "The node isn't known by this name"),
+    (429, "The principal exceeds a limit or a quota"),
     (431, "The headers are too long"),
     (500, "The node failed; its log says how"),
     (503, "It took too long, or can't be done now"),

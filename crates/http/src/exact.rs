@@ -7,6 +7,22 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+/// The most values that one JSON text may have to be parsed. Two bytes of text can be a value, which takes 72 bytes
+/// of memory or more. A record of the default `message.max.bytes` has fewer.
+pub(crate) const VALUES_MAX: usize = 1_000_000;
+
+/// Whether a JSON text has more than a million values, too many to be parsed into a tree.
+pub fn has_too_many_values(json: &[u8]) -> bool {
+    let (mut in_string, mut is_escaped) = (false, false);
+    let mut starts = json.iter().filter(|byte| {
+        let starts_value = !in_string && matches!(byte, b',' | b'[' | b'{');
+        in_string ^= **byte == b'"' && !is_escaped;
+        is_escaped = in_string && **byte == b'\\' && !is_escaped;
+        starts_value
+    });
+    json.len() > VALUES_MAX && starts.nth(VALUES_MAX).is_some()
+}
+
 /// A value in JSON, whose numbers stay as they were written.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Exact {
@@ -17,6 +33,11 @@ pub struct Exact {
 }
 
 impl Exact {
+    /// Parses a record's key or value. `None` if it is not JSON, or has too many values.
+    pub fn parse(json: &[u8]) -> Option<Self> {
+        if has_too_many_values(json) { None } else { serde_json::from_slice(json).ok() }
+    }
+
     /// Its text, if `value` has another number.
     pub fn longer_text(&self) -> Option<&str> {
         self.text.as_deref()
@@ -131,5 +152,14 @@ mod tests {
             assert_eq!(serde_json::to_string(&exact).unwrap(), text);
         }
         assert!(serde_json::from_str::<Exact>("[1,]").is_err());
+    }
+
+    #[test]
+    fn values_are_counted_outside_of_strings() {
+        let list = |item: &str, count| format!("[{}0]", format!("{item},").repeat(count));
+        assert!(!has_too_many_values(list("0", VALUES_MAX - 1).as_bytes()));
+        assert_eq!(Exact::parse(list("0", VALUES_MAX).as_bytes()), None);
+        assert!(has_too_many_values(list(r#""\\""#, VALUES_MAX).as_bytes()));
+        assert!(!has_too_many_values(format!(r#""\"{}""#, ",".repeat(2 * VALUES_MAX)).as_bytes()));
     }
 }

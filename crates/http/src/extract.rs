@@ -10,6 +10,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::error::ApiError;
+use crate::exact::{VALUES_MAX, has_too_many_values};
 
 /// A body of JSON, in a request or an answer. A request must declare it as JSON: without permission, a web
 /// page of another site can't make a browser send such a request.
@@ -48,6 +49,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Json<T> {
         if body.trim_ascii_start().starts_with(b"[") {
             return Err(bad_body("the body is a list: expected an object"));
         }
+        check_value_count(&body)?;
         match axum::Json::from_bytes(&body) {
             Ok(axum::Json(value)) => Ok(Self(value)),
             // The client's mistake: always 400, whether the form or the content is wrong.
@@ -82,6 +84,18 @@ impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for Path<T>
             ApiError::new(rejection.status(), "bad_path", rejection.body_text()).hint(SEE)
         })
     }
+}
+
+/// Rejects a JSON body that would take too much memory once it is parsed.
+///
+/// # Errors
+/// 413 if it has more than a million values.
+pub fn check_value_count(body: &[u8]) -> Result<(), ApiError> {
+    if !has_too_many_values(body) {
+        return Ok(());
+    }
+    let message = format!("the body has more than {VALUES_MAX} JSON values, the limit");
+    Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, "body_too_large", message).hint("split the request"))
 }
 
 fn bad_body(text: &str) -> ApiError {

@@ -29,11 +29,13 @@ mod error;
 mod exact;
 mod extract;
 mod hosts;
+mod limiter;
 mod metrics;
 mod node;
 mod operation;
 mod routes;
 mod sign_in;
+mod slots;
 #[cfg(test)]
 mod tests;
 
@@ -57,14 +59,19 @@ use document::{Document, Tag};
 use door::Rule;
 pub use door::{Options, URL_BYTES_MAX};
 pub use error::{ApiError, ErrorBody, NumberedError};
-pub use exact::Exact;
+pub use exact::{Exact, has_too_many_values};
 use extract::SEE;
-pub use extract::{Json, Path, Query};
+pub use extract::{Json, Path, Query, check_value_count};
 pub use hosts::Hosts;
+pub use limiter::{InProgress, ReadQuota};
 pub use node::NodeStatus;
 pub use operation::Operation;
 pub use routes::Routes;
 pub use sign_in::{Credentials, SignIn};
+pub use slots::{NoSlot, Slot, Slots};
+
+/// The client id of requests over HTTP, for quotas and logs.
+pub const CLIENT_ID: &str = "chronik-http";
 
 #[derive(Clone, Serialize, JsonSchema)]
 struct Index {

@@ -197,7 +197,7 @@ impl Operation {
     }
 
     /// It may refuse with this status, in the common form of errors. Leave out those that any operation may
-    /// have: 400, 403, 405, 414, 421, 500, 503, and with a body also 413 and 415.
+    /// have: 400, 403, 405, 414, 421, 429, 500, 503, and with a body also 413 and 415.
     #[must_use]
     pub fn refuses(mut self, status: u16, about: &'static str) -> Self {
         self.refusals.push((status, None, about));

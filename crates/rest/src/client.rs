@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
 use chronik_client::{Client, ClientError, Options};
 use chronik_http::axum::http::StatusCode;
@@ -16,12 +17,25 @@ const TIMEOUT: Duration = Duration::from_secs(25);
 /// A client that asks in the name of `asker`.
 pub fn client_of(asker: &Asker) -> Client {
     let options = Options {
-        client_id: "chronik-http".to_owned(),
+        client_id: chronik_http::CLIENT_ID.to_owned(),
         connect_timeout: TIMEOUT,
         request_timeout: TIMEOUT,
         ..Options::default()
     };
     Client::within(Arc::new(asker.clone()), options)
+}
+
+/// Authorizes a request before it takes anything that clients share. The broker checks again when it is called.
+///
+/// # Errors
+/// 403 if the principal may not perform `operation` on the topic.
+pub fn authorize_topic(asker: &Asker, operation: Operation, topic: &str) -> Result<(), ApiError> {
+    if asker.rights.may(operation, ResourceKind::Topic, topic) {
+        return Ok(());
+    }
+    let message = format!("{} is not authorized to {operation} the topic {topic:?}", asker.principal);
+    Err(ApiError::new(StatusCode::FORBIDDEN, "topic_authorization_failed", message)
+        .hint("an administrator allows it with `chronik acl allow`"))
 }
 
 /// An error with a number, for programs of Confluent's REST proxy.

@@ -10,8 +10,11 @@ use tokio::sync::OnceCell;
 
 use crate::write::Producer;
 
-/// Answers that are remembered.
+/// Requests that are remembered. Beyond it, the principal with the most loses its oldest.
 const ANSWERS_MAX: usize = 10_000;
+
+/// A request counts once more for each this many records, because its response has an entry for each.
+const RECORDS_PER_ANSWER: usize = 250;
 
 /// The longest key, in bytes.
 const KEY_BYTES_MAX: usize = 255;
@@ -26,8 +29,33 @@ pub(crate) struct Once<T> {
 
 struct Answers<T> {
     by_key: HashMap<String, Arc<Request<T>>>,
-    /// The oldest first.
-    keys: VecDeque<String>,
+    by_principal: HashMap<String, Keys>,
+    /// The sum of all weights.
+    weight: usize,
+}
+
+/// The keys of one principal.
+#[derive(Default)]
+struct Keys {
+    /// Each with its weight, the oldest first.
+    queue: VecDeque<(String, usize)>,
+    weight: usize,
+}
+
+impl<T> Answers<T> {
+    /// Forgets the oldest request of the principal that has the most. `None` if there is none.
+    fn evict(&mut self) -> Option<()> {
+        let (principal, keys) = self.by_principal.iter_mut().max_by_key(|(_, keys)| keys.weight)?;
+        let (key, weight) = keys.queue.pop_front()?;
+        keys.weight -= weight;
+        self.weight -= weight;
+        self.by_key.remove(&key);
+        if keys.queue.is_empty() {
+            let principal = principal.clone();
+            self.by_principal.remove(&principal);
+        }
+        Some(())
+    }
 }
 
 /// A request with a key.
@@ -40,25 +68,25 @@ pub(crate) struct Request<T> {
 
 impl<T> Default for Once<T> {
     fn default() -> Self {
-        let answers = Mutex::new(Answers { by_key: HashMap::new(), keys: VecDeque::new() });
+        let answers = Mutex::new(Answers { by_key: HashMap::new(), by_principal: HashMap::new(), weight: 0 });
         Self { answers, idle: Mutex::default() }
     }
 }
 
 impl<T> Once<T> {
-    /// The request with this key.
-    pub(crate) fn request(&self, key: String) -> Arc<Request<T>> {
+    /// The request with this key, which writes this many records.
+    pub(crate) fn request(&self, principal: &str, key: String, records: usize) -> Arc<Request<T>> {
         let mut answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(request) = answers.by_key.get(&key) {
             return request.clone();
         }
-        if answers.keys.len() >= ANSWERS_MAX
-            && let Some(oldest) = answers.keys.pop_front()
-        {
-            answers.by_key.remove(&oldest);
-        }
+        let weight = 1 + records / RECORDS_PER_ANSWER;
+        while answers.weight + weight > ANSWERS_MAX && answers.evict().is_some() {}
         let request = Arc::new(Request { answer: OnceCell::new(), producer: OnceCell::new() });
-        answers.keys.push_back(key.clone());
+        let keys = answers.by_principal.entry(principal.to_owned()).or_default();
+        keys.queue.push_back((key.clone(), weight));
+        keys.weight += weight;
+        answers.weight += weight;
         answers.by_key.insert(key, request.clone());
         request
     }
@@ -95,12 +123,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_oldest_request_is_forgotten() {
+    fn the_principal_with_the_most_requests_loses_its_oldest() {
         let once: Once<u32> = Once::default();
-        let first = once.request("first".to_owned());
-        assert!(Arc::ptr_eq(&first, &once.request("first".to_owned())));
-        (0..ANSWERS_MAX).for_each(|at| drop(once.request(at.to_string())));
-        assert!(!Arc::ptr_eq(&first, &once.request("first".to_owned())));
+        let request = |principal, key: &str| once.request(principal, key.to_owned(), 1);
+        let (of_bob, first) = (request("bob", "other"), request("alice", "first"));
+        assert!(Arc::ptr_eq(&first, &request("alice", "first")));
+        (0..ANSWERS_MAX).for_each(|at| drop(request("alice", &at.to_string())));
+        assert!(!Arc::ptr_eq(&first, &request("alice", "first")));
+        assert!(Arc::ptr_eq(&of_bob, &request("bob", "other")));
         assert_eq!(once.answers.lock().unwrap().by_key.len(), ANSWERS_MAX);
+    }
+
+    #[test]
+    fn fewer_large_requests_are_remembered() {
+        let once: Once<u32> = Once::default();
+        (0..200).for_each(|at| drop(once.request("alice", at.to_string(), 99 * RECORDS_PER_ANSWER)));
+        assert_eq!(once.answers.lock().unwrap().by_key.len(), 100);
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
+use chronik_access::Operation as Right;
 use chronik_http::axum::extract::State;
 use chronik_http::axum::http::HeaderMap;
 use chronik_http::schemars::JsonSchema;
@@ -16,10 +17,10 @@ use chronik_schemas::JsonForm;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::client::client_of;
+use crate::client::{authorize_topic, client_of, refusal};
 use crate::once::key_of;
 use crate::schemas::{Choice, Schemas, Subject, Wanted, encode};
-use crate::write::{NewRecord, bad, write};
+use crate::write::{NewRecord, RequestSize, bad, bounded_records, write};
 use crate::{Shared, tail};
 
 /// The largest body: as many records as one request of a Kafka client may have.
@@ -29,6 +30,7 @@ const BODY_BYTES_MAX: usize = 8 << 20;
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct RecordsToWrite {
+    #[serde(deserialize_with = "bounded_records")]
     records: Vec<RecordToWrite>,
     /// The schema of all keys: one of the subject `TOPIC-key`.
     key_schema: Option<SchemaToUse>,
@@ -113,6 +115,7 @@ async fn write_records(
     headers: HeaderMap,
     Json(body): Json<RecordsToWrite>,
 ) -> Result<Json<RecordsWritten>, ApiError> {
+    authorize_topic(&asker, Right::Write, &topic)?;
     let principal = asker.principal.to_string();
     let key = key_of(&headers, &[&principal, &topic])?;
     let mut schemas = Schemas::new(&shared.registry, &asker, &topic);
@@ -121,10 +124,14 @@ async fn write_records(
     let records = body.records.into_iter().enumerate();
     let records =
         records.map(|(at, record)| record.into_new(at, key_schema.as_deref(), value_schema.as_deref()));
-    let records = records.collect::<Result<Vec<NewRecord>, ApiError>>()?;
+    let records = RequestSize::collect(records)?;
     let client = client_of(&asker);
+    if key.is_some() {
+        // Only requests for a valid topic are remembered.
+        client.topic(&topic, true).await.map_err(refusal)?;
+    }
     // Who hangs up does not learn whether the records were written, and sends them again.
-    let request = key.map(|key| shared.written.request(key));
+    let request = key.map(|key| shared.written.request(&principal, key, records.len()));
     let work = async {
         let producer = match &request {
             Some(request) => {

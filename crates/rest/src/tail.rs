@@ -7,18 +7,19 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use chronik_access::Operation as Right;
 use chronik_client::{ClientError, EARLIEST, LATEST, ReadOptions, TopicPartition, TopicReader};
 use chronik_http::axum::http::{HeaderMap, StatusCode};
 use chronik_http::axum::response::sse::{Event, Sse};
 use chronik_http::schemars::JsonSchema;
-use chronik_http::{ApiError, Asker, Exact, Operation, Path, Query};
+use chronik_http::{ApiError, Asker, Exact, InProgress, Operation, Path, Query};
 use chronik_records::Record;
 use futures_core::Stream;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
-use crate::client::{client_of, refusal};
+use crate::client::{authorize_topic, client_of, refusal};
 
 /// Events that wait to be sent.
 const WAITING_MAX: usize = 64;
@@ -27,8 +28,12 @@ const WAITING_MAX: usize = 64;
 pub const ENDED: &str =
     "the password, token or session that this was asked with is no longer valid: sign in again";
 
-/// Bytes of records that are held for a reader, before they were compressed.
-const HELD_BYTES: usize = 32 << 20;
+/// Bytes of events that are held for a reader. One record may exceed it.
+const HELD_BYTES: usize = 4 << 20;
+
+/// Bytes of one fetch, and of one partition in it. A reader that stalls keeps this much in memory.
+const FETCH_BYTES: i32 = 1 << 20;
+const PARTITION_FETCH_BYTES: i32 = 256 << 10;
 
 /// How long it takes until what failed is tried again.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -51,7 +56,8 @@ struct Line {
 /// Records that were read and not sent yet.
 #[derive(Default)]
 struct Held {
-    lines: Vec<Line>,
+    /// The partition, the offset, and the JSON of a [`Line`]: as text it takes far less memory than parsed.
+    lines: Vec<(i32, i64, String)>,
     bytes: usize,
 }
 
@@ -59,8 +65,9 @@ impl Held {
     /// Adds a record. False if there is no room for another one: a megabyte that was fetched can be a hundred of
     /// records.
     fn add(&mut self, partition: i32, record: &Record<'_>) -> bool {
-        self.lines.push(line_of(partition, record));
-        self.bytes += record.encoded_size();
+        let json = serde_json::to_string(&line_of(partition, record)).unwrap_or_default();
+        self.bytes += json.len().max(record.encoded_size());
+        self.lines.push((partition, record.offset, json));
         self.bytes < HELD_BYTES
     }
 }
@@ -85,13 +92,16 @@ pub(crate) fn operation() -> Operation {
 }
 
 /// Events that another task makes.
-pub struct Events(Receiver<Event>);
+pub struct Events {
+    receiver: Receiver<Event>,
+    _request: InProgress,
+}
 
 impl Events {
-    /// Events, and where they are put. At most `waiting` wait.
-    pub fn new(waiting: usize) -> (Sender<Event>, Self) {
+    /// Events, and where they are put. At most `waiting` wait. The request is in progress until the stream ends.
+    pub fn new(waiting: usize, request: InProgress) -> (Sender<Event>, Self) {
         let (sender, receiver) = channel(waiting);
-        (sender, Self(receiver))
+        (sender, Self { receiver, _request: request })
     }
 }
 
@@ -99,22 +109,24 @@ impl Stream for Events {
     type Item = Result<Event, Infallible>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.0.poll_recv(cx).map(|event| event.map(Ok))
+        self.receiver.poll_recv(cx).map(|event| event.map(Ok))
     }
 }
 
 pub(crate) async fn follow(
     asker: Asker,
+    request: InProgress,
     Path(topic): Path<String>,
     Query(begin): Query<Begin>,
     headers: HeaderMap,
 ) -> Result<Sse<Events>, ApiError> {
+    authorize_topic(&asker, Right::Read, &topic)?;
     let client = client_of(&asker);
     let known = client.topic(&topic, false).await.map_err(refusal)?;
     let keys: Vec<TopicPartition> =
         known.partitions.keys().map(|partition| (topic.clone(), *partition)).collect();
     let place = if begin.from_start { EARLIEST } else { LATEST };
-    let offsets = client.offsets_at(&keys, place).await.map_err(refusal)?;
+    let offsets = client.stable_offsets_at(&keys, place).await.map_err(refusal)?;
     let mut positions: BTreeMap<i32, i64> =
         offsets.into_iter().map(|((_, partition), offset)| (partition, offset)).collect();
     if let Some(id) = headers.get("last-event-id") {
@@ -124,8 +136,13 @@ pub(crate) async fn follow(
             ApiError::new(StatusCode::BAD_REQUEST, "bad_event_id", message)
         })?);
     }
-    let (sender, events) = Events::new(WAITING_MAX);
-    tokio::spawn(send(asker, client.read(&topic, positions, ReadOptions::default()), sender));
+    let (sender, events) = Events::new(WAITING_MAX, request);
+    let options = ReadOptions {
+        max_bytes: FETCH_BYTES,
+        partition_max_bytes: PARTITION_FETCH_BYTES,
+        ..ReadOptions::default()
+    };
+    tokio::spawn(send(asker, client.read(&topic, positions, options), sender));
     Ok(Sse::new(events))
 }
 
@@ -133,6 +150,10 @@ pub(crate) async fn follow(
 async fn send(asker: Asker, mut reader: TopicReader, events: Sender<Event>) {
     let mut places = reader.positions().clone();
     loop {
+        // Reads on only once all events are sent, so that large ones don't pile up.
+        if events.reserve_many(WAITING_MAX).await.is_err() {
+            return;
+        }
         if asker.rights.have_ended() {
             let _ = events.send(Event::default().event("failure").data(ENDED)).await;
             return;
@@ -145,10 +166,9 @@ async fn send(asker: Asker, mut reader: TopicReader, events: Sender<Event>) {
                 return;
             }
         }
-        for line in held.lines {
-            places.insert(line.partition, line.offset + 1);
-            let Ok(event) = Event::default().id(id_of(&places)).json_data(&line) else { continue };
-            if events.send(event).await.is_err() {
+        for (partition, offset, json) in held.lines {
+            places.insert(partition, offset + 1);
+            if events.send(Event::default().id(id_of(&places)).data(json)).await.is_err() {
                 return;
             }
         }
@@ -190,9 +210,7 @@ fn places_of(id: &str) -> Option<BTreeMap<i32, i64>> {
 
 fn line_of(partition: i32, record: &Record<'_>) -> Line {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let value = |bytes: &[u8]| {
-        serde_json::from_slice::<Exact>(bytes).unwrap_or_else(|_| Value::String(text(bytes)).into())
-    };
+    let value = |bytes: &[u8]| Exact::parse(bytes).unwrap_or_else(|| Value::String(text(bytes)).into());
     Line {
         partition,
         offset: record.offset,

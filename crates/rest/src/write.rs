@@ -1,6 +1,8 @@
 //! Writes records to partitions, whatever form they came in.
 
 use std::collections::BTreeMap;
+use std::fmt;
+use std::marker::PhantomData;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -9,6 +11,7 @@ use chronik_client::{Client, partition_for_key};
 use chronik_http::ApiError;
 use chronik_http::axum::http::StatusCode;
 use chronik_records::{BatchBuilder, BatchOptions};
+use serde::de::{Deserialize, Deserializer, Error, SeqAccess, Visitor};
 use tokio::task::JoinSet;
 
 use crate::client::refusal;
@@ -19,6 +22,80 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 /// What a batch may hold. Unless `max.message.bytes` says otherwise, topics take batches of 1 MiB, and a
 /// request may be larger.
 const BATCH_BYTES_MAX: usize = 1_000_000;
+
+/// Records in one request. Three bytes of JSON can be a record, which takes hundreds in memory.
+const RECORDS_MAX: usize = 100_000;
+
+/// Bytes of one request's records once they are encoded. A schema's defaults can make them far larger than the body.
+const ENCODED_BYTES_MAX: usize = 32 << 20;
+
+/// Counts the records of a request, and their encoded bytes.
+#[derive(Default)]
+pub(crate) struct RequestSize {
+    records: usize,
+    bytes: usize,
+}
+
+impl RequestSize {
+    /// Counts a record, or the error that the response has in its place.
+    ///
+    /// # Errors
+    /// 413 if the request exceeds a limit.
+    pub(crate) fn add(&mut self, record: Result<&NewRecord, &ApiError>) -> Result<(), ApiError> {
+        self.records += 1;
+        self.bytes += record.map_or_else(|error| error.body().message.len(), size_of);
+        let message = if self.records > RECORDS_MAX {
+            too_many_records()
+        } else if self.bytes > ENCODED_BYTES_MAX {
+            format!(
+                "the encoded records have more than {ENCODED_BYTES_MAX} bytes, the limit: split the request"
+            )
+        } else {
+            return Ok(());
+        };
+        Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, "body_too_large", message))
+    }
+
+    /// Collects records until one is an error, or the request exceeds a limit.
+    pub(crate) fn collect(
+        records: impl Iterator<Item = Result<NewRecord, ApiError>>,
+    ) -> Result<Vec<NewRecord>, ApiError> {
+        let mut size = Self::default();
+        records.map(|record| record.and_then(|record| size.add(Ok(&record)).map(|()| record))).collect()
+    }
+}
+
+fn too_many_records() -> String {
+    format!("the request has more than {RECORDS_MAX} records, the limit: split it")
+}
+
+/// Deserializes the records of a request, and stops at the limit.
+pub(crate) fn bounded_records<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    deserializer: D,
+) -> Result<Vec<T>, D::Error> {
+    struct Records<T>(PhantomData<T>);
+
+    impl<'de, T: Deserialize<'de>> Visitor<'de> for Records<T> {
+        type Value = Vec<T>;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("a sequence")
+        }
+
+        fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Vec<T>, A::Error> {
+            let mut records = Vec::new();
+            while let Some(record) = items.next_element()? {
+                if records.len() == RECORDS_MAX {
+                    return Err(A::Error::custom(too_many_records()));
+                }
+                records.push(record);
+            }
+            Ok(records)
+        }
+    }
+
+    deserializer.deserialize_seq(Records(PhantomData))
+}
 
 /// A record that is to be written.
 #[derive(Clone, Debug, Default)]
@@ -181,4 +258,28 @@ pub(crate) fn bad(message: String) -> ApiError {
 fn now_ms() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     since.map_or(0, |since| i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_has_a_bounded_number_of_records() {
+        let read = |count: usize| {
+            let json = format!("[{}0]", "0,".repeat(count - 1));
+            bounded_records::<_, u8>(&mut serde_json::Deserializer::from_str(&json))
+        };
+        assert_eq!(read(RECORDS_MAX).unwrap().len(), RECORDS_MAX);
+        assert!(read(RECORDS_MAX + 1).unwrap_err().to_string().contains("more than 100000 records"));
+    }
+
+    #[test]
+    fn encoding_stops_at_the_size_limit() {
+        let record = NewRecord { value: Some(Bytes::from(vec![0; 1 << 20])), ..NewRecord::default() };
+        let mut encoded = 0;
+        let records = std::iter::repeat_n(Ok(record), 1000).inspect(|_| encoded += 1);
+        let error = RequestSize::collect(records).unwrap_err();
+        assert_eq!((error.status(), encoded), (StatusCode::PAYLOAD_TOO_LARGE, 32));
+    }
 }

@@ -5,16 +5,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_base::SchemaName;
+use chronik_http::Asker;
 use chronik_records::{RecordPart, written_by};
 use chronik_schemas::{ParsedSchema, SchemaType};
-use serde_json::Value;
 
 use crate::contract::Reference;
-use crate::names::{Prefix, topic};
+use crate::names::{Prefix, split, topic};
 use crate::parser::Age;
 use crate::refusal::Refusal;
 use crate::registry::Registry;
-use crate::state::Version;
+use crate::rights::Rights;
+use crate::state::{State, Version};
 
 /// A subject with its versions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,8 +50,34 @@ pub struct SubjectVersion {
 pub struct Decoded {
     /// The schema's id.
     pub schema_id: i32,
-    /// What it says.
-    pub value: Value,
+    /// What it says, as JSON.
+    pub json: String,
+}
+
+/// Which schemas may be used to decode records. A producer can name any schema id, and the decoded record shows that
+/// schema's fields.
+#[derive(Clone, Debug)]
+pub enum SchemaScope {
+    /// All, because no ACLs are enforced.
+    All,
+    /// Those of the topic's own subjects, which every reader of the topic may describe.
+    Topic,
+    /// Those that this principal may get by their ids.
+    Principal(Asker),
+}
+
+impl SchemaScope {
+    /// The schema that a record names, under a subject in scope. `subject` is that of the record's topic.
+    fn find<'s>(&self, state: &'s State, name: SchemaName, subject: &str) -> Option<(&'s str, &'s Version)> {
+        let found = state.by_name(name, subject)?;
+        let is_own = |(other, _): &(&str, &Version)| topic(other) == topic(subject);
+        match self {
+            Self::All => Some(found),
+            Self::Topic if is_own(&found) => Some(found),
+            Self::Topic => state.uses(found.1.id, split(found.0).0).find(is_own),
+            Self::Principal(asker) => Rights(asker.clone()).visible(state, found).ok(),
+        }
+    }
 }
 
 impl Registry {
@@ -78,18 +105,31 @@ impl Registry {
         Ok(Some(found).filter(|subject| !subject.versions.is_empty()))
     }
 
-    /// The schema of that name, for values of a topic; `None` if there is none that can be used.
+    /// [`Registry::schema_in`] among all schemas.
     ///
     /// # Errors
-    /// Why that can't be told now, for people.
+    /// The registry can't be read now.
     pub async fn schema(
         self: &Arc<Self>,
         topic: &str,
         schema: SchemaName,
     ) -> Result<Option<Arc<ParsedSchema>>, String> {
+        self.schema_in(SchemaScope::All, topic, schema).await
+    }
+
+    /// The schema of that name, for values of a topic; `None` if there is none in `scope` that can be used.
+    ///
+    /// # Errors
+    /// Why that can't be told now, for people.
+    pub async fn schema_in(
+        self: &Arc<Self>,
+        scope: SchemaScope,
+        topic: &str,
+        schema: SchemaName,
+    ) -> Result<Option<Arc<ParsedSchema>>, String> {
         let subject = format!("{topic}-value");
         let found = self.read_often(move |state, parser| {
-            let (subject, version) = state.by_name(schema, &subject).ok_or_else(Refusal::no_schema)?;
+            let (subject, version) = scope.find(state, schema, &subject).ok_or_else(Refusal::no_schema)?;
             parser.parse(state, subject, &version.schema, Age::Stored)
         });
         match found.await {
@@ -101,12 +141,14 @@ impl Registry {
 
     /// Keys or values of a topic's records that were written by schemas, each with the header that names its
     /// schema if there is one ([`RecordPart::schema_header`]). `None` for those that were not, or by a schema
-    /// that is not known here.
+    /// that is not in `scope`, and for all from the one on with which the JSON would exceed `bytes_max`.
     pub async fn decode(
         self: &Arc<Self>,
+        scope: SchemaScope,
         topic: &str,
         part: RecordPart,
         parts: Vec<(Bytes, Option<Bytes>)>,
+        bytes_max: usize,
     ) -> Vec<Option<Decoded>> {
         let count = parts.len();
         let named =
@@ -124,11 +166,15 @@ impl Registry {
         });
         let _ = all_there.await;
         let found = self.read_lasting(move |state, parser| {
+            let mut room = Some(bytes_max);
             let decode = |(bytes, header): &(Bytes, Option<Bytes>)| {
+                let left = room?;
                 let written = written_by(bytes, header.as_deref())?;
-                let (subject, version) = state.by_name(written.schema, &subject)?;
+                let (subject, version) = scope.find(state, written.schema, &subject)?;
                 let schema = parser.parse(state, subject, &version.schema, Age::Stored).ok()?;
-                Some(Decoded { schema_id: version.id, value: schema.decode(&written.bytes).ok()? })
+                let json = schema.decode(&written.bytes).ok()?.to_string();
+                room = left.checked_sub(json.len());
+                room.map(|_| Decoded { schema_id: version.id, json })
             };
             Ok(parts.iter().map(decode).collect())
         });

@@ -25,7 +25,7 @@ mod settings;
 mod state;
 mod uses;
 
-pub use catalog::{Decoded, Subject, SubjectVersion};
+pub use catalog::{Decoded, SchemaScope, Subject, SubjectVersion};
 pub use chronik_schemas::{ParsedSchema, SchemaType};
 pub use contract::Reference;
 pub use log::{Log, LogError, Position, Read, TOPIC};

@@ -1,6 +1,7 @@
 //! Parses schemas when they are needed, and keeps what it parsed lately.
 
 use std::collections::HashMap;
+use std::rc::Rc;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use chronik_base::SchemaGuid;
@@ -101,6 +102,14 @@ impl Parser {
     }
 }
 
+/// Rejects a schema with more references than the limit.
+pub(crate) fn check_reference_count(count: usize) -> Result<(), Refusal> {
+    match count > REFERENCES_MAX {
+        true => Err(Refusal::invalid(format!("it refers to more than {REFERENCES_MAX} schemas"))),
+        false => Ok(()),
+    }
+}
+
 /// The texts of all schemas that are referred to, each after those that it refers to itself.
 fn resolve(
     state: &State,
@@ -110,12 +119,13 @@ fn resolve(
 ) -> Result<Vec<Referred>, Refusal> {
     let mut found: Vec<Referred> = Vec::new();
     // What is still to be looked at, the next one last. What was looked at comes again, to be added.
-    let mut open: Vec<(String, &Reference, bool)> =
-        references.iter().rev().map(|reference| (subject.to_owned(), reference, false)).collect();
+    let subject = Rc::<str>::from(subject);
+    let mut open: Vec<(Rc<str>, &Reference, bool)> =
+        references.iter().rev().map(|reference| (subject.clone(), reference, false)).collect();
     let mut seen = std::collections::HashSet::new();
     let mut bytes = 0;
     while let Some((parent, reference, is_resolved)) = open.pop() {
-        let target = seen_from(&parent, &reference.subject);
+        let target = Rc::<str>::from(seen_from(&parent, &reference.subject));
         let version = state.version(&target, reference.version, deleted).ok_or_else(|| {
             let Reference { name, version, .. } = reference;
             Refusal::invalid(format!(
@@ -129,9 +139,7 @@ fn resolve(
         if !seen.insert((reference.name.as_str(), target.clone(), version.version)) {
             continue;
         }
-        if seen.len() > REFERENCES_MAX {
-            return Err(Refusal::invalid(format!("it refers to more than {REFERENCES_MAX} schemas")));
-        }
+        check_reference_count(seen.len())?;
         bytes += version.schema.text.len();
         if bytes > REFERENCES_BYTES_MAX {
             return Err(Refusal::invalid(format!(

@@ -43,6 +43,8 @@ pub struct Registry {
     reads_begun: AtomicU64,
     /// One request of this node writes at a time: they would only overtake each other.
     writing: Mutex<()>,
+    /// `schema.registry.max.bytes`.
+    bytes_max: usize,
 }
 
 /// Reads are numbered as they begin.
@@ -101,7 +103,14 @@ impl Registry {
             reads: Mutex::default(),
             reads_begun: Default::default(),
             writing: Mutex::default(),
+            bytes_max: usize::MAX,
         }
+    }
+
+    /// Rejects new versions once the registered ones have this many bytes (`schema.registry.max.bytes`).
+    #[must_use]
+    pub fn with_max_bytes(self, bytes_max: usize) -> Self {
+        Self { bytes_max, ..self }
     }
 
     /// Brings the state to where the topic is now.
@@ -224,10 +233,11 @@ impl Registry {
         may_write: bool,
     ) -> Result<Option<Found<T>>, LogError> {
         self.catch_up().await?;
-        let now_ms = self.log.now_ms();
+        let (now_ms, bytes_max) = (self.log.now_ms(), self.bytes_max);
         let decided = self
             .look(move |loaded, parser| {
                 let Decision { answer, records } = decide(&loaded.state, parser)?;
+                check_size(&loaded.state, &records, bytes_max)?;
                 let batch =
                     if records.is_empty() { None } else { Some(batch(&loaded.state, &records, now_ms)?) };
                 Ok((answer, batch, loaded.place.position))
@@ -367,6 +377,19 @@ fn changes(batches: &[Batch], first: i64) -> Result<Vec<Dated>, LogError> {
 
 fn damaged(error: impl Display) -> LogError {
     LogError::Unavailable(format!("{TOPIC} can't be read: {error}"))
+}
+
+/// Rejects records that add a version to a full registry. Deletions always pass.
+fn check_size(state: &State, records: &[(Key, Option<Value>)], bytes_max: usize) -> Found<()> {
+    let adds = records.iter().any(|(_, value)| matches!(value, Some(Value::Schema(new)) if !new.deleted));
+    if !adds || state.bytes() < bytes_max {
+        return Ok(());
+    }
+    Err(Refusal::too_large(format!(
+        "the registered schemas have {} bytes, and the limit is {bytes_max}: delete unused versions permanently, or raise \
+         schema.registry.max.bytes",
+        state.bytes()
+    )))
 }
 
 /// The records as a batch, which is written whole or not at all.

@@ -7,7 +7,7 @@ use chronik_base::{BoxFuture, SchemaName};
 use chronik_records::RecordPart;
 
 use super::*;
-use crate::catalog::Decoded;
+use crate::catalog::{Decoded, SchemaScope};
 use crate::decide::{SchemaRequest, delete_subject, register};
 use crate::state::Deleted;
 
@@ -261,10 +261,12 @@ async fn bytes_that_look_like_ids_do_not_make_it_read_each_time() {
     let (writer, reader) =
         (Registry::new(Box::new(log.clone())), Arc::new(Registry::new(Box::new(log.clone()))));
     let id = add(&writer, "orders-value", 3).await.unwrap();
-    assert!(reader.schema("orders", SchemaName::Id(id)).await.unwrap().is_some());
+    assert!(reader.schema_in(SchemaScope::All, "orders", SchemaName::Id(id)).await.unwrap().is_some());
     let before = log.reads.load(Ordering::SeqCst);
     for unknown in 100..200 {
-        assert!(reader.schema("orders", SchemaName::Id(unknown)).await.unwrap().is_none());
+        assert!(
+            reader.schema_in(SchemaScope::All, "orders", SchemaName::Id(unknown)).await.unwrap().is_none()
+        );
     }
     // One for each second that it took.
     let reads = log.reads.load(Ordering::SeqCst) - before;
@@ -273,7 +275,7 @@ async fn bytes_that_look_like_ids_do_not_make_it_read_each_time() {
     let unreadable = InMemory::default();
     unreadable.topic.lock().unwrap().is_unreadable = true;
     let lost = Arc::new(Registry::new(Box::new(unreadable)));
-    assert!(lost.schema("orders", SchemaName::Id(id)).await.is_err());
+    assert!(lost.schema_in(SchemaScope::All, "orders", SchemaName::Id(id)).await.is_err());
 }
 
 #[tokio::test]
@@ -283,7 +285,42 @@ async fn the_first_records_that_a_node_shows_are_decoded_too() {
     let reader = Arc::new(Registry::new(Box::new(log.clone())));
     let value = Bytes::from([&[0][..], &id.to_be_bytes(), b"abc"].concat());
     for written in [value.clone(), value] {
-        let decoded = reader.decode("orders", RecordPart::Value, vec![(written, None)]).await;
-        assert_eq!(decoded, [Some(Decoded { schema_id: id, value: "abc".into() })]);
+        let decoded =
+            reader.decode(SchemaScope::All, "orders", RecordPart::Value, vec![(written, None)], 5).await;
+        assert_eq!(decoded, [Some(Decoded { schema_id: id, json: "\"abc\"".into() })]);
     }
+}
+
+#[tokio::test]
+async fn decoding_stops_at_the_size_limit() {
+    let registry = Arc::new(Registry::new(Box::new(InMemory::default())));
+    let id = add(&registry, "orders-value", 3).await.unwrap();
+    let parts = vec![(Bytes::from([&[0][..], &id.to_be_bytes(), b"abc"].concat()), None); 4];
+    let decoded = registry.decode(SchemaScope::All, "orders", RecordPart::Value, parts, 12).await;
+    assert_eq!(decoded.iter().map(Option::is_some).collect::<Vec<_>>(), [true, true, false, false]);
+}
+
+#[tokio::test]
+async fn the_scope_of_a_topic_has_only_its_own_subjects() {
+    let registry = Arc::new(Registry::new(Box::new(InMemory::default())));
+    let id = SchemaName::Id(add(&registry, "orders-secret-value", 3).await.unwrap());
+    let is_found = async |scope| registry.schema_in(scope, "orders", id).await.unwrap().is_some();
+    assert!(is_found(SchemaScope::All).await && !is_found(SchemaScope::Topic).await);
+    add(&registry, "orders-key", 3).await.unwrap();
+    assert!(is_found(SchemaScope::Topic).await);
+}
+
+#[tokio::test]
+async fn a_full_registry_rejects_new_versions_until_some_are_deleted() {
+    let registry = Registry::new(Box::new(InMemory::default())).with_max_bytes(1024);
+    add(&registry, "a", 1).await.unwrap();
+    add(&registry, "b", 2).await.unwrap();
+    let refusal = add(&registry, "c", 3).await.unwrap_err();
+    assert!(refusal.code() == 42209 && refusal.to_string().contains("schema.registry.max.bytes"));
+    assert_eq!(add(&registry, "b", 2).await.unwrap(), 2, "a known schema is still found");
+    for permanent in [false, true] {
+        assert!(add(&registry, "c", 3).await.is_err());
+        registry.write(move |state, _| delete_subject(state, "a", permanent)).await.unwrap();
+    }
+    add(&registry, "c", 3).await.unwrap();
 }

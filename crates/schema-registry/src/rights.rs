@@ -6,6 +6,7 @@ use chronik_http::Asker;
 
 use crate::contract::Reference;
 use crate::names::{seen_from, topic};
+use crate::parser::check_reference_count;
 use crate::refusal::Refusal;
 use crate::state::{State, Version};
 
@@ -34,6 +35,7 @@ impl Rights {
         references: &[Reference],
     ) -> Result<(), Refusal> {
         self.check(operation, subject)?;
+        check_reference_count(references.len())?;
         let targets = references.iter().map(|reference| seen_from(subject, &reference.subject));
         targets.into_iter().try_for_each(|target| self.check(Operation::Describe, &target))
     }

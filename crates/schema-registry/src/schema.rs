@@ -15,6 +15,8 @@ pub(crate) struct Schema {
     pub(crate) metadata: Option<Box<Metadata>>,
     pub(crate) rules: Option<Box<RuleSet>>,
     pub(crate) guid: SchemaGuid,
+    /// Bytes of its text, references, metadata and rules.
+    pub(crate) size: usize,
 }
 
 impl Schema {
@@ -27,7 +29,11 @@ impl Schema {
     ) -> Self {
         let text = text.into();
         let mut hash = Md5::new();
-        let mut add = |bytes: &[u8]| hash.update(bytes);
+        let mut size = 0;
+        let mut add = |bytes: &[u8]| {
+            size += bytes.len();
+            hash.update(bytes);
+        };
         add(text.as_bytes());
         for reference in &references {
             add(reference.name.as_bytes());
@@ -50,6 +56,7 @@ impl Schema {
             metadata: metadata.map(Box::new),
             rules: rules.map(Box::new),
             guid: <[u8; 16]>::from(hash.finalize()).into(),
+            size,
         }
     }
 }

@@ -233,6 +233,7 @@ impl Search {
         partition: u32,
         from: From,
         limit: usize,
+        bytes_max: usize,
     ) -> Result<RecordsAnswer, ApiError> {
         let topic = self.find(topic)?;
         let index = usize::try_from(partition).unwrap_or(usize::MAX);
@@ -249,7 +250,7 @@ impl Search {
             partition: i32::try_from(partition).unwrap_or(i32::MAX),
             from,
             limit,
-            max_bytes: RECORDS_BYTES,
+            max_bytes: bytes_max.min(RECORDS_BYTES),
         };
         let read = self.read(&topic, request).await.map_err(api_error)?;
         Ok(RecordsAnswer {

@@ -440,6 +440,7 @@ impl<'a> Value<'a> {
     fn of(bytes: &'a [u8]) -> Self {
         let begins = bytes.iter().find(|byte| !byte.is_ascii_whitespace());
         if begins == Some(&b'{')
+            && !chronik_http::has_too_many_values(bytes)
             && let Ok(Json::Object(entries)) = serde_json::from_slice(bytes)
         {
             return Value::Object(entries);

@@ -307,5 +307,6 @@ pub(crate) fn raw(partition: i32, record: &chronik_records::Record<'_>) -> RawRe
             .to_copy()
             .map(|header| (header.key.to_vec(), header.value.map(<[u8]>::to_vec)))
             .collect(),
+        ..RawRecord::default()
     }
 }

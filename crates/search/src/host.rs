@@ -132,6 +132,12 @@ pub trait Host: Send + Sync + 'static {
     /// Why nobody can tell now.
     fn schema(&self, topic: &TopicId, schema: SchemaName) -> Result<Option<Arc<ParsedSchema>>, String>;
 
+    /// True if [`Host::schema`] returns only schemas of the topic's own subjects. All readers of a topic share its
+    /// index, so where ACLs are enforced it must not have the fields of other schemas.
+    fn restricts_schemas(&self) -> bool {
+        false
+    }
+
     /// Calls another node, whose [`Search::answer`](crate::Search::answer) gets `payload`. The error is a
     /// text.
     fn call(&self, node: NodeId, payload: Bytes, timeout: Duration) -> BoxFuture<Result<Bytes, String>>;

@@ -178,7 +178,8 @@ impl Indexer {
 
     fn open_topic(&self, info: &TopicInfo) -> Result<Open, IndexError> {
         let dir = self.dir.join(info.id.to_hex());
-        let (index, rebuilt) = TopicIndex::open(&dir, &info.schema, &self.fields)?;
+        let (index, rebuilt) =
+            TopicIndex::open(&dir, &info.schema, self.host.restricts_schemas(), &self.fields)?;
         if let Some(why) = rebuilt {
             tracing::warn!(topic = %info.name, "its search index is built anew: {why}");
             self.shared.counters.rebuilt.fetch_add(1, Ordering::Relaxed);

@@ -11,6 +11,8 @@ use crate::shard::{RawHit, RawRecord};
 
 /// Fields of one hit that are looked through for what was found.
 const FIELDS_MAX: usize = 256;
+/// Fields with a longer path are neither highlighted nor returned singly: each value would repeat the path.
+pub(crate) const PATH_BYTES_MAX: usize = 4 << 10;
 
 /// A record as JSON shows it.
 pub(crate) fn record(raw: RawRecord) -> Record {
@@ -24,9 +26,7 @@ pub(crate) fn record(raw: RawRecord) -> Record {
     let key = raw.key.map(|key| text(key, "key"));
     let value = match raw.value {
         None => Exact::default(),
-        Some(bytes) => {
-            serde_json::from_slice(&bytes).unwrap_or_else(|_| Value::String(text(bytes, "value")).into())
-        }
+        Some(bytes) => Exact::parse(&bytes).unwrap_or_else(|| Value::String(text(bytes, "value")).into()),
     };
     let mut headers = BTreeMap::new();
     for (name, value) in raw.headers {
@@ -77,6 +77,7 @@ pub(crate) fn hit(raw: RawHit, wanted: Option<(&Wanted, &Marks)>) -> Hit {
 
 fn each_text(value: &Value, path: &mut String, found: &mut impl FnMut(&str, &str)) {
     match value {
+        _ if path.len() > PATH_BYTES_MAX => {}
         Value::String(text) => found(path, text),
         Value::Array(items) => items.iter().for_each(|item| each_text(item, path, found)),
         Value::Object(entries) => {
@@ -107,6 +108,7 @@ mod tests {
             key: Some(vec![b'k', 0xff]),
             value: Some(b"{\"b\":1,\"a\":2}".to_vec()),
             headers: vec![(b"h".to_vec(), None)],
+            ..RawRecord::default()
         };
         let shown = record(raw);
         assert_eq!(shown.key.as_deref(), Some("k\u{fffd}"));

@@ -1,5 +1,7 @@
 //! One node's part of a search: the request and the answer.
 
+use std::sync::OnceLock;
+
 use serde::{Deserialize, Serialize};
 
 use crate::document::Paths;
@@ -65,15 +67,26 @@ pub(crate) struct RawRecord {
     #[serde(with = "crate::blob")]
     pub(crate) value: Option<Vec<u8>>,
     pub(crate) headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    /// An upper bound for the number of values in the JSON of `value`, counted at the first use.
+    #[serde(skip)]
+    pub(crate) json_values: OnceLock<usize>,
 }
 
 impl RawRecord {
-    /// Bytes that it takes.
+    /// What it counts towards the limits of a response: its size, but at least 8 bytes for each value of its JSON,
+    /// because each takes much more memory than its text once it is parsed.
     pub(crate) fn bytes(&self) -> usize {
         let length = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len);
         // Empty ones take memory too.
         let headers: usize = self.headers.iter().map(|(name, value)| 48 + name.len() + length(value)).sum();
-        64 + length(&self.key) + length(&self.value) + headers
+        let values =
+            self.json_values.get_or_init(|| match self.value.as_deref().map(<[u8]>::trim_ascii_start) {
+                Some(json @ [b'[' | b'{', ..]) => {
+                    json.iter().filter(|byte| matches!(byte, b',' | b'[' | b'{')).count()
+                }
+                _ => 0,
+            });
+        64 + length(&self.key) + length(&self.value).max(8 * values) + headers
     }
 }
 

@@ -17,6 +17,9 @@ pub(crate) struct CommitState {
     pub(crate) format: u32,
     /// The topic setting `search.schema` that the documents were made by.
     pub(crate) schema: String,
+    /// [`Host::restricts_schemas`](crate::Host::restricts_schemas) when the documents were made.
+    #[serde(default)]
+    pub(crate) restricts_schemas: bool,
     pub(crate) partitions: BTreeMap<i32, PartitionState>,
     /// Fields that were found, with the kinds of their values.
     pub(crate) paths: Paths,
@@ -47,10 +50,11 @@ pub(crate) struct PartitionState {
 }
 
 impl CommitState {
-    pub(crate) fn new(schema: &str) -> Self {
+    pub(crate) fn new(schema: &str, restricts_schemas: bool) -> Self {
         Self {
             format: FORMAT,
             schema: schema.to_owned(),
+            restricts_schemas,
             partitions: BTreeMap::new(),
             paths: Paths::new(),
             noted: BTreeMap::new(),

@@ -71,18 +71,20 @@ impl TopicIndex {
     pub(crate) fn open(
         dir: &Path,
         schema_text: &str,
+        restricts_schemas: bool,
         fields: &Fields,
     ) -> Result<(Self, Option<IndexError>), IndexError> {
         // It was checked when it was set.
         let schema = Arc::new(SearchSchema::parse(schema_text).unwrap_or_default());
+        let empty = CommitState::new(schema_text, restricts_schemas);
         if !dir.exists() {
-            return Ok((Self::create(dir, schema, schema_text, fields)?, None));
+            return Ok((Self::create(dir, schema, empty, fields)?, None));
         }
-        match Self::open_whole(dir, schema.clone(), schema_text, fields) {
+        match Self::open_whole(dir, schema.clone(), &empty, fields) {
             Ok(index) => Ok((index, None)),
             Err(why) => {
                 remove(dir)?;
-                Ok((Self::create(dir, schema, schema_text, fields)?, Some(why)))
+                Ok((Self::create(dir, schema, empty, fields)?, Some(why)))
             }
         }
     }
@@ -90,7 +92,7 @@ impl TopicIndex {
     fn open_whole(
         dir: &Path,
         schema: Arc<SearchSchema>,
-        schema_text: &str,
+        expected: &CommitState,
         fields: &Fields,
     ) -> Result<Self, IndexError> {
         let directory = IndexDirectory::open(dir).map_err(TantivyError::from)?;
@@ -105,7 +107,10 @@ impl TopicIndex {
         let meta = index.load_metas().map_err(|error| IndexError::Damaged(error.to_string()))?;
         let state =
             CommitState::read(meta.payload.as_deref()).ok_or(IndexError::Other("of another version"))?;
-        if state.schema != schema_text {
+        if state.restricts_schemas != expected.restricts_schemas {
+            return Err(IndexError::Other("made under other rules for the schemas of other topics"));
+        }
+        if state.schema != expected.schema {
             return Err(IndexError::Other("made by another search.schema"));
         }
         index.set_tokenizers(tokenizers());
@@ -116,14 +121,13 @@ impl TopicIndex {
     fn create(
         dir: &Path,
         schema: Arc<SearchSchema>,
-        schema_text: &str,
+        state: CommitState,
         fields: &Fields,
     ) -> Result<Self, IndexError> {
         let directory = IndexDirectory::open(dir).map_err(TantivyError::from)?;
         let mut index = Index::create(directory, fields.schema.clone(), IndexSettings::default())?;
         index.set_tokenizers(tokenizers());
         let reader = reader(&index)?;
-        let state = CommitState::new(schema_text);
         Ok(Self { schema, index, reader, writer: None, state, uncommitted: 0 })
     }
 

@@ -4,9 +4,8 @@ use chronik_client::{JsonRecord, json_headers};
 use chronik_http::axum::extract::State;
 use chronik_http::axum::http::header;
 use chronik_http::axum::response::{IntoResponse, Response};
-use chronik_http::{Asker, Path, Query};
+use chronik_http::{Asker, Exact, Path, Query};
 use chronik_rest::client_of;
-use chronik_schema_registry::Decoded;
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -68,8 +67,8 @@ pub(super) async fn send(
     let client = client_of(&asker);
     // Only what is a topic's name goes into a header.
     client.topic(&topic, false).await?;
-    let mut records = places::read(&client, &topic, &wanted.records.parse()?).await?;
-    super::decode(&console, &topic, &mut records).await;
+    let mut records = places::read(&client, &topic, &wanted.records.parse()?, places::BYTES_MAX).await?;
+    super::decode(&console, &asker, &topic, &mut records, places::BYTES_MAX).await;
     let kind =
         if wanted.form == "csv" { "text/csv; charset=utf-8" } else { "application/jsonl; charset=utf-8" };
     let name = format!("attachment; filename=\"{topic}.{}\"", wanted.form);
@@ -82,8 +81,11 @@ fn json_lines(topic: &str, records: &[Kept]) -> String {
         let place = (record.partition, record.offset, record.timestamp);
         let mut line = JsonRecord::new(topic, place, headers(record));
         for (name, content) in [("key", &record.key), ("value", &record.value)] {
-            match content.as_ref().and_then(|content| content.meaning.clone()) {
-                Some(Decoded { schema_id, value }) => line.add_meaning(name, schema_id, value),
+            let meaning = content.as_ref().and_then(|content| content.meaning.as_ref());
+            match meaning
+                .and_then(|meaning| Some((meaning.schema_id, Exact::parse(meaning.json.as_bytes())?)))
+            {
+                Some((schema_id, json)) => line.add_meaning(name, schema_id, json.value),
                 None => line.add(name, content.as_ref().map(|content| &*content.bytes)),
             }
         }
@@ -99,7 +101,7 @@ fn headers(record: &Kept) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
 fn csv(_: &str, records: &[Kept]) -> String {
     // By this mark, spreadsheets know that it is UTF-8.
     let mut lines = "\u{feff}partition,offset,time (UTC),key,value,headers\r\n".to_owned();
-    let text = |content: &Content| match String::from_utf8(content.shown().into_owned()) {
+    let text = |content: &Content| match String::from_utf8(content.shown().to_vec()) {
         Ok(text) => text,
         Err(error) => format!("0x{}", hexadecimal(error.as_bytes())),
     };

@@ -1,6 +1,5 @@
 //! Finds the records that a page shows. It reads a bounded number of them, and says so.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -20,6 +19,8 @@ pub(super) const RECORDS_MAX: usize = 500;
 
 /// Of longer values the page has the beginning.
 const VALUE_BYTES_MAX: usize = 16 << 10;
+/// The headers of a record on a page. Together they have at most as many bytes as a value.
+const HEADERS_MAX: usize = 100;
 
 /// So much is looked at for one page.
 const SCANNED_MAX: u64 = 200_000;
@@ -50,8 +51,8 @@ impl Wanted {
 
     fn fits(&self, record: &Record<'_>) -> bool {
         let has = |bytes: Option<&[u8]>| {
-            let text = self.text.as_bytes();
-            bytes.is_some_and(|bytes| bytes.windows(text.len()).any(|window| window == text))
+            // `str::contains` takes linear time, whatever the text is.
+            bytes.unwrap_or_default().utf8_chunks().any(|chunk| chunk.valid().contains(&self.text))
         };
         (self.key.is_empty() || record.key == Some(self.key.as_bytes()))
             && (self.text.is_empty() || has(record.key) || has(record.value))
@@ -67,6 +68,8 @@ pub(super) struct Kept {
     pub(super) key: Option<Content>,
     pub(super) value: Option<Content>,
     pub(super) headers: Vec<(String, Option<Bytes>)>,
+    /// How many headers the record has, if `headers` lacks some or the end of one.
+    pub(super) truncated_headers: Option<usize>,
 }
 
 /// A key or a value.
@@ -76,16 +79,18 @@ pub(super) struct Content {
     pub(super) bytes: Bytes,
     /// How many it has in all.
     pub(super) size: usize,
+    /// The header that names its schema.
+    pub(super) schema_header: Option<Bytes>,
     /// What it says, if it was written by a schema that is known.
     pub(super) meaning: Option<Decoded>,
 }
 
 impl Content {
     /// What people read: what it says as JSON, or else its bytes.
-    pub(super) fn shown(&self) -> Cow<'_, [u8]> {
+    pub(super) fn shown(&self) -> &[u8] {
         match &self.meaning {
-            Some(Decoded { value, .. }) => Cow::Owned(value.to_string().into_bytes()),
-            None => Cow::Borrowed(&self.bytes),
+            Some(Decoded { json, .. }) => json.as_bytes(),
+            None => &self.bytes,
         }
     }
 }
@@ -93,26 +98,43 @@ impl Content {
 impl Kept {
     /// With the beginning of what is long.
     pub(super) fn of(partition: i32, record: &Record<'_>) -> Self {
-        Self::up_to(VALUE_BYTES_MAX, partition, record)
+        Self::up_to(VALUE_BYTES_MAX, HEADERS_MAX, partition, record)
     }
 
     pub(super) fn whole(partition: i32, record: &Record<'_>) -> Self {
-        Self::up_to(usize::MAX, partition, record)
+        Self::up_to(usize::MAX, usize::MAX, partition, record)
     }
 
-    fn up_to(limit: usize, partition: i32, record: &Record<'_>) -> Self {
-        let begin = |bytes: &[u8]| Bytes::copy_from_slice(bytes.get(..limit).unwrap_or(bytes));
-        let content = |bytes: &[u8]| Content { bytes: begin(bytes), size: bytes.len(), meaning: None };
-        let header = |header: chronik_records::Header<'_>| {
-            (String::from_utf8_lossy(header.key).into_owned(), header.value.map(begin))
+    fn up_to(bytes_max: usize, headers_max: usize, partition: i32, record: &Record<'_>) -> Self {
+        let begin = |bytes: &[u8], max: usize| Bytes::copy_from_slice(bytes.get(..max).unwrap_or(bytes));
+        let content = |part: RecordPart| {
+            let bytes = record.part(part)?;
+            let header = record.headers.find_last(part.schema_header().as_bytes());
+            let schema_header =
+                header.and_then(|header| header.value).map(|value| begin(value, VALUE_BYTES_MAX));
+            Some(Content { bytes: begin(bytes, bytes_max), size: bytes.len(), schema_header, meaning: None })
         };
+        let (mut headers, mut size) = (Vec::new(), 0);
+        for header in record.headers.to_copy().take(headers_max) {
+            let mut keep = |bytes: &[u8]| {
+                let kept = begin(bytes, bytes_max.saturating_sub(size));
+                size += bytes.len();
+                kept
+            };
+            headers.push((String::from_utf8_lossy(&keep(header.key)).into_owned(), header.value.map(keep)));
+            if size >= bytes_max {
+                break;
+            }
+        }
+        let is_truncated = size > bytes_max || headers.len() < record.headers.len();
         Self {
             partition,
             offset: record.offset,
             timestamp: record.timestamp,
-            key: record.key.map(content),
-            value: record.value.map(content),
-            headers: record.headers.to_copy().map(header).collect(),
+            key: content(RecordPart::Key),
+            value: content(RecordPart::Value),
+            headers,
+            truncated_headers: is_truncated.then(|| record.headers.len()),
         }
     }
 
@@ -121,11 +143,6 @@ impl Kept {
             RecordPart::Key => self.key.as_mut(),
             RecordPart::Value => self.value.as_mut(),
         }
-    }
-
-    /// The last header of this name.
-    pub(super) fn header(&self, name: &str) -> Option<Bytes> {
-        self.headers.iter().rev().find(|(other, _)| other == name)?.1.clone()
     }
 }
 
@@ -168,7 +185,7 @@ pub(super) async fn find(client: &Client, topic: &str, wanted: &Wanted) -> Resul
         known.partitions.keys().copied().filter(|one| wanted.partition().is_none_or(|it| it == *one));
     let keys: Vec<TopicPartition> = partitions.map(|partition| (topic.to_owned(), partition)).collect();
     let starts = client.offsets_at(&keys, EARLIEST).await?;
-    let ends = client.offsets_at(&keys, LATEST).await?;
+    let ends = client.stable_offsets_at(&keys, LATEST).await?;
     let mut ranges: Ranges =
         keys.iter().filter_map(|key| Some((key.1, (*starts.get(key)?, *ends.get(key)?)))).collect();
     let limit = wanted.limit.unwrap_or(RECORDS).clamp(1, RECORDS_MAX);
@@ -190,7 +207,7 @@ pub(super) async fn find(client: &Client, topic: &str, wanted: &Wanted) -> Resul
                     ranges.values_mut().for_each(|(start, end)| *start = offset.clamp(*start, *end));
                 }
                 "time" => {
-                    let offsets = client.offsets_at(&keys, time_from(&wanted.at)?).await?;
+                    let offsets = client.stable_offsets_at(&keys, time_from(&wanted.at)?).await?;
                     for (partition, (start, end)) in &mut ranges {
                         *start = offsets.get(&(topic.to_owned(), *partition)).copied().unwrap_or(*end);
                     }
@@ -261,16 +278,19 @@ async fn read(
             return Ok(());
         }
         let before = reader.positions().clone();
+        // Compressed batches can take long to scan. The fetch itself may have been throttled, so it does not count.
+        let mut scan_began = None;
         reader
             .poll(|partition, record| {
+                let has_time = scan_began.get_or_insert_with(Instant::now).elapsed() < TIME_MAX;
                 if ranges.get(&partition).is_some_and(|(_, end)| record.offset >= *end) {
-                    return true;
+                    return has_time;
                 }
                 found.scanned += 1;
                 if wanted.fits(record) {
                     found.add(Kept::of(partition, record));
                 }
-                found.records.len() < limit && found.scanned < SCANNED_MAX
+                found.records.len() < limit && found.scanned < SCANNED_MAX && has_time
             })
             .await?;
         if found.records.len() >= limit {

@@ -3,16 +3,17 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use chronik_access::Operation as Right;
 use chronik_client::{LATEST, ReadOptions, TopicPartition, TopicReader};
 use chronik_http::axum::extract::State;
 use chronik_http::axum::response::sse::{Event, Sse};
-use chronik_http::{Asker, Path};
-use chronik_rest::{ENDED, Events, client_of};
+use chronik_http::{Asker, InProgress, Path};
+use chronik_rest::{ENDED, Events, authorize_topic, client_of};
 use serde::Serialize;
 use tokio::sync::mpsc::Sender;
 
 use super::find::Kept;
-use super::{in_short, key_in_short};
+use super::{DECODED_BYTES_MAX, in_short, key_in_short};
 use crate::Shared;
 use crate::page::Failure;
 
@@ -21,6 +22,9 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 /// Records of one event. Of more, the last ones are sent.
 const RECORDS_MAX: usize = 50;
+
+/// Decompressed bytes that are read for one event.
+const SCANNED_BYTES_MAX: usize = 128 << 20;
 
 /// What came since the last event.
 #[derive(Serialize)]
@@ -55,17 +59,19 @@ impl Line {
 pub(super) async fn follow(
     State(console): State<Shared>,
     asker: Asker,
+    request: InProgress,
     Path(topic): Path<String>,
 ) -> Result<Sse<Events>, Failure> {
+    authorize_topic(&asker, Right::Read, &topic)?;
     let client = client_of(&asker);
     let known = client.topic(&topic, false).await?;
     let keys: Vec<TopicPartition> =
         known.partitions.keys().map(|partition| (topic.clone(), *partition)).collect();
-    let ends = client.offsets_at(&keys, LATEST).await?;
+    let ends = client.stable_offsets_at(&keys, LATEST).await?;
     let positions: BTreeMap<i32, i64> =
         ends.into_iter().map(|((_, partition), end)| (partition, end)).collect();
     let reader = client.read(&topic, positions, ReadOptions::default());
-    let (sender, events) = Events::new(1);
+    let (sender, events) = Events::new(1, request);
     tokio::spawn(send(console, asker, topic, reader, sender));
     Ok(Sse::new(events))
 }
@@ -77,18 +83,19 @@ async fn send(console: Shared, asker: Asker, topic: String, mut reader: TopicRea
             let _ = events.send(Event::default().event("failure").data(ENDED)).await;
             return;
         }
-        let (mut count, mut last) = (0, VecDeque::new());
+        let (mut count, mut bytes, mut last) = (0, 0, VecDeque::new());
         let read = reader.poll(|partition, record| {
             count += 1;
             if last.len() == RECORDS_MAX {
                 last.pop_front();
             }
             last.push_back(Kept::of(partition, record));
-            true
+            bytes += record.encoded_size();
+            bytes < SCANNED_BYTES_MAX
         });
         let event = match read.await {
             Ok(_) => {
-                super::decode(&console, &topic, last.make_contiguous()).await;
+                super::decode(&console, &asker, &topic, last.make_contiguous(), DECODED_BYTES_MAX).await;
                 let news = News { count, records: last.iter().map(Line::of).collect() };
                 Event::default().json_data(&news).unwrap_or_default()
             }

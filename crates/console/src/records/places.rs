@@ -14,8 +14,11 @@ use super::find::{Kept, RECORDS_MAX};
 use crate::form::bad;
 use crate::page::Failure;
 
-/// Keys and values that are read at once, in bytes: 32 MiB.
-const BYTES_MAX: usize = 32 << 20;
+/// Bytes of the records of one file: 32 MiB.
+pub(super) const BYTES_MAX: usize = 32 << 20;
+
+/// What a header counts beside its name and value, in bytes. Empty headers take memory too.
+const HEADER_BYTES: usize = 64;
 
 /// Offsets of partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -81,8 +84,13 @@ impl FromStr for Places {
     }
 }
 
-/// Reads these records whole, the oldest first.
-pub(super) async fn read(client: &Client, topic: &str, places: &Places) -> Result<Vec<Kept>, Failure> {
+/// Reads these records whole, the oldest first, unless they have more than `bytes_max`.
+pub(super) async fn read(
+    client: &Client,
+    topic: &str,
+    places: &Places,
+    bytes_max: usize,
+) -> Result<Vec<Kept>, Failure> {
     let (mut left, mut found, mut size) = (places.0.clone(), Vec::new(), 0);
     while !left.is_empty() {
         let firsts = left.iter().filter_map(|(partition, offsets)| Some((*partition, *offsets.first()?)));
@@ -92,15 +100,20 @@ pub(super) async fn read(client: &Client, topic: &str, places: &Places) -> Resul
         let visited = reader
             .poll(|partition, record| {
                 if left.get(&partition).is_some_and(|offsets| offsets.contains(&record.offset)) {
-                    size += record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len);
-                    found.push(Kept::whole(partition, record));
+                    size += record.encoded_size() + HEADER_BYTES * record.headers.len();
+                    if size <= bytes_max {
+                        found.push(Kept::whole(partition, record));
+                    }
                 }
-                size <= BYTES_MAX
+                size <= bytes_max
             })
             .await?;
-        if size > BYTES_MAX {
-            let limit = bytes(BYTES_MAX as u64);
-            return Err(bad(format!("these records have more than {limit}: show fewer of them")).into());
+        if size > bytes_max {
+            let limit = bytes(bytes_max as u64);
+            return Err(bad(format!(
+                "these records have more than {limit}: show fewer of them, or use `chronik consume`"
+            ))
+            .into());
         }
         for (partition, next) in reader.positions() {
             if let Some(offsets) = left.get_mut(partition) {

@@ -20,6 +20,9 @@ const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 /// The largest form: a record of the default `message.max.bytes`, as browsers encode it.
 pub(super) const FORM_BYTES_MAX: usize = 4 << 20;
 
+/// The most headers of a record in the form.
+const HEADERS_MAX: usize = 10_000;
+
 /// What the form to write a record is filled in with.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Draft {
@@ -36,7 +39,7 @@ pub(super) struct Draft {
 /// The draft of a record that is there. `place` is such as `0:10`.
 pub(super) async fn again(client: &Client, topic: &str, place: &str) -> Result<Draft, Failure> {
     let places: Places = place.parse()?;
-    let found = places::read(client, topic, &places).await?;
+    let found = places::read(client, topic, &places, FORM_BYTES_MAX).await?;
     Ok(found.first().map(Draft::of).unwrap_or_default())
 }
 
@@ -141,6 +144,11 @@ impl Sent {
             form.text("null").is_none().then(|| bytes("the value", form.raw("value").unwrap_or_default()));
         let lines =
             form.text("headers").unwrap_or_default().lines().map(str::trim).filter(|line| !line.is_empty());
+        if lines.clone().nth(HEADERS_MAX).is_some() {
+            return Err(bad(format!(
+                "the record has more than {HEADERS_MAX} headers, the limit of this form"
+            )));
+        }
         let header = |line: &str| match line.split_once('=') {
             Some((name, value)) => Ok((name.trim().to_owned(), Some(bytes(name, value.trim())?))),
             None => Ok((line.to_owned(), None)),

@@ -87,8 +87,8 @@ impl Format {
         match (self, bytes) {
             (_, None) => Exact::default(),
             (Format::Binary, Some(bytes)) => Value::String(BASE64_STANDARD.encode(bytes)).into(),
-            (Format::Json | Format::BySchema(_), Some(bytes)) => serde_json::from_slice(bytes)
-                .unwrap_or_else(|_| Value::String(String::from_utf8_lossy(bytes).into_owned()).into()),
+            (Format::Json | Format::BySchema(_), Some(bytes)) => Exact::parse(bytes)
+                .unwrap_or_else(|| Value::String(String::from_utf8_lossy(bytes).into_owned()).into()),
         }
     }
 }

@@ -17,7 +17,7 @@ use super::topics::{NO_TOPIC, PARTITION, TOPIC, no_partition};
 use super::{MEDIA_TYPE, Shared, Typed, error};
 use crate::client::{client_of, refusal};
 use crate::schemas::{Choice, Schemas, Subject, Wanted};
-use crate::write::{NewRecord, write};
+use crate::write::{NewRecord, RequestSize, bounded_records, write};
 
 /// The largest body.
 const BODY_BYTES_MAX: usize = 8 << 20;
@@ -25,6 +25,7 @@ const BODY_BYTES_MAX: usize = 8 << 20;
 /// Records that are to be written. Only types with schemas take those.
 #[derive(Deserialize, JsonSchema)]
 struct Records {
+    #[serde(deserialize_with = "bounded_records")]
     records: Vec<NewOne>,
     /// The schema of all keys. It is registered if it isn't there.
     key_schema: Option<String>,
@@ -139,7 +140,7 @@ async fn write_records(
             ..NewRecord::default()
         })
     };
-    let records = body.records.into_iter().map(record).collect::<Result<Vec<_>, ApiError>>()?;
+    let records = RequestSize::collect(body.records.into_iter().map(record))?;
     let unwritten = |refused: ApiError| {
         let status = refused.status().as_u16();
         let number = if status == 404 { 40_401 } else { u32::from(status) };

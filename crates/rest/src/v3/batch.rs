@@ -14,15 +14,19 @@ use serde_json::value::RawValue;
 use super::records::{BODY_BYTES_MAX, Place, Read, RecordToWrite, check_partitions, number_of, write_all};
 use super::{CLUSTER, Cluster, Shared, error};
 use crate::schemas::Schemas;
+use crate::write::{RequestSize, bounded_records};
 
 /// The longest name of a record.
 const ID_BYTES_MAX: usize = 80;
+/// Characters of an error that applies to every record.
+const REPEATED_CHARS_MAX: usize = 512;
 /// The proxy's number for a batch that is wrong as a whole.
 const WRONG_BATCH: u32 = 42_208;
 
 /// Records that are to be written.
 #[derive(Deserialize, JsonSchema)]
 struct Batch {
+    #[serde(deserialize_with = "bounded_records")]
     entries: Vec<Entry>,
 }
 
@@ -131,14 +135,19 @@ async fn write_batch(
     entries: Vec<Entry>,
 ) -> Result<BatchWritten, ApiError> {
     check(&entries)?;
-    let (mut ids, mut read) = (Vec::new(), Vec::new());
+    let (mut ids, mut read, mut size) = (Vec::new(), Vec::new(), RequestSize::default());
     for Entry { id, record } in entries {
         ids.push(id);
-        read.push(record.into_new(schemas).await);
+        let record = record.into_new(schemas).await;
+        size.add(record.as_ref().map(|(record, ..)| record))?;
+        read.push(record);
     }
     let unread: Vec<Option<ApiError>> = read.iter().map(|one| one.as_ref().err().cloned()).collect();
     // What is wrong with the topic is said of each record that could be read.
     let places = write_if_any(cluster, topic, read).await.unwrap_or_else(|refused| {
+        // It may quote the topic's name, and is repeated for each record.
+        let message: String = refused.body().message.chars().take(REPEATED_CHARS_MAX).collect();
+        let refused = ApiError::new(refused.status(), &refused.body().code, message);
         unread.into_iter().map(|own| Err(own.unwrap_or_else(|| refused.clone()))).collect()
     });
     let mut written = BatchWritten::default();

@@ -7,7 +7,7 @@ use chronik_http::axum::extract::State;
 use chronik_http::axum::http::header;
 use chronik_http::axum::response::{IntoResponse, Response};
 use chronik_http::schemars::JsonSchema;
-use chronik_http::{ApiError, Asker, ErrorBody, Operation, Path, Routes};
+use chronik_http::{ApiError, Asker, ErrorBody, Operation, Path, Routes, check_value_count};
 use chronik_records::RecordPart;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -18,7 +18,7 @@ use super::data::{Data, Encoded};
 use super::{CLUSTER, Cluster, Shared, error};
 use crate::client::{refusal, time};
 use crate::schemas::Schemas;
-use crate::write::{NewRecord, write};
+use crate::write::{NewRecord, RequestSize, write};
 
 /// The largest body.
 pub(super) const BODY_BYTES_MAX: usize = 8 << 20;
@@ -144,7 +144,8 @@ async fn write_records(
     topic: &str,
     body: &[u8],
 ) -> Result<Response, ApiError> {
-    let mut read = Vec::new();
+    check_value_count(body)?;
+    let (mut read, mut size) = (Vec::new(), RequestSize::default());
     // Each is read by itself, so that one that can't be leaves the others as they are.
     for (at, text) in serde_json::Deserializer::from_slice(body).into_iter::<&RawValue>().enumerate() {
         let text = text.map_err(|problem| error(400, 400, format!("record {at}: {problem}")))?;
@@ -152,6 +153,7 @@ async fn write_records(
             Ok(record) => record.into_new(schemas).await,
             Err(problem) => Err(error(400, 400, problem.to_string())),
         };
+        size.add(record.as_ref().map(|(record, ..)| record))?;
         read.push(record.map_err(|refused| {
             let ErrorBody { code, message, .. } = refused.body();
             ApiError::new(refused.status(), code, format!("record {at}: {message}"))

@@ -22,6 +22,8 @@ use crate::state::{Deleted, State, Version};
 
 /// Schemas in one list.
 const SCHEMAS_MAX: usize = 1_000;
+/// Bytes of the schemas in one list.
+const LIST_BYTES_MAX: usize = 64 << 20;
 
 const ID: &str = "The id of the schema, as records have it";
 const SUBJECT: &str = "The subject that it was registered under; its context counts";
@@ -224,6 +226,12 @@ async fn list(
         let all = all.filter(|(_, version)| has_rule(version));
         let page = Page { offset: query.offset, limit: query.limit };
         let schemas = page.of(all, SCHEMAS_MAX).into_iter();
+        let bytes: usize = schemas.clone().map(|(_, version)| version.schema.size).sum();
+        if bytes > LIST_BYTES_MAX {
+            return Err(Refusal::too_large(format!(
+                "these schemas have {bytes} bytes, and one list may have {LIST_BYTES_MAX}: page through them with offset and limit"
+            )));
+        }
         Ok(schemas.map(|(subject, version)| SchemaAnswer::of_version(subject, version)).collect::<Vec<_>>())
     });
     asked.answer(found.await)

@@ -48,7 +48,7 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
             answers::<SchemaAnswer>(
                 with_schema(of_subject(Operation::post(ALL, "versions_register", "Registers a schema")))
                     .query::<String>("format", FORMAT)
-                    .query::<bool>("force", "Registers it even if it does not fit earlier versions")
+                    .query::<bool>("force", "Skips the compatibility check; needs Alter on the topic")
                     .writes_data()
                     .refuses(409, "It does not fit earlier versions (40901)"),
                 "Its id and version, new or not",
@@ -117,6 +117,10 @@ async fn register(
     let done = registry.write(move |state, parser| {
         let name = aliased(state, name.clone());
         rights.check_schema(Right::Write, &name, &request.references)?;
+        if options.force {
+            // Skipping the compatibility check takes the same permission as switching it off.
+            rights.check(Right::Alter, &name)?;
+        }
         let Decision { answer, records } =
             decide::register(state, parser, &name, &request, options.normalize, options.force)?;
         let is_new = !records.is_empty();

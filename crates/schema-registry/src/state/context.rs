@@ -21,6 +21,14 @@ pub(super) struct Context {
     pub(super) referrers: HashMap<(String, i32), BTreeSet<(String, i32)>>,
     /// The highest id that was ever given.
     pub(super) last_id: i32,
+    /// The sum of [`size`] over all versions.
+    pub(super) bytes: usize,
+}
+
+/// What a version counts towards `schema.registry.max.bytes`: its schema, its subject's name, and a flat amount for
+/// the index entries.
+fn size(subject: &str, version: &Version) -> usize {
+    512 + subject.len() + version.schema.size
 }
 
 /// Makes room for one more. Most schemas are in one place, and most subjects have few versions: spare room
@@ -39,6 +47,7 @@ impl Context {
             None => Arc::from(subject),
         };
         self.last_id = self.last_id.max(version.id);
+        self.bytes += size(subject, &version);
         let (number, id) = (version.version, version.id);
         let content = (version.schema.kind, version.schema.guid);
         let versions = self.subjects.entry(name.clone()).or_default();
@@ -50,6 +59,7 @@ impl Context {
                 None
             }
         };
+        self.bytes -= old.as_ref().map_or(0, |old| size(subject, old));
         if let Some(old) = old.as_ref().filter(|old| old.id != id) {
             self.forget_use(&name, old);
         }
@@ -71,6 +81,7 @@ impl Context {
         if versions.is_empty() {
             self.subjects.remove(subject);
         }
+        self.bytes -= size(subject, &removed);
         self.forget_use(&name, &removed);
         Some(removed)
     }

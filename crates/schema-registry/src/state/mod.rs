@@ -51,6 +51,11 @@ impl State {
         self.removals
     }
 
+    /// The size of all versions, soft-deleted ones included.
+    pub(crate) fn bytes(&self) -> usize {
+        self.contexts.values().map(|context| context.bytes).sum()
+    }
+
     /// The bytes of a key that has to be taken out before this one is written.
     pub(crate) fn other_spelling(&self, key: &Key) -> Option<&[u8]> {
         self.spellings.get(key).map(Vec::as_slice)

@@ -5,6 +5,9 @@ use crate::fault::Fault;
 /// How deep values may nest. JSON that nests deeper can't be read again.
 const MAX_DEPTH: usize = 100;
 
+/// The most memory for one record, in bytes. A record can decompress to far more than its size in the log.
+const MAX_MEMORY: usize = 256 << 20;
+
 /// What a value costs, in bytes of memory.
 pub(super) const VALUE: usize = 64;
 
@@ -18,7 +21,7 @@ impl Limits {
     /// Limits for a record of this size: far more than real values need, and little enough that a small
     /// record can't fill the memory.
     pub(super) fn of(bytes: usize) -> Self {
-        Limits { left: bytes.saturating_mul(256).saturating_add(1024 * 1024), depth: 0 }
+        Limits { left: bytes.saturating_mul(256).saturating_add(1024 * 1024).min(MAX_MEMORY), depth: 0 }
     }
 
     /// Accounts for memory.

@@ -48,7 +48,7 @@ impl Refusal {
     }
 
     /// A limit is in the way.
-    fn of_limit(reason: String) -> Self {
+    pub(crate) fn of_limit(reason: String) -> Self {
         Self { status: 429, kind: "circuit_breaking_exception", reason, index: None }
     }
 
@@ -79,6 +79,21 @@ impl Refusal {
                 index: None,
             },
         }
+    }
+}
+
+/// How many times `search.answer.max.bytes` the hits may have with their fields and highlights.
+const RENDERED_FACTOR_MAX: usize = 4;
+
+/// Roughly the bytes of a response, and at least 8 for each of its values.
+pub(crate) fn response_bytes(value: &Value) -> usize {
+    8 + match value {
+        Value::String(text) => text.len(),
+        Value::Array(items) => items.iter().map(response_bytes).sum(),
+        Value::Object(entries) => {
+            entries.iter().map(|(name, value)| name.len() + response_bytes(value)).sum()
+        }
+        _ => 0,
     }
 }
 
@@ -123,14 +138,21 @@ impl Search {
             let (name, buckets) = self.filtered(&topics, &request, filtered, shape).await?;
             counted.insert(name, buckets);
         }
-        let shown: Vec<Value> = found
-            .hits
-            .iter()
-            .map(|(topic, hit)| {
-                let topic = topics.get(*topic).map_or("", |topic| topic.name.as_str());
-                show(topic, order, hit.clone(), &body, wanted.as_ref())
-            })
-            .collect();
+        let (mut shown, mut bytes) = (Vec::new(), 0);
+        for (topic, hit) in &found.hits {
+            if bytes > RENDERED_FACTOR_MAX * self.options.answer_bytes {
+                return Err(Refusal::of_limit(format!(
+                    "with their fields and highlights, {} hits have more than {RENDERED_FACTOR_MAX} times {} bytes \
+                     (search.answer.max.bytes): request fewer",
+                    shown.len(),
+                    self.options.answer_bytes
+                )));
+            }
+            let topic = topics.get(*topic).map_or("", |topic| topic.name.as_str());
+            let hit = show(topic, order, hit.clone(), &body, wanted.as_ref());
+            bytes += response_bytes(&hit);
+            shown.push(hit);
+        }
         let scores = found.hits.iter().filter_map(|(_, hit)| hit.score);
         let mut hits = json!({"max_score": scores.reduce(f32::max), "hits": shown});
         if let (Some(total), Some(entries)) = (total(body.total, &found, shape), hits.as_object_mut()) {

@@ -1,11 +1,13 @@
 //! The topics of an index name: `logs`, `logs,metrics`, `logs-*`, `_all`.
 
+use std::collections::BTreeMap;
+
 use serde_json::Value;
 
 use super::EsError;
 use super::answer::Refusal;
 use super::object::Object;
-use super::show::matches;
+use super::show::{NAMES_MAX, matches};
 use crate::gather::Search;
 use crate::host::TopicInfo;
 
@@ -56,12 +58,17 @@ pub(crate) fn names(value: &Value) -> String {
 impl Search {
     /// The matching topics, in the order of their names.
     pub(crate) fn topics_of(&self, index: &str, choice: Choice) -> Result<Vec<TopicInfo>, Refusal> {
-        let mut found: Vec<TopicInfo> = Vec::new();
+        let mut found: BTreeMap<String, TopicInfo> = BTreeMap::new();
         let names = if matches!(index, "" | "_all") { "*" } else { index };
+        if names.split(',').nth(NAMES_MAX).is_some() {
+            return Err(Refusal::of_argument(format!(
+                "the index has more than {NAMES_MAX} names and patterns"
+            )));
+        }
         let mut searched = None;
         for name in names.split(',').map(str::trim).filter(|name| !name.is_empty()) {
             if let Some(excluded) = name.strip_prefix('-') {
-                found.retain(|topic| !matches(excluded, &topic.name));
+                found.retain(|name, _| !matches(excluded, name));
                 continue;
             }
             if name.starts_with('<') {
@@ -72,27 +79,26 @@ impl Search {
             }
             if name.contains('*') {
                 let all = searched.get_or_insert_with(|| self.host.topics());
-                let fit: Vec<TopicInfo> =
-                    all.iter().filter(|topic| matches(name, &topic.name)).cloned().collect();
+                let fit: Vec<&TopicInfo> = all.iter().filter(|topic| matches(name, &topic.name)).collect();
                 if fit.is_empty() && !choice.allow_none {
                     return Err(Refusal::no_index(name, "no searched topic's name is like that"));
                 }
-                found.extend(fit);
+                for topic in fit {
+                    found.entry(topic.name.clone()).or_insert_with(|| topic.clone());
+                }
                 continue;
             }
             match self.find_searched(name) {
-                Ok(topic) => found.push(topic),
+                Ok(topic) => drop(found.insert(topic.name.clone(), topic)),
                 Err(_) if choice.ignore_unavailable => {}
                 Err(error) => return Err(Refusal::of_topic(name, &error)),
             }
         }
         if self.engine.is_none()
-            && let Some(topic) = found.first()
+            && let Some(topic) = found.values().next()
         {
             self.find_searched(&topic.name).map_err(|error| Refusal::of_topic(&topic.name, &error))?;
         }
-        found.sort_by(|one, other| one.name.cmp(&other.name));
-        found.dedup_by(|one, other| one.name == other.name);
-        Ok(found)
+        Ok(found.into_values().collect())
     }
 }

@@ -13,7 +13,7 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 use tokio::task::JoinSet;
 
-use super::answer::Refusal;
+use super::answer::{Refusal, response_bytes};
 use super::indices::names;
 use super::object::{object, parameters};
 use crate::gather::Search;
@@ -26,6 +26,8 @@ const VERSION: &str = "8.15.0";
 const BODY_BYTES_MAX: usize = 1 << 20;
 /// Searches in one `_msearch`.
 const SEARCHES_MAX: usize = 32;
+/// How many of them run at once, so that they don't queue ahead of other requests.
+const SEARCHES_AT_ONCE: usize = 2;
 
 const INDEX: &str =
     "Names of topics between commas, or patterns such as logs-*; _all for every searched topic";
@@ -294,25 +296,34 @@ impl Search {
                 lines.len()
             )));
         }
-        let mut running = JoinSet::new();
-        for (place, pair) in lines.chunks_exact(2).enumerate() {
-            let [header, body] = pair else { continue };
-            let asked = header_of(header, index, &common).and_then(|header| Ok((header, read(body)?)));
-            let search = self.clone();
-            running.spawn(async move {
-                let found = match asked {
-                    Ok(((index, parameters), body)) => search.es_search(&index, &body, &parameters).await,
-                    Err(refusal) => Err(refusal),
+        let mut responses = vec![Value::Null; lines.len() / 2];
+        let (mut waiting, mut running) = (lines.chunks_exact(2).enumerate(), JoinSet::new());
+        let (mut bytes, bytes_max) = (0, self.options.answer_bytes);
+        loop {
+            for (place, pair) in waiting.by_ref().take(SEARCHES_AT_ONCE - running.len()) {
+                let [header, body] = pair else { continue };
+                let asked = match bytes < bytes_max {
+                    true => header_of(header, index, &common).and_then(|header| Ok((header, read(body)?))),
+                    false => Err(Refusal::of_limit(format!(
+                        "the earlier responses of this _msearch have more than {bytes_max} bytes (search.answer.max.bytes): \
+                         send this search separately"
+                    ))),
                 };
-                (place, found)
-            });
-        }
-        let mut responses = vec![Value::Null; running.len()];
-        while let Some(done) = running.join_next().await {
+                let search = self.clone();
+                running.spawn(async move {
+                    let found = match asked {
+                        Ok(((index, parameters), body)) => search.es_search(&index, &body, &parameters).await,
+                        Err(refusal) => Err(refusal),
+                    };
+                    (place, found)
+                });
+            }
+            let Some(done) = running.join_next().await else { break };
             let Ok((place, found)) = done else { continue };
             let Some(response) = responses.get_mut(place) else { continue };
             *response = match found {
                 Ok(mut found) => {
+                    bytes += response_bytes(&found);
                     if let Some(entries) = found.as_object_mut() {
                         entries.insert("status".to_owned(), json!(200));
                     }

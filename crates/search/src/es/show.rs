@@ -165,6 +165,8 @@ impl Shown {
     pub(crate) fn fields_of(&self, source: &Map<String, Value>) -> Map<String, Value> {
         let mut found = Map::new();
         for field in &self.fields {
+            // A field that several patterns match is returned once, as the last of them wants it.
+            let mut of_field = Map::new();
             let name = field.name.strip_suffix(".keyword").unwrap_or(&field.name);
             each_leaf(source, &mut String::new(), &mut |path, value| {
                 if !matches(name, path) {
@@ -173,11 +175,12 @@ impl Shown {
                 // A name is returned as it was requested, a pattern as the field that it found.
                 let shown = if name.contains('*') { path } else { &field.name };
                 let formatted = field.formats.as_ref().and_then(|formats| reformat(value, formats));
-                let values = found.entry(shown.to_owned()).or_insert_with(|| json!([]));
+                let values = of_field.entry(shown.to_owned()).or_insert_with(|| json!([]));
                 if let Value::Array(values) = values {
                     values.push(formatted.unwrap_or_else(|| value.clone()));
                 }
             });
+            found.extend(of_field);
         }
         found
     }
@@ -197,6 +200,7 @@ fn each_leaf(object: &Map<String, Value>, path: &mut String, found: &mut impl Fn
 
 fn leaves_of(value: &Value, path: &mut String, found: &mut impl FnMut(&str, &Value)) {
     match value {
+        _ if path.len() > crate::render::PATH_BYTES_MAX => {}
         Value::Object(entries) => each_leaf(entries, path, found),
         Value::Array(items) => items.iter().for_each(|item| leaves_of(item, path, found)),
         Value::Null => {}
@@ -279,5 +283,12 @@ mod tests {
         let expected = json!({"user.name.keyword": ["Ann"], "tags.a": [1], "tags.b": [2, 3], "at": ["1000"]});
         assert_eq!(Value::Object(shown.fields_of(&source)), expected);
         assert!(shown.add_fields(&json!([{"field": "n", "format": "#.0"}]), "fields").is_err());
+    }
+
+    #[test]
+    fn a_field_is_returned_once_however_many_patterns_match_it() {
+        let mut shown = Shown::default();
+        shown.add_fields(&json!(["*", "n", "n*"]), "fields").unwrap();
+        assert_eq!(shown.fields_of(&source())["n"], json!([1]));
     }
 }

@@ -86,8 +86,12 @@ impl Wanted {
             !self.prefixes.is_empty() && prefixes.any(|prefix| has_field(&self.prefixes, prefix))
         };
         let is_wanted = |word: &str| has_field(&self.words, word) || has_prefix(word);
-        let found: Vec<Range<usize>> =
-            words(text).into_iter().filter(|(word, _)| is_wanted(word)).map(|(_, range)| range).collect();
+        let found: Vec<Range<usize>> = words(text)
+            .into_iter()
+            .filter(|(word, _)| is_wanted(word))
+            .map(|(_, range)| range)
+            .take(MARKS_MAX)
+            .collect();
         let mut fragments = Vec::new();
         let mut next = found.as_slice();
         while let Some(first) = next.first()
@@ -103,6 +107,9 @@ impl Wanted {
         fragments
     }
 }
+
+/// Words that are marked in one field. The tags of each can be far longer than the word.
+const MARKS_MAX: usize = 1_000;
 
 fn floor(text: &str, mut at: usize) -> usize {
     while !text.is_char_boundary(at) {

@@ -51,7 +51,7 @@ async fn every_node_finds_the_same() {
     assert_eq!(answers[0], answers[1]);
     for node in [&one, &two] {
         assert_eq!(node.search.latest("logs", "k28").await.unwrap().record.timestamp, 1028);
-        let records = node.search.records("logs", 1, From::Offset(4), 3).await.unwrap();
+        let records = node.search.records("logs", 1, From::Offset(4), 3, usize::MAX).await.unwrap();
         let offsets: Vec<i64> = records.records.iter().map(|record| record.offset).collect();
         assert_eq!((offsets, records.next_offset), (vec![4, 5, 6], 7));
     }
@@ -68,7 +68,10 @@ async fn what_can_not_be_reached_is_said() {
     // The partition that both nodes have is found on the remaining one.
     let searched: Vec<u32> = answer.index.iter().map(|index| index.partition).collect();
     assert_eq!(searched, [0, 2]);
-    assert_eq!(one.search.records("logs", 1, From::Start, 1).await.unwrap_err().status().as_u16(), 503);
+    assert_eq!(
+        one.search.records("logs", 1, From::Start, 1, usize::MAX).await.unwrap_err().status().as_u16(),
+        503
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -211,3 +211,38 @@ async fn a_node_that_lost_its_replica_is_not_believed() {
     assert_eq!((answer.count, answer.partial), (0, true));
     assert!(answer.problems[0].contains("partition 0 was not searched"), "{:?}", answer.problems);
 }
+
+/// A node with eight records of this value, whose responses may have 64 KiB.
+async fn with_small_responses(value: &Value) -> Node {
+    let fake = Fake::new(1, "");
+    for at in 0..8 {
+        fake.add(0, None, Some(&value.to_string()), 1000 + at);
+    }
+    let dir = Arc::new(tempfile::tempdir().unwrap());
+    let node = Node::start_with(&fake, dir, |options| options.answer_bytes = 64 << 10);
+    node.ask(SearchRequest { limit: Some(0), ..query("") }).await;
+    node
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn small_json_values_count_for_the_memory_that_they_take() {
+    let node = with_small_responses(&json!({ "list": vec![0; 2_000] })).await;
+    let answer = node.search.search("logs", query("")).await.unwrap();
+    assert_eq!((answer.hits.len(), answer.partial), (4, true));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn highlights_and_multi_searches_have_a_bounded_size() {
+    let node = with_small_responses(&json!({ "text": "a ".repeat(2_000) })).await;
+    let tags = ["x".repeat(256)];
+    let highlight =
+        json!({ "fields": { "*": {} }, "pre_tags": tags, "post_tags": tags, "number_of_fragments": 0 });
+    let body = json!({ "query": { "match": { "text": "a" } }, "highlight": highlight });
+    let refusal = node.search.es_search("logs", &body, &json!({})).await.unwrap_err();
+    assert!(refusal.status == 429 && refusal.reason.contains("highlights"), "{}", refusal.reason);
+
+    let searches = "{}\n{}\n".repeat(8);
+    let found = node.search.es_msearch("logs", searches.as_bytes(), &json!({})).await.unwrap();
+    let status = |at: usize| found["responses"][at]["status"].clone();
+    assert_eq!([0, 1, 7].map(status), [200, 200, 429]);
+}

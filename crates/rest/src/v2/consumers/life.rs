@@ -3,13 +3,15 @@
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
+use chronik_access::{Operation as Right, ResourceKind};
 use chronik_client::Consumer;
 use chronik_http::axum::extract::State;
 use chronik_http::axum::http::{HeaderMap, Method, StatusCode, header};
 use chronik_http::schemars::JsonSchema;
-use chronik_http::{ApiError, Asker, Json, Operation, Path, Routes};
+use chronik_http::{ApiError, Asker, Json, NoSlot, Operation, Path, Routes, Slots};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use tokio::sync::oneshot;
 
 use super::{ByName, Consumers, Instance, InstancePath, Reading, find, hold, of};
 use crate::client::{client_of, escaped};
@@ -18,9 +20,6 @@ use crate::v2::{MEDIA_TYPE, Shared, Typed, error};
 
 /// A consumer that nobody asks for so long leaves its group.
 const IDLE_MAX: Duration = Duration::from_secs(300);
-
-/// Consumers of this node.
-const CONSUMERS_MAX: usize = 1000;
 
 #[derive(Default, Deserialize, JsonSchema)]
 struct NewConsumer {
@@ -72,11 +71,17 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
 
 async fn create(
     State(consumers): State<Consumers>,
+    State(slots): State<Arc<Slots>>,
     asker: Asker,
     Path(group): Path<String>,
     headers: HeaderMap,
     new: Result<Json<NewConsumer>, ApiError>,
 ) -> Result<Typed<Created>, ApiError> {
+    // The least that any consumer needs: even with assigned partitions it fetches the group's offsets.
+    if !asker.rights.may(Right::Describe, ResourceKind::Group, &group) {
+        let message = format!("{} is not authorized to access the group {group:?}", asker.principal);
+        return Err(error(403, 40_301, message).hint("an administrator allows it with `chronik acl allow`"));
+    }
     let new = match new {
         Ok(Json(new)) => new,
         // All of it may be left out, and so may the body. That it is JSON must be said even then.
@@ -107,6 +112,8 @@ async fn create(
     };
     let name = new.name.filter(|name| !name.is_empty());
     let name = name.unwrap_or_else(|| format!("rest-consumer-{}", chronik_client::random_id()));
+    let slot = slots.acquire(&asker).map_err(|limit| too_many(&asker, limit))?;
+    let (exists, ended) = oneshot::channel();
     let consumer = Consumer::new(client_of(&asker), &group, from_start);
     let instance = Arc::new(Instance {
         principal: asker.principal.clone(),
@@ -114,6 +121,8 @@ async fn create(
         commits,
         used: Mutex::new(Instant::now()),
         consumer: tokio::sync::Mutex::new(Reading { consumer, committed: Instant::now(), pattern: None }),
+        _slot: slot,
+        _exists: exists,
     });
     let key = (group.clone(), name.clone());
     {
@@ -123,18 +132,24 @@ async fn create(
                 "Consumer with specified consumer ID already exists in the specified consumer group.";
             return Err(error(409, 40_902, message));
         }
-        if consumers.len() >= CONSUMERS_MAX {
-            let message =
-                format!("this node has {CONSUMERS_MAX} consumers, the limit: end some, or ask another node");
-            return Err(error(503, 503, message));
-        }
         consumers.insert(key.clone(), instance.clone());
     }
-    tokio::spawn(end_when_idle(Arc::downgrade(&consumers), key, instance));
+    tokio::spawn(end_when_idle(Arc::downgrade(&consumers), key, Arc::downgrade(&instance), ended));
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or("localhost");
     let scheme = if asker.is_over_tls { "https" } else { "http" };
     let base_uri = format!("{scheme}://{host}/consumers/{}/instances/{}", escaped(&group), escaped(&name));
     Ok(Typed(MEDIA_TYPE, Created { instance_id: name, base_uri }))
+}
+
+fn too_many(asker: &Asker, limit: NoSlot) -> ApiError {
+    match limit {
+        NoSlot::Principal(max) => {
+            let message = format!("{} has {max} consumer instances on this node, the limit", asker.principal);
+            error(429, 429, message).hint("delete some, or raise http.max.consumers.per.principal")
+        }
+        NoSlot::Node(max) => error(503, 503, format!("this node has {max} consumer instances, the limit"))
+            .hint("delete some, use another node, or raise http.max.consumers"),
+    }
 }
 
 fn has_no_body(headers: &HeaderMap) -> bool {
@@ -142,20 +157,26 @@ fn has_no_body(headers: &HeaderMap) -> bool {
     !headers.contains_key(header::TRANSFER_ENCODING) && length.is_none_or(|length| length == "0")
 }
 
-async fn end_when_idle(consumers: Weak<Mutex<ByName>>, key: (String, String), instance: Arc<Instance>) {
-    loop {
-        let idle = hold(&instance.used).elapsed();
-        if idle >= IDLE_MAX {
-            break;
-        }
-        tokio::time::sleep(IDLE_MAX - idle).await;
-        let Some(consumers) = consumers.upgrade() else { return };
-        if !hold(&consumers).get(&key).is_some_and(|known| Arc::ptr_eq(known, &instance)) {
+/// Holds no strong reference while it waits, so a deleted consumer frees its slot and its memory at once.
+async fn end_when_idle(
+    consumers: Weak<Mutex<ByName>>,
+    key: (String, String),
+    instance: Weak<Instance>,
+    mut ended: oneshot::Receiver<()>,
+) {
+    while let Some(idle) = instance.upgrade().map(|instance| hold(&instance.used).elapsed())
+        && idle < IDLE_MAX
+    {
+        if tokio::time::timeout(IDLE_MAX - idle, &mut ended).await.is_ok() {
             return;
         }
     }
-    if let Some(consumers) = consumers.upgrade() {
-        hold(&consumers).remove(&key);
+    let (Some(consumers), Some(instance)) = (consumers.upgrade(), instance.upgrade()) else { return };
+    {
+        let mut consumers = hold(&consumers);
+        if consumers.get(&key).is_some_and(|known| Arc::ptr_eq(known, &instance)) {
+            consumers.remove(&key);
+        }
     }
     instance.consumer.lock().await.consumer.leave().await;
 }

@@ -13,8 +13,9 @@ use chronik_access::Principal;
 use chronik_client::Consumer;
 use chronik_http::axum::http::Method;
 use chronik_http::schemars::JsonSchema;
-use chronik_http::{ApiError, Asker, Operation, Path, Routes};
+use chronik_http::{ApiError, Asker, Operation, Path, Routes, Slot};
 use serde::{Deserialize, Serialize};
+use tokio::sync::oneshot;
 
 use self::subscriptions::Pattern;
 use super::format::Format;
@@ -31,6 +32,9 @@ pub(super) struct Instance {
     commits: bool,
     used: Mutex<Instant>,
     consumer: tokio::sync::Mutex<Reading>,
+    _slot: Slot,
+    /// Dropping it ends the task that watches for idleness.
+    _exists: oneshot::Sender<()>,
 }
 
 struct Reading {

@@ -1,6 +1,6 @@
 //! Where consumers are, and what their groups have committed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use bytes::Bytes;
 use chronik_client::{EARLIEST, LATEST, TopicPartition};
@@ -129,9 +129,8 @@ async fn committed(
     find(&consumers, &asker, key)?;
     let wanted = if_any::<Places>(&body)?.partitions;
     let committed = client_of(&asker).committed_offsets(&group).await.map_err(refusal)?;
-    let is_wanted = |(topic, partition): &TopicPartition| {
-        wanted.is_empty() || wanted.iter().any(|one| one.topic == *topic && one.partition == *partition)
-    };
+    let wanted: HashSet<TopicPartition> = wanted.into_iter().map(|one| (one.topic, one.partition)).collect();
+    let is_wanted = |partition: &TopicPartition| wanted.is_empty() || wanted.contains(partition);
     let found = committed.into_iter().filter(|(partition, _)| is_wanted(partition));
     let offset =
         |((topic, partition), offset)| Offset { topic, partition, offset, metadata: Some(String::new()) };
@@ -152,8 +151,8 @@ async fn seek(
     for Moment { topic, partition, timestamp } in wanted.timestamps.into_iter().flatten() {
         // Numbers below 0 have meanings of their own.
         let from = time(&timestamp)?.max(0);
-        let found = match client.offset_at(&topic, partition, from).await.map_err(refusal)? {
-            None => client.offset_at(&topic, partition, LATEST).await.map_err(refusal)?,
+        let found = match client.stable_offset_at(&topic, partition, from).await.map_err(refusal)? {
+            None => client.stable_offset_at(&topic, partition, LATEST).await.map_err(refusal)?,
             found => found,
         };
         places.push(((topic, partition), found.unwrap_or_default()));
@@ -189,7 +188,7 @@ async fn seek_to(
 ) -> Result<StatusCode, ApiError> {
     let partitions: Vec<TopicPartition> =
         places.partitions.into_iter().map(|one| (one.topic, one.partition)).collect();
-    let offsets = client_of(asker).offsets_at(&partitions, time).await.map_err(refusal)?;
+    let offsets = client_of(asker).stable_offsets_at(&partitions, time).await.map_err(refusal)?;
     go_to(instance, offsets).await
 }
 

@@ -10,7 +10,7 @@ use chronik_http::axum::http::Method;
 use chronik_http::schemars::JsonSchema;
 use chronik_http::{ApiError, Asker, Exact, Path, Query, Routes};
 use chronik_records::{Record, RecordPart, written_by};
-use chronik_schema_registry::{ParsedSchema, Registry, SchemaType};
+use chronik_schema_registry::{ParsedSchema, Registry, SchemaScope, SchemaType};
 use chronik_schemas::JsonForm;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -27,6 +27,9 @@ const WAIT_MAX: Duration = Duration::from_secs(20);
 
 /// Bytes of records in one answer, if the request does not say so, and at most.
 const BYTES_MAX: usize = 64 << 20;
+
+/// Records in one response. Empty records take memory too.
+const RECORDS_MAX: usize = 100_000;
 
 /// How often offsets are committed for those who don't do it themselves.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
@@ -100,12 +103,14 @@ async fn records(
     let read = reading.consumer.poll(timeout.min(WAIT_MAX), |topic, partition, record| {
         bytes += record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len);
         let (key, value) = (Part::of(record, RecordPart::Key), Part::of(record, RecordPart::Value));
+        bytes += [&key, &value].map(|part| part.header.as_ref().map_or(0, Vec::len)).iter().sum::<usize>();
         received.push(Received { topic: topic.to_owned(), partition, offset: record.offset, key, value });
-        bytes < bytes_max
+        bytes < bytes_max && received.len() < RECORDS_MAX
     });
     read.await.map_err(refusal)?;
 
-    let mut schemas = Schemas { registry: &registry, format: instance.format, found: HashMap::new() };
+    let scope = SchemaScope::Principal(asker);
+    let mut schemas = Schemas { registry: &registry, scope, format: instance.format, found: HashMap::new() };
     let (mut answered, mut bytes) = (Vec::with_capacity(received.len()), 0);
     for (at, one) in received.iter().enumerate() {
         let record = match schemas.show(one).await {
@@ -148,6 +153,7 @@ impl Part {
 /// What the keys and values of one answer were written by.
 struct Schemas<'a> {
     registry: &'a Arc<Registry>,
+    scope: SchemaScope,
     format: Format,
     /// By topic. `None` for those that are not known here.
     found: HashMap<(String, SchemaName), Option<Arc<ParsedSchema>>>,
@@ -180,14 +186,14 @@ impl Schemas<'_> {
         let Some(written) = written_by(bytes, part.header.as_deref()) else { return Ok(None) };
         let name = (topic.to_owned(), written.schema);
         if !self.found.contains_key(&name) {
-            let found = self.registry.schema(topic, written.schema).await;
+            let found = self.registry.schema_in(self.scope.clone(), topic, written.schema).await;
             let found = found.map_err(|problem| error(500, 50_003, problem))?;
             self.found.insert(name.clone(), found);
         }
         let schema = self.found.get(&name).and_then(Option::as_ref);
         Ok(schema.and_then(|schema| match schema.kind() {
             // The bytes are the value's text.
-            SchemaType::Json => serde_json::from_slice(&written.bytes).ok(),
+            SchemaType::Json => Exact::parse(&written.bytes),
             _ => schema.decode_as(JsonForm::Standard, &written.bytes).ok().map(Exact::from),
         }))
     }

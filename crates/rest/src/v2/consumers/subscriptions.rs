@@ -7,7 +7,7 @@ use chronik_http::axum::extract::State;
 use chronik_http::axum::http::{Method, StatusCode};
 use chronik_http::schemars::JsonSchema;
 use chronik_http::{ApiError, Asker, Json, Path, Routes};
-use regex::Regex;
+use regex::bytes::{Regex, RegexBuilder};
 use serde::{Deserialize, Serialize};
 
 use super::{Consumers, InstancePath, Place, Places, Reading, find, of};
@@ -16,6 +16,9 @@ use crate::v2::{MEDIA_TYPE, Shared, Typed, error, refusal};
 
 /// How often somebody looks for new topics that a pattern fits.
 const LOOK_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The most memory for a compiled `topic_pattern`, and again for its cache, in bytes.
+const PATTERN_BYTES_MAX: usize = 256 << 10;
 
 /// Topics that are known by how their names look.
 pub(super) struct Pattern {
@@ -93,7 +96,7 @@ async fn subscribe(
             reading.consumer.subscribe(topics);
         }
         (None, Some(pattern)) => {
-            let names = Regex::new(&format!("^(?:{pattern})$"))
+            let names = compile(&pattern)
                 .map_err(|problem| error(400, 400, format!("topic_pattern can't be used: {problem}")))?;
             reading.pattern = Some(Pattern { names, looked: None });
             reading.look_for_topics(&client_of(&asker), false).await.map_err(refusal)?;
@@ -101,6 +104,13 @@ async fn subscribe(
         (None, None) => return Err(error(400, 400, "send topics, or a topic_pattern")),
     }
     Ok(StatusCode::NO_CONTENT)
+}
+
+/// Topic names are ASCII, so Unicode classes, which are large, are used only where the pattern needs them.
+fn compile(pattern: &str) -> Result<Regex, regex::Error> {
+    let mut builder = RegexBuilder::new(&format!("^(?:{pattern})$"));
+    builder.size_limit(PATTERN_BYTES_MAX).dfa_size_limit(PATTERN_BYTES_MAX);
+    builder.unicode(false).build().or_else(|_| builder.unicode(true).build())
 }
 
 async fn subscribed(
@@ -166,7 +176,7 @@ impl Reading {
         let known = metadata.topics.iter().filter(|topic| !topic.is_internal);
         let names = known.filter_map(|topic| topic.name.as_deref());
         let mut topics: Vec<String> =
-            names.filter(|name| pattern.names.is_match(name)).map(str::to_owned).collect();
+            names.filter(|name| pattern.names.is_match(name.as_bytes())).map(str::to_owned).collect();
         topics.sort_unstable();
         let is_first = pattern.looked.replace(Instant::now()).is_none();
         if is_first || topics != self.consumer.subscription() {
@@ -176,5 +186,17 @@ impl Reading {
             self.consumer.subscribe(topics);
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pattern_takes_bounded_memory() {
+        assert!(compile(r"\w{1,249}").unwrap().is_match(b"orders"));
+        assert!(compile(r"\p{L}+-.*").unwrap().is_match(b"orders-eu"));
+        assert!(matches!(compile("(a{200}){200}"), Err(regex::Error::CompiledTooBig(_))));
     }
 }

@@ -1,0 +1,126 @@
+//! Counts what the principals of a node hold of a shared resource, so that none of them can use it up.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use chronik_access::Principal;
+use tokio::sync::Semaphore;
+
+use crate::asker::Asker;
+
+/// Searches and record reads that run at once for one principal. Its others wait, so they don't queue ahead of
+/// other principals.
+const CONCURRENT_READS: usize = 8;
+
+/// A limited number of slots, with a lower limit for each principal.
+pub struct Slots {
+    max: usize,
+    max_per_principal: usize,
+    taken: Mutex<Taken>,
+}
+
+#[derive(Default)]
+struct Taken {
+    total: usize,
+    /// Only principals that hold a slot.
+    by_principal: HashMap<Arc<Principal>, Share>,
+}
+
+struct Share {
+    slots: usize,
+    reads: Arc<Semaphore>,
+}
+
+/// Which limit was reached, and its value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NoSlot {
+    /// All slots of the node are taken.
+    Node(usize),
+    /// The principal holds as many as one may.
+    Principal(usize),
+}
+
+/// One slot. Dropping it frees it.
+pub struct Slot {
+    slots: Arc<Slots>,
+    principal: Option<Arc<Principal>>,
+}
+
+impl Slots {
+    /// `max` slots, of which one principal may hold `max_per_principal`.
+    pub fn new(max: usize, max_per_principal: usize) -> Arc<Self> {
+        Arc::new(Self { max, max_per_principal, taken: Mutex::default() })
+    }
+
+    /// Takes a slot. On a listener without authentication all clients are the same principal, so only the node's
+    /// limit applies.
+    ///
+    /// # Errors
+    /// The limit that was reached.
+    pub fn acquire(self: &Arc<Self>, asker: &Asker) -> Result<Slot, NoSlot> {
+        self.acquire_for(asker.may_sign_in.then(|| asker.principal.clone()))
+    }
+
+    fn acquire_for(self: &Arc<Self>, principal: Option<Arc<Principal>>) -> Result<Slot, NoSlot> {
+        let mut taken = self.taken();
+        let share = principal.as_ref().and_then(|principal| taken.by_principal.get(principal));
+        if share.is_some_and(|share| share.slots >= self.max_per_principal) {
+            return Err(NoSlot::Principal(self.max_per_principal));
+        }
+        if taken.total >= self.max {
+            return Err(NoSlot::Node(self.max));
+        }
+        taken.total += 1;
+        if let Some(principal) = &principal {
+            let empty = || Share { slots: 0, reads: Arc::new(Semaphore::new(CONCURRENT_READS)) };
+            taken.by_principal.entry(principal.clone()).or_insert_with(empty).slots += 1;
+        }
+        Ok(Slot { slots: self.clone(), principal })
+    }
+
+    fn taken(&self) -> MutexGuard<'_, Taken> {
+        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Slot {
+    /// The semaphore that limits the concurrent reads of the slot's principal.
+    pub(crate) fn reads(&self) -> Option<Arc<Semaphore>> {
+        Some(self.slots.taken().by_principal.get(self.principal.as_ref()?)?.reads.clone())
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        let mut taken = self.slots.taken();
+        taken.total -= 1;
+        let Some(principal) = &self.principal else { return };
+        let Some(share) = taken.by_principal.get_mut(principal) else { return };
+        share.slots -= 1;
+        if share.slots == 0 {
+            taken.by_principal.remove(principal);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_principal_leaves_slots_for_the_others() {
+        let slots = Slots::new(3, 2);
+        let acquire = |name: &str| slots.acquire_for(Some(Arc::new(Principal::user(name))));
+        let (first, second) = (acquire("alice").unwrap(), acquire("alice").unwrap());
+        assert_eq!(acquire("alice").err(), Some(NoSlot::Principal(2)));
+        let of_bob = acquire("bob").unwrap();
+        assert_eq!(acquire("carol").err(), Some(NoSlot::Node(3)));
+        assert!(Arc::ptr_eq(&first.reads().unwrap(), &second.reads().unwrap()));
+        assert!(!Arc::ptr_eq(&first.reads().unwrap(), &of_bob.reads().unwrap()));
+        drop(first);
+        drop((acquire("alice").unwrap(), second, of_bob));
+        assert!(slots.taken().by_principal.is_empty());
+        let unauthenticated = [(); 4].map(|()| slots.acquire_for(None));
+        assert_eq!(unauthenticated.map(|slot| slot.err()), [None, None, None, Some(NoSlot::Node(3))]);
+    }
+}
