@@ -79,7 +79,7 @@ impl TransactionCoordinator {
 /// | transaction | abort again | abort | commit again | commit |
 /// |---|---|---|---|---|
 /// | Empty | fenced | done | fenced | refused |
-/// | CompleteAbort | as before | done | refused | refused |
+/// | CompleteAbort | as before | done | fenced | refused |
 /// | CompleteCommit | refused | done | as before | refused |
 fn judge(value: &TransactionValue, request: &EndRequest, is_changing: bool) -> Verdict {
     let producer = request.producer;
@@ -118,6 +118,9 @@ fn judge(value: &TransactionValue, request: &EndRequest, is_changing: bool) -> V
     match (value.state, request.commit) {
         (Ongoing, _) => Verdict::Decide,
         (PrepareCommit, true) | (PrepareAbort, false) => Verdict::Wait,
+        // The coordinator aborted the transaction, for example on its timeout, before the commit arrived.
+        // Clients recover from PRODUCER_FENCED, but not from INVALID_TXN_STATE (KAFKA-20785).
+        (PrepareAbort | CompleteAbort, true) if is_again => Verdict::Refuse(ErrorCode::ProducerFenced),
         (PrepareCommit, false) | (PrepareAbort, true) => refused,
         (CompleteCommit, true) | (CompleteAbort, false) if is_again || !request.bumps_epoch => Verdict::Again,
         // An abort without a transaction gives the producer a new epoch.

@@ -35,7 +35,7 @@ fn what_an_end_means_depends_on_what_was() {
         (Empty, true, false, Err(InvalidTxnState), Err(InvalidTxnState)),
         (CompleteAbort, false, true, Ok(0), Ok(0)),
         (CompleteAbort, false, false, Ok(1), Ok(0)),
-        (CompleteAbort, true, true, Err(InvalidTxnState), Err(InvalidTxnState)),
+        (CompleteAbort, true, true, Err(ProducerFenced), Err(InvalidTxnState)),
         (CompleteAbort, true, false, Err(InvalidTxnState), Err(InvalidTxnState)),
         (CompleteCommit, false, true, Err(InvalidTxnState), Err(InvalidTxnState)),
         (CompleteCommit, false, false, Ok(1), Err(InvalidTxnState)),
@@ -140,9 +140,29 @@ fn a_transaction_that_takes_too_long_is_aborted() {
     assert_eq!(h.markers[0].1.producer, with_epoch(producer, 1));
     // The client finds out, and can go on after an abort.
     assert_eq!(h.add(producer, &[0]), Err(ErrorCode::ProducerFenced));
-    assert_eq!(h.end(producer, true), Err(ErrorCode::InvalidTxnState));
+    assert_eq!(h.end(producer, true), Err(ErrorCode::ProducerFenced));
     assert_eq!(h.end(producer, false), Ok(with_epoch(producer, 1)));
     assert_eq!(h.end_with(producer, true, false), Err(ErrorCode::ProducerFenced));
+}
+
+#[test]
+fn a_commit_that_races_with_the_timeout_is_fenced_at_every_stage_of_the_abort() {
+    let mut h = Harness::new();
+    let producer = h.init();
+    h.add(producer, &[0]).unwrap();
+    h.writes_markers = false;
+    h.held = Some(Vec::new());
+    h.pass(u64::try_from(TIMEOUT_MS).unwrap());
+    // The decision to abort is being written.
+    let commit = h.send(end(producer, true, true));
+    h.held.take().unwrap().into_iter().for_each(|event| h.event(event));
+    // The markers are being written.
+    assert_eq!((h.end(producer, true), h.state()), (Err(ErrorCode::ProducerFenced), PrepareAbort));
+    let (ending, _, partitions) = h.markers.remove(0);
+    h.event(TransactionEvent::Marked { ending, partitions });
+    assert_eq!(h.answers[&commit], TransactionResponse::End(Err(ErrorCode::ProducerFenced)));
+    h.fail_over();
+    assert_eq!((h.end(producer, true), h.state()), (Err(ErrorCode::ProducerFenced), CompleteAbort));
 }
 
 #[test]
@@ -213,7 +233,7 @@ fn a_producer_with_the_last_epoch_goes_on_after_a_transaction_that_took_too_long
     h.add(producer, &[0]).unwrap();
     h.pass(u64::try_from(TIMEOUT_MS).unwrap());
     assert_eq!((h.state(), h.timed_out.len()), (CompleteAbort, 1));
-    assert_eq!(h.end(producer, true), Err(ErrorCode::InvalidTxnState));
+    assert_eq!(h.end(producer, true), Err(ErrorCode::ProducerFenced));
     let next = h.end(producer, false).unwrap();
     assert!(next.id != first.id && next.epoch == 0, "{next:?}");
     // The answer was lost.
