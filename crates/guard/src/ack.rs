@@ -19,6 +19,7 @@ pub fn set_up() -> Result<Path> {
         flushed_end: 0,
         high_watermark: 0,
         min_insync_replicas: 2,
+        replication_factor: REPLICAS.len(),
         lag_time_max_ms: 30_000,
         now_ms: 0,
     });

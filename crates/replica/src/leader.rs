@@ -29,6 +29,9 @@ pub struct LeaderStart<'a> {
     pub high_watermark: i64,
     /// The topic's `min.insync.replicas`.
     pub min_insync_replicas: usize,
+    /// The replication factor, which caps `min.insync.replicas`. During a reassignment it is the smaller of
+    /// the factors before and after it, as in the controller's rules for eligible leaders.
+    pub replication_factor: usize,
     /// `replica.lag.time.max.ms`.
     pub lag_time_max_ms: u64,
     /// The monotonic clock, in milliseconds.
@@ -44,6 +47,7 @@ pub struct Leader<T> {
     pub(crate) partition_epoch: i32,
     pub(crate) epoch_start: i64,
     pub(crate) min_insync_replicas: usize,
+    pub(crate) replication_factor: usize,
     pub(crate) lag_time_max_ms: u64,
     /// All replicas but this one.
     pub(crate) followers: Vec<Member>,
@@ -109,7 +113,7 @@ pub enum LeaderError {
         /// How many of them are present: connected, or disconnected for less than
         /// [`crate::DISCONNECT_GRACE_MS`].
         present: usize,
-        /// The setting.
+        /// The setting, capped at the replication factor.
         needed: usize,
     },
     /// The sender is not a replica.
@@ -156,6 +160,7 @@ impl<T> Leader<T> {
             partition_epoch: start.partition_epoch,
             epoch_start: log_end,
             min_insync_replicas: start.min_insync_replicas,
+            replication_factor: start.replication_factor,
             lag_time_max_ms: start.lag_time_max_ms,
             followers,
             proposals: Proposals::default(),
@@ -200,6 +205,11 @@ impl<T> Leader<T> {
         self.min_insync_replicas = needed;
     }
 
+    /// `min.insync.replicas`, capped at the replication factor as in Kafka.
+    fn effective_min_isr(&self) -> usize {
+        self.min_insync_replicas.min(self.replication_factor)
+    }
+
     /// `replica.lag.time.max.ms` changed.
     pub fn set_lag_time_max_ms(&mut self, ms: u64) {
         self.lag_time_max_ms = ms;
@@ -218,7 +228,7 @@ impl<T> Leader<T> {
     /// # Errors
     /// [`LeaderError::NotEnoughReplicas`].
     pub fn check_in_sync(&self, now_ms: u64) -> Result<(), LeaderError> {
-        let needed = self.min_insync_replicas;
+        let needed = self.effective_min_isr();
         if needed <= 1 {
             return Ok(());
         }
@@ -445,7 +455,7 @@ impl<T> Leader<T> {
                 next = Some(next.map_or(due, |next: u64| next.min(due)));
             }
         };
-        let waits = !self.on_commit.is_empty() && self.min_insync_replicas > 1;
+        let waits = !self.on_commit.is_empty() && self.effective_min_isr() > 1;
         for member in self.followers.iter().filter(|member| member.in_isr) {
             if waits {
                 at(member.absent_at());
@@ -534,11 +544,9 @@ impl<T> Leader<T> {
         progress
     }
 
-    /// True while the ISR that the quorum decided on is too small to commit anything (KIP-966). A topic with
-    /// fewer replicas than `min.insync.replicas` commits with all of them: producers with `acks=all` are
-    /// refused there, but what others write can be read.
+    /// True while the ISR that the quorum decided on is too small to commit anything (KIP-966).
     fn is_below_min(&self) -> bool {
-        let needed = self.min_insync_replicas.min(self.followers.len() + 1);
+        let needed = self.effective_min_isr();
         needed > 1 && 1 + self.followers.iter().filter(|member| member.in_isr).count() < needed
     }
 

@@ -16,6 +16,8 @@ pub struct PartitionUpdate<'a> {
     pub replicas: &'a [NodeId],
     /// The in-sync replicas.
     pub isr: &'a [NodeId],
+    /// See [`crate::LeaderStart::replication_factor`].
+    pub replication_factor: usize,
 }
 
 impl<T> Leader<T> {
@@ -33,6 +35,7 @@ impl<T> Leader<T> {
         self.check_epoch(update.leader_epoch)?;
         if update.partition_epoch > self.partition_epoch {
             self.partition_epoch = update.partition_epoch;
+            self.replication_factor = update.replication_factor;
             self.proposals.forget();
             self.followers.retain(|member| update.replicas.contains(&member.node));
             for &node in update.replicas.iter().filter(|&&node| node != self.node) {

@@ -76,6 +76,7 @@ impl World {
             flushed_end: log.flushed(),
             high_watermark,
             min_insync_replicas,
+            replication_factor: partition.needed_in_sync(usize::MAX),
             lag_time_max_ms: LAG_MS,
             now_ms,
         });
@@ -134,6 +135,7 @@ impl World {
             partition_epoch: partition.partition_epoch,
             replicas: &partition.replicas,
             isr: &isr,
+            replication_factor: partition.needed_in_sync(usize::MAX),
         };
         let mut settled = Vec::new();
         let _ = leading.machine.on_partition(update, now_ms, |who, how| settled.push((who, how)));

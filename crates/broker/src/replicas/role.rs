@@ -121,6 +121,8 @@ impl Partition {
         wakers: &mut Wakers,
     ) -> RoleChange {
         let epoch = now.leader_epoch;
+        // The cap that the controller applies to `min.insync.replicas`; elections rely on both using the same.
+        let replication_factor = now.needed_in_sync(usize::MAX);
         let leads = now.leader == context.node && context.is_registered;
         let leader = if now.leader == context.node { -1 } else { now.leader };
         match role {
@@ -130,6 +132,7 @@ impl Partition {
                     partition_epoch: now.partition_epoch,
                     replicas: &now.replicas,
                     isr: &now.isr,
+                    replication_factor,
                 };
                 // Where several decisions came at once, one may have removed a replica, and another one added it
                 // again. It has deleted its log in between if it heard of them one by one, so what it had flushed
@@ -194,6 +197,7 @@ impl Partition {
             flushed_end: self.log.flushed_offset(),
             high_watermark: known,
             min_insync_replicas: self.settings().min_insync_replicas,
+            replication_factor,
             lag_time_max_ms: context.lag_time_max_ms,
             now_ms: context.now_ms,
         }));

@@ -12,6 +12,7 @@ mod docs;
 mod groups;
 mod leader_epochs;
 mod limits;
+mod min_isr;
 mod near_replicas;
 mod quotas;
 mod refusals;

@@ -80,12 +80,9 @@ fn followers_named_at_ports_where_nobody_listens() {
     let outcomes = produce(&bootstrap, "alone", 500, &[("acks", "all")]);
     all_acknowledged(&outcomes, 500);
     assert!(started.elapsed() < Duration::from_secs(10), "it took {:?}", started.elapsed());
-    // Where min.insync.replicas asks for more, it fails at once, not by a timeout.
+    // min.insync.replicas is capped at the replication factor.
     create_topic(&bootstrap, "needs-two", 1, 1, &[("min.insync.replicas", "2")]);
-    let started = Instant::now();
-    let outcomes = produce(&bootstrap, "needs-two", 1, &[("acks", "all"), ("retries", "0")]);
-    assert_eq!(outcomes.failed.get(&0), Some(&RDKafkaErrorCode::NotEnoughReplicas), "{outcomes:?}");
-    assert!(started.elapsed() < Duration::from_secs(5), "it took {:?}", started.elapsed());
+    all_acknowledged(&produce(&bootstrap, "needs-two", 1, &[("acks", "all"), ("retries", "0")]), 1);
     // And it is said which follower is missing, and why.
     let follower = nodes.nodes[1].address().to_owned();
     let line = nodes.nodes[0].wait_for_log(&format!("no follower at {follower}")).unwrap();

@@ -118,6 +118,7 @@ impl Truth {
             partition_epoch: self.partition_epoch,
             replicas: &REPLICAS,
             isr: &isr,
+            replication_factor: REPLICAS.len(),
         };
         self.leader.on_partition(update, self.now, |who, how| out.push((who, how))).unwrap();
         for (who, how) in out {

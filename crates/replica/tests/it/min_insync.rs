@@ -1,6 +1,6 @@
 //! `min.insync.replicas`: refused before the append, failed after it, and nothing committed below it.
 
-use chronik_replica::{DISCONNECT_GRACE_MS, Leader, LeaderError, LeaderStart, Settled};
+use chronik_replica::{DISCONNECT_GRACE_MS, Leader, LeaderError, LeaderStart, PartitionUpdate, Settled};
 
 use crate::world::{ack, decide, start, stream, subscribe};
 
@@ -80,10 +80,36 @@ fn a_decision_that_leaves_too_few_fails_who_waits_and_stops_the_high_watermark()
 }
 
 #[test]
-fn a_topic_with_fewer_replicas_than_that_is_refused_but_readable() {
+fn the_minimum_is_capped_at_the_replication_factor() {
     let mut leader = Leader::<u32>::new(LeaderStart { min_insync_replicas: 2, ..start(&[1], &[1], 0) });
-    assert_eq!(leader.check_in_sync(0), not_enough(1, 1));
+    assert_eq!(leader.check_in_sync(0), Ok(()));
     leader.on_flushed(3, |_| {});
+    assert_eq!(leader.high_watermark(), 3);
+
+    let mut leader = Leader::<u32>::new(LeaderStart { min_insync_replicas: 3, ..start(&[1, 2], &[1, 2], 0) });
+    assert_eq!(leader.check_in_sync(0), Ok(()));
+    decide(&mut leader, 8, &[1, 2], &[1], 0);
+    assert_eq!(leader.check_in_sync(0), not_enough(1, 1));
+}
+
+#[test]
+fn a_replica_that_is_being_added_does_not_raise_the_minimum() {
+    let mut leader = Leader::<u32>::new(LeaderStart { min_insync_replicas: 2, ..start(&[1], &[1], 0) });
+    let adding = PartitionUpdate {
+        leader_epoch: 3,
+        partition_epoch: 8,
+        replicas: &[1, 2],
+        isr: &[1],
+        replication_factor: 1,
+    };
+    leader.on_partition(adding, 0, |_, _| {}).unwrap();
+    assert_eq!(leader.check_in_sync(0), Ok(()));
+    leader.on_flushed(3, |_| {});
+    assert_eq!(leader.high_watermark(), 3);
+    // The reassignment has completed, and the new replica has left the ISR.
+    decide(&mut leader, 10, &[1, 2], &[1], 0);
+    assert_eq!(leader.check_in_sync(0), not_enough(1, 1));
+    leader.on_flushed(5, |_| {});
     assert_eq!(leader.high_watermark(), 3);
 }
 

@@ -18,6 +18,7 @@ pub fn start<'a>(replicas: &'a [NodeId], isr: &'a [NodeId], log_end: i64) -> Lea
         flushed_end: log_end,
         high_watermark: 0,
         min_insync_replicas: 1,
+        replication_factor: replicas.len(),
         lag_time_max_ms: LAG_MS,
         now_ms: 0,
     }
@@ -53,7 +54,13 @@ pub fn decide(
     now_ms: u64,
 ) -> Vec<(u32, Settled)> {
     let mut out = Vec::new();
-    let update = PartitionUpdate { leader_epoch: 3, partition_epoch, replicas, isr };
+    let update = PartitionUpdate {
+        leader_epoch: 3,
+        partition_epoch,
+        replicas,
+        isr,
+        replication_factor: replicas.len(),
+    };
     leader.on_partition(update, now_ms, |who, how| out.push((who, how))).unwrap();
     out
 }
