@@ -155,6 +155,13 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} has less than a tenth free"
           description: "Writes are refused when it is full."
+      - alert: ChronikCoordinatorLimit
+        expr: chronik_coordinator_usage / chronik_coordinator_limit > 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The coordinators on {{ $labels.instance }} are close to their limit of {{ $labels.resource }}"
+          description: "At the limit, requests that add more fail with POLICY_VIOLATION. Raise the limit, or delete unused groups."
       - alert: ChronikRequestMemory
         expr: chronik_queued_request_bytes / chronik_queued_request_limit_bytes > 0.9
         for: 5m

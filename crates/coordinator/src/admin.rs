@@ -1,6 +1,5 @@
 //! DescribeGroups, ListGroups and DeleteGroups.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -95,15 +94,13 @@ impl GroupCoordinator {
 /// token.
 pub(crate) fn begin_deletion(group: &mut Group, ctx: &mut Context) -> Vec<Record> {
     group.state = GroupState::Dead;
-    for (_, timer) in std::mem::take(&mut group.pending_joins) {
+    for (_, (timer, _)) in std::mem::take(&mut group.pending_joins) {
         ctx.timers.cancel(Some(timer));
     }
     group.offset_write = Some(ctx.next_token());
-    let removed = group.offsets.begin_removal(ctx.next_token()).into_iter();
-    let removed = removed.map(|(topic, partition)| OffsetKey { group: group.id.clone(), topic, partition });
-    let open = ctx.transactional.keys().filter(|key| key.group == group.id).cloned();
-    let keys: BTreeSet<OffsetKey> = removed.chain(open).collect();
-    let mut records: Vec<Record> = keys.iter().map(|key| key.record(None)).collect();
+    let removed = group.offsets.entries().filter(|(_, entry)| entry.may_exist());
+    let mut records: Vec<Record> =
+        removed.map(|(key, _)| OffsetKey::new(&group.id, key).record(None)).collect();
     records.push(Record::GroupMetadata { group: group.id.clone(), value: None });
     records
 }

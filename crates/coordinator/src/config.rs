@@ -1,8 +1,10 @@
 //! The settings of a coordinator, under Kafka's names.
 
+use crate::limits::Limits;
+
 /// Settings of a [`GroupCoordinator`](crate::GroupCoordinator). `Default` gives this broker's defaults, which
-/// are Kafka's except for `group.initial.rebalance.delay.ms`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// are Kafka's except for `group.initial.rebalance.delay.ms`. It has no limits.
+#[derive(Clone, Debug)]
 pub struct CoordinatorConfig {
     /// `group.min.session.timeout.ms`: the shortest session timeout that a member may ask for. Kafka: 6,000.
     pub min_session_timeout_ms: i32,
@@ -33,6 +35,8 @@ pub struct CoordinatorConfig {
     /// `offsets.retention.check.interval.ms`: time from one search for expired offsets to the next. Kafka:
     /// 600,000.
     pub offsets_retention_check_interval_ms: u64,
+    /// The limits that all coordinators of the node share.
+    pub limits: Limits,
 }
 
 /// The first rebalance of a group waits at most this many times
@@ -50,6 +54,7 @@ impl Default for CoordinatorConfig {
             offset_metadata_max: 4_096,
             offsets_retention_ms: 7 * 24 * 60 * 60 * 1_000,
             offsets_retention_check_interval_ms: 600_000,
+            limits: Limits::default(),
         }
     }
 }

@@ -4,10 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_base::ErrorCode;
+use chronik_base::{ErrorCode, TopicPartition};
 
 use crate::config::CoordinatorConfig;
 use crate::event::{Action, Now, RequestId, WriteToken};
+use crate::group::Group;
+use crate::group_offsets::OffsetEntry;
+use crate::limits::{LimitExceeded, Resource};
 use crate::member::Member;
 use crate::records::{GroupMetadataRecord, OffsetCommitRecord, Record};
 use crate::request::{InTransaction, OffsetFetchRequest};
@@ -40,7 +43,7 @@ pub(crate) enum Write {
         response: JoinGroupResponse,
     },
     /// Offsets were committed or removed.
-    Offsets { keys: Vec<OffsetKey>, reply: Option<(RequestId, Response)> },
+    Offsets { offsets: Vec<(OffsetKey, Option<OffsetCommitRecord>)>, reply: Option<(RequestId, Response)> },
     /// Offsets that a transaction will commit.
     InTransaction {
         producer: ProducerIdAndEpoch,
@@ -81,7 +84,7 @@ pub(crate) struct Context {
     pub(crate) timers: Timers,
     pub(crate) writes: BTreeMap<WriteToken, PendingWrite>,
     pub(crate) actions: Vec<Action>,
-    /// Groups that have offsets of a topic.
+    /// Groups that have offsets of a topic, committed or not.
     pub(crate) groups_by_topic: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
     /// What transactions will commit.
     pub(crate) transactional: TransactionalOffsets,
@@ -113,6 +116,17 @@ impl Context {
     /// The monotonic time in `ms` milliseconds.
     pub(crate) fn after(&self, ms: u64) -> u64 {
         self.now.monotonic_ms.saturating_add(ms)
+    }
+
+    /// Checks that the node has room for what a request adds to a group, and reports it if not.
+    pub(crate) fn admit(&mut self, group: &Arc<str>, growth: &[(Resource, usize)]) -> Result<(), ErrorCode> {
+        self.config.limits.check(group, growth).map_err(|exceeded| {
+            // Once for a request, however many of its partitions are rejected.
+            if !matches!(self.actions.last(), Some(Action::LimitExceeded(_))) {
+                self.actions.push(Action::LimitExceeded(exceeded));
+            }
+            LimitExceeded::ERROR
+        })
     }
 
     // Answers.
@@ -211,8 +225,24 @@ impl Context {
 
     // Offsets.
 
-    pub(crate) fn topic_came(&mut self, topic: &Arc<str>, group: &Arc<str>) {
-        self.groups_by_topic.entry(topic.clone()).or_default().insert(group.clone());
+    /// Changes the entry of one partition in a group, and keeps [`Self::groups_by_topic`] up to date.
+    pub(crate) fn update_offset(
+        &mut self,
+        group: &mut Group,
+        key: &OffsetKey,
+        change: impl FnOnce(&mut OffsetEntry),
+    ) {
+        // All groups share one copy of a topic's name.
+        let (topic, is_indexed) = match self.groups_by_topic.get_key_value(&key.topic) {
+            Some((topic, groups)) => (topic.clone(), groups.contains(&group.id)),
+            None => (key.topic.clone(), false),
+        };
+        let exists = group.offsets.update(TopicPartition::new(topic, key.partition), change);
+        if exists && !is_indexed {
+            self.groups_by_topic.entry(key.topic.clone()).or_default().insert(group.id.clone());
+        } else if !exists && group.offsets.of_topic(&key.topic).next().is_none() {
+            self.topic_went(&key.topic, &group.id);
+        }
     }
 
     pub(crate) fn topic_went(&mut self, topic: &str, group: &str) {
@@ -226,6 +256,10 @@ impl Context {
 }
 
 impl OffsetKey {
+    pub(crate) fn new(group: &Arc<str>, partition: &TopicPartition) -> Self {
+        Self { group: group.clone(), topic: partition.topic.clone(), partition: partition.partition }
+    }
+
     /// The record that sets the offset, or removes it.
     pub(crate) fn record(&self, value: Option<OffsetCommitRecord>) -> Record {
         Record::OffsetCommit {

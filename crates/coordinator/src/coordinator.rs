@@ -10,6 +10,8 @@ use crate::context::{Context, OffsetKey};
 use crate::departure::DepartureReason;
 use crate::event::{Action, Event, Now, RequestId};
 use crate::group::{Group, GroupState};
+use crate::group_offsets::OffsetEntry;
+use crate::limits::Resource;
 use crate::member::Member;
 use crate::rebalance;
 use crate::records::{GroupMetadataRecord, OffsetCommitRecord, Record};
@@ -34,7 +36,8 @@ enum CoordinatorState {
 #[derive(Debug)]
 pub struct GroupCoordinator {
     state: CoordinatorState,
-    pub(crate) groups: BTreeMap<Arc<str>, Group>,
+    /// Boxed, because about half of a tree's slots are empty.
+    pub(crate) groups: BTreeMap<Arc<str>, Box<Group>>,
     pub(crate) ctx: Context,
     /// The last group that the search for expired offsets has looked at; `None` between two searches.
     pub(crate) expiry_cursor: Option<Arc<str>>,
@@ -67,7 +70,12 @@ impl GroupCoordinator {
             }
             Event::TopicDeleted { topic } => {
                 if self.state == CoordinatorState::Serving {
-                    self.topic_deleted(&topic);
+                    self.remove_offsets_of(&topic, |_| true);
+                }
+            }
+            Event::TopicIdentified { topic, topic_id } => {
+                if self.state == CoordinatorState::Serving {
+                    self.remove_offsets_of(&topic, |entry| entry.is_stale(topic_id));
                 }
             }
             Event::Tick => self.tick(),
@@ -83,12 +91,17 @@ impl GroupCoordinator {
 
     /// Takes a record of the log. Ignored after [`loaded`](Self::loaded).
     pub fn load_record(&mut self, record: Record) {
-        if self.state != CoordinatorState::Loading {
+        if !self.is_loading() {
             return;
         }
         match record {
             Record::OffsetCommit { group, topic, partition, value } => {
-                self.load_offset(&group, &topic, partition, value);
+                let order = self.ctx.transactional.next_loaded();
+                let key = OffsetKey { group, topic, partition };
+                if value.is_none() {
+                    self.cancel_transactional(&key);
+                }
+                self.load_offset(&key, value.is_some(), |entry| entry.apply(order, value));
             }
             Record::GroupMetadata { group, value } => self.load_group(group, value),
         }
@@ -180,7 +193,7 @@ impl GroupCoordinator {
     /// Every committed offset: group, topic, partition, and the commit. Looks at every group.
     pub fn committed_offsets(
         &self,
-    ) -> impl Iterator<Item = (&Arc<str>, &Arc<str>, i32, &OffsetCommitRecord)> + '_ {
+    ) -> impl Iterator<Item = (&Arc<str>, &Arc<str>, i32, OffsetCommitRecord)> + '_ {
         self.groups.iter().flat_map(|(id, group)| {
             group
                 .offsets
@@ -189,8 +202,9 @@ impl GroupCoordinator {
         })
     }
 
-    /// The topics that some group has offsets for. Compare them with the existing topics after
-    /// [`loaded`](Self::loaded): a topic may have been deleted while no coordinator was there to hear it.
+    /// The topics that some group has offsets for, also in an open transaction. Compare them with the existing
+    /// topics after [`loaded`](Self::loaded): a topic may have been deleted, and created again, while no
+    /// coordinator was running.
     pub fn topics(&self) -> impl Iterator<Item = &Arc<str>> + '_ {
         self.ctx.groups_by_topic.keys()
     }
@@ -229,7 +243,10 @@ impl GroupCoordinator {
                 self.commit_offsets(id, request);
                 self.forget_if_unused(&request.group_id);
             }
-            Request::TxnOffsetCommit(request) => self.commit_in_transaction(id, request),
+            Request::TxnOffsetCommit(request) => {
+                self.commit_in_transaction(id, request);
+                self.forget_if_unused(&request.commit.group_id);
+            }
             Request::OffsetFetch(request) => self.fetch_offsets(id, request),
             Request::OffsetDelete(request) => self.delete_offsets(id, request),
             Request::DescribeGroups(request) => self.describe_groups(id, request),
@@ -264,7 +281,7 @@ impl GroupCoordinator {
     fn on_session_timer(&mut self, group: &Arc<str>, member_id: &Arc<str>) {
         let Some(group) = self.groups.get_mut(group) else { return };
         let ctx = &mut self.ctx;
-        if group.pending_joins.remove(member_id).is_some() {
+        if group.remove_pending_join(member_id).is_some() {
             return rebalance::complete_if_all_joined(group, ctx);
         }
         let group_id = group.id.clone();
@@ -282,51 +299,57 @@ impl GroupCoordinator {
     }
 
     pub(crate) fn forget_if_unused(&mut self, group_id: &str) {
-        if self.groups.get(group_id).is_some_and(Group::is_unused) {
+        if self.groups.get(group_id).is_some_and(|group| group.is_unused()) {
             self.groups.remove(group_id);
         }
     }
 
-    fn load_offset(
+    pub(crate) fn is_loading(&self) -> bool {
+        self.state == CoordinatorState::Loading
+    }
+
+    /// Creates a group if it does not exist and the node has room for it.
+    pub(crate) fn create_group(&mut self, id: &Arc<str>) -> Result<(), ErrorCode> {
+        if !self.groups.contains_key(id) {
+            self.ctx.admit(id, &[(Resource::Groups, 1), (Resource::GroupBytes, id.len())])?;
+            let group = Group::new(id.clone(), Some(self.ctx.now.wall_ms), &self.ctx.config.limits);
+            self.groups.insert(id.clone(), group);
+        }
+        Ok(())
+    }
+
+    /// Applies an offset record of the log. One with a value creates its group.
+    pub(crate) fn load_offset(
         &mut self,
-        group_id: &Arc<str>,
-        topic: &Arc<str>,
-        partition: i32,
-        value: Option<OffsetCommitRecord>,
+        key: &OffsetKey,
+        has_value: bool,
+        apply: impl FnOnce(&mut OffsetEntry),
     ) {
-        let order = self.ctx.transactional.next_loaded();
-        match value {
-            Some(value) => {
-                let group =
-                    self.groups.entry(group_id.clone()).or_insert_with(|| Group::new(group_id.clone(), None));
-                group.in_log = true;
-                if group.offsets.load(topic, partition, order, Some(value)) {
-                    self.ctx.topic_came(topic, group_id);
-                }
-            }
-            None => {
-                let key = OffsetKey { group: group_id.clone(), topic: topic.clone(), partition };
-                self.ctx.transactional.remove(&key);
-                if let Some(group) = self.groups.get_mut(group_id)
-                    && group.offsets.load(topic, partition, order, None)
-                {
-                    self.ctx.topic_went(topic, group_id);
-                }
-            }
+        if has_value {
+            let group = self.groups.entry(key.group.clone());
+            group.or_insert_with_key(|id| Group::new(id.clone(), None, &self.ctx.config.limits)).in_log =
+                true;
+        }
+        if let Some(group) = self.groups.get_mut(&key.group) {
+            self.ctx.update_offset(group, key, apply);
         }
     }
 
     fn load_group(&mut self, id: Arc<str>, value: Option<GroupMetadataRecord>) {
-        // Offsets have records of their own and outlive this one.
-        let offsets = self.groups.remove(&id).map(|group| group.offsets).unwrap_or_default();
-        let mut group = Group::new(id.clone(), None);
-        group.offsets = offsets;
+        let limits = &self.ctx.config.limits;
+        let earlier = self.groups.remove(&id);
+        let id = earlier.as_ref().map_or(id, |earlier| earlier.id.clone());
+        let mut group = Group::new(id.clone(), None, limits);
+        if let Some(earlier) = earlier {
+            // Offsets have records of their own and outlive this one.
+            group.offsets = earlier.offsets;
+        }
         if let Some(record) = value {
             let protocol_type = Some(record.protocol_type).filter(|protocol_type| !protocol_type.is_empty());
             let protocol = record.protocol.clone().unwrap_or_default();
             for member in record.members {
                 group.add(
-                    Member::loaded(member, protocol.clone()),
+                    Member::loaded(member, protocol.clone(), limits),
                     &protocol_type.clone().unwrap_or_default(),
                 );
             }
@@ -339,6 +362,8 @@ impl GroupCoordinator {
             group.in_log = true;
             group.read_subscriptions();
         }
-        self.groups.insert(id, group);
+        if !group.is_unused() {
+            self.groups.insert(id, group);
+        }
     }
 }

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use chronik_base::{ErrorCode, Timestamp};
+use chronik_base::{ErrorCode, Timestamp, TopicId};
 
 use crate::departure::Departure;
+use crate::limits::LimitExceeded;
 use crate::records::Record;
 use crate::request::{InTransaction, Request};
 use crate::response::Response;
@@ -58,6 +59,13 @@ pub enum Event {
         /// The topic's name.
         topic: Arc<str>,
     },
+    /// A topic has this id now. Offsets that were committed for an earlier topic of the same name are removed.
+    TopicIdentified {
+        /// The topic's name.
+        topic: Arc<str>,
+        /// Its current id.
+        topic_id: TopicId,
+    },
     /// The time of [`GroupCoordinator::next_deadline`](crate::GroupCoordinator::next_deadline) has come.
     Tick,
 }
@@ -91,4 +99,6 @@ pub enum Action {
     },
     /// Report that a member left its group. Needs no reaction.
     MemberLeft(Departure),
+    /// Report that a request was rejected at a limit. Needs no reaction.
+    LimitExceeded(LimitExceeded),
 }

@@ -45,36 +45,26 @@ impl GroupCoordinator {
 }
 
 fn expire(group: &mut Group, ctx: &mut Context) {
-    // A removal would come behind the offsets that a transaction is writing, and they would never count.
-    let is_written = group.transactional_write.is_some_and(|token| ctx.writes.contains_key(&token));
-    if is_written || !offsets_can_expire(group) {
+    if !offsets_can_expire(group) {
         return;
     }
     let mut expired = Vec::new();
     let mut kept = 0usize;
-    for (topic, partitions) in group.offsets.topics() {
-        if group.is_subscribed(topic) {
-            kept += partitions.len();
-            continue;
-        }
-        for (&partition, entry) in partitions {
-            let key = || OffsetKey { group: group.id.clone(), topic: topic.clone(), partition };
-            match entry.settled() {
-                Some(committed) if has_expired(group, committed, ctx) && !ctx.transactional.has(&key()) => {
-                    expired.push(key());
-                }
-                _ => kept += 1,
+    for (key, entry) in group.offsets.entries() {
+        match entry.settled() {
+            Some(committed) if !group.is_subscribed(&key.topic) && has_expired(group, &committed, ctx) => {
+                expired.push(OffsetKey::new(&group.id, key));
             }
+            _ => kept += 1,
         }
     }
-    let is_over = group.is(GroupState::Empty) && kept == 0 && group.pending_joins.is_empty();
-    if is_over && !ctx.transactional.keys().any(|key| key.group == group.id) {
+    if group.is(GroupState::Empty) && kept == 0 && group.pending_joins.is_empty() {
         let records = admin::begin_deletion(group, ctx);
         ctx.persist(records, Write::DeleteGroups { groups: vec![group.id.clone()], reply: None });
     } else {
         let mut writes = OffsetWrites::default();
         for key in expired {
-            writes.add(ctx, group, key, None);
+            writes.remove(ctx, group, key);
         }
         writes.write(ctx, None);
     }

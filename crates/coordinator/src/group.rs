@@ -9,6 +9,7 @@ use chronik_base::{ErrorCode, Timestamp};
 
 use crate::event::{RequestId, WriteToken};
 use crate::group_offsets::GroupOffsets;
+use crate::limits::{Charge, Limits, Resource};
 use crate::member::Member;
 use crate::records::GroupMetadataRecord;
 use crate::request::JoinGroupRequest;
@@ -18,6 +19,8 @@ use crate::timers::TimerHandle;
 
 /// The protocol type of Kafka's consumers.
 pub(crate) const CONSUMER: &str = "consumer";
+/// The memory of an entry in a set of names, apart from the name itself, in bytes.
+const NAME_OVERHEAD: usize = 64;
 
 /// The state of a classic group. `Display` gives Kafka's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -82,11 +85,11 @@ pub(crate) struct Group {
     pub(crate) protocol_type: Option<Arc<str>>,
     pub(crate) protocol: Option<Arc<str>>,
     pub(crate) leader: Option<Arc<str>>,
-    members: BTreeMap<Arc<str>, Member>,
+    members: BTreeMap<Arc<str>, Box<Member>>,
     /// Member id by instance id.
     static_members: BTreeMap<Arc<str>, Arc<str>>,
     /// Ids that were given to new members (KIP-394) and have not joined yet.
-    pub(crate) pending_joins: BTreeMap<Arc<str>, TimerHandle>,
+    pub(crate) pending_joins: BTreeMap<Arc<str>, (TimerHandle, Charge)>,
     /// Members of this generation that have not asked for their assignment.
     pub(crate) pending_syncs: BTreeSet<Arc<str>>,
     /// How many members support a protocol.
@@ -104,16 +107,17 @@ pub(crate) struct Group {
     pub(crate) offsets: GroupOffsets,
     /// The last write that changes the offsets; it may have ended.
     pub(crate) offset_write: Option<WriteToken>,
-    /// The last write of offsets in a transaction; it may have ended.
-    pub(crate) transactional_write: Option<WriteToken>,
     /// The log has records of the group. So the group stays until it is deleted or expires, even without
     /// members and offsets.
     pub(crate) in_log: bool,
+    /// For the group itself. Members and offsets have their own.
+    charge: Charge,
 }
 
 impl Group {
-    pub(crate) fn new(id: Arc<str>, now: Option<Timestamp>) -> Self {
-        Self {
+    pub(crate) fn new(id: Arc<str>, now: Option<Timestamp>, limits: &Limits) -> Box<Self> {
+        Box::new(Self {
+            charge: limits.charge([Resource::Groups, Resource::GroupBytes], [1, id.len()]),
             id,
             state: GroupState::Empty,
             state_since: now,
@@ -132,11 +136,16 @@ impl Group {
             initial_delay: None,
             assignment_write: None,
             subscribed: None,
-            offsets: GroupOffsets::default(),
+            offsets: GroupOffsets::new(limits),
             offset_write: None,
-            transactional_write: None,
             in_log: false,
-        }
+        })
+    }
+
+    fn recharge(&mut self) {
+        let protocol_type = self.protocol_type.as_deref().map_or(0, str::len);
+        let subscribed = self.subscribed.as_ref().map_or(0, bytes_of);
+        self.charge.set([1, self.id.len() + protocol_type + subscribed]);
     }
 
     pub(crate) fn is(&self, state: GroupState) -> bool {
@@ -155,11 +164,11 @@ impl Group {
     }
 
     pub(crate) fn members(&self) -> impl Iterator<Item = &Member> {
-        self.members.values()
+        self.members.values().map(Box::as_ref)
     }
 
     pub(crate) fn members_mut(&mut self) -> impl Iterator<Item = &mut Member> {
-        self.members.values_mut()
+        self.members.values_mut().map(Box::as_mut)
     }
 
     pub(crate) fn member_ids(&self) -> Vec<Arc<str>> {
@@ -167,11 +176,11 @@ impl Group {
     }
 
     pub(crate) fn member(&self, id: &str) -> Option<&Member> {
-        self.members.get(id)
+        self.members.get(id).map(Box::as_ref)
     }
 
     pub(crate) fn member_mut(&mut self, id: &str) -> Option<&mut Member> {
-        self.members.get_mut(id)
+        self.members.get_mut(id).map(Box::as_mut)
     }
 
     pub(crate) fn has_member(&self, id: &str) -> bool {
@@ -190,6 +199,7 @@ impl Group {
     pub(crate) fn add(&mut self, member: Member, protocol_type: &Arc<str>) {
         if self.members.is_empty() {
             self.protocol_type = Some(protocol_type.clone());
+            self.recharge();
         }
         if self.leader.is_none() {
             self.leader = Some(member.id.clone());
@@ -199,7 +209,7 @@ impl Group {
         }
         self.awaiting_join += usize::from(member.join.is_some());
         self.count_protocols(&member, true);
-        self.members.insert(member.id.clone(), member);
+        self.members.insert(member.id.clone(), Box::new(member));
     }
 
     /// Removes a member. If it was the leader, another one takes over.
@@ -216,7 +226,29 @@ impl Group {
         if self.is_leader(id) {
             self.leader = self.members.keys().next().cloned();
         }
-        Some(member)
+        if self.members.is_empty() {
+            // An emptied tree keeps its root node, and the group may stay for days.
+            self.members.clear();
+            self.static_members.clear();
+            self.supported.clear();
+        }
+        Some(*member)
+    }
+
+    /// Remembers a member id that was handed out (KIP-394).
+    pub(crate) fn add_pending_join(&mut self, id: Arc<str>, timer: TimerHandle) {
+        let charge = self.charge.limits().charge([Resource::Members, Resource::GroupBytes], [1, id.len()]);
+        self.pending_joins.insert(id, (timer, charge));
+    }
+
+    /// Forgets a member id that was handed out. Returns its timer.
+    pub(crate) fn remove_pending_join(&mut self, id: &str) -> Option<TimerHandle> {
+        let (timer, _) = self.pending_joins.remove(id)?;
+        if self.pending_joins.is_empty() {
+            // Frees the root node.
+            self.pending_joins.clear();
+        }
+        Some(timer)
     }
 
     /// Gives a static member a new id; everything else stays as it is.
@@ -351,7 +383,8 @@ impl Group {
             .or_else(|| tied.first().cloned())
     }
 
-    /// Finds out which topics the members consume.
+    /// Finds out which topics the members consume. If the node has no room for their names, they count as
+    /// unknown.
     pub(crate) fn read_subscriptions(&mut self) {
         self.subscribed = match (&self.protocol_type, &self.protocol) {
             (Some(protocol_type), _) if **protocol_type != *CONSUMER => None,
@@ -362,10 +395,12 @@ impl Group {
                     .members
                     .values()
                     .all(|member| subscribed_topics(&member.metadata(protocol), &mut topics));
-                readable.then_some(topics)
+                let growth = bytes_of(&topics).saturating_sub(self.subscribed.as_ref().map_or(0, bytes_of));
+                (readable && self.charge.limits().has_room(Resource::GroupBytes, growth)).then_some(topics)
             }
             _ => None,
         };
+        self.recharge();
     }
 
     pub(crate) fn is_consumer_group(&self) -> bool {
@@ -422,4 +457,9 @@ impl Group {
             && self.pending_joins.is_empty()
             && self.offsets.is_empty()
     }
+}
+
+/// The memory of a set of names, in bytes.
+fn bytes_of(names: &BTreeSet<Arc<str>>) -> usize {
+    names.iter().map(|name| name.len() + NAME_OVERHEAD).sum()
 }

@@ -1,14 +1,17 @@
-//! The offsets of one group: those that are committed, and those that are on their way to the log.
+//! The offsets of one group: those that are committed, being written, or part of an open transaction.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::context::OffsetKey;
+use chronik_base::{Timestamp, TopicId, TopicPartition};
+
+use crate::compact_map::CompactMap;
 use crate::event::WriteToken;
+use crate::limits::{Charge, Limits, Resource};
 use crate::records::OffsetCommitRecord;
+use crate::transactions::ProducerIdAndEpoch;
 
 /// Where a record is in the log, compared with others. What was loaded comes before what was written since.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Order(i64);
 
 impl Order {
@@ -23,193 +26,252 @@ impl Order {
     }
 }
 
-/// The committed offset of one partition, and the writes that will change it.
+/// The state of one partition in one group. A node holds millions, so what most of them lack is boxed.
 #[derive(Debug, Default)]
 pub(crate) struct OffsetEntry {
-    /// The offset that is safely in the log. Only this one is shown to clients.
-    committed: Option<OffsetCommitRecord>,
-    /// Where its record is.
-    order: Order,
-    /// Commits (`Some`) and removals (`None`) that are being written, in the order of the log.
-    pending: Vec<(WriteToken, Option<OffsetCommitRecord>)>,
+    /// Whether the next five fields hold an offset that is safely in the log. Only that is shown to clients.
+    is_committed: bool,
+    offset: i64,
+    leader_epoch: i32,
+    topic_id: TopicId,
+    commit_timestamp_ms: Timestamp,
+    extras: Option<Box<Extras>>,
+    pending: Option<Box<Pending>>,
+}
+
+/// The optional parts of a committed offset.
+#[derive(Debug)]
+struct Extras {
+    metadata: Arc<str>,
+    expire_timestamp_ms: Option<Timestamp>,
+}
+
+/// What may still change an offset. Writes end in the order of their tokens, so only the last is remembered.
+#[derive(Debug, Default)]
+struct Pending {
+    /// The last unfinished write.
+    write: Option<WriteToken>,
+    /// The last unfinished write that is not a tombstone, and the longest metadata among such writes.
+    commit: Option<(WriteToken, usize)>,
+    /// What open transactions have in the log.
+    transactions: CompactMap<ProducerIdAndEpoch, (Order, OffsetCommitRecord)>,
+    /// The length of their metadata.
+    transaction_bytes: usize,
+    /// Where the committed offset is in the log; `None` if it precedes every open transaction.
+    committed_order: Option<Order>,
 }
 
 impl OffsetEntry {
-    /// True if the log holds an offset or may soon hold one. Any unfinished write may still fail, a removal
-    /// too.
-    fn may_exist(&self) -> bool {
-        self.committed.is_some() || self.pending.iter().any(|(_, value)| value.is_some())
+    /// The committed offset.
+    pub(crate) fn committed(&self) -> Option<OffsetCommitRecord> {
+        self.is_committed.then(|| OffsetCommitRecord {
+            offset: self.offset,
+            leader_epoch: self.leader_epoch,
+            topic_id: self.topic_id,
+            metadata: self.extras.as_ref().map(|extras| extras.metadata.clone()).unwrap_or_default(),
+            commit_timestamp_ms: self.commit_timestamp_ms,
+            expire_timestamp_ms: self.extras.as_ref().and_then(|extras| extras.expire_timestamp_ms),
+        })
     }
 
-    /// The committed offset, if no write is about to change it.
-    pub(crate) fn settled(&self) -> Option<&OffsetCommitRecord> {
-        if self.pending.is_empty() { self.committed.as_ref() } else { None }
+    /// The committed offset, if no write or transaction is about to change it.
+    pub(crate) fn settled(&self) -> Option<OffsetCommitRecord> {
+        if self.pending.is_none() { self.committed() } else { None }
+    }
+
+    /// True if the log holds an offset or may soon hold one. Any unfinished write may still fail, a tombstone
+    /// too.
+    pub(crate) fn may_exist(&self) -> bool {
+        self.is_committed || self.is_committing() || self.is_in_transaction()
+    }
+
+    fn is_committing(&self) -> bool {
+        self.pending.as_ref().is_some_and(|pending| pending.commit.is_some())
+    }
+
+    /// True if an open transaction may still change the offset.
+    pub(crate) fn is_in_transaction(&self) -> bool {
+        self.pending.as_ref().is_some_and(|pending| !pending.transactions.is_empty())
+    }
+
+    /// The offsets of open transactions, by producer.
+    pub(crate) fn transactions(&self) -> impl Iterator<Item = (ProducerIdAndEpoch, &OffsetCommitRecord)> {
+        let open = self.pending.iter().flat_map(|pending| pending.transactions.iter_from(None));
+        open.map(|(producer, (_, value))| (*producer, value))
+    }
+
+    /// True if no offset here, committed or not, can belong to the topic with this id.
+    pub(crate) fn is_stale(&self, topic_id: TopicId) -> bool {
+        !self.is_committing()
+            && !self.committed().is_some_and(|value| value.is_for(topic_id))
+            && !self.transactions().any(|(_, value)| value.is_for(topic_id))
+    }
+
+    /// A write has begun: of a value, or of a tombstone.
+    pub(crate) fn begin_write(&mut self, token: WriteToken, value: Option<&OffsetCommitRecord>) {
+        let pending = self.pending.get_or_insert_default();
+        pending.write = Some(token);
+        if let Some(value) = value {
+            let longest = pending.commit.map_or(0, |(_, bytes)| bytes).max(value.metadata.len());
+            pending.commit = Some((token, longest));
+        }
+    }
+
+    /// A write has succeeded or failed.
+    pub(crate) fn end_write(&mut self, token: WriteToken) {
+        if let Some(pending) = &mut self.pending {
+            pending.write = pending.write.filter(|last| *last > token);
+            pending.commit = pending.commit.filter(|(last, _)| *last > token);
+        }
+    }
+
+    /// Applies a record of the log that is not part of a transaction. A tombstone also cancels what open
+    /// transactions wrote before it.
+    pub(crate) fn apply(&mut self, order: Order, value: Option<OffsetCommitRecord>) {
+        let Some(value) = value else {
+            (self.is_committed, self.extras) = (false, None);
+            if let Some(pending) = &mut self.pending {
+                **pending = Pending { write: pending.write, commit: pending.commit, ..Pending::default() };
+            }
+            return;
+        };
+        let OffsetCommitRecord { metadata, expire_timestamp_ms, .. } = value;
+        self.is_committed = true;
+        self.offset = value.offset;
+        self.leader_epoch = value.leader_epoch;
+        self.topic_id = value.topic_id;
+        self.commit_timestamp_ms = value.commit_timestamp_ms;
+        self.extras = (!metadata.is_empty() || expire_timestamp_ms.is_some())
+            .then(|| Box::new(Extras { metadata, expire_timestamp_ms }));
+        if let Some(pending) = &mut self.pending {
+            pending.committed_order = Some(order);
+        }
+    }
+
+    /// Applies a record of the log that is part of a transaction.
+    pub(crate) fn apply_in_transaction(
+        &mut self,
+        producer: ProducerIdAndEpoch,
+        order: Order,
+        value: OffsetCommitRecord,
+    ) {
+        let pending = self.pending.get_or_insert_default();
+        pending.transaction_bytes += value.metadata.len();
+        if let Some((_, replaced)) = pending.transactions.insert(producer, (order, value)) {
+            pending.transaction_bytes -= replaced.metadata.len();
+        }
+    }
+
+    /// A transaction has ended. If it was committed, its offset counts unless the log has a later one.
+    pub(crate) fn end_transaction(&mut self, producer: ProducerIdAndEpoch, is_committed: bool) {
+        let Some(pending) = &mut self.pending else { return };
+        let Some((order, value)) = pending.transactions.remove(&producer) else { return };
+        pending.transaction_bytes -= value.metadata.len();
+        if is_committed && pending.committed_order < Some(order) {
+            self.apply(order, Some(value));
+        }
+    }
+
+    /// The offsets and bytes that count against the limits. An offset that is about to replace the committed
+    /// one shares its place, so a group at the limit can go on committing, also in transactions.
+    fn usage(&self) -> [usize; 2] {
+        let count = usize::from(self.may_exist());
+        let bytes = self.extras.as_ref().map_or(0, |extras| extras.metadata.len());
+        let Some(pending) = &self.pending else { return [count, bytes] };
+        let writing = pending.commit.map_or(0, |(_, bytes)| bytes);
+        [count.max(pending.transactions.len()), bytes.max(writing).max(pending.transaction_bytes)]
+    }
+
+    /// What a commit with `bytes` of metadata adds to [`Self::usage`]; `producer` if it is transactional.
+    fn growth(&self, producer: Option<ProducerIdAndEpoch>, bytes: usize) -> [usize; 2] {
+        let (mut count, mut bytes) = (1, bytes);
+        if let (Some(producer), Some(pending)) = (producer, &self.pending) {
+            let replaced = pending.transactions.get(&producer).map(|(_, value)| value.metadata.len());
+            count += pending.transactions.len() - usize::from(replaced.is_some());
+            bytes += pending.transaction_bytes - replaced.unwrap_or(0);
+        }
+        let [used_count, used_bytes] = self.usage();
+        [count.saturating_sub(used_count), bytes.saturating_sub(used_bytes)]
+    }
+
+    /// Frees what is no longer needed. False if nothing is left.
+    fn tidy(&mut self) -> bool {
+        self.pending.take_if(|pending| pending.write.is_none() && pending.transactions.is_empty());
+        self.is_committed || self.pending.is_some()
     }
 }
 
 /// The offsets of one group.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct GroupOffsets {
-    topics: BTreeMap<Arc<str>, BTreeMap<i32, OffsetEntry>>,
+    entries: CompactMap<TopicPartition, OffsetEntry>,
+    charge: Charge,
 }
 
 impl GroupOffsets {
+    pub(crate) fn new(limits: &Limits) -> Self {
+        let charge = limits.charge([Resource::Offsets, Resource::GroupBytes], [0, 0]);
+        Self { entries: CompactMap::default(), charge }
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
-        self.topics.is_empty()
+        self.entries.is_empty()
     }
 
-    /// The committed offset of a partition.
-    pub(crate) fn get(&self, topic: &str, partition: i32) -> Option<&OffsetCommitRecord> {
-        self.topics.get(topic)?.get(&partition)?.committed.as_ref()
+    pub(crate) fn get(&self, topic: &Arc<str>, partition: i32) -> Option<&OffsetEntry> {
+        self.entries.get(&TopicPartition::new(topic.clone(), partition))
     }
 
-    /// All entries, by topic.
-    pub(crate) fn topics(&self) -> &BTreeMap<Arc<str>, BTreeMap<i32, OffsetEntry>> {
-        &self.topics
+    /// All entries, by topic and partition.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (&TopicPartition, &OffsetEntry)> {
+        self.entries.iter_from(None)
+    }
+
+    /// The entries of one topic.
+    pub(crate) fn of_topic(&self, topic: &Arc<str>) -> impl Iterator<Item = (&TopicPartition, &OffsetEntry)> {
+        let first = TopicPartition::new(topic.clone(), i32::MIN);
+        self.entries.iter_from(Some(&first)).take_while(move |(key, _)| key.topic == *topic)
     }
 
     /// All committed offsets, by topic and partition.
-    pub(crate) fn committed(&self) -> impl Iterator<Item = (&Arc<str>, i32, &OffsetCommitRecord)> {
-        self.topics.iter().flat_map(|(topic, partitions)| {
-            partitions
-                .iter()
-                .filter_map(move |(partition, entry)| Some((topic, *partition, entry.committed.as_ref()?)))
-        })
+    pub(crate) fn committed(&self) -> impl Iterator<Item = (&Arc<str>, i32, OffsetCommitRecord)> {
+        self.entries().filter_map(|(key, entry)| Some((&key.topic, key.partition, entry.committed()?)))
     }
 
-    /// The partitions that a removal must cover: those that have an offset or may soon have one.
-    pub(crate) fn to_remove(&self, topic: &str) -> Vec<i32> {
-        self.topics
-            .get(topic)
-            .into_iter()
-            .flatten()
-            .filter(|(_, entry)| entry.may_exist())
-            .map(|(partition, _)| *partition)
-            .collect()
+    /// What a commit would add; `producer` if it is transactional.
+    pub(crate) fn growth(
+        &self,
+        key: &TopicPartition,
+        producer: Option<ProducerIdAndEpoch>,
+        value: &OffsetCommitRecord,
+    ) -> [(Resource, usize); 2] {
+        let bytes = value.metadata.len();
+        let [count, bytes] = self.entries.get(key).map_or([1, bytes], |entry| entry.growth(producer, bytes));
+        [(Resource::Offsets, count), (Resource::GroupBytes, bytes)]
     }
 
-    /// True if the partition has an offset or may soon have one.
-    pub(crate) fn may_have(&self, topic: &str, partition: i32) -> bool {
-        self.topics
-            .get(topic)
-            .and_then(|partitions| partitions.get(&partition))
-            .is_some_and(|entry| entry.may_exist())
-    }
-
-    /// Notes that a write has begun. True if this is the group's first entry for the topic.
-    pub(crate) fn begin(
-        &mut self,
-        topic: &Arc<str>,
-        partition: i32,
-        token: WriteToken,
-        value: Option<OffsetCommitRecord>,
-    ) -> bool {
-        let new_topic = !self.topics.contains_key(topic);
-        let entry = self.topics.entry(topic.clone()).or_default().entry(partition).or_default();
-        match entry.pending.last_mut() {
-            // One commit may name a partition twice. The last entry counts, here and in the log.
-            Some((last, pending)) if *last == token => *pending = value,
-            _ => entry.pending.push((token, value)),
+    /// Changes an entry, which is created and removed as needed. Returns whether it exists afterwards.
+    pub(crate) fn update(&mut self, key: TopicPartition, change: impl FnOnce(&mut OffsetEntry)) -> bool {
+        let mut new = OffsetEntry::default();
+        let existing = self.entries.get_mut(&key);
+        let existed = existing.is_some();
+        let entry = existing.unwrap_or(&mut new);
+        let before = entry.usage();
+        change(entry);
+        let (exists, after, total) = (entry.tidy(), entry.usage(), self.charge.amounts());
+        self.charge.set([total[0] - before[0] + after[0], total[1] - before[1] + after[1]]);
+        if exists && !existed {
+            self.entries.insert(key, new);
+        } else if existed && !exists {
+            self.entries.remove(&key);
         }
-        new_topic
-    }
-
-    /// Notes how a write ended. True if the group has no entry for the topic any more.
-    pub(crate) fn end(&mut self, topic: &str, partition: i32, token: WriteToken, written: bool) -> bool {
-        let Some(partitions) = self.topics.get_mut(topic) else { return false };
-        let Some(entry) = partitions.get_mut(&partition) else { return false };
-        let Some(at) = entry.pending.iter().position(|(pending, _)| *pending == token) else { return false };
-        let (_, value) = entry.pending.remove(at);
-        if written {
-            entry.committed = value;
-            entry.order = Order::written(token);
-        }
-        self.forget_if_empty(topic, partition)
-    }
-
-    /// A transaction has committed an offset, whose record is at `order`. What was committed behind it counts.
-    /// True if this is the group's first entry for the topic.
-    pub(crate) fn settle(&mut self, key: &OffsetKey, order: Order, value: OffsetCommitRecord) -> bool {
-        let new_topic = !self.topics.contains_key(&key.topic);
-        let entry = self.topics.entry(key.topic.clone()).or_default().entry(key.partition).or_default();
-        if entry.committed.is_none() || entry.order < order {
-            entry.committed = Some(value);
-            entry.order = order;
-        }
-        new_topic
-    }
-
-    /// Notes that one write will remove all offsets. Returns the offsets to remove.
-    pub(crate) fn begin_removal(&mut self, token: WriteToken) -> Vec<(Arc<str>, i32)> {
-        let mut removed = Vec::new();
-        for (topic, partitions) in &mut self.topics {
-            for (&partition, entry) in partitions.iter_mut().filter(|(_, entry)| entry.may_exist()) {
-                entry.pending.push((token, None));
-                removed.push((topic.clone(), partition));
-            }
-        }
-        removed
-    }
-
-    /// Notes that this write failed. Returns the topics that have no entry left.
-    pub(crate) fn abort_removal(&mut self, token: WriteToken) -> Vec<Arc<str>> {
-        let mut gone = Vec::new();
-        self.topics.retain(|topic, partitions| {
-            partitions.retain(|_, entry| {
-                entry.pending.retain(|(pending, _)| *pending != token);
-                entry.committed.is_some() || !entry.pending.is_empty()
-            });
-            if partitions.is_empty() {
-                gone.push(topic.clone());
-            }
-            !partitions.is_empty()
-        });
-        gone
-    }
-
-    /// Takes an offset from the log. True if the topic's first offset came (with a value) or its last one
-    /// went (without one).
-    pub(crate) fn load(
-        &mut self,
-        topic: &Arc<str>,
-        partition: i32,
-        order: Order,
-        value: Option<OffsetCommitRecord>,
-    ) -> bool {
-        match value {
-            Some(value) => {
-                let new_topic = !self.topics.contains_key(topic);
-                let entry = self.topics.entry(topic.clone()).or_default().entry(partition).or_default();
-                entry.committed = Some(value);
-                entry.order = order;
-                new_topic
-            }
-            None => {
-                if let Some(entry) = self.topics.get_mut(topic).and_then(|topic| topic.get_mut(&partition)) {
-                    entry.committed = None;
-                }
-                self.forget_if_empty(topic, partition)
-            }
-        }
-    }
-
-    fn forget_if_empty(&mut self, topic: &str, partition: i32) -> bool {
-        let Some(partitions) = self.topics.get_mut(topic) else { return false };
-        if partitions.get(&partition).is_some_and(|e| e.committed.is_none() && e.pending.is_empty()) {
-            partitions.remove(&partition);
-        }
-        if partitions.is_empty() {
-            self.topics.remove(topic);
-            return true;
-        }
-        false
+        exists
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use chronik_base::TopicId;
 
     fn value(offset: i64) -> OffsetCommitRecord {
         OffsetCommitRecord {
@@ -222,42 +284,34 @@ mod tests {
         }
     }
 
-    fn committed(offsets: &GroupOffsets) -> Option<i64> {
-        offsets.get("t", 0).map(|value| value.offset)
-    }
-
     #[test]
     fn only_what_is_written_is_seen() {
-        let mut offsets = GroupOffsets::default();
-        let topic: Arc<str> = "t".into();
-        assert!(offsets.begin(&topic, 0, WriteToken(1), Some(value(5))));
-        assert!(!offsets.begin(&topic, 0, WriteToken(2), Some(value(6))));
-        assert_eq!(committed(&offsets), None);
-        assert!(offsets.may_have("t", 0));
-        assert!(!offsets.end("t", 0, WriteToken(1), true));
-        assert_eq!(committed(&offsets), Some(5));
-        assert!(!offsets.end("t", 0, WriteToken(2), false));
-        assert_eq!(committed(&offsets), Some(5));
-    }
-
-    #[test]
-    fn a_removal_covers_commits_on_their_way() {
-        let mut offsets = GroupOffsets::default();
-        let topic: Arc<str> = "t".into();
-        offsets.begin(&topic, 0, WriteToken(1), Some(value(5)));
-        assert_eq!(offsets.to_remove("t"), [0]);
-        offsets.begin(&topic, 0, WriteToken(2), None);
-        assert_eq!(offsets.to_remove("t"), [0], "the removal may fail");
-        assert!(!offsets.end("t", 0, WriteToken(1), true));
-        assert!(offsets.end("t", 0, WriteToken(2), true), "the topic's last entry is gone");
-        assert!(offsets.is_empty());
+        let mut entry = OffsetEntry::default();
+        entry.begin_write(WriteToken(1), Some(&value(5)));
+        entry.begin_write(WriteToken(2), Some(&value(6)));
+        assert_eq!((entry.committed(), entry.may_exist()), (None, true));
+        entry.end_write(WriteToken(1));
+        entry.apply(Order::written(WriteToken(1)), Some(value(5)));
+        assert!(entry.tidy());
+        assert_eq!((entry.committed(), entry.settled()), (Some(value(5)), None));
+        entry.end_write(WriteToken(2));
+        assert!(entry.tidy());
+        assert_eq!(entry.settled(), Some(value(5)));
     }
 
     #[test]
     fn a_failed_first_commit_leaves_nothing() {
-        let mut offsets = GroupOffsets::default();
-        offsets.begin(&"t".into(), 0, WriteToken(1), Some(value(5)));
-        assert!(offsets.end("t", 0, WriteToken(1), false));
+        let limits = Limits::default();
+        let (mut offsets, key) = (GroupOffsets::new(&limits), TopicPartition::new("t", 0));
+        assert!(offsets.update(key.clone(), |entry| entry.begin_write(WriteToken(1), Some(&value(5)))));
+        assert_eq!(limits.used(Resource::Offsets), 1);
+        assert!(!offsets.update(key, |entry| entry.end_write(WriteToken(1))));
         assert!(offsets.is_empty());
+        assert_eq!(limits.used(Resource::Offsets), 0);
+    }
+
+    #[test]
+    fn a_committed_offset_takes_80_bytes() {
+        assert!(size_of::<(TopicPartition, OffsetEntry)>() <= 80);
     }
 }

@@ -10,7 +10,8 @@ use crate::coordinator::GroupCoordinator;
 use crate::departure::DepartureReason;
 use crate::event::RequestId;
 use crate::group::{Group, GroupState};
-use crate::member::Member;
+use crate::limits::Resource;
+use crate::member::{Member, protocol_bytes};
 use crate::rebalance;
 use crate::request::JoinGroupRequest;
 use crate::subscription::subscribed_topics;
@@ -20,6 +21,8 @@ use crate::timers::Timer;
 const MEMBER_ID_REQUIRED_FROM: i16 = 4;
 /// From this version on a leader can be told to skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT_FROM: i16 = 9;
+/// What a member id adds to its prefix: a hyphen and a UUID.
+const ID_SUFFIX_BYTES: usize = 37;
 
 impl GroupCoordinator {
     pub(crate) fn join_group(&mut self, id: RequestId, request: &JoinGroupRequest) {
@@ -32,16 +35,14 @@ impl GroupCoordinator {
         if !timeouts.contains(&request.session_timeout_ms) {
             return ctx.refuse_join(id, ErrorCode::InvalidSessionTimeout, member_id.clone());
         }
-        let now = ctx.now.wall_ms;
-        let group = if member_id.is_empty() {
-            self.groups
-                .entry(request.group_id.clone())
-                .or_insert_with_key(|group_id| Group::new(group_id.clone(), Some(now)))
-        } else {
-            match self.groups.get_mut(&request.group_id) {
-                Some(group) => group,
-                None => return ctx.refuse_join(id, ErrorCode::UnknownMemberId, member_id.clone()),
-            }
+        if member_id.is_empty()
+            && let Err(error) = self.create_group(&request.group_id)
+        {
+            return self.ctx.refuse_join(id, error, member_id.clone());
+        }
+        let ctx = &mut self.ctx;
+        let Some(group) = self.groups.get_mut(&request.group_id) else {
+            return ctx.refuse_join(id, ErrorCode::UnknownMemberId, member_id.clone());
         };
         if !has_room(group, request, ctx.config.max_group_size) {
             let why = DepartureReason::GroupFull(ctx.config.max_group_size);
@@ -56,6 +57,10 @@ impl GroupCoordinator {
             ctx.refuse_join(id, ErrorCode::InconsistentGroupProtocol, member_id.clone());
             return stop_waiting_for(group, ctx, member_id);
         }
+        if let Err(error) = ctx.admit(&group.id, &growth(group, request)) {
+            ctx.refuse_join(id, error, member_id.clone());
+            return stop_waiting_for(group, ctx, member_id);
+        }
         if member_id.is_empty() {
             join_first_time(group, ctx, id, request);
         } else {
@@ -64,13 +69,38 @@ impl GroupCoordinator {
     }
 }
 
-/// True if the group has room for this member. During a rebalance only members that have already joined
-/// count: a group that became too large drops those that come last.
-fn has_room(group: &Group, request: &JoinGroupRequest, max_size: usize) -> bool {
+/// The member that a join comes from, if it is in the group already.
+fn known_member<'a>(group: &'a Group, request: &JoinGroupRequest) -> Option<&'a Member> {
     // A static member that comes back without its id takes the place that it has.
     let instance_id = request.group_instance_id.as_deref().filter(|_| request.member_id.is_empty());
     let known = instance_id.and_then(|instance_id| group.static_member(instance_id));
-    let member = group.member(known.as_ref().unwrap_or(&request.member_id));
+    group.member(known.as_ref().unwrap_or(&request.member_id))
+}
+
+/// What a join adds to the state of the node.
+fn growth(group: &Group, request: &JoinGroupRequest) -> [(Resource, usize); 2] {
+    let protocols = protocol_bytes(&request.protocols);
+    let instance_id = request.group_instance_id.as_deref().map_or(0, str::len);
+    let protocol_type = if group.size() == 0 { request.protocol_type.len() } else { 0 };
+    let new = protocols + instance_id + request.client_id.len() + request.client_host.len() + protocol_type;
+    let (members, bytes) = match known_member(group, request) {
+        Some(member) => (0, protocols.saturating_sub(protocol_bytes(&member.protocols))),
+        None if request.member_id.is_empty() => (1, new + id_prefix(request).len() + ID_SUFFIX_BYTES),
+        None if group.pending_joins.contains_key(&request.member_id) => (0, new),
+        // It is rejected as unknown.
+        None => (0, 0),
+    };
+    [(Resource::Members, members), (Resource::GroupBytes, bytes)]
+}
+
+fn id_prefix(request: &JoinGroupRequest) -> &str {
+    request.group_instance_id.as_ref().unwrap_or(&request.client_id)
+}
+
+/// True if the group has room for this member. During a rebalance only members that have already joined
+/// count: a group that became too large drops those that come last.
+fn has_room(group: &Group, request: &JoinGroupRequest, max_size: usize) -> bool {
+    let member = known_member(group, request);
     match group.state {
         GroupState::Empty | GroupState::Dead => true,
         GroupState::PreparingRebalance => {
@@ -82,13 +112,12 @@ fn has_room(group: &Group, request: &JoinGroupRequest, max_size: usize) -> bool 
 
 /// A join was refused for good: if its id had only been handed out, the others need not wait for it any more.
 fn stop_waiting_for(group: &mut Group, ctx: &mut Context, member_id: &str) {
-    ctx.timers.cancel(group.pending_joins.remove(member_id));
+    ctx.timers.cancel(group.remove_pending_join(member_id));
     rebalance::complete_if_all_joined(group, ctx);
 }
 
 fn join_first_time(group: &mut Group, ctx: &mut Context, id: RequestId, request: &JoinGroupRequest) {
-    let prefix = request.group_instance_id.as_ref().unwrap_or(&request.client_id);
-    let member_id = new_member_id(prefix, request.random);
+    let member_id = new_member_id(id_prefix(request), request.random);
     match &request.group_instance_id {
         Some(instance_id) => match group.static_member(instance_id) {
             Some(old_id) => replace_static_member(group, ctx, id, request, &old_id, member_id),
@@ -97,7 +126,7 @@ fn join_first_time(group: &mut Group, ctx: &mut Context, id: RequestId, request:
         None if request.api_version >= MEMBER_ID_REQUIRED_FROM => {
             let wait = u64::try_from(request.session_timeout_ms).unwrap_or(0);
             let timer = Timer::Session { group: group.id.clone(), member: member_id.clone() };
-            group.pending_joins.insert(member_id.clone(), ctx.timers.set(ctx.after(wait), timer));
+            group.add_pending_join(member_id.clone(), ctx.timers.set(ctx.after(wait), timer));
             ctx.refuse_join(id, ErrorCode::MemberIdRequired, member_id);
         }
         None => add_member(group, ctx, id, request, member_id),
@@ -107,7 +136,7 @@ fn join_first_time(group: &mut Group, ctx: &mut Context, id: RequestId, request:
 fn join_with_id(group: &mut Group, ctx: &mut Context, id: RequestId, request: &JoinGroupRequest) {
     let member_id = &request.member_id;
     if request.group_instance_id.is_none()
-        && let Some(timer) = group.pending_joins.remove(member_id)
+        && let Some(timer) = group.remove_pending_join(member_id)
     {
         ctx.timers.cancel(Some(timer));
         return add_member(group, ctx, id, request, member_id.clone());
@@ -146,7 +175,7 @@ fn add_member(
     if let Some(delay) = &mut group.initial_delay {
         delay.new_member = true;
     }
-    let mut member = Member::joining(member_id, request);
+    let mut member = Member::joining(member_id, request, &ctx.config.limits);
     member.join = Some(id);
     // The session can't end yet: the client sends no heartbeats before this join is answered. It can't be
     // seen whether the client is still there either, so this wait has a limit.
@@ -232,7 +261,7 @@ fn topics_of(group: &Group, member_id: &str) -> Option<BTreeSet<Arc<str>>> {
 /// An id like Kafka's: a prefix that people recognise and 36 characters of a random UUID.
 fn new_member_id(prefix: &str, random: [u8; 16]) -> Arc<str> {
     let hex = Uuid::from_random(random).to_hex();
-    let mut id = String::with_capacity(prefix.len() + 37);
+    let mut id = String::with_capacity(prefix.len() + ID_SUFFIX_BYTES);
     id.push_str(prefix);
     for (position, digit) in hex.char_indices() {
         if matches!(position, 0 | 8 | 12 | 16 | 20) {

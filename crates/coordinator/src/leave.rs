@@ -67,7 +67,7 @@ fn leave_one(group: &mut Group, ctx: &mut Context, who: &MemberIdentity) -> Erro
     } else {
         who.member_id.clone()
     };
-    if let Some(timer) = group.pending_joins.remove(&member_id) {
+    if let Some(timer) = group.remove_pending_join(&member_id) {
         ctx.timers.cancel(Some(timer));
         return ErrorCode::None;
     }

@@ -22,6 +22,7 @@
 //! - OffsetFetch returns only offsets that are in the log, and all that were written before it came: it waits
 //!   for the group's unfinished writes.
 //! - Only ListGroups and loading look at all groups. Every other event costs work on its own group only.
+//! - A request that would add state beyond the node's [`Limits`] is rejected. Loading never is.
 //!
 //! Differences from Apache Kafka:
 //! - `group.initial.rebalance.delay.ms` is 50 ms, and arrivals prolong it
@@ -36,6 +37,7 @@
 //! - Among protocols with equally many votes, the leader's favourite wins. Kafka's choice is arbitrary.
 
 mod admin;
+mod compact_map;
 mod config;
 mod context;
 mod coordinator;
@@ -47,6 +49,7 @@ mod group_offsets;
 mod heartbeat;
 mod join;
 mod leave;
+mod limits;
 mod member;
 mod offsets;
 mod rebalance;
@@ -65,6 +68,7 @@ pub use coordinator::GroupCoordinator;
 pub use departure::{Departure, DepartureReason};
 pub use event::{Action, Event, Now, RequestId, WriteToken};
 pub use group::GroupState;
+pub use limits::{LimitExceeded, Limits, Resource};
 pub use records::{GroupMetadataRecord, MemberRecord, OffsetCommitRecord, Record};
 pub use request::{
     DeleteGroupsRequest, DescribeGroupsRequest, HeartbeatRequest, InTransaction, JoinGroupRequest,

@@ -6,9 +6,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::event::RequestId;
+use crate::limits::{Charge, Limits, Resource};
 use crate::records::MemberRecord;
 use crate::request::JoinGroupRequest;
 use crate::timers::TimerHandle;
+
+/// The memory of a member's protocol, apart from its name and metadata, in bytes.
+const PROTOCOL_OVERHEAD: usize = 160;
 
 /// A member of a group.
 #[derive(Debug)]
@@ -21,6 +25,7 @@ pub(crate) struct Member {
     pub(crate) rebalance_timeout_ms: u64,
     /// Supported protocols with their metadata, the preferred first.
     pub(crate) protocols: Vec<(Arc<str>, Bytes)>,
+    /// Set with [`Member::assign`].
     pub(crate) assignment: Bytes,
     /// The member has never completed a rebalance, so its client cannot send heartbeats yet.
     pub(crate) is_new: bool,
@@ -32,11 +37,12 @@ pub(crate) struct Member {
     /// that fires too early is set again.
     pub(crate) session_deadline: u64,
     pub(crate) session_timer: Option<TimerHandle>,
+    charge: Charge,
 }
 
 impl Member {
     /// A member that joins for the first time.
-    pub(crate) fn joining(id: Arc<str>, request: &JoinGroupRequest) -> Self {
+    pub(crate) fn joining(id: Arc<str>, request: &JoinGroupRequest, limits: &Limits) -> Self {
         let mut member = Self {
             id,
             instance_id: request.group_instance_id.clone(),
@@ -51,15 +57,16 @@ impl Member {
             sync: None,
             session_deadline: 0,
             session_timer: None,
+            charge: limits.charge([Resource::Members, Resource::GroupBytes], [1, 0]),
         };
         member.update(request);
         member
     }
 
     /// A member of a stable group, read from the log.
-    pub(crate) fn loaded(record: MemberRecord, protocol: Arc<str>) -> Self {
+    pub(crate) fn loaded(record: MemberRecord, protocol: Arc<str>, limits: &Limits) -> Self {
         let session_timeout_ms = millis(record.session_timeout_ms);
-        Self {
+        let mut member = Self {
             id: record.member_id,
             instance_id: record.group_instance_id,
             client_id: record.client_id,
@@ -76,7 +83,22 @@ impl Member {
             sync: None,
             session_deadline: 0,
             session_timer: None,
-        }
+            charge: limits.charge([Resource::Members, Resource::GroupBytes], [1, 0]),
+        };
+        member.recharge();
+        member
+    }
+
+    /// Replaces the member's assignment.
+    pub(crate) fn assign(&mut self, assignment: Bytes) {
+        self.assignment = assignment;
+        self.recharge();
+    }
+
+    fn recharge(&mut self) {
+        let instance_id = self.instance_id.as_deref().map_or(0, str::len);
+        let names = self.id.len() + instance_id + self.client_id.len() + self.client_host.len();
+        self.charge.set([1, names + protocol_bytes(&self.protocols) + self.assignment.len()]);
     }
 
     /// Updates timeouts and protocols from a join.
@@ -94,6 +116,7 @@ impl Member {
             .filter(|(name, _)| seen.insert(name))
             .map(|(name, metadata)| (name.clone(), owned(metadata)))
             .collect();
+        self.recharge();
     }
 
     /// True if a join has the same protocols as the member.
@@ -128,6 +151,11 @@ impl Member {
             assignment,
         }
     }
+}
+
+/// The memory of a member's protocols, in bytes.
+pub(crate) fn protocol_bytes(protocols: &[(Arc<str>, Bytes)]) -> usize {
+    protocols.iter().map(|(name, metadata)| name.len() + metadata.len() + PROTOCOL_OVERHEAD).sum()
 }
 
 /// A copy of its own, so that the request's whole frame doesn't stay in memory for as long as the member

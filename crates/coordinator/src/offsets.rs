@@ -1,19 +1,20 @@
 //! OffsetCommit, OffsetFetch and OffsetDelete, and the removal of a deleted topic's offsets.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use chronik_base::{ErrorCode, TopicId};
+use chronik_base::{ErrorCode, Timestamp, TopicPartition};
 
 use crate::context::{Context, OffsetKey, Write};
 use crate::coordinator::GroupCoordinator;
 use crate::event::RequestId;
 use crate::group::{Group, GroupState};
-use crate::records::{OffsetCommitRecord, Record};
+use crate::group_offsets::OffsetEntry;
+use crate::records::OffsetCommitRecord;
 use crate::request::{OffsetCommitPartition, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest};
 use crate::response::{
     OffsetCommitResponse, OffsetDeleteResponse, OffsetFetchResponse, OffsetFetchTopic, Response, TopicErrors,
 };
+use crate::transactions::ProducerIdAndEpoch;
 
 /// From this version on a member of an unknown group is told that the group is unknown (KIP-848).
 const GROUP_ID_NOT_FOUND_FROM: i16 = 9;
@@ -22,61 +23,90 @@ const WRITTEN_BYTES_MAX: usize = 64 << 20;
 /// What the record of an offset takes beside the names in it, about.
 const RECORD_BYTES: usize = 64;
 
-/// Commits and removals to write, and their keys.
+/// Commits and removals to write.
 #[derive(Default)]
-pub(crate) struct OffsetWrites {
-    keys: Vec<OffsetKey>,
-    records: Vec<Record>,
-}
+pub(crate) struct OffsetWrites(Vec<(OffsetKey, Option<OffsetCommitRecord>)>);
 
 impl OffsetWrites {
-    /// Adds a commit, or without a value a removal.
-    pub(crate) fn add(
-        &mut self,
-        ctx: &mut Context,
-        group: &mut Group,
-        key: OffsetKey,
-        value: Option<OffsetCommitRecord>,
-    ) {
-        if group.offsets.begin(&key.topic, key.partition, ctx.next_token(), value.clone()) {
-            ctx.topic_came(&key.topic, &group.id);
-        }
-        group.offset_write = Some(ctx.next_token());
-        self.records.push(key.record(value));
-        self.keys.push(key);
+    /// Adds the removal of an offset.
+    pub(crate) fn remove(&mut self, ctx: &mut Context, group: &mut Group, key: OffsetKey) {
+        begin_write(ctx, group, &key, None);
+        self.0.push((key, None));
     }
 
     /// Writes the records. Without any, the answer is sent at once.
     pub(crate) fn write(self, ctx: &mut Context, reply: Option<(RequestId, Response)>) {
-        if !self.records.is_empty() {
-            ctx.persist(self.records, Write::Offsets { keys: self.keys, reply });
+        if !self.0.is_empty() {
+            let records = self.0.iter().map(|(key, value)| key.record(value.clone())).collect();
+            ctx.persist(records, Write::Offsets { offsets: self.0, reply });
         } else if let Some((id, response)) = reply {
             ctx.reply(id, response);
         }
     }
 }
 
+/// Notes that the next write changes an offset. Later fetches of the group wait for it.
+fn begin_write(ctx: &mut Context, group: &mut Group, key: &OffsetKey, value: Option<&OffsetCommitRecord>) {
+    let token = ctx.next_token();
+    ctx.update_offset(group, key, |entry| entry.begin_write(token, value));
+    group.offset_write = Some(token);
+}
+
+/// Validates each partition of a commit; `producer` if it is transactional. Returns the accepted offsets, which
+/// must go into the next write, and the response for when that has succeeded.
+pub(crate) fn begin_commit(
+    ctx: &mut Context,
+    group: &mut Group,
+    request: &OffsetCommitRequest,
+    producer: Option<ProducerIdAndEpoch>,
+    expire_timestamp_ms: Option<Timestamp>,
+) -> (Vec<(OffsetKey, OffsetCommitRecord)>, Response) {
+    let mut offsets = Vec::new();
+    let mut topics = Vec::with_capacity(request.topics.len());
+    for topic in &request.topics {
+        let mut partitions = Vec::with_capacity(topic.partitions.len());
+        for partition in &topic.partitions {
+            let key = TopicPartition::new(topic.topic.clone(), partition.partition);
+            let value = OffsetCommitRecord {
+                offset: partition.offset,
+                leader_epoch: partition.leader_epoch,
+                topic_id: topic.topic_id,
+                metadata: partition.metadata.clone().unwrap_or_default(),
+                commit_timestamp_ms: ctx.now.wall_ms,
+                expire_timestamp_ms,
+            };
+            let accepted = if metadata_fits(partition, ctx.config.offset_metadata_max) {
+                ctx.admit(&group.id, &group.offsets.growth(&key, producer, &value))
+            } else {
+                Err(ErrorCode::OffsetMetadataTooLarge)
+            };
+            if accepted.is_ok() {
+                let key = OffsetKey::new(&group.id, &key);
+                begin_write(ctx, group, &key, Some(&value));
+                offsets.push((key, value));
+            }
+            partitions.push((partition.partition, accepted.err().unwrap_or(ErrorCode::None)));
+        }
+        topics.push(TopicErrors { topic: topic.topic.clone(), partitions });
+    }
+    (offsets, Response::OffsetCommit(OffsetCommitResponse { topics }))
+}
+
 impl GroupCoordinator {
     pub(crate) fn commit_offsets(&mut self, id: RequestId, request: &OffsetCommitRequest) {
-        let now = self.ctx.now;
-        let known = self.groups.contains_key(&request.group_id);
-        if !known && request.generation >= 0 {
-            let error = if request.api_version >= GROUP_ID_NOT_FOUND_FROM {
-                ErrorCode::GroupIdNotFound
-            } else {
-                ErrorCode::IllegalGeneration
-            };
-            let response = OffsetCommitResponse::refusal(error, request);
-            return self.ctx.reply(id, Response::OffsetCommit(response));
-        }
-        let ctx = &mut self.ctx;
-        let group = self
-            .groups
-            .entry(request.group_id.clone())
-            .or_insert_with_key(|group_id| Group::new(group_id.clone(), Some(now.wall_ms)));
-        if let Err(error) = check_commit(group, request, false).and_then(|()| check_size(request)) {
-            return ctx.reply(id, Response::OffsetCommit(OffsetCommitResponse::refusal(error, request)));
-        }
+        let unknown = if request.api_version >= GROUP_ID_NOT_FOUND_FROM {
+            ErrorCode::GroupIdNotFound
+        } else {
+            ErrorCode::IllegalGeneration
+        };
+        let (ctx, group) = match self.group_to_commit(request, false, unknown) {
+            Ok(found) => found,
+            Err(error) => {
+                let response = OffsetCommitResponse::refusal(error, request);
+                return self.ctx.reply(id, Response::OffsetCommit(response));
+            }
+        };
+        let now = ctx.now;
         // A commit also shows that the member is alive.
         if matches!(group.state, GroupState::Stable | GroupState::PreparingRebalance) {
             let group_id = group.id.clone();
@@ -86,35 +116,29 @@ impl GroupCoordinator {
         }
         let expires =
             (request.retention_time_ms >= 0).then(|| now.wall_ms.saturating_add(request.retention_time_ms));
-        let mut writes = OffsetWrites::default();
-        let mut topics = Vec::with_capacity(request.topics.len());
-        for topic in &request.topics {
-            let mut partitions = Vec::with_capacity(topic.partitions.len());
-            for partition in &topic.partitions {
-                let error = if metadata_fits(partition, ctx.config.offset_metadata_max) {
-                    let key = OffsetKey {
-                        group: group.id.clone(),
-                        topic: topic.topic.clone(),
-                        partition: partition.partition,
-                    };
-                    let value = OffsetCommitRecord {
-                        offset: partition.offset,
-                        leader_epoch: partition.leader_epoch,
-                        topic_id: topic.topic_id,
-                        metadata: partition.metadata.clone().unwrap_or_default(),
-                        commit_timestamp_ms: now.wall_ms,
-                        expire_timestamp_ms: expires,
-                    };
-                    writes.add(ctx, group, key, Some(value));
-                    ErrorCode::None
-                } else {
-                    ErrorCode::OffsetMetadataTooLarge
-                };
-                partitions.push((partition.partition, error));
-            }
-            topics.push(TopicErrors { topic: topic.topic.clone(), partitions });
+        let (offsets, response) = begin_commit(ctx, group, request, None, expires);
+        let writes = OffsetWrites(offsets.into_iter().map(|(key, value)| (key, Some(value))).collect());
+        writes.write(ctx, Some((id, response)));
+    }
+
+    /// The group of a commit, if the sender may commit to it. A client that is not a member creates the group;
+    /// a member of a group that does not exist gets the error `unknown`.
+    pub(crate) fn group_to_commit(
+        &mut self,
+        request: &OffsetCommitRequest,
+        in_transaction: bool,
+        unknown: ErrorCode,
+    ) -> Result<(&mut Context, &mut Group), ErrorCode> {
+        if request.generation < 0 {
+            self.create_group(&request.group_id)?;
         }
-        writes.write(ctx, Some((id, Response::OffsetCommit(OffsetCommitResponse { topics }))));
+        let group = self.groups.get_mut(&request.group_id).ok_or(unknown)?;
+        check_commit(group, request, in_transaction)?;
+        fits_log(
+            &request.group_id,
+            request.topics.iter().map(|topic| (&topic.topic, topic.partitions.len())),
+        )?;
+        Ok((&mut self.ctx, group))
     }
 
     pub(crate) fn fetch_offsets(&mut self, id: RequestId, request: &OffsetFetchRequest) {
@@ -125,7 +149,7 @@ impl GroupCoordinator {
             return write.fetches.push((id, request.clone()));
         }
         let offsets = group.map(|group| &group.offsets);
-        let mut topics = match &request.topics {
+        let mut topics: Vec<OffsetFetchTopic> = match &request.topics {
             Some(topics) => topics
                 .iter()
                 .map(|wanted| OffsetFetchTopic {
@@ -134,9 +158,10 @@ impl GroupCoordinator {
                         .partitions
                         .iter()
                         .map(|partition| {
-                            let committed = offsets.and_then(|o| o.get(&wanted.topic, *partition));
-                            let committed = committed.filter(|o| same_topic(o.topic_id, wanted.topic_id));
-                            (*partition, committed.cloned())
+                            let committed =
+                                offsets.and_then(|o| o.get(&wanted.topic, *partition)?.committed());
+                            let committed = committed.filter(|o| o.is_for(wanted.topic_id));
+                            (*partition, committed)
                         })
                         .collect(),
                     unstable: Vec::new(),
@@ -145,7 +170,7 @@ impl GroupCoordinator {
             None => {
                 let mut topics: Vec<OffsetFetchTopic> = Vec::new();
                 for (topic, partition, committed) in offsets.into_iter().flat_map(|o| o.committed()) {
-                    let committed = (partition, Some(committed.clone()));
+                    let committed = (partition, Some(committed));
                     match topics.last_mut() {
                         Some(last) if last.topic == *topic => last.partitions.push(committed),
                         _ => topics.push(OffsetFetchTopic {
@@ -158,8 +183,14 @@ impl GroupCoordinator {
                 topics
             }
         };
-        if request.require_stable {
-            self.ctx.transactional.note_unstable(&request.group_id, &mut topics);
+        if let Some(offsets) = offsets.filter(|_| request.require_stable) {
+            for topic in &mut topics {
+                let is_unstable = |partition: &i32| {
+                    offsets.get(&topic.topic, *partition).is_some_and(OffsetEntry::is_in_transaction)
+                };
+                let partitions = topic.partitions.iter().map(|(partition, _)| *partition);
+                topic.unstable = partitions.filter(is_unstable).collect();
+            }
         }
         let response = OffsetFetchResponse { error: ErrorCode::None, topics };
         self.ctx.reply(id, Response::OffsetFetch(response));
@@ -193,9 +224,9 @@ impl GroupCoordinator {
             for &partition in &topic.partitions {
                 let key = OffsetKey { group: group.id.clone(), topic: topic.topic.clone(), partition };
                 let may_exist =
-                    group.offsets.may_have(&topic.topic, partition) || ctx.transactional.has(&key);
+                    group.offsets.get(&topic.topic, partition).is_some_and(OffsetEntry::may_exist);
                 if !subscribed && may_exist {
-                    writes.add(ctx, group, key, None);
+                    writes.remove(ctx, group, key);
                 }
                 let error = if subscribed { ErrorCode::GroupSubscribedToTopic } else { ErrorCode::None };
                 partitions.push((partition, error));
@@ -206,25 +237,21 @@ impl GroupCoordinator {
         writes.write(ctx, Some((id, Response::OffsetDelete(response))));
     }
 
-    /// Removes the offsets that any group has of a topic, or would have with the end of a transaction.
-    pub(crate) fn topic_deleted(&mut self, topic: &Arc<str>) {
+    /// Removes the selected offsets of a topic from all groups, including those that are being written or are
+    /// part of an open transaction.
+    pub(crate) fn remove_offsets_of(&mut self, topic: &Arc<str>, is_selected: impl Fn(&OffsetEntry) -> bool) {
         let ctx = &mut self.ctx;
-        let open = ctx.transactional.keys().filter(|key| key.topic == *topic);
-        let mut keys: BTreeSet<OffsetKey> = open.cloned().collect();
-        for group_id in ctx.groups_by_topic.get(topic).into_iter().flatten() {
-            let Some(group) = self.groups.get(group_id) else { continue };
-            let partitions = group.offsets.to_remove(topic).into_iter();
-            keys.extend(partitions.map(|partition| OffsetKey {
-                group: group_id.clone(),
-                topic: topic.clone(),
-                partition,
-            }));
+        let mut keys = Vec::new();
+        for group in ctx.groups_by_topic.get(topic).into_iter().flatten().filter_map(|id| self.groups.get(id))
+        {
+            let selected =
+                group.offsets.of_topic(topic).filter(|(_, entry)| entry.may_exist() && is_selected(entry));
+            keys.extend(selected.map(|(key, _)| OffsetKey::new(&group.id, key)));
         }
         let mut writes = OffsetWrites::default();
         for key in keys {
-            match self.groups.get_mut(&key.group) {
-                Some(group) => writes.add(ctx, group, key, None),
-                None => ctx.transactional.remove(&key),
+            if let Some(group) = self.groups.get_mut(&key.group) {
+                writes.remove(ctx, group, key);
             }
         }
         writes.write(ctx, None);
@@ -233,11 +260,7 @@ impl GroupCoordinator {
 
 /// Whether the sender may commit. With a transaction, its coordinator has seen to it that only one producer
 /// does: so a client that does not name its member is taken at its word.
-pub(crate) fn check_commit(
-    group: &Group,
-    request: &OffsetCommitRequest,
-    in_transaction: bool,
-) -> Result<(), ErrorCode> {
+fn check_commit(group: &Group, request: &OffsetCommitRequest, in_transaction: bool) -> Result<(), ErrorCode> {
     if group.is(GroupState::Dead) {
         return Err(ErrorCode::CoordinatorNotAvailable);
     }
@@ -260,11 +283,6 @@ pub(crate) fn check_commit(
     Ok(())
 }
 
-/// Refuses commits that would take far more in the log than in the request.
-pub(crate) fn check_size(request: &OffsetCommitRequest) -> Result<(), ErrorCode> {
-    fits_log(&request.group_id, request.topics.iter().map(|topic| (&topic.topic, topic.partitions.len())))
-}
-
 /// Whether there may be a record for each of so many partitions of these topics. Each repeats the names of its group
 /// and its topic, and a request may name a partition again and again.
 fn fits_log<'a>(group: &str, topics: impl Iterator<Item = (&'a Arc<str>, usize)>) -> Result<(), ErrorCode> {
@@ -274,12 +292,7 @@ fn fits_log<'a>(group: &str, topics: impl Iterator<Item = (&'a Arc<str>, usize)>
     if bytes <= WRITTEN_BYTES_MAX { Ok(()) } else { Err(ErrorCode::InvalidCommitOffsetSize) }
 }
 
-/// False if an offset was committed for an earlier topic of the same name.
-fn same_topic(committed: TopicId, wanted: TopicId) -> bool {
-    committed == wanted || committed.is_zero() || wanted.is_zero()
-}
-
-pub(crate) fn metadata_fits(partition: &OffsetCommitPartition, max: usize) -> bool {
+fn metadata_fits(partition: &OffsetCommitPartition, max: usize) -> bool {
     // A text never has more UTF-16 units than bytes.
     partition.metadata.as_deref().is_none_or(|text| text.len() <= max || text.encode_utf16().count() <= max)
 }

@@ -119,7 +119,7 @@ pub(crate) fn remove_member(group: &mut Group, ctx: &mut Context, member: &str, 
 pub(crate) fn drop_assignments(group: &mut Group, ctx: &mut Context, error: ErrorCode) {
     let id = group.id.clone();
     for member in group.members_mut() {
-        member.assignment = Bytes::new();
+        member.assign(Bytes::new());
         if let Some(sync) = member.sync.take() {
             ctx.refuse_sync(sync, error);
             ctx.keep_session(&id, member);

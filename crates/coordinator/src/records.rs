@@ -45,6 +45,13 @@ pub struct OffsetCommitRecord {
     pub expire_timestamp_ms: Option<Timestamp>,
 }
 
+impl OffsetCommitRecord {
+    /// False if the offset was committed for another topic of the same name. An unknown id matches any.
+    pub fn is_for(&self, topic_id: TopicId) -> bool {
+        self.topic_id == topic_id || self.topic_id.is_zero() || topic_id.is_zero()
+    }
+}
+
 /// A group (`GroupMetadataValue`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupMetadataRecord {

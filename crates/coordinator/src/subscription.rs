@@ -3,7 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Adds the topics of a consumer's subscription to `topics`. False if the bytes are not a subscription.
+/// The most topic names that are read. Each takes many times more memory than it does in the request.
+const TOPICS_MAX: usize = 100_000;
+
+/// Adds the topics of a consumer's subscription to `topics`. False if the bytes are not a subscription, or if
+/// that makes more than [`TOPICS_MAX`] topics.
 ///
 /// The layout (`ConsumerProtocolSubscription`) is a version, then a list of topic names. Later versions only
 /// add fields at the end, so the first ones can be read in all versions.
@@ -23,6 +27,9 @@ fn read(metadata: &[u8], topics: &mut BTreeSet<Arc<str>>) -> Option<()> {
         let length = usize::try_from(i16::from_be_bytes(*length)).ok()?;
         let (name, tail) = tail.split_at_checked(length)?;
         topics.insert(std::str::from_utf8(name).ok()?.into());
+        if topics.len() > TOPICS_MAX {
+            return None;
+        }
         rest = tail;
     }
     Some(())
@@ -42,6 +49,15 @@ mod tests {
         assert_eq!(topics(b"\0\0\0\0\0\x02\0\x01b\0\x01a"), Some(vec!["a".into(), "b".into()]));
         assert_eq!(topics(b"\0\x03\0\0\0\x01\0\x01aand what later versions add"), Some(vec!["a".into()]));
         assert_eq!(topics(b"\0\0\0\0\0\0"), Some(vec![]));
+    }
+
+    #[test]
+    fn the_number_of_topics_is_bounded() {
+        for (count, is_read) in [(100_000u32, true), (100_001, false)] {
+            let mut metadata = [&[0, 0][..], &count.to_be_bytes()].concat();
+            (0..count).for_each(|number| metadata.extend(format!("\0\x06{number:06}").bytes()));
+            assert_eq!(subscribed_topics(&metadata, &mut BTreeSet::new()), is_read);
+        }
     }
 
     #[test]

@@ -10,7 +10,9 @@ use crate::context::{Context, Write};
 use crate::coordinator::GroupCoordinator;
 use crate::event::RequestId;
 use crate::group::{Group, GroupState};
+use crate::limits::Resource;
 use crate::member::owned;
+use crate::rebalance;
 use crate::request::SyncGroupRequest;
 use crate::response::SyncGroupResponse;
 
@@ -95,6 +97,12 @@ fn write_assignment(group: &mut Group, ctx: &mut Context, request: &SyncGroupReq
         .filter(|(member, _)| group.has_member(member))
         .map(|(member, assignment)| (member.clone(), owned(assignment)))
         .collect();
+    let held: usize = group.members().map(|member| member.assignment.len()).sum();
+    let growth = assignment.values().map(Bytes::len).sum::<usize>().saturating_sub(held);
+    if let Err(error) = ctx.admit(&group.id, &[(Resource::GroupBytes, growth)]) {
+        rebalance::drop_assignments(group, ctx, error);
+        return rebalance::begin(group, ctx);
+    }
     let record = group.record(|member| assignment.get(&member.id).cloned().unwrap_or_default());
     let write = Write::Assignment { group: group.id.clone(), generation: group.generation, assignment };
     group.in_log = true;
@@ -110,7 +118,7 @@ pub(crate) fn on_assignment_written(
     group.assignment_write = None;
     let id = group.id.clone();
     for member in group.members_mut() {
-        member.assignment = assignment.remove(&member.id).unwrap_or_default();
+        member.assign(assignment.remove(&member.id).unwrap_or_default());
     }
     group.enter(GroupState::Stable, ctx.now.wall_ms);
     for member_id in group.member_ids() {

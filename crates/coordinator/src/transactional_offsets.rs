@@ -7,12 +7,11 @@ use chronik_base::ErrorCode;
 use crate::context::{OffsetKey, Write};
 use crate::coordinator::GroupCoordinator;
 use crate::event::{RequestId, WriteToken};
-use crate::group::Group;
-use crate::group_offsets::Order;
-use crate::offsets::{check_commit, check_size, metadata_fits};
-use crate::records::{OffsetCommitRecord, Record};
+use crate::group_offsets::{OffsetEntry, Order};
+use crate::offsets::begin_commit;
+use crate::records::Record;
 use crate::request::{InTransaction, TxnOffsetCommitRequest};
-use crate::response::{OffsetCommitResponse, OffsetFetchTopic, Response, TopicErrors};
+use crate::response::{OffsetCommitResponse, Response};
 use crate::transactions::ProducerIdAndEpoch;
 
 /// The end of a producer's transaction, and with it of all that it wrote before `next_epoch`.
@@ -32,8 +31,8 @@ impl EndOfTransaction {
 /// Offsets of transactions that are open.
 #[derive(Debug, Default)]
 pub(crate) struct TransactionalOffsets {
-    /// By producer: where the record is, and what it says. The last one of a key counts.
-    open: BTreeMap<ProducerIdAndEpoch, BTreeMap<OffsetKey, (Order, OffsetCommitRecord)>>,
+    /// The offsets that each producer has in the log. Their values are in the groups.
+    open: BTreeMap<ProducerIdAndEpoch, BTreeSet<OffsetKey>>,
     /// Ends that came before the writes of their transaction were reported, each with the last of these.
     ended: Vec<(WriteToken, EndOfTransaction)>,
     /// Ends that came while the log was read.
@@ -49,112 +48,56 @@ impl TransactionalOffsets {
         Order::loaded(self.loaded)
     }
 
-    /// Offsets are in the log.
-    pub(crate) fn add(
-        &mut self,
-        producer: ProducerIdAndEpoch,
-        order: Order,
-        offsets: Vec<(OffsetKey, OffsetCommitRecord)>,
-    ) {
-        let open = self.open.entry(producer).or_default();
-        open.extend(offsets.into_iter().map(|(key, value)| (key, (order, value))));
+    /// A producer's offset is in the log.
+    pub(crate) fn add(&mut self, producer: ProducerIdAndEpoch, key: OffsetKey) {
+        self.open.entry(producer).or_default().insert(key);
     }
 
-    /// What transactions may still commit.
-    pub(crate) fn keys(&self) -> impl Iterator<Item = &OffsetKey> {
-        self.open.values().flat_map(|offsets| offsets.keys())
-    }
-
-    /// Whether a transaction may still commit this offset.
-    pub(crate) fn has(&self, key: &OffsetKey) -> bool {
-        self.open.values().any(|offsets| offsets.contains_key(key))
-    }
-
-    /// The log has a removal of this offset: what transactions wrote before it will never count.
-    pub(crate) fn remove(&mut self, key: &OffsetKey) {
-        for offsets in self.open.values_mut() {
-            offsets.remove(key);
-        }
-    }
-
-    /// The same for all offsets of a group.
-    pub(crate) fn remove_group(&mut self, group: &str) {
-        for offsets in self.open.values_mut() {
-            offsets.retain(|key, _| *key.group != *group);
-        }
-    }
-
-    /// Notes the partitions whose offset a transaction may still change.
-    pub(crate) fn note_unstable(&self, group: &str, topics: &mut [OffsetFetchTopic]) {
-        let keys = self.keys().filter(|key| *key.group == *group);
-        let open: BTreeSet<(&str, i32)> = keys.map(|key| (&*key.topic, key.partition)).collect();
-        if open.is_empty() {
-            return;
-        }
-        for topic in topics {
-            let partitions = topic.partitions.iter().map(|(partition, _)| *partition);
-            let is_open = |partition: &i32| open.contains(&(&*topic.topic, *partition));
-            topic.unstable = partitions.filter(is_open).collect();
+    /// The log has a tombstone for this entry: what transactions wrote before it will never count.
+    pub(crate) fn cancel(&mut self, key: &OffsetKey, entry: &OffsetEntry) {
+        for (producer, _) in entry.transactions() {
+            if self.open.get_mut(&producer).is_some_and(|keys| keys.remove(key) && keys.is_empty()) {
+                self.open.remove(&producer);
+            }
         }
     }
 }
 
 impl GroupCoordinator {
+    /// As in Kafka, the commit creates the group, whatever becomes of the transaction.
     pub(crate) fn commit_in_transaction(&mut self, id: RequestId, request: &TxnOffsetCommitRequest) {
         let commit = &request.commit;
-        let refuse = |error| Response::OffsetCommit(OffsetCommitResponse::refusal(error, commit));
-        let checked = match self.groups.get_mut(&commit.group_id) {
-            // Unlike with OffsetCommit, there are no old clients that need it.
-            _ if commit.group_id.is_empty() => Err(ErrorCode::InvalidGroupId),
-            Some(group) => check_commit(group, commit, true),
-            None if commit.generation >= 0 => Err(ErrorCode::GroupIdNotFound),
-            None => Ok(()),
+        // Unlike with OffsetCommit, there are no old clients that need a group without a name.
+        let found = if commit.group_id.is_empty() {
+            Err(ErrorCode::InvalidGroupId)
+        } else {
+            self.group_to_commit(commit, true, ErrorCode::GroupIdNotFound)
         };
-        if let Err(error) = checked.and_then(|()| check_size(commit)) {
-            return self.ctx.reply(id, refuse(error));
-        }
-        let mut offsets = Vec::new();
-        let mut topics = Vec::with_capacity(commit.topics.len());
-        for topic in &commit.topics {
-            let mut partitions = Vec::with_capacity(topic.partitions.len());
-            for partition in &topic.partitions {
-                let error = if metadata_fits(partition, self.ctx.config.offset_metadata_max) {
-                    let key = OffsetKey {
-                        group: commit.group_id.clone(),
-                        topic: topic.topic.clone(),
-                        partition: partition.partition,
-                    };
-                    let value = OffsetCommitRecord {
-                        offset: partition.offset,
-                        leader_epoch: partition.leader_epoch,
-                        topic_id: topic.topic_id,
-                        metadata: partition.metadata.clone().unwrap_or_default(),
-                        commit_timestamp_ms: self.ctx.now.wall_ms,
-                        expire_timestamp_ms: None,
-                    };
-                    offsets.push((key, value));
-                    ErrorCode::None
-                } else {
-                    ErrorCode::OffsetMetadataTooLarge
-                };
-                partitions.push((partition.partition, error));
+        let (ctx, group) = match found {
+            Ok(found) => found,
+            Err(error) => {
+                let response = OffsetCommitResponse::refusal(error, commit);
+                return self.ctx.reply(id, Response::OffsetCommit(response));
             }
-            topics.push(TopicErrors { topic: topic.topic.clone(), partitions });
-        }
-        let response = Response::OffsetCommit(OffsetCommitResponse { topics });
-        if offsets.is_empty() {
-            return self.ctx.reply(id, response);
-        }
-        if let Some(group) = self.groups.get_mut(&commit.group_id) {
-            // Fetches that come later wait for it.
-            group.offset_write = Some(self.ctx.next_token());
-            group.transactional_write = group.offset_write;
-        }
-        let records = offsets.iter().map(|(key, value)| key.record(Some(value.clone()))).collect();
+        };
         let InTransaction { producer_id, producer_epoch, .. } = request.transaction;
         let producer = ProducerIdAndEpoch { id: producer_id, epoch: producer_epoch };
+        let (offsets, response) = begin_commit(ctx, group, commit, Some(producer), None);
+        if offsets.is_empty() {
+            return ctx.reply(id, response);
+        }
+        let records = offsets.iter().map(|(key, value)| key.record(Some(value.clone()))).collect();
         let write = Write::InTransaction { producer, offsets, reply: Some((id, response)) };
-        self.ctx.persist_in(request.transaction, records, write);
+        ctx.persist_in(request.transaction, records, write);
+    }
+
+    /// A tombstone for this offset is about to be applied.
+    pub(crate) fn cancel_transactional(&mut self, key: &OffsetKey) {
+        if let Some(entry) =
+            self.groups.get(&key.group).and_then(|group| group.offsets.get(&key.topic, key.partition))
+        {
+            self.ctx.transactional.cancel(key, entry);
+        }
     }
 
     /// A transaction has ended. Its offsets count from now on, or never.
@@ -182,18 +125,15 @@ impl GroupCoordinator {
     }
 
     fn end_transaction(&mut self, end: EndOfTransaction) {
-        let is_over = |producer: &ProducerIdAndEpoch, _: &mut _| end.ends(*producer);
-        let over: Vec<_> = self.ctx.transactional.open.extract_if(.., is_over).collect();
-        if !end.is_committed {
-            return;
-        }
-        for (key, (order, value)) in over.into_iter().flat_map(|(_, offsets)| offsets) {
-            let created = Some(self.ctx.now.wall_ms);
-            let group =
-                self.groups.entry(key.group.clone()).or_insert_with_key(|id| Group::new(id.clone(), created));
-            group.in_log = true;
-            if group.offsets.settle(&key, order, value) {
-                self.ctx.topic_came(&key.topic, &key.group);
+        let with_epoch = |epoch| ProducerIdAndEpoch { id: end.producer_id, epoch };
+        let epochs = with_epoch(i16::MIN)..with_epoch(end.next_epoch);
+        let over: Vec<_> = self.ctx.transactional.open.extract_if(epochs, |_, _| true).collect();
+        for (producer, keys) in over {
+            for key in keys {
+                let Some(group) = self.groups.get_mut(&key.group) else { continue };
+                group.in_log = true;
+                self.ctx
+                    .update_offset(group, &key, |entry| entry.end_transaction(producer, end.is_committed));
             }
         }
     }
@@ -201,9 +141,13 @@ impl GroupCoordinator {
     /// Takes a record of the log that belongs to a transaction, while loading.
     pub fn load_record_in_transaction(&mut self, producer: ProducerIdAndEpoch, record: Record) {
         let Record::OffsetCommit { group, topic, partition, value: Some(value) } = record else { return };
+        if !self.is_loading() {
+            return;
+        }
         let order = self.ctx.transactional.next_loaded();
         let key = OffsetKey { group, topic, partition };
-        self.ctx.transactional.add(producer, order, vec![(key, value)]);
+        self.load_offset(&key, true, |entry| entry.apply_in_transaction(producer, order, value));
+        self.ctx.transactional.add(producer, key);
     }
 
     /// Takes a marker of the log, while loading.

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use chronik_base::ErrorCode;
 
-use crate::context::{PendingWrite, Write, client_error};
+use crate::context::{OffsetKey, PendingWrite, Write, client_error};
 use crate::coordinator::GroupCoordinator;
 use crate::event::{RequestId, WriteToken};
 use crate::group::GroupState;
-use crate::group_offsets::Order;
+use crate::group_offsets::{OffsetEntry, Order};
 use crate::rebalance;
 use crate::response::Response;
 use crate::sync;
@@ -77,48 +77,64 @@ impl GroupCoordinator {
                     Err(error) => ctx.refuse_join(request, error, Arc::default()),
                 }
             }
-            Write::Offsets { keys, reply } => {
-                for key in keys {
-                    if let Some(group) = self.groups.get_mut(&key.group) {
-                        group.in_log |= result.is_ok();
-                        if group.offsets.end(&key.topic, key.partition, token, result.is_ok()) {
-                            self.ctx.topic_went(&key.topic, &key.group);
-                        }
-                        if result.is_ok() && group.offsets.get(&key.topic, key.partition).is_none() {
-                            self.ctx.transactional.remove(&key);
-                        }
+            Write::Offsets { offsets, reply } => {
+                for (key, value) in offsets {
+                    if result.is_ok() && value.is_none() {
+                        self.cancel_transactional(&key);
                     }
-                    self.forget_if_unused(&key.group);
+                    self.end_offset_write(&key, token, result.is_ok(), |entry| {
+                        entry.apply(Order::written(token), value);
+                    });
                 }
                 self.answer(reply, result);
             }
             Write::InTransaction { producer, offsets, reply } => {
-                if result.is_ok() {
-                    self.ctx.transactional.add(producer, Order::written(token), offsets);
+                for (key, value) in offsets {
+                    self.end_offset_write(&key, token, result.is_ok(), |entry| {
+                        entry.apply_in_transaction(producer, Order::written(token), value);
+                    });
+                    if result.is_ok() {
+                        self.ctx.transactional.add(producer, key);
+                    }
                 }
                 self.answer(reply, result);
             }
             Write::DeleteGroups { groups, reply } => {
                 for id in groups {
-                    let Some(group) = self.groups.get_mut(&id) else { continue };
-                    let gone = match result {
-                        Ok(()) => group.offsets.topics().keys().cloned().collect(),
-                        Err(_) => group.offsets.abort_removal(token),
-                    };
-                    for topic in gone {
-                        ctx.topic_went(&topic, &id);
-                    }
-                    match result {
-                        Ok(()) => {
-                            self.groups.remove(&id);
-                            ctx.transactional.remove_group(&id);
+                    if result.is_err() {
+                        if let Some(group) = self.groups.get_mut(&id) {
+                            group.state = GroupState::Empty;
                         }
-                        Err(_) => group.state = GroupState::Empty,
+                        self.forget_if_unused(&id);
+                    } else if let Some(group) = self.groups.remove(&id) {
+                        for (key, entry) in group.offsets.entries() {
+                            self.ctx.topic_went(&key.topic, &id);
+                            self.ctx.transactional.cancel(&OffsetKey::new(&id, key), entry);
+                        }
                     }
                 }
                 self.answer(reply, result);
             }
         }
+    }
+
+    /// The write of an offset record has ended. If the record is in the log, `apply` makes it take effect.
+    fn end_offset_write(
+        &mut self,
+        key: &OffsetKey,
+        token: WriteToken,
+        is_written: bool,
+        apply: impl FnOnce(&mut OffsetEntry),
+    ) {
+        let Some(group) = self.groups.get_mut(&key.group) else { return };
+        group.in_log |= is_written;
+        self.ctx.update_offset(group, key, |entry| {
+            entry.end_write(token);
+            if is_written {
+                apply(entry);
+            }
+        });
+        self.forget_if_unused(&key.group);
     }
 
     fn answer(&mut self, reply: Option<(RequestId, Response)>, result: Result<(), ErrorCode>) {

@@ -114,6 +114,7 @@ impl World {
         for action in actions {
             match action {
                 Action::Reply { request, response } => self.reply_from_group(id, request.0, response),
+                Action::LimitExceeded(_) => {}
                 Action::MemberLeft(gone) => {
                     self.trace.line(self.now, || {
                         format!("n{id}: {} is out of {}: {}", gone.member, gone.group, gone.why)

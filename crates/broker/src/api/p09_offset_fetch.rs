@@ -221,7 +221,8 @@ fn answer(
     OffsetFetchResponseGroup { group_id: group.group_id, topics, error_code: error.code() }
 }
 
-/// A topic of all that a group has; by id there is no place for one that was deleted.
+/// A topic of all that a group has; by id there is no place for one that was deleted. Offsets that were
+/// committed for an earlier topic of the same name are omitted.
 fn one_of_all(
     replicas: &Replicas,
     topic: coordinator::OffsetFetchTopic,
@@ -233,13 +234,14 @@ fn one_of_all(
         None => TopicId::ZERO,
     };
     let unstable: BTreeSet<i32> = topic.unstable.into_iter().collect();
-    let partitions = topic.partitions.into_iter();
-    Some(OffsetFetchResponseTopics {
+    let partitions: Vec<_> = (topic.partitions.into_iter())
+        .filter(|(_, offset)| offset.as_ref().is_some_and(|offset| offset.is_for(topic_id)))
+        .map(|(index, offset)| stable(&unstable, index, offset, ErrorCode::None))
+        .collect();
+    (!partitions.is_empty()).then(|| OffsetFetchResponseTopics {
         name: text(&topic.topic),
         topic_id,
-        partitions: partitions
-            .map(|(index, offset)| stable(&unstable, index, offset, ErrorCode::None))
-            .collect(),
+        partitions,
     })
 }
 

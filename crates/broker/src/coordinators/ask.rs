@@ -35,6 +35,7 @@ impl<K: Kind> Coordinators<K> {
     /// Asks the coordinators of these names. If all of them are on this node, they take requests in the order
     /// of calls, so the order of requests on a connection is kept.
     pub(crate) fn ask(self: &Arc<Self>, requests: Vec<(Arc<str>, K::Request)>) -> Answers<K> {
+        self.kind.apply_settings(&self.settings.now().config);
         let shards: Option<Vec<_>> = requests.iter().map(|(name, _)| self.shard_of(name).ok()).collect();
         if let Some(shards) = shards {
             let requests = requests.into_iter().map(|(_, request)| request);

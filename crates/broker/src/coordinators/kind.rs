@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_base::ErrorCode;
+use chronik_config::NodeConfig;
 use chronik_coordinator::transactions::ProducerIdAndEpoch;
 use chronik_coordinator::{InTransaction, Now, RequestId, WriteToken};
 use chronik_protocol::DecodeError;
@@ -60,6 +61,8 @@ pub(crate) trait Kind: Send + Sync + Sized + 'static {
     fn topic(settings: &NodeSettings, nodes: usize) -> InternalTopic;
     /// A coordinator that waits to be loaded.
     fn machine(&self) -> Self::Machine;
+    /// Takes over the settings that can change while the node runs. Called before requests are handled.
+    fn apply_settings(&self, config: &NodeConfig);
 
     fn requested(id: RequestId, request: Self::Request) -> Self::Event;
     fn persisted(token: WriteToken, result: Result<(), ErrorCode>) -> Self::Event;

@@ -56,6 +56,8 @@ impl Groups {
             });
         }
         self.kind.departures.write_metrics(page);
+        self.kind.limits.configure(&self.settings.now().config);
+        self.kind.limits.write_metrics(page);
         page.lines(&families::GROUPS, states.map(|(state, count)| ([state.to_string()], count as f64)));
         let ends = self.ends(committed.iter().map(|(_, place, _)| place));
         let lags = committed.into_iter().filter_map(|(group, place, offset)| {

@@ -4,6 +4,7 @@ mod codec;
 mod departures;
 mod lag;
 mod lag_history;
+mod limits;
 
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use bytes::Bytes;
 use chronik_base::{ErrorCode, TopicPartition};
 use chronik_config::NodeConfig;
 use chronik_coordinator::{
-    Action, CoordinatorConfig, Departure, Event, GroupCoordinator, Now, Record, Request, RequestId, Response,
+    Action, CoordinatorConfig, Event, GroupCoordinator, Limits, Now, Record, Request, RequestId, Response,
     WriteToken,
 };
 use chronik_peer::Peers;
@@ -22,6 +23,7 @@ use crate::settings::NodeSettings;
 use crate::topic_names::OFFSETS_TOPIC;
 use departures::Departures;
 use lag_history::LagHistory;
+use limits::CoordinatorLimits;
 
 /// The coordinators of consumer groups on this node.
 pub(crate) type Groups = Coordinators<ConsumerGroups>;
@@ -32,12 +34,17 @@ pub(crate) struct ConsumerGroups {
     peers: Peers,
     departures: Departures,
     lags: LagHistory,
+    /// Shared with the transaction coordinators.
+    pub(crate) limits: CoordinatorLimits,
 }
 
 impl ConsumerGroups {
     pub(crate) fn new(config: &NodeConfig, peers: Peers) -> Self {
+        let limits = CoordinatorLimits::default();
+        limits.configure(config);
         Self {
-            config: coordinator_config(config),
+            config: coordinator_config(config, limits.shared.clone()),
+            limits,
             peers,
             departures: Departures::default(),
             lags: LagHistory::default(),
@@ -52,7 +59,7 @@ impl Kind for ConsumerGroups {
     type Request = Request;
     type Response = Response;
     type Record = Record;
-    type Other = Departure;
+    type Other = Action;
 
     const TOPIC: &'static str = OFFSETS_TOPIC;
     const KEEPS: &'static str = "offsets and groups";
@@ -70,6 +77,10 @@ impl Kind for ConsumerGroups {
 
     fn machine(&self) -> GroupCoordinator {
         GroupCoordinator::new(self.config.clone())
+    }
+
+    fn apply_settings(&self, config: &NodeConfig) {
+        self.limits.configure(config);
     }
 
     fn requested(id: RequestId, request: Request) -> Event {
@@ -97,7 +108,7 @@ impl Kind for ConsumerGroups {
             Action::PersistInTransaction { token, transaction, records } => {
                 Todo::Persist { token, records, is_awaited: true, transaction: Some(transaction) }
             }
-            Action::MemberLeft(gone) => Todo::Other(gone),
+            other => Todo::Other(other),
         }
     }
 
@@ -149,15 +160,24 @@ impl Kind for ConsumerGroups {
         codec::decode(key, value)
     }
 
-    fn carry_out(groups: &Arc<Groups>, _shard: &Arc<Shard<Self>>, gone: Departure) {
-        groups.kind.departures.tell(groups, &gone);
+    fn carry_out(groups: &Arc<Groups>, _shard: &Arc<Shard<Self>>, other: Action) {
+        match other {
+            Action::MemberLeft(gone) => groups.kind.departures.tell(groups, &gone),
+            Action::LimitExceeded(exceeded) => groups.kind.limits.report(&exceeded, groups.node.now_ms()),
+            // The shard carries these out: see `todo`.
+            Action::Reply { .. } | Action::Persist { .. } | Action::PersistInTransaction { .. } => {}
+        }
     }
 
-    /// Offsets of topics that are gone are removed.
+    /// Removes the offsets of topics that were deleted, whether or not they were created again.
     fn on_loaded(groups: &Arc<Groups>, shard: &Arc<Shard<Self>>) {
         let topics: Vec<Arc<str>> = shard.inspect(|coordinator| coordinator.topics().cloned().collect());
-        for topic in topics.into_iter().filter(|topic| groups.replicas.topics.by_name(topic).is_none()) {
-            shard.tell(groups, Event::TopicDeleted { topic });
+        for topic in topics {
+            let event = match groups.replicas.topics.by_name(&topic) {
+                Some(current) => Event::TopicIdentified { topic, topic_id: current.id },
+                None => Event::TopicDeleted { topic },
+            };
+            shard.tell(groups, event);
         }
     }
 
@@ -181,7 +201,7 @@ impl Groups {
     }
 }
 
-fn coordinator_config(config: &NodeConfig) -> CoordinatorConfig {
+fn coordinator_config(config: &NodeConfig, limits: Limits) -> CoordinatorConfig {
     CoordinatorConfig {
         min_session_timeout_ms: config.group_min_session_timeout_ms,
         max_session_timeout_ms: config.group_max_session_timeout_ms,
@@ -190,6 +210,7 @@ fn coordinator_config(config: &NodeConfig) -> CoordinatorConfig {
         offset_metadata_max: config.offset_metadata_max_bytes,
         offsets_retention_ms: i64::from(config.offsets_retention_minutes).saturating_mul(60_000),
         offsets_retention_check_interval_ms: config.offsets_retention_check_interval_ms,
+        limits,
         ..CoordinatorConfig::default()
     }
 }

@@ -61,6 +61,7 @@ impl TransactionalIds {
             max_timeout_ms: config.transaction_max_timeout_ms,
             expiration_ms: i64::from(config.transactional_id_expiration_ms),
             expiry_interval_ms: config.transaction_remove_expired_interval_ms,
+            limits: groups.kind.limits.shared.clone(),
             ..TransactionConfig::default()
         };
         Self {
@@ -139,6 +140,10 @@ impl Kind for TransactionalIds {
 
     fn machine(&self) -> TransactionCoordinator {
         TransactionCoordinator::new(self.config.clone())
+    }
+
+    fn apply_settings(&self, config: &NodeConfig) {
+        self.groups.kind.limits.configure(config);
     }
 
     fn requested(id: RequestId, request: TransactionRequest) -> TransactionEvent {
@@ -232,6 +237,9 @@ impl Kind for TransactionalIds {
                     transactional_id = ?transactional_id,
                     "a transaction is aborted: it is open for {age_ms} ms, and its timeout is {timeout_ms} ms"
                 );
+            }
+            TransactionAction::LimitExceeded(exceeded) => {
+                transactions.kind.groups.kind.limits.report(&exceeded, transactions.node.now_ms());
             }
             // These are no other actions: see `todo`.
             TransactionAction::Reply { .. } | TransactionAction::Persist { .. } => {}

@@ -11,8 +11,13 @@ use chronik_protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequ
 use chronik_protocol::messages::delete_groups::DeleteGroupsRequest;
 use chronik_protocol::messages::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
 use chronik_protocol::messages::describe_groups::{DescribeGroupsRequest, DescribedGroup};
+use chronik_protocol::messages::end_txn::EndTxnRequest;
 use chronik_protocol::messages::find_coordinator::FindCoordinatorRequest;
 use chronik_protocol::messages::heartbeat::HeartbeatRequest;
+use chronik_protocol::messages::incremental_alter_configs::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
+use chronik_protocol::messages::init_producer_id::InitProducerIdRequest;
 use chronik_protocol::messages::join_group::{JoinGroupRequest, JoinGroupRequestProtocol, JoinGroupResponse};
 use chronik_protocol::messages::leave_group::{LeaveGroupRequest, MemberIdentity};
 use chronik_protocol::messages::list_groups::ListGroupsRequest;
@@ -28,6 +33,9 @@ use chronik_protocol::messages::offset_fetch::{
 };
 use chronik_protocol::messages::sync_group::{
     SyncGroupRequest, SyncGroupRequestAssignment, SyncGroupResponse,
+};
+use chronik_protocol::messages::txn_offset_commit::{
+    TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
 
 /// What a consumer of topic `t` sends as its metadata.
@@ -559,5 +567,86 @@ async fn a_member_that_waits_is_answered_when_the_node_ends() {
     });
     let answer = broker.ask(9, &join_request("g", &told.member_id)).await;
     assert_eq!(answer.error_code, ErrorCode::NotCoordinator.code());
+    broker.stop().await;
+}
+
+fn init_request(transactional_id: &str) -> InitProducerIdRequest {
+    InitProducerIdRequest {
+        transactional_id: Some(s(transactional_id)),
+        transaction_timeout_ms: 600_000,
+        ..InitProducerIdRequest::default()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_offset_in_an_open_transaction_does_not_outlive_its_topic() {
+    let directory = tempfile::tempdir().unwrap();
+    let broker = start(directory.path()).await;
+    assert_eq!(fetch(&broker, "g").await, -1);
+    let producer = broker.ask(5, &init_request("tx")).await;
+    let (producer_id, producer_epoch) = (producer.producer_id, producer.producer_epoch);
+    let partitions = vec![TxnOffsetCommitRequestPartition { committed_offset: 5, ..Default::default() }];
+    let commit = TxnOffsetCommitRequest {
+        transactional_id: s("tx"),
+        group_id: s("g"),
+        producer_id,
+        producer_epoch,
+        topics: vec![TxnOffsetCommitRequestTopic { name: s("t"), partitions, ..Default::default() }],
+        ..TxnOffsetCommitRequest::default()
+    };
+    assert_eq!(broker.ask(5, &commit).await.topics[0].partitions[0].error_code, 0);
+    assert_eq!(&*describe(&broker, "g").await.group_state, "Empty");
+    let topic = DeleteTopicState { name: Some(s("t")), ..DeleteTopicState::default() };
+    let request = DeleteTopicsRequest { topics: vec![topic], timeout_ms: 20_000, ..Default::default() };
+    assert_eq!(broker.ask(6, &request).await.responses[0].error_code, 0);
+    create_topic(&broker, "t").await;
+    broker.stop().await;
+
+    let broker = TestBroker::start(directory.path(), &[]).await;
+    let topics = Some(vec![OffsetFetchRequestTopic { name: s("t"), partition_indexes: vec![0] }]);
+    let stable = OffsetFetchRequest { group_id: s("g"), topics, require_stable: true, ..Default::default() };
+    assert_eq!(broker.ask(7, &stable).await.topics[0].partitions[0].error_code, 0);
+    let end = EndTxnRequest { transactional_id: s("tx"), producer_id, producer_epoch, committed: true };
+    assert_eq!(broker.ask(5, &end).await.error_code, 0);
+    let all = broker.ask(7, &OffsetFetchRequest { topics: None, ..stable }).await;
+    assert_eq!((all.error_code, all.topics.len()), (0, 0));
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn coordinator_limits_follow_their_settings_and_have_metrics() {
+    let rejected = ErrorCode::PolicyViolation.code();
+    let directory = tempfile::tempdir().unwrap();
+    let broker = start(directory.path()).await;
+    for group in ["a", "b"] {
+        assert_eq!(commit_error(&broker.ask(8, &commit_request(group, 0, 5)).await), 0);
+    }
+    broker.stop().await;
+
+    let settings = [("max.groups.per.node", "1"), ("max.transactional.ids.per.node", "1")];
+    let broker = TestBroker::start(directory.path(), &settings).await;
+    for group in ["a", "b"] {
+        assert_eq!(fetch(&broker, group).await, 5);
+        assert_eq!(commit_error(&broker.ask(8, &commit_request(group, 0, 6)).await), 0);
+    }
+    assert_eq!(commit_error(&broker.ask(8, &commit_request("c", 0, 5)).await), rejected);
+    assert_eq!(broker.ask(5, &init_request("first")).await.error_code, 0);
+    assert_eq!(broker.ask(5, &init_request("second")).await.error_code, rejected);
+    let mut page = chronik_metrics::Page::new();
+    broker.broker.write_metrics(&mut page);
+    let page = page.finish();
+    for line in [
+        "chronik_coordinator_usage{resource=\"groups\"} 2\n",
+        "chronik_coordinator_limit{resource=\"groups\"} 1\n",
+        "chronik_coordinator_rejections_total{resource=\"groups\"} 1\n",
+        "chronik_coordinator_rejections_total{resource=\"transactional_ids\"} 1\n",
+    ] {
+        assert!(page.contains(line), "{line} is missing in {page}");
+    }
+    let raised = AlterableConfig { name: s("max.groups.per.node"), config_operation: 0, value: Some(s("3")) };
+    let resource = AlterConfigsResource { resource_type: 4, resource_name: s(""), configs: vec![raised] };
+    let alter = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
+    assert_eq!(broker.ask(1, &alter).await.responses[0].error_code, 0);
+    assert_eq!(commit_error(&broker.ask(8, &commit_request("c", 0, 5)).await), 0);
     broker.stop().await;
 }

@@ -7,9 +7,10 @@ use chronik_base::ErrorCode;
 use super::coordinator::{Step, TransactionCoordinator};
 use super::event::{InitRequest, ProducerIdAndEpoch, TransactionResponse};
 use super::record::{TransactionState, TransactionValue};
-use super::transaction::Transaction;
+use super::transaction::{Transaction, weight};
 use super::{LAST_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID};
 use crate::event::RequestId;
+use crate::limits::Resource;
 
 impl TransactionCoordinator {
     pub(super) fn init(&mut self, request_id: RequestId, request: &InitRequest) -> Step {
@@ -22,9 +23,12 @@ impl TransactionCoordinator {
             return refuse(ErrorCode::InvalidTransactionTimeout);
         }
         if !self.transactions.contains_key(id) {
+            if let Err(error) = self.admit(id, Resource::TransactionalIds, weight(id)) {
+                return refuse(error);
+            }
             let Some(producer_id) = self.spare_id.take() else { return Step::NeedsProducerId };
             let value = TransactionValue::new(producer_id, request.timeout_ms, self.now.wall_ms);
-            self.transactions.insert(id.clone(), Transaction::new(value));
+            self.transactions.insert(id.clone(), Transaction::new(id, value, &self.config.limits));
         }
         let Some(transaction) = self.transactions.get(id) else { return Step::Wait };
         if transaction.is_busy() {

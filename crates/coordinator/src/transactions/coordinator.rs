@@ -10,9 +10,10 @@ use super::record::{TransactionRecord, TransactionState, TransactionValue};
 use super::transaction::{Transaction, Waiting};
 use crate::context::client_error;
 use crate::event::{Now, RequestId, WriteToken};
+use crate::limits::{LimitExceeded, Limits, Resource};
 
-/// Settings of a [`TransactionCoordinator`]. `Default` gives Kafka's defaults.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Settings of a [`TransactionCoordinator`]. `Default` gives Kafka's defaults, and no limits.
+#[derive(Clone, Debug)]
 pub struct TransactionConfig {
     /// `transaction.max.timeout.ms`: the longest timeout that a producer may ask for.
     pub max_timeout_ms: i32,
@@ -25,6 +26,8 @@ pub struct TransactionConfig {
     /// `CONCURRENT_TRANSACTIONS`, and the client asks again. Short, because other answers on the same
     /// connection wait as well.
     pub max_wait_ms: u64,
+    /// The limits that all coordinators of the node share.
+    pub limits: Limits,
 }
 
 impl Default for TransactionConfig {
@@ -34,6 +37,7 @@ impl Default for TransactionConfig {
             expiration_ms: 7 * 24 * 60 * 60 * 1_000,
             expiry_interval_ms: 3_600_000,
             max_wait_ms: 500,
+            limits: Limits::default(),
         }
     }
 }
@@ -160,7 +164,8 @@ impl TransactionCoordinator {
         }
         match record.value {
             Some(value) => {
-                self.transactions.insert(record.transactional_id, Transaction::new(value));
+                let transaction = Transaction::new(&record.transactional_id, value, &self.config.limits);
+                self.transactions.insert(record.transactional_id, transaction);
             }
             None => {
                 self.transactions.remove(&record.transactional_id);
@@ -302,6 +307,19 @@ impl TransactionCoordinator {
         self.actions.push(TransactionAction::Reply { request, response });
     }
 
+    /// Checks that the node has room for what a request adds, and reports it if not.
+    pub(super) fn admit(
+        &mut self,
+        id: &Arc<str>,
+        resource: Resource,
+        amount: usize,
+    ) -> Result<(), ErrorCode> {
+        self.config.limits.check(id, &[(resource, amount)]).map_err(|exceeded| {
+            self.actions.push(TransactionAction::LimitExceeded(exceeded));
+            LimitExceeded::ERROR
+        })
+    }
+
     // Changes.
 
     /// Writes how an id is to stand, and answers when that is in the log.
@@ -338,7 +356,7 @@ impl TransactionCoordinator {
                 if let Some(transaction) = self.transactions.get_mut(&id) {
                     transaction.is_changing = false;
                     if result.is_ok() {
-                        transaction.value = value.clone();
+                        transaction.set_value(value.clone());
                         transaction.last_epoch = *last_epoch;
                     }
                 }
@@ -440,7 +458,7 @@ impl TransactionCoordinator {
         }
         self.endings.remove(&ending);
         transaction.ending = None;
-        transaction.value = transaction.value.completed(self.now.wall_ms);
+        transaction.set_value(transaction.value.completed(self.now.wall_ms));
         let record =
             TransactionRecord { transactional_id: id.clone(), value: Some(transaction.value.clone()) };
         self.persist(vec![record], false, Change::Completed);

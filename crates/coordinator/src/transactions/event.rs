@@ -7,6 +7,7 @@ use chronik_base::{ErrorCode, Timestamp, TopicPartition};
 
 use super::record::{TransactionRecord, TransactionState, TransactionValue};
 use crate::event::{RequestId, WriteToken};
+use crate::limits::LimitExceeded;
 
 /// A producer's id and epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -214,6 +215,8 @@ pub enum TransactionAction {
     },
     /// Report a producer id that nobody had before with [`TransactionEvent::ProducerId`].
     NeedProducerId,
+    /// A request was rejected at a limit. Needs no reaction.
+    LimitExceeded(LimitExceeded),
     /// A transaction took longer than its timeout, and is aborted. Needs no reaction.
     TimedOut {
         /// The transactional id.

@@ -1,16 +1,19 @@
 //! Partitions join a transaction, or are asked for.
 
+use std::collections::BTreeSet;
+
 use chronik_base::ErrorCode;
 
 use super::coordinator::{Change, Step, TransactionCoordinator};
 use super::event::{AddPartitionsRequest, TransactionAction, TransactionResponse};
 use super::record::{TransactionState, TransactionValue};
 use crate::event::RequestId;
+use crate::limits::Resource;
 
 impl TransactionCoordinator {
     pub(super) fn add_partitions(&mut self, request_id: RequestId, request: &AddPartitionsRequest) -> Step {
         let answer = |result| Step::Answer(TransactionResponse::AddPartitions(result));
-        let value = match self.value_of(request) {
+        let value = match self.admit_partitions(request).and_then(|()| self.value_of(request)) {
             Ok(value) => value,
             Err(error) => return answer(Err(error)),
         };
@@ -35,6 +38,18 @@ impl TransactionCoordinator {
         next.partitions.extend(request.partitions.iter().cloned());
         let last_epoch = self.transactions.get(id).map_or(super::NO_PRODUCER_EPOCH, |t| t.last_epoch);
         self.change(id, next, last_epoch, Some((request_id, TransactionResponse::AddPartitions(Ok(())))))
+    }
+
+    /// Checks that the node has room for the partitions that are new to the transaction.
+    fn admit_partitions(&mut self, request: &AddPartitionsRequest) -> Result<(), ErrorCode> {
+        let value = self.value_of(request)?;
+        if value.state.is_ending() {
+            // The request waits, and is checked again once the ending transaction has released its partitions.
+            return Ok(());
+        }
+        let new = request.partitions.iter().filter(|partition| !value.partitions.contains(partition));
+        let count = new.collect::<BTreeSet<_>>().len();
+        self.admit(&request.transactional_id, Resource::TransactionPartitions, count)
     }
 
     /// Adds partitions to those of a write of the same producer that was not handed out yet. False if there

@@ -8,6 +8,13 @@ use super::NO_PRODUCER_EPOCH;
 use super::event::{EndingId, TransactionRequest};
 use super::record::TransactionValue;
 use crate::event::RequestId;
+use crate::limits::{Charge, Limits, Resource};
+
+/// How often a transactional id counts against its limit: once for every 256 bytes, so that the limit bounds
+/// memory.
+pub(super) fn weight(id: &str) -> usize {
+    id.len().div_ceil(256)
+}
 
 /// A request that waits for the transaction before it to end, or for a write.
 #[derive(Debug)]
@@ -21,6 +28,7 @@ pub(super) struct Waiting {
 /// One transactional id.
 #[derive(Debug)]
 pub(super) struct Transaction {
+    /// Set with [`Transaction::set_value`].
     pub(super) value: TransactionValue,
     /// The epoch before the producer's last one, if it asked for a new one itself: a request that comes again
     /// has it. In memory only, as in Kafka.
@@ -32,11 +40,14 @@ pub(super) struct Transaction {
     pub(super) waiting: VecDeque<Waiting>,
     /// When the transaction has to have ended, on the monotonic clock.
     pub(super) deadline: Option<u64>,
+    charge: Charge,
 }
 
 impl Transaction {
-    pub(super) fn new(value: TransactionValue) -> Self {
+    pub(super) fn new(id: &str, value: TransactionValue, limits: &Limits) -> Self {
+        let resources = [Resource::TransactionalIds, Resource::TransactionPartitions];
         Self {
+            charge: limits.charge(resources, [weight(id), value.partitions.len()]),
             value,
             last_epoch: NO_PRODUCER_EPOCH,
             is_changing: false,
@@ -44,6 +55,12 @@ impl Transaction {
             waiting: VecDeque::new(),
             deadline: None,
         }
+    }
+
+    pub(super) fn set_value(&mut self, value: TransactionValue) {
+        let [weight, _] = self.charge.amounts();
+        self.charge.set([weight, value.partitions.len()]);
+        self.value = value;
     }
 
     /// Whether requests that change something have to wait.

@@ -103,7 +103,7 @@ impl Harness {
         let mut all = Vec::new();
         let mut todo = std::collections::VecDeque::from(actions);
         while let Some(action) = todo.pop_front() {
-            if let Action::Persist { token, .. } = &action {
+            if let Action::Persist { token, .. } | Action::PersistInTransaction { token, .. } = &action {
                 todo.extend(self.persisted(token.0));
             }
             all.push(action);

@@ -5,12 +5,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_base::ErrorCode;
+use chronik_coordinator::transactions::ProducerIdAndEpoch;
 use chronik_coordinator::*;
 use proptest::prelude::*;
 
 use crate::harness::{START_WALL_MS, SUBSCRIBED_TO_T};
 
 const CLIENTS: usize = 6;
+const PRODUCERS: usize = 2;
 const GROUPS: [&str; 2] = ["g0", "g1"];
 
 #[derive(Clone, Debug)]
@@ -34,6 +36,12 @@ enum Step {
         client: usize,
         as_member: bool,
         offset: i64,
+        /// The producer, if the commit is transactional.
+        producer: Option<usize>,
+    },
+    EndTransaction {
+        producer: usize,
+        is_committed: bool,
     },
     Fetch {
         group: usize,
@@ -71,8 +79,10 @@ fn step() -> impl Strategy<Value = Step> {
         6 => client().prop_map(|client| Step::Sync { client }),
         4 => client().prop_map(|client| Step::Heartbeat { client }),
         1 => (client(), any::<bool>()).prop_map(|(client, by_instance)| Step::Leave { client, by_instance }),
-        4 => (client(), any::<bool>(), 0..100i64)
-            .prop_map(|(client, as_member, offset)| Step::Commit { client, as_member, offset }),
+        8 => (client(), any::<bool>(), 0..100i64, prop::option::of(0..PRODUCERS))
+            .prop_map(|(client, as_member, offset, producer)| Step::Commit { client, as_member, offset, producer }),
+        2 => (0..PRODUCERS, any::<bool>())
+            .prop_map(|(producer, is_committed)| Step::EndTransaction { producer, is_committed }),
         3 => (0..GROUPS.len(), any::<bool>()).prop_map(|(group, all)| Step::Fetch { group, all }),
         1 => (0..GROUPS.len()).prop_map(|group| Step::DeleteOffsets { group }),
         1 => (0..GROUPS.len()).prop_map(|group| Step::DeleteGroup { group }),
@@ -94,11 +104,21 @@ struct Client {
     protocol: Option<Arc<str>>,
 }
 
-/// The log, as far as it is written: the last value of each key.
+/// What the log holds.
+enum Entry {
+    /// A record, and the producer whose transaction it belongs to.
+    Record(Record, Option<i64>),
+    /// The end of a producer's transaction, and whether it is committed.
+    Marker(i64, bool),
+}
+
+/// A write, the producer whose transaction it belongs to, and whether it has succeeded.
+type Write = (WriteToken, (Vec<Record>, Option<i64>), Option<bool>);
+
+/// The log, as far as it is written.
 #[derive(Default)]
 struct Log {
-    records: Vec<Record>,
-    offsets: BTreeMap<(Arc<str>, Arc<str>, i32), i64>,
+    entries: Vec<Entry>,
     groups: BTreeMap<Arc<str>, GroupMetadataRecord>,
 }
 
@@ -110,7 +130,9 @@ struct World {
     /// Requests without an answer, and which client sent them.
     waiting: BTreeMap<RequestId, (Option<usize>, Request)>,
     /// Writes in the order of the log, and how they ended.
-    writes: VecDeque<(WriteToken, Vec<Record>, Option<bool>)>,
+    writes: VecDeque<Write>,
+    limits: Limits,
+    epochs: [i16; PRODUCERS],
     log: Log,
     /// Of each group: the generation, and who was told to lead it.
     generations: BTreeMap<Arc<str>, (i32, Option<Arc<str>>)>,
@@ -118,7 +140,10 @@ struct World {
 
 impl World {
     fn new() -> Self {
+        let limits = Limits::default();
+        limits.set_max(Resource::Offsets, 9);
         let config = CoordinatorConfig {
+            limits: limits.clone(),
             max_group_size: 4,
             offsets_retention_ms: 1_000_000,
             offsets_retention_check_interval_ms: 300_000,
@@ -134,6 +159,8 @@ impl World {
             next_request: 0,
             waiting: BTreeMap::new(),
             writes: VecDeque::new(),
+            limits,
+            epochs: [0; PRODUCERS],
             log: Log::default(),
             generations: BTreeMap::new(),
         }
@@ -162,12 +189,16 @@ impl World {
 
     fn carry_out(&mut self, actions: Vec<Action>) {
         for action in actions {
+            let producer = match &action {
+                Action::PersistInTransaction { transaction, .. } => Some(transaction.producer_id),
+                _ => None,
+            };
             match action {
-                Action::MemberLeft(_) => {}
+                Action::MemberLeft(_) | Action::LimitExceeded(_) => {}
                 Action::Persist { token, records } | Action::PersistInTransaction { token, records, .. } => {
                     assert!(!records.is_empty());
                     assert!(self.writes.back().is_none_or(|(last, ..)| *last < token), "tokens rise");
-                    self.writes.push_back((token, records, None));
+                    self.writes.push_back((token, (records, producer), None));
                 }
                 Action::Reply { request, response } => {
                     let (client, sent) =
@@ -207,7 +238,7 @@ impl World {
                     assert_eq!(group.generation, request.generation);
                 }
             }
-            (Request::OffsetCommit(_), Response::OffsetCommit(response)) => {
+            (Request::OffsetCommit(_) | Request::TxnOffsetCommit(_), Response::OffsetCommit(response)) => {
                 assert_eq!(response.topics.len(), 1);
             }
             (Request::OffsetFetch(request), Response::OffsetFetch(response)) => {
@@ -215,7 +246,11 @@ impl World {
                     for (partition, shown) in &topic.partitions {
                         let key = (request.group_id.clone(), topic.topic.clone(), *partition);
                         let shown = shown.as_ref().map(|shown| shown.offset);
-                        assert_eq!(shown, self.log.offsets.get(&key).copied(), "what is shown is in the log");
+                        assert_eq!(
+                            shown,
+                            self.log.offsets().get(&key).copied(),
+                            "what is shown is in the log"
+                        );
                     }
                 }
             }
@@ -270,9 +305,9 @@ impl World {
         let token = self.writes[*position].0;
         while let Some((_, _, Some(ok))) = self.writes.front() {
             let ok = *ok;
-            let (_, records, _) = self.writes.pop_front().unwrap();
+            let (_, (records, producer), _) = self.writes.pop_front().unwrap();
             if ok {
-                self.log.append(records);
+                self.log.append(records, producer);
             }
         }
         let result = if ok { Ok(()) } else { Err(ErrorCode::NotEnoughReplicas) };
@@ -356,7 +391,21 @@ impl World {
                 let request = LeaveGroupRequest { group_id: Self::group_of(client), members };
                 self.send(Some(client), Request::LeaveGroup(request));
             }
-            Step::Commit { client, as_member, offset } => {
+            Step::EndTransaction { producer, is_committed } => {
+                // The marker follows the producer's writes in the log.
+                let producer_id = producer as i64;
+                while self.writes.iter().any(|(_, (_, writer), _)| *writer == Some(producer_id)) {
+                    self.end_write(0, true);
+                }
+                self.log.entries.push(Entry::Marker(producer_id, is_committed));
+                self.epochs[producer] += 1;
+                self.handle(Event::TransactionEnded {
+                    producer_id,
+                    next_epoch: self.epochs[producer],
+                    is_committed,
+                });
+            }
+            Step::Commit { client, as_member, offset, producer } => {
                 let knows = &self.clients[client];
                 let request = OffsetCommitRequest {
                     api_version: 8,
@@ -371,12 +420,20 @@ impl World {
                             partition: (offset % 3) as i32,
                             offset,
                             leader_epoch: -1,
-                            metadata: None,
+                            metadata: Some("m".repeat(offset as usize % 5).into()),
                         }],
                         ..OffsetCommitTopic::default()
                     }],
                 };
-                self.send(Some(client), Request::OffsetCommit(request));
+                let request = match producer {
+                    Some(producer) => {
+                        let (producer_id, producer_epoch) = (producer as i64, self.epochs[producer]);
+                        let transaction = InTransaction { producer_id, producer_epoch, guard: None };
+                        Request::TxnOffsetCommit(TxnOffsetCommitRequest { commit: request, transaction })
+                    }
+                    None => Request::OffsetCommit(request),
+                };
+                self.send(Some(client), request);
             }
             Step::Fetch { group, all } => {
                 let topic = |name: &str| TopicPartitions {
@@ -437,41 +494,66 @@ impl World {
         while !self.writes.is_empty() {
             self.end_write(0, true);
         }
-        assert_eq!(Self::committed(&self.coordinator), self.log.offsets);
+        for producer in 0..PRODUCERS {
+            self.run(0, Step::EndTransaction { producer, is_committed: producer == 0 });
+        }
+        assert_eq!(Self::committed(&self.coordinator), self.log.offsets());
+        assert_eq!(self.limits.used(Resource::Offsets), self.log.offsets().len());
         let topics: BTreeSet<Arc<str>> = self.coordinator.topics().cloned().collect();
         let expected: BTreeSet<Arc<str>> =
-            self.log.offsets.keys().map(|(_, topic, _)| topic.clone()).collect();
+            self.log.offsets().keys().map(|(_, topic, _)| topic.clone()).collect();
         assert_eq!(topics, expected);
 
         let mut loaded = GroupCoordinator::new(CoordinatorConfig::default());
-        self.log.records.iter().for_each(|record| loaded.load_record(record.clone()));
+        for entry in &self.log.entries {
+            match entry {
+                Entry::Record(record, None) => loaded.load_record(record.clone()),
+                Entry::Record(record, Some(id)) => {
+                    loaded
+                        .load_record_in_transaction(ProducerIdAndEpoch { id: *id, epoch: 0 }, record.clone());
+                }
+                Entry::Marker(id, is_committed) => loaded.load_end_of_transaction(*id, *is_committed),
+            }
+        }
         loaded.loaded(self.now);
-        assert_eq!(Self::committed(&loaded), self.log.offsets);
+        assert_eq!(Self::committed(&loaded), self.log.offsets());
 
         let actions = self.coordinator.resign();
         self.carry_out(actions);
         assert_eq!(self.waiting.keys().collect::<Vec<_>>(), Vec::<&RequestId>::new(), "all are answered");
+        assert_eq!(Resource::ALL.map(|resource| self.limits.used(resource)), [0; 6]);
     }
 }
 
 impl Log {
-    fn append(&mut self, records: Vec<Record>) {
-        for record in &records {
-            match record {
-                Record::OffsetCommit { group, topic, partition, value } => {
-                    let key = (group.clone(), topic.clone(), *partition);
-                    match value {
-                        Some(value) => drop(self.offsets.insert(key, value.offset)),
-                        None => drop(self.offsets.remove(&key)),
-                    }
-                }
-                Record::GroupMetadata { group, value } => match value {
+    fn append(&mut self, records: Vec<Record>, producer: Option<i64>) {
+        for record in records {
+            if let Record::GroupMetadata { group, value } = &record {
+                match value {
                     Some(value) => drop(self.groups.insert(group.clone(), value.clone())),
                     None => drop(self.groups.remove(group)),
-                },
+                }
+            }
+            self.entries.push(Entry::Record(record, producer));
+        }
+    }
+
+    /// The last value of each key, among the records that are not part of an open or aborted transaction.
+    fn offsets(&self) -> BTreeMap<(Arc<str>, Arc<str>, i32), i64> {
+        let (mut last, mut committed) = (BTreeMap::new(), BTreeMap::new());
+        for entry in self.entries.iter().rev() {
+            match entry {
+                Entry::Marker(producer, is_committed) => drop(committed.insert(*producer, *is_committed)),
+                Entry::Record(Record::OffsetCommit { group, topic, partition, value }, producer)
+                    if producer.is_none_or(|producer| committed.get(&producer) == Some(&true)) =>
+                {
+                    let offset = value.as_ref().map(|value| value.offset);
+                    last.entry((group.clone(), topic.clone(), *partition)).or_insert(offset);
+                }
+                Entry::Record(..) => {}
             }
         }
-        self.records.extend(records);
+        last.into_iter().filter_map(|(key, offset)| Some((key, offset?))).collect()
     }
 }
 

@@ -10,6 +10,7 @@ mod heartbeat;
 mod histories;
 mod join;
 mod leave;
+mod limits;
 mod loading;
 mod offsets;
 mod static_members;

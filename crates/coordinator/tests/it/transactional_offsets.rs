@@ -1,6 +1,6 @@
 //! Offsets that are committed with a transaction.
 
-use chronik_base::ErrorCode;
+use chronik_base::{ErrorCode, Uuid};
 use chronik_coordinator::transactions::ProducerIdAndEpoch;
 use chronik_coordinator::*;
 
@@ -169,20 +169,20 @@ fn what_was_removed_does_not_come_back_with_a_transaction() {
         Event::Request { id: RequestId(100), request: Request::OffsetDelete(delete_offsets) },
         Event::Request { id: RequestId(100), request: Request::DeleteGroups(delete_group) },
     ];
-    for removal in removals {
+    // The group's only offset is in the transaction, whose write may still be in flight.
+    for (removal, is_in_flight) in removals.iter().flat_map(|removal| [(removal, false), (removal, true)]) {
         let mut h = Harness::new();
-        // So there is a group, with an offset of another partition.
-        let mut other = commit("", -1, 3);
-        other.topics[0].partitions[0].partition = 1;
-        let actions = h.send(Request::OffsetCommit(other));
-        h.persist_all(actions);
         let (token, records) = written(&mut h, PRODUCER, 5);
+        if !is_in_flight {
+            h.persisted(token.0);
+        }
+        let actions = h.handle(removal.clone());
         h.persisted(token.0);
-        let actions = h.handle(removal);
         let tombstone =
             Record::OffsetCommit { group: GROUP.into(), topic: "t".into(), partition: 0, value: None };
         assert_eq!(writes(&actions)[0].1[0], tombstone);
         h.persist_all(actions);
+        assert_eq!(stable(&mut h), Some(-1));
         ended(&mut h, PRODUCER, true);
         assert_eq!(fetch(&mut h), -1);
 
@@ -193,6 +193,64 @@ fn what_was_removed_does_not_come_back_with_a_transaction() {
         next.coordinator.loaded(next.now);
         assert_eq!(fetch(&mut next), -1);
     }
+}
+
+#[test]
+fn a_transaction_creates_the_group() {
+    let mut h = Harness::new();
+    let (token, _) = written(&mut h, PRODUCER, 5);
+    h.write_failed(token.0, ErrorCode::NotEnoughReplicas);
+    assert_eq!(h.state(), None);
+
+    let (token, records) = written(&mut h, PRODUCER, 5);
+    assert_eq!(h.send(fetch_request()), [], "a fetch must see that the offset is unstable");
+    h.persisted(token.0);
+    let mut next = Harness::loading(CoordinatorConfig::default());
+    next.coordinator.load_record_in_transaction(first_epoch(PRODUCER), records[0].clone());
+    next.coordinator.loaded(next.now);
+    for mut h in [h, next] {
+        assert_eq!((h.state(), h.coordinator.topics().count()), (Some(GroupState::Empty), 1));
+        assert_eq!(h.pass(600_000), [], "it does not expire while the transaction is open");
+        ended(&mut h, PRODUCER, false);
+        assert_eq!((h.state(), h.coordinator.topics().count()), (Some(GroupState::Empty), 0));
+        let actions = h.pass(600_000);
+        h.persist_all(actions);
+        assert_eq!(h.state(), None);
+    }
+}
+
+/// The topic was deleted and created again while no coordinator was running.
+#[test]
+fn offsets_of_an_earlier_topic_are_removed_after_loading() {
+    let (old, new) = (Uuid([1; 16]), Uuid([2; 16]));
+    let record = |partition, topic_id| {
+        let value = OffsetCommitRecord {
+            offset: 5,
+            leader_epoch: -1,
+            topic_id,
+            metadata: "".into(),
+            commit_timestamp_ms: START_WALL_MS,
+            expire_timestamp_ms: None,
+        };
+        Record::OffsetCommit { group: GROUP.into(), topic: "t".into(), partition, value: Some(value) }
+    };
+    let mut h = Harness::loading(CoordinatorConfig::default());
+    for (partition, topic_id) in [(0, old), (1, new), (2, Uuid::ZERO), (4, old)] {
+        h.coordinator.load_record(record(partition, topic_id));
+    }
+    for (partition, topic_id) in [(3, old), (4, new)] {
+        h.coordinator.load_record_in_transaction(first_epoch(PRODUCER), record(partition, topic_id));
+    }
+    h.coordinator.loaded(h.now);
+    let actions = h.handle(Event::TopicIdentified { topic: "t".into(), topic_id: new });
+    h.persist_all(actions);
+    ended(&mut h, PRODUCER, true);
+    let left: Vec<_> = h
+        .coordinator
+        .committed_offsets()
+        .map(|(_, _, partition, value)| (partition, value.topic_id))
+        .collect();
+    assert_eq!(left, [(1, new), (2, Uuid::ZERO), (4, new)]);
 }
 
 #[test]

@@ -103,6 +103,7 @@ impl Harness {
                     self.next_producer_id += 1;
                     TransactionEvent::ProducerId(Ok(self.next_producer_id))
                 }
+                TransactionAction::LimitExceeded(_) => continue,
                 TransactionAction::TimedOut { transactional_id, .. } => {
                     self.timed_out.push(transactional_id);
                     continue;

@@ -169,7 +169,7 @@ impl World {
                     self.producer_ids += 1;
                     self.event(TransactionEvent::ProducerId(Ok(self.producer_ids)));
                 }
-                TransactionAction::TimedOut { .. } => {}
+                TransactionAction::TimedOut { .. } | TransactionAction::LimitExceeded(_) => {}
             }
         }
     }

@@ -2,6 +2,7 @@
 
 use chronik_base::ErrorCode;
 use chronik_coordinator::transactions::*;
+use chronik_coordinator::{Limits, Resource};
 
 use crate::harness::*;
 
@@ -113,4 +114,43 @@ fn ids_that_nobody_uses_are_forgotten() {
     assert_eq!(h.log.last().unwrap().value, None);
     h.fail_over();
     assert_eq!(h.coordinator.transaction(ID), None);
+}
+
+#[test]
+fn transactional_ids_are_limited_but_stored_ones_load() {
+    let limits = Limits::default();
+    limits.set_max(Resource::TransactionalIds, 2);
+    let config = TransactionConfig { limits: limits.clone(), expiration_ms: 1_000, ..Default::default() };
+    let mut h = Harness::with(config);
+    let init_id = |h: &mut Harness, id: &str| {
+        let request = InitRequest { transactional_id: id.into(), timeout_ms: TIMEOUT_MS, current: None };
+        h.ask(TransactionRequest::Init(request)).error()
+    };
+    h.init();
+    assert_eq!(init_id(&mut h, &"x".repeat(257)), Some(ErrorCode::PolicyViolation), "it counts twice");
+    assert_eq!(init_id(&mut h, &"x".repeat(256)), None);
+    assert_eq!(init_id(&mut h, "third"), Some(ErrorCode::PolicyViolation));
+    assert_eq!(h.coordinator.transaction("third"), None);
+    limits.set_max(Resource::TransactionalIds, 1);
+    h.fail_over();
+    assert_eq!(limits.used(Resource::TransactionalIds), 2);
+    assert_eq!(h.init().epoch, 1);
+    h.pass(3_600_000);
+    assert_eq!(init_id(&mut h, "third"), None, "the others have expired");
+}
+
+#[test]
+fn partitions_in_open_transactions_are_limited() {
+    let limits = Limits::default();
+    limits.set_max(Resource::TransactionPartitions, 2);
+    let mut h = Harness::with(TransactionConfig { limits: limits.clone(), ..Default::default() });
+    let producer = h.init();
+    assert_eq!(h.add(producer, &[0, 1, 2]), Err(ErrorCode::PolicyViolation));
+    assert_eq!(h.state(), TransactionState::Empty);
+    assert_eq!(h.add(producer, &[0, 1, 1]), Ok(()));
+    assert_eq!(h.add(producer, &[1]), Ok(()));
+    assert_eq!(h.add(producer, &[2]), Err(ErrorCode::PolicyViolation));
+    let next = h.end(producer, true).unwrap();
+    assert_eq!(limits.used(Resource::TransactionPartitions), 0);
+    assert_eq!(h.add(next, &[2, 3]), Ok(()));
 }

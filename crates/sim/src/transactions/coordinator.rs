@@ -250,6 +250,7 @@ impl World {
                 TransactionAction::NeedProducerId => {
                     self.ask(id, Asked::ProducerId, vec![Command::AllocateProducerIds { count: 1 }]);
                 }
+                TransactionAction::LimitExceeded(_) => {}
                 TransactionAction::TimedOut { transactional_id, .. } => {
                     self.trace.line(self.now, || format!("n{id} aborts {transactional_id}, which is late"));
                     self.checker.transactions.holders.on_late(&transactional_id);

@@ -1,0 +1,96 @@
+//! The limits that the group and transaction coordinators of a node share: settings, metrics and log line.
+
+use chronik_config::NodeConfig;
+use chronik_coordinator::{LimitExceeded, Limits, Resource};
+use chronik_metrics::Page;
+use prometheus_client::metrics::counter::Counter;
+
+use crate::ground::rate_limit::RateLimit;
+use crate::metric_families as families;
+
+/// How a resource appears to operators.
+struct Names {
+    label: &'static str,
+    setting: &'static str,
+    /// How to free some of it.
+    remedy: &'static str,
+}
+
+fn names(resource: Resource) -> Names {
+    let unused_groups = "delete unused groups, or lower offsets.retention.minutes";
+    let (label, setting, remedy) = match resource {
+        Resource::Groups => ("groups", "max.groups.per.node", unused_groups),
+        Resource::Offsets => ("offsets", "max.offsets.per.node", unused_groups),
+        Resource::Members => ("members", "max.group.members.per.node", "stop unused consumers"),
+        Resource::GroupBytes => (
+            "group_bytes",
+            "max.group.bytes.per.node",
+            "stop consumers with large metadata, or delete unused groups",
+        ),
+        Resource::TransactionalIds => {
+            ("transactional_ids", "max.transactional.ids.per.node", "lower transactional.id.expiration.ms")
+        }
+        Resource::TransactionPartitions => (
+            "transaction_partitions",
+            "max.transaction.partitions.per.node",
+            "abort long-running transactions",
+        ),
+    };
+    Names { label, setting, remedy }
+}
+
+/// The limits of this node, and the requests that they rejected.
+#[derive(Default)]
+pub(crate) struct CoordinatorLimits {
+    pub(crate) shared: Limits,
+    rejections: [(Counter, RateLimit); Resource::ALL.len()],
+}
+
+impl CoordinatorLimits {
+    /// Takes the limits from the settings.
+    pub(crate) fn configure(&self, config: &NodeConfig) {
+        for resource in Resource::ALL {
+            let max = match resource {
+                Resource::Groups => config.max_groups_per_node,
+                Resource::Offsets => config.max_offsets_per_node,
+                Resource::Members => config.max_group_members_per_node,
+                Resource::GroupBytes => config.max_group_bytes_per_node,
+                Resource::TransactionalIds => config.max_transactional_ids_per_node,
+                Resource::TransactionPartitions => config.max_transaction_partitions_per_node,
+            };
+            self.shared.set_max(resource, max);
+        }
+    }
+
+    /// Counts and logs a rejection. The responses have no field for a message, so only the log names the limit.
+    pub(crate) fn report(&self, exceeded: &LimitExceeded, now_ms: u64) {
+        let Some((count, line)) = self.rejections.get(exceeded.resource as usize) else { return };
+        count.inc();
+        if let Some(suppressed) = line.allow(now_ms) {
+            let Names { setting, remedy, .. } = names(exceeded.resource);
+            // The client chose the id: shortened and quoted, so that it can't forge a line of the log.
+            let id: String = exceeded.name.chars().take(256).collect();
+            tracing::warn!(
+                suppressed,
+                ?id,
+                setting,
+                limit = self.shared.max(exceeded.resource),
+                used = self.shared.used(exceeded.resource),
+                requested = exceeded.requested,
+                remedy,
+                "rejected a request at a coordinator limit; raise the setting or apply the remedy"
+            );
+        }
+    }
+
+    pub(super) fn write_metrics(&self, page: &mut Page) {
+        let lines = |value: fn(&Limits, Resource) -> usize| {
+            Resource::ALL.map(|resource| ([names(resource).label], value(&self.shared, resource) as f64))
+        };
+        page.lines(&families::COORDINATOR_USAGE, lines(Limits::used));
+        page.lines(&families::COORDINATOR_LIMIT, lines(Limits::max));
+        let counts = Resource::ALL.into_iter().zip(&self.rejections);
+        let counts = counts.map(|(resource, (count, _))| ([names(resource).label], count.get() as f64));
+        page.lines(&families::COORDINATOR_REJECTIONS, counts);
+    }
+}
