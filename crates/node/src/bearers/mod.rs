@@ -1,0 +1,336 @@
+//! OAUTHBEARER: what the settings say of tokens, and the keys of the identity provider.
+
+mod download;
+
+use std::fs::File;
+use std::io::Read;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_auth::{BearerRules, Bearers, ClientTls, Source, TlsSettings, TrustStore};
+use chronik_base::{Clock, text};
+use chronik_client::HttpUrl;
+use chronik_config::{NodeConfig, Settings};
+use tokio::task::JoinHandle;
+use tokio_rustls::rustls::ClientConfig;
+
+use crate::clock::SystemClock;
+use crate::start_error::StartError;
+use download::download;
+
+/// How often to look whether keys are due: 1 s.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long the provider may take to answer: 10 s.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The largest JWKS that is read: 4 MiB.
+const MAX_JWKS_BYTES: usize = 4 << 20;
+
+const TRUST_STORE_SETTING: &str = "sasl.oauthbearer.jwks.endpoint.truststore.location";
+
+/// Where the keys come from.
+#[derive(Clone)]
+enum Endpoint {
+    File(String),
+    /// Without a trust store, the operating system's CAs are trusted.
+    Http {
+        url: HttpUrl,
+        trust: Option<TrustStore>,
+    },
+}
+
+/// Checks tokens, and keeps the keys for it.
+pub(crate) struct BearerKeys {
+    pub(crate) bearers: Arc<Bearers>,
+    endpoint: Endpoint,
+    url: String,
+    clock: SystemClock,
+}
+
+impl BearerKeys {
+    /// What the settings say; `None` where no listener has OAUTHBEARER enabled.
+    pub(crate) fn from_settings(
+        settings: &Settings,
+        config: &NodeConfig,
+        clock: SystemClock,
+    ) -> Result<Option<Self>, StartError> {
+        let mut listeners = settings.listeners().iter().map(|listener| settings.config_of(listener));
+        let takes_tokens =
+            |own: NodeConfig| own.sasl_enabled_mechanisms.iter().any(|name| name == "OAUTHBEARER");
+        if !listeners.any(takes_tokens) {
+            return Ok(None);
+        }
+        let Some(url) = config.sasl_oauthbearer_jwks_endpoint_url.clone() else {
+            return Err(StartError::Config(
+                "sasl.enabled.mechanisms has OAUTHBEARER, and nothing says where its keys are: set sasl.oauthbearer.jwks.endpoint.url"
+                    .to_owned(),
+            ));
+        };
+        let unusable = |problem: &str| {
+            StartError::Config(format!("sasl.oauthbearer.jwks.endpoint.url = {url}: {problem}"))
+        };
+        for what in unverified(config) {
+            tracing::warn!(
+                "nothing says which {what} tokens must name: set sasl.oauthbearer.expected.{what}, or sasl.oauthbearer.allow.unverified.{what} = true to take any"
+            );
+        }
+        let trust =
+            config.sasl_oauthbearer_jwks_endpoint_truststore_location.as_ref().map(|path| TrustStore {
+                source: Source::File(path.into()),
+                password: config
+                    .sasl_oauthbearer_jwks_endpoint_truststore_password
+                    .as_ref()
+                    .map(|password| password.expose().into()),
+            });
+        let endpoint = Endpoint::of(&url, trust).map_err(|problem| unusable(&problem))?;
+        let bearers = Arc::new(Bearers::new(BearerRules {
+            issuer: config.sasl_oauthbearer_expected_issuer.clone(),
+            audiences: config.sasl_oauthbearer_expected_audience.clone(),
+            any_audience: config.sasl_oauthbearer_allow_unverified_audience,
+            scopes: config.sasl_oauthbearer_expected_scope.clone(),
+            clock_skew_ms: config.sasl_oauthbearer_clock_skew_seconds.saturating_mul(1_000),
+            principal_claim: config.sasl_oauthbearer_sub_claim_name.clone(),
+            scope_claim: config.sasl_oauthbearer_scope_claim_name.clone(),
+            keys_max_age_ms: config.sasl_oauthbearer_jwks_endpoint_refresh_ms,
+        }));
+        Ok(Some(Self { bearers, endpoint, url, clock }))
+    }
+
+    /// Fetches the keys whenever that is due, until it is aborted.
+    pub(crate) fn spawn(self) -> JoinHandle<()> {
+        tokio::spawn(async move {
+            let mut ticks = tokio::time::interval(LOOK_INTERVAL);
+            loop {
+                ticks.tick().await;
+                if !self.bearers.keys_due(self.clock.wall_ms()) {
+                    continue;
+                }
+                let fetched = self.endpoint.fetch().await;
+                let taken = fetched.and_then(|keys| {
+                    self.bearers.set_keys(&keys, self.clock.wall_ms()).map_err(|error| error.to_string())
+                });
+                if let Err(problem) = taken {
+                    tracing::warn!(url = %self.url, error = %problem, "failed to load the JWKS for OAUTHBEARER");
+                }
+            }
+        })
+    }
+}
+
+/// What of a token is not looked at, without being told so: `audience`, `issuer`. An issuer also gives out
+/// tokens for other services, and these must not open this one by accident.
+fn unverified(config: &NodeConfig) -> Vec<&'static str> {
+    let is_any_audience = config.sasl_oauthbearer_expected_audience.is_empty();
+    let is_any_issuer = config.sasl_oauthbearer_expected_issuer.is_none();
+    let found = [
+        ("audience", is_any_audience && !config.sasl_oauthbearer_allow_unverified_audience),
+        ("issuer", is_any_issuer && !config.sasl_oauthbearer_allow_unverified_issuer),
+    ];
+    found.into_iter().filter(|(_, is_open)| *is_open).map(|(what, _)| what).collect()
+}
+
+impl Endpoint {
+    /// Reads the trust store, so that an unusable one fails the start.
+    fn of(url: &str, trust: Option<TrustStore>) -> Result<Self, String> {
+        if trust.is_some() && !url.starts_with("https://") {
+            return Err(format!(
+                "{TRUST_STORE_SETTING} is set, and applies only to https: use https, or unset it"
+            ));
+        }
+        // Java writes file URLs with one slash.
+        if let Some(path) = url.strip_prefix("file://").or_else(|| url.strip_prefix("file:")) {
+            return Ok(Self::File(path.to_owned()));
+        }
+        let url = HttpUrl::parse(url).ok_or("write https://… or file:///…")?;
+        tls_config(url.is_tls, trust.clone())?;
+        Ok(Self::Http { url, trust })
+    }
+
+    async fn fetch(&self) -> Result<String, String> {
+        let bytes = match self.clone() {
+            Self::File(path) => blocking(move || read(&path)).await?,
+            Self::Http { url, trust } => {
+                // The trust store is read for each request, so that the CA can be rotated without a restart.
+                let is_tls = url.is_tls;
+                let tls = blocking(move || tls_config(is_tls, trust)).await?;
+                let body =
+                    tokio::time::timeout(FETCH_TIMEOUT, download(tls.as_ref(), &url, MAX_JWKS_BYTES)).await;
+                body.map_err(|_| format!("no response within {FETCH_TIMEOUT:?}"))??
+            }
+        };
+        text::text(bytes).map_err(|error| error.to_string())
+    }
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, String> + Send + 'static,
+) -> Result<T, String> {
+    tokio::task::spawn_blocking(work).await.map_err(|error| error.to_string())?
+}
+
+fn tls_config(is_tls: bool, trust: Option<TrustStore>) -> Result<Option<Arc<ClientConfig>>, String> {
+    let load = || ClientTls { trust, ..ClientTls::default() }.load(SystemClock::new().wall_ms());
+    // The messages name the trust store settings of listeners and clients.
+    let loaded = is_tls.then(load).transpose().map_err(|error| {
+        let message = error.to_string().replace("ssl.keystore.password, ", "");
+        message.replace("ssl.truststore.", "sasl.oauthbearer.jwks.endpoint.truststore.")
+    })?;
+    Ok(loaded.map(|loaded| loaded.config))
+}
+
+fn read(path: &str) -> Result<Vec<u8>, String> {
+    let mut bytes = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(MAX_JWKS_BYTES as u64 + 1).read_to_end(&mut bytes));
+    if read.map_err(|error| error.to_string())? > MAX_JWKS_BYTES {
+        return Err(format!("the file is larger than {MAX_JWKS_BYTES} bytes"));
+    }
+    Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_auth::{ClientAuth, Identity, Protocols, ServerTls, make_dev_certificates};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio_rustls::LazyConfigAcceptor;
+    use tokio_rustls::rustls::server::Acceptor;
+
+    use super::*;
+
+    #[test]
+    fn what_is_not_looked_at_is_said_unless_it_is_meant() {
+        let of = |values: &[(&str, &str)]| {
+            unverified(&NodeConfig::from_settings(&Settings::from_pairs(values).unwrap()))
+        };
+        assert_eq!(of(&[]), ["audience", "issuer"]);
+        assert_eq!(of(&[("sasl.oauthbearer.expected.audience", "kafka")]), ["issuer"]);
+        let issuer = ("sasl.oauthbearer.expected.issuer", "https://id.example");
+        let meant = [issuer, ("sasl.oauthbearer.allow.unverified.audience", "true")];
+        assert!(of(&meant).is_empty());
+    }
+
+    #[test]
+    fn addresses_are_read_as_people_write_them() {
+        let of = |url: &str| match Endpoint::of(url, None) {
+            Ok(Endpoint::File(path)) => path,
+            Ok(Endpoint::Http { url, .. }) => format!("{} {}", url.address, url.path),
+            Err(problem) => problem,
+        };
+        assert_eq!(of("file:///etc/keys.json"), "/etc/keys.json");
+        assert_eq!(of("http://id.example:8080/keys?a=b"), "id.example:8080 /keys?a=b");
+        assert_eq!(of("file:/etc/keys.json"), "/etc/keys.json");
+        assert_eq!(of("http://id.example"), "id.example:80 /");
+        assert!(of("/etc/keys.json").contains("write https://"));
+        assert!(of("ftp://id.example").contains("write https://"));
+    }
+
+    fn store(path: &std::path::Path) -> Option<TrustStore> {
+        Some(TrustStore { source: Source::File(path.to_owned()), password: None })
+    }
+
+    /// Starts an identity provider whose private CA is `ca.pem` in `folder`, and returns its URL.
+    async fn provider(folder: &std::path::Path) -> String {
+        let now_ms = SystemClock::new().wall_ms();
+        let files = make_dev_certificates(folder, &[], now_ms).unwrap();
+        let identity = Identity::files(files.node, Some(files.node_key));
+        let tls = ServerTls {
+            identity,
+            trust: None,
+            client_auth: ClientAuth::None,
+            protocols: Protocols::default(),
+        };
+        let configs = tls.load(now_ms).unwrap().config;
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        tokio::spawn(async move {
+            loop {
+                let socket = listener.accept().await.unwrap().0;
+                let begun = LazyConfigAcceptor::new(Acceptor::default(), socket).await.unwrap();
+                let config = configs.for_client(&begun.client_hello());
+                let Ok(mut stream) = begun.into_stream(config).await else { continue };
+                let mut request = String::new();
+                while !request.ends_with("\r\n\r\n") {
+                    request.push(stream.read_u8().await.unwrap().into());
+                }
+                let (head, body) = match request.split(' ').nth(1).unwrap() {
+                    _ if !request.contains("user-agent: ") => ("403 Forbidden".to_owned(), String::new()),
+                    "/keys" => ("200 OK".to_owned(), "the keys".to_owned()),
+                    "/abrupt" => {
+                        stream.write_all(b"HTTP/1.0 200 OK\r\n\r\nthe keys").await.unwrap();
+                        stream.flush().await.unwrap();
+                        continue;
+                    }
+                    "/large" => ("200 OK".to_owned(), " ".repeat(MAX_JWKS_BYTES + 1)),
+                    "/moved" => (format!("301 Moved\r\nlocation: https://{address}/keys"), String::new()),
+                    "/plain" => (format!("302 Found\r\nlocation: http://{address}/keys"), String::new()),
+                    "/loop" => ("302 Found\r\nlocation: /loop".to_owned(), String::new()),
+                    _ => ("404 Not Found".to_owned(), String::new()),
+                };
+                let response = format!("HTTP/1.1 {head}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+                let _ = stream.write_all(response.as_bytes()).await;
+                let _ = stream.shutdown().await;
+            }
+        });
+        format!("https://{address}")
+    }
+
+    #[tokio::test]
+    async fn a_private_ca_is_trusted_and_can_be_rotated() {
+        let (own, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let url = format!("{}/keys", provider(own.path()).await);
+        let trusted = make_dev_certificates(other.path(), &[], SystemClock::new().wall_ms()).unwrap().client;
+        let from = |url: &str, store: &std::path::Path| {
+            let settings = Settings::from_pairs(&[
+                ("sasl.enabled.mechanisms", "OAUTHBEARER"),
+                ("sasl.oauthbearer.jwks.endpoint.url", url),
+                (TRUST_STORE_SETTING, store.to_str().unwrap()),
+            ]);
+            let settings = settings.unwrap();
+            let keys = BearerKeys::from_settings(
+                &settings,
+                &NodeConfig::from_settings(&settings),
+                SystemClock::new(),
+            );
+            keys.map(|keys| keys.unwrap().endpoint).map_err(|error| error.to_string())
+        };
+        let endpoint = from(&url, &trusted).unwrap();
+        let problem = endpoint.fetch().await.unwrap_err();
+        assert!(problem.ends_with(&format!("add the provider's CA to {TRUST_STORE_SETTING}")), "{problem}");
+        std::fs::copy(own.path().join("ca.pem"), &trusted).unwrap();
+        assert_eq!(endpoint.fetch().await.unwrap(), "the keys");
+
+        let locked = concat!(env!("CARGO_MANIFEST_DIR"), "/../auth/tests/stores/java-trust.p12");
+        let problem = from(&url, locked.as_ref()).err().unwrap();
+        assert!(
+            problem.ends_with("password (sasl.oauthbearer.jwks.endpoint.truststore.password)"),
+            "{problem}"
+        );
+        assert!(from(&url, &own.path().join("none.pem")).err().unwrap().contains("none.pem: can't be read"));
+        assert!(
+            from(&url.replace("https", "http"), &trusted).err().unwrap().contains("applies only to https")
+        );
+    }
+
+    #[tokio::test]
+    async fn redirects_and_sizes_are_bounded() {
+        let folder = tempfile::tempdir().unwrap();
+        let url = provider(folder.path()).await;
+        let fetch = async |path: &str| {
+            Endpoint::of(&format!("{url}{path}"), store(&folder.path().join("ca.pem"))).unwrap().fetch().await
+        };
+        assert_eq!(fetch("/moved").await.unwrap(), "the keys");
+        assert_eq!(fetch("/abrupt").await.unwrap(), "the keys");
+        for (path, expected) in [
+            ("/plain", "has another scheme"),
+            ("/loop", "redirects more than 5 times"),
+            ("/large", "larger than 4194304 bytes"),
+            ("/none", "responded with 404 Not Found"),
+        ] {
+            let problem = fetch(path).await.unwrap_err();
+            assert!(problem.contains(expected), "{problem}");
+        }
+        let large = folder.path().join("large.json");
+        std::fs::write(&large, vec![b' '; MAX_JWKS_BYTES + 1]).unwrap();
+        assert!(read(large.to_str().unwrap()).unwrap_err().contains("larger than 4194304 bytes"));
+    }
+}
