@@ -161,16 +161,18 @@ node_settings! {
     /// its connection. Each takes up to about 600 bytes of memory while the request is handled. Keep it above
     /// twice `max.partitions.per.node`, so that a request can name every topic and partition.
     request_max_elements: usize = "request.max.elements", Kind::int_from(1000), None, Some("250000"), AtStart, Limits;
-    /// Connections at once; further ones are closed at once.
+    /// Client connections at once. Further ones are closed, unless another principal or address holds far more than
+    /// its share. Other nodes and health probes need no slot.
     max_connections: usize = "max.connections", Kind::int_from(1), None, Some("100000"), AtStart, Limits;
-    /// Connections at once from one address; further ones are closed at once.
+    /// Client connections at once from one address; further ones are closed.
     max_connections_per_ip: usize = "max.connections.per.ip", Kind::int_from(1), None, Some("2147483647"), AtStart, Limits;
     /// A connection on which nothing happened for this long is closed.
     connections_max_idle_ms: u64 = "connections.max.idle.ms", Kind::long_from(1_000), Millis, Some("10min"), AtStart, Limits;
-    /// Bytes of requests that are read and not yet answered, over all connections; at the limit the node
-    /// reads no further ones until some are answered.
+    /// The memory pool for requests that are received and have no response yet, over all connections. One principal
+    /// gets half of it at most. Requests that don't fit complete in turn from a reserve beside the pool: a third of
+    /// its size plus `socket.request.max.bytes`.
     queued_max_request_bytes: usize = "queued.max.request.bytes", Kind::Long { min: 1 << 20, max: 1 << 40 }, Bytes, Some("128MiB"), AtStart, Limits;
-    /// The same for one connection. A single request may be larger.
+    /// Bytes of requests that one connection may have waiting for responses. A single request may be larger.
     connection_queued_max_bytes: usize = "connection.queued.max.bytes", Kind::int_from(1024), Bytes, Some("16MiB"), AtStart, Limits;
     /// Files of the log held open at once; the least recently used are closed.
     max_open_files: usize = "max.open.files", Kind::int_from(16), None, Some("2048"), AtStart, Limits;
@@ -434,7 +436,7 @@ node_settings! {
     http_session_timeout_ms: u64 = "http.session.timeout.ms", Kind::Long { min: 1_000, max: 31_536_000_000 }, Millis, Some("12h"), AtStart, Http;
     /// The largest body of an HTTP request. Some have a limit of their own.
     http_request_max_bytes: usize = "http.request.max.bytes", Kind::int_from(1024), Bytes, Some("64KiB"), AtStart, Http;
-    /// HTTP connections at once; further ones are answered with 503 and closed.
+    /// HTTP connections at once; further ones get 503 and are closed. Health probes are served regardless.
     http_max_connections: usize = "http.max.connections", Kind::int_from(1), None, Some("1000"), AtStart, Http;
     /// HTTP requests that one principal may have in progress on a node, event streams included. Further ones get
     /// 429. Does not apply to listeners without authentication.

@@ -25,6 +25,13 @@ pub struct Caller {
     pub certified: Option<Arc<Principal>>,
 }
 
+/// The listener may add this to a request (as an extension), to hear of its principal before the handler runs, and
+/// to refuse it.
+#[derive(Clone)]
+pub struct OnAuthenticated(pub Arc<AuthenticationHook>);
+
+type AuthenticationHook = dyn Fn(&Arc<Principal>) -> Result<(), ApiError> + Send + Sync;
+
 /// What somebody must be allowed to do for an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Need {

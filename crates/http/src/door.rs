@@ -13,7 +13,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use chronik_access::Wanted;
 
-use crate::access::{Caller, Guard, Need, Writes};
+use crate::access::{Caller, Guard, Need, OnAuthenticated, Writes};
 use crate::changes::{Recorder, What};
 use crate::cors::{self, Origins, Verdict};
 use crate::error::ApiError;
@@ -139,6 +139,11 @@ async fn let_in(rule: Arc<Rule>, mut request: Request, next: Next) -> Response {
         let credentials = Credentials::of(request.uri(), request.headers());
         match guard.admit(operation.path, caller.clone(), credentials, wanted).await {
             Ok(mut asker) => {
+                if let Some(OnAuthenticated(hook)) = request.extensions().get()
+                    && let Err(refusal) = hook(&asker.principal)
+                {
+                    return refusal.into_response();
+                }
                 asker.is_over_tls = caller.as_ref().is_some_and(|caller| caller.is_over_tls);
                 asker.may_write = rule.options.writes.allows(caller.as_ref());
                 principal = Some(asker.principal.clone());

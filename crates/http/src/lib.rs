@@ -51,7 +51,7 @@ pub use schemars;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-pub use access::{Caller, Guard, Writes};
+pub use access::{Caller, Guard, OnAuthenticated, Writes};
 pub use asker::{Asker, Rights};
 pub use changes::{Changed, Recorder, What};
 pub use cors::Origins;

@@ -1,7 +1,7 @@
 //! The node's view of a connection's task: when it was last active, what it waits for, and a way to end it.
 
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::task::{Poll, Waker};
 
@@ -72,7 +72,9 @@ pub struct Control {
     is_served: AtomicBool,
     phase: AtomicU8,
     active_at_ms: AtomicU64,
-    held_bytes: AtomicUsize,
+    /// When the sweep wakes the task; `u64::MAX` for never.
+    wake_at_ms: AtomicU64,
+    is_aborted: AtomicBool,
     draining: AtomicBool,
     waker: Mutex<Option<Waker>>,
     task: OnceLock<AbortHandle>,
@@ -89,7 +91,8 @@ impl Control {
             is_served: AtomicBool::new(false),
             phase: AtomicU8::new(Phase::New as u8),
             active_at_ms: AtomicU64::new(now_ms),
-            held_bytes: AtomicUsize::new(0),
+            wake_at_ms: AtomicU64::new(u64::MAX),
+            is_aborted: AtomicBool::new(false),
             draining: AtomicBool::new(false),
             waker: Mutex::new(None),
             task: OnceLock::new(),
@@ -123,7 +126,17 @@ impl Control {
         // Requests over HTTP each say who asks, and nodes have a limit of their own.
         let is_known = self.is_served.load(Ordering::Relaxed)
             || matches!(self.phase(), Phase::Http | Phase::HttpWaiting | Phase::Peer);
-        if is_known { 0 } else { self.clock.now_ms().saturating_sub(self.opened_at_ms) }
+        if is_known { 0 } else { self.age_ms() }
+    }
+
+    /// Milliseconds since the connection was accepted.
+    pub fn age_ms(&self) -> u64 {
+        self.now_ms().saturating_sub(self.opened_at_ms)
+    }
+
+    /// The time of the coarse clock.
+    pub fn now_ms(&self) -> u64 {
+        self.clock.now_ms()
     }
 
     /// Bytes came or went.
@@ -139,14 +152,18 @@ impl Control {
         self.clock.now_ms().saturating_sub(self.active_at_ms.load(Ordering::Relaxed))
     }
 
-    /// Bytes of requests that the connection holds.
-    pub fn held_bytes(&self) -> usize {
-        self.held_bytes.load(Ordering::Relaxed)
+    /// Has every sweep from `at_ms` on wake the task.
+    pub fn wake_at(&self, at_ms: Option<u64>) {
+        self.wake_at_ms.store(at_ms.unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
-    /// Sets how many bytes of requests the connection holds.
-    pub fn set_held_bytes(&self, bytes: usize) {
-        self.held_bytes.store(bytes, Ordering::Relaxed);
+    /// Wakes the task if the time of [`Control::wake_at`] has come.
+    pub fn wake_if_due(&self) {
+        if self.wake_at_ms.load(Ordering::Relaxed) <= self.now_ms()
+            && let Some(waker) = &*self.waker.lock().unwrap_or_else(PoisonError::into_inner)
+        {
+            waker.wake_by_ref();
+        }
     }
 
     /// The connection's task, to wake it when the node stops.
@@ -157,6 +174,9 @@ impl Control {
     /// The connection's task, to end it.
     pub fn set_task(&self, task: AbortHandle) {
         let _ = self.task.set(task);
+        if self.is_aborted() {
+            self.abort();
+        }
     }
 
     /// True when no more requests may be taken.
@@ -182,8 +202,14 @@ impl Control {
         .await;
     }
 
+    /// Whether [`Control::abort`] was called.
+    pub fn is_aborted(&self) -> bool {
+        self.is_aborted.load(Ordering::SeqCst)
+    }
+
     /// Ends the connection at once.
     pub fn abort(&self) {
+        self.is_aborted.store(true, Ordering::SeqCst);
         if let Some(task) = self.task.get() {
             task.abort();
         }

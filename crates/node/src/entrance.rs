@@ -72,6 +72,11 @@ impl Certificates {
         }
         Ok(Self { of_listeners, all })
     }
+
+    /// The certificate of the listener at `index`, if it takes TLS.
+    pub(crate) fn of_listener(&self, index: usize) -> Option<Arc<Tls>> {
+        self.of_listeners.get(index).cloned().flatten()
+    }
 }
 
 /// The entrances of all listeners, in their order.
@@ -122,7 +127,7 @@ pub(crate) fn entrances(
             routes: LazyLock::new(routes),
             shared: shared.clone(),
             listener,
-            tls: certificates.of_listeners.get(at).cloned().flatten(),
+            tls: certificates.of_listener(at),
             tls_required: own.protocol.map_or(config.tls_required, Protocol::is_over_tls),
             nodes_refused: (!own.is_for_nodes).then(refused),
         })

@@ -2,28 +2,31 @@
 
 use std::convert::Infallible;
 use std::io;
+use std::net::IpAddr;
 use std::pin::{Pin, pin};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_broker::{Broker, Listener};
 use chronik_config::{HttpWrites, Listener as ListenerSettings, NodeConfig, Protocol, Security};
-use chronik_http::{Caller, Hosts, Options, Origins, Router, Writes};
+use chronik_http::{ApiError, Caller, Hosts, OnAuthenticated, Options, Origins, Router, Writes};
 use chronik_peer::ReadAhead;
-use hyper::Request;
 use hyper::body::Incoming;
-use hyper::header;
+use hyper::header::{self, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
+use hyper::{Request, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::control::{Control, Phase};
 use crate::http_guard::HttpGuard;
+use crate::owner::Owner;
+use crate::registry::RegisteredConnection;
 use crate::sessions::Sessions;
 use crate::socket::Socket;
 
@@ -40,10 +43,6 @@ const EVENT_STREAM: &str = "text/event-stream";
 
 /// Where Linux has the name of the machine.
 const HOST_NAME_FILE: &str = "/proc/sys/kernel/hostname";
-
-/// The answer to a connection above the limit.
-const TOO_MANY: &str =
-    "HTTP/1.1 503 Service Unavailable\r\ncontent-type: application/json\r\nconnection: close\r\n";
 
 /// The options of all routes at one listener, which is `own` of all `listeners`. `config` are the settings as
 /// they are for it, and `listener` is what the broker knows of it.
@@ -82,25 +81,46 @@ pub(crate) fn options(
     }
 }
 
-/// Refuses a connection because `limit` others are open (`http.max.connections`).
-pub(crate) async fn refuse(mut stream: impl Socket, limit: usize) {
-    let body = format!(
-        r#"{{"code":"too_many_connections","message":"{limit} HTTP connections are open, the limit","hint":"close some, or raise http.max.connections"}}"#
-    );
-    let answer = format!("{TOO_MANY}content-length: {}\r\n\r\n{body}", body.len());
-    // It may be gone already.
-    let _ = stream.write_all(answer.as_bytes()).await;
-    let _ = stream.shutdown().await;
+/// What the node knows of an HTTP connection.
+pub(crate) struct HttpConnection {
+    pub(crate) control: Arc<Control>,
+    pub(crate) registered: Arc<RegisteredConnection>,
+    pub(crate) caller: Caller,
+    /// Whether it may carry more than one request.
+    pub(crate) keep_alive: bool,
 }
 
-/// Serves `routes` on `stream` for a `caller`. `read` has already been read from it.
-pub(crate) async fn serve(
-    stream: impl Socket,
-    read: Bytes,
-    control: &Arc<Control>,
-    routes: Router,
-    caller: Caller,
-) {
+/// Charges the connection to the principal of its latest request, and refuses a request that gets no slot. Routes
+/// that need no authentication, such as the health probes, don't come here.
+fn on_authenticated(registered: Arc<RegisteredConnection>, address: IpAddr) -> OnAuthenticated {
+    let current = Mutex::new(None);
+    OnAuthenticated(Arc::new(move |principal| {
+        let owner = Owner::new(principal.clone(), address);
+        let mut current = current.lock().unwrap_or_else(PoisonError::into_inner);
+        if current.as_ref() != Some(&owner) {
+            registered.identify(&owner, true).map_err(|limit| {
+                ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "too_many_connections", limit.to_string())
+                    .hint("close connections that are not needed, or raise the limit")
+            })?;
+            *current = Some(owner);
+        }
+        Ok(())
+    }))
+}
+
+/// Serves one request with `routes`, and closes the connection.
+pub(crate) async fn serve_once(stream: impl Socket, routes: Router) {
+    let mut builder = http1::Builder::new();
+    builder.keep_alive(false).max_buf_size(BUFFER_BYTES_MAX);
+    // The client may be gone, or may not speak HTTP.
+    let _ = builder.serve_connection(TokioIo::new(stream), TowerToHyperService::new(routes)).await;
+}
+
+/// Serves `routes` on `stream`. `read` has already been read from it.
+pub(crate) async fn serve(stream: impl Socket, read: Bytes, routes: Router, connection: HttpConnection) {
+    let HttpConnection { control, registered, caller, keep_alive } = connection;
+    let on_authenticated = on_authenticated(registered.clone(), caller.peer.ip());
+    let began_without_slot = registered.lacks_slot();
     let stream = Watched { stream: ReadAhead::new(read, stream), control: control.clone() };
     let service = TowerToHyperService::new(routes);
     // An answer without an end does not keep the node from stopping: whoever follows something asks again.
@@ -108,19 +128,27 @@ pub(crate) async fn serve(
     let (began_endless, asked) = (is_endless.clone(), control.clone());
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(caller.clone());
+        request.extensions_mut().insert(on_authenticated.clone());
         asked.set_phase(Phase::HttpWaiting);
+        let registered = registered.clone();
         let (work, began_endless, asked) = (service.call(request), began_endless.clone(), asked.clone());
         async move {
             let response = work.await;
             asked.touch();
             asked.set_phase(Phase::Http);
-            let response = response?;
+            let mut response = response?;
+            // After 401 the client may still authenticate, and get a slot with that.
+            if began_without_slot && registered.lacks_slot() && response.status() != StatusCode::UNAUTHORIZED
+            {
+                response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+            }
             let kind = response.headers().get(header::CONTENT_TYPE);
             began_endless.store(kind.is_some_and(|kind| kind == EVENT_STREAM), Ordering::Relaxed);
             Ok::<_, Infallible>(response)
         }
     });
     let connection = http1::Builder::new()
+        .keep_alive(keep_alive)
         .timer(TokioTimer::new())
         .header_read_timeout(HEADERS_TIMEOUT)
         .max_buf_size(BUFFER_BYTES_MAX)
@@ -187,12 +215,12 @@ mod tests {
     use std::net::SocketAddr;
 
     use chronik_http::axum::routing::get;
-    use tokio::io::AsyncReadExt;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::sync::Notify;
 
     use super::*;
     use crate::control::CoarseClock;
-    use crate::registry::{ConnectionCounts, Patience, Registry};
+    use crate::registry::{ConnectionCounts, ConnectionTimeouts, Registry};
 
     #[tokio::test]
     async fn who_waits_for_an_answer_is_not_silent() {
@@ -200,8 +228,8 @@ mod tests {
         let peer = SocketAddr::from(([127, 0, 0, 1], 5000));
         let control = Arc::new(Control::new(peer, clock.clone()));
         control.set_phase(Phase::Http);
-        let registry = Arc::new(Registry::new(ConnectionCounts { max: 1, max_per_ip: 1 }));
-        let _place = registry.admit(&control).unwrap();
+        let registry = Arc::new(Registry::new(ConnectionCounts { max: 1, max_per_ip: 1, max_http: 1 }));
+        let registered = Arc::new(registry.admit(&control, None).0);
         let (begun, released) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
         let (begins, release) = (begun.clone(), released.clone());
         let slow = move || async move {
@@ -212,20 +240,20 @@ mod tests {
         let routes = Router::new().route("/", get(slow));
         let (mut client, server) = tokio::io::duplex(4096);
         let caller = Caller { peer, is_local: true, is_over_tls: false, certified: None };
-        let served = control.clone();
-        tokio::spawn(async move { serve(server, Bytes::new(), &served, routes, caller).await });
+        let connection = HttpConnection { control, registered, caller, keep_alive: true };
+        tokio::spawn(serve(server, Bytes::new(), routes, connection));
         client.write_all(b"GET / HTTP/1.1\r\nhost: localhost\r\n\r\n").await.unwrap();
         begun.notified().await;
 
-        let patience = Patience { idle_ms: 60_000, authentication_ms: 1_000 };
+        let timeouts = ConnectionTimeouts { idle_ms: 60_000, authentication_ms: 1_000 };
         clock.set(3_600_000);
-        assert_eq!(registry.sweep(patience), []);
+        assert!(registry.sweep(timeouts).is_empty());
         release.notify_one();
         let mut answer = [0; 12];
         client.read_exact(&mut answer).await.unwrap();
         assert_eq!(&answer, b"HTTP/1.1 200");
-        assert_eq!(registry.sweep(patience), []);
+        assert!(registry.sweep(timeouts).is_empty());
         clock.set(7_200_000);
-        assert_eq!(registry.sweep(patience).len(), 1);
+        assert_eq!(registry.sweep(timeouts).len(), 1);
     }
 }

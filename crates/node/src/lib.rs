@@ -1,7 +1,7 @@
 //! The node: its listener, the real clock, disk and network, start and stop.
 //!
 //! [`Node::start`] starts a node. [`Connection`] is the hot path: from a socket's bytes to
-//! [`chronik_broker::Broker::handle`] and back, in one task for each connection. [`Gate`] limits the memory
+//! [`chronik_broker::Broker::handle`] and back, in one task for each connection. [`RequestMemory`] limits the memory
 //! for requests over all connections. The registry limits the number of connections, and ends silent ones.
 
 mod bearers;
@@ -12,7 +12,6 @@ mod console;
 mod control;
 mod descriptors;
 mod entrance;
-mod gate;
 mod http;
 mod http_guard;
 mod join;
@@ -20,10 +19,12 @@ mod listener;
 mod listeners;
 mod log_limit;
 mod membership;
+mod memory;
 mod metrics;
 mod node;
 mod node_certificates;
 mod otlp;
+mod owner;
 mod registry;
 mod schema_registry;
 mod search;
@@ -34,6 +35,7 @@ mod sessions;
 mod sniff;
 mod socket;
 mod start_error;
+mod startup;
 mod status;
 mod stop_signal;
 mod tls;
@@ -42,11 +44,14 @@ mod tls_records;
 pub use clock::SystemClock;
 pub use connection::{Connection, ConnectionLimits, Ending, REQUEST_OVERHEAD_BYTES};
 pub use control::{CoarseClock, Control, Phase};
-pub use gate::{Gate, Reading};
 pub use log_limit::LogLimit;
+pub use memory::RequestMemory;
 pub use metrics::{metric_sections, metrics_document};
 pub use node::{Kept, Node, RunningNode};
-pub use registry::{ConnectionCounts, NotAdmitted, Place, Registry, Swept};
+pub use owner::Owner;
+pub use registry::{
+    ConnectionCounts, ConnectionLimit, ConnectionTimeouts, Expired, RegisteredConnection, Registry,
+};
 pub use service::{BrokerService, Service};
 pub use socket::{PlainSocket, Socket};
 pub use start_error::{SPARE_DESCRIPTORS, StartError};

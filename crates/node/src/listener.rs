@@ -5,18 +5,19 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use chronik_broker::ConnectionContext;
 use chronik_search::Search;
 use rustix::io::Errno;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
 use crate::connection::ConnectionLimits;
 use crate::control::{CoarseClock, Control};
 use crate::entrance::Entrance;
-use crate::gate::Gate;
 use crate::log_limit::LogLimit;
-use crate::registry::{ConnectionCounts, Patience, Registry, Swept};
+use crate::memory::RequestMemory;
+use crate::owner::Owner;
+use crate::registry::{ConnectionCounts, ConnectionTimeouts, Expired, Registry};
 use crate::serve;
 use crate::status::Status;
 use crate::tls::Tls;
@@ -24,23 +25,17 @@ use crate::tls::Tls;
 /// How long to wait if no connection can be accepted because descriptors or memory are short: 100 ms.
 const ACCEPT_BACK_OFF: Duration = Duration::from_millis(100);
 
-/// How long the gate must be closed before a request that does not arrive is given up: 5 s.
-const STUCK_MS_MIN: u64 = 5_000;
-
 /// What the connections of all listeners share.
 pub(crate) struct Shared {
     pub(crate) broker: Arc<chronik_broker::Broker>,
     pub(crate) peers: chronik_peer::Peers,
     pub(crate) status: Arc<Status>,
     pub(crate) registry: Arc<Registry>,
-    pub(crate) gate: Arc<Gate>,
+    pub(crate) memory: Arc<RequestMemory>,
     pub(crate) limits: ConnectionLimits,
     pub(crate) clock: Arc<CoarseClock>,
     pub(crate) log_limit: LogLimit,
-    pub(crate) patience: Patience,
-    /// A place for each HTTP connection.
-    pub(crate) http_places: Semaphore,
-    pub(crate) http_connections_max: usize,
+    pub(crate) timeouts: ConnectionTimeouts,
 }
 
 impl Shared {
@@ -55,12 +50,17 @@ impl Shared {
         let registry = Arc::new(Registry::new(ConnectionCounts {
             max: config.max_connections,
             max_per_ip: config.max_connections_per_ip,
+            max_http: config.http_max_connections,
         }));
-        let gate = Arc::new(Gate::new(config.queued_max_request_bytes));
+        let memory = Arc::new(RequestMemory::new(
+            config.queued_max_request_bytes,
+            config.socket_request_max_bytes,
+            config.sasl_server_max_receive_size,
+        ));
         let status = Arc::new(Status {
             broker: broker.clone(),
             registry: registry.clone(),
-            gate: gate.clone(),
+            memory: memory.clone(),
             search,
             certificates,
         });
@@ -69,7 +69,7 @@ impl Shared {
             broker,
             peers,
             registry,
-            gate,
+            memory,
             limits: ConnectionLimits {
                 request_bytes_max: config.socket_request_max_bytes,
                 first_request_bytes_max: config.sasl_server_max_receive_size,
@@ -78,12 +78,10 @@ impl Shared {
             },
             clock: Arc::new(CoarseClock::default()),
             log_limit: LogLimit::default(),
-            patience: Patience {
+            timeouts: ConnectionTimeouts {
                 idle_ms: config.connections_max_idle_ms,
                 authentication_ms: config.authentication_timeout_ms,
             },
-            http_places: Semaphore::new(config.http_max_connections.min(Semaphore::MAX_PERMITS)),
-            http_connections_max: config.http_max_connections,
         }
     }
 
@@ -95,25 +93,39 @@ impl Shared {
 
 /// Accepts connections until the task is aborted.
 pub(crate) async fn accept(listener: Arc<TcpListener>, entrance: Arc<Entrance>) {
-    let is_local = listener.local_addr().is_ok_and(|address| address.ip().to_canonical().is_loopback());
+    let is_local = is_local(&listener);
     loop {
         match listener.accept().await {
-            Ok((stream, peer)) => admit(stream, peer, &entrance, is_local),
+            Ok((stream, peer)) => {
+                if !admit(stream, peer, &entrance, is_local) {
+                    // Connections in the overflow get their turn before newer ones displace them.
+                    tokio::task::yield_now().await;
+                }
+            }
             Err(error) => refused(&error, &entrance.shared).await,
         }
     }
 }
 
-fn admit(stream: TcpStream, peer: SocketAddr, entrance: &Arc<Entrance>, is_local: bool) {
-    let shared = &entrance.shared;
-    let control = Arc::new(Control::new(serve::canonical(peer), shared.clock.clone()));
-    match shared.registry.admit(&control) {
-        Ok(place) => {
-            let task = tokio::spawn(serve::serve(stream, control.clone(), place, entrance.clone(), is_local));
-            control.set_task(task.abort_handle());
-        }
-        Err(error) => shared.warn("connection limit", || error.to_string()),
+/// Whether only this machine can reach `listener`.
+pub(crate) fn is_local(listener: &TcpListener) -> bool {
+    listener.local_addr().is_ok_and(|address| address.ip().to_canonical().is_loopback())
+}
+
+/// Registers a connection and starts its task. Returns whether it has a slot.
+pub(crate) fn admit(stream: TcpStream, peer: SocketAddr, entrance: &Arc<Entrance>, is_local: bool) -> bool {
+    let (shared, peer) = (&entrance.shared, serve::canonical(peer));
+    let control = Arc::new(Control::new(peer, shared.clock.clone()));
+    let anonymous = ConnectionContext::new(peer, peer).by(entrance.listener.clone());
+    let is_open = !entrance.tls_required && shared.broker.serves(&anonymous);
+    let (registered, limit) = shared.registry.admit(&control, is_open.then(|| Owner::Address(peer.ip())));
+    if let Some(limit) = limit {
+        shared
+            .warn("no connection slot", || format!("connection limit reached: no slot for {peer}: {limit}"));
     }
+    let task = tokio::spawn(serve::serve(stream, control.clone(), registered, entrance.clone(), is_local));
+    control.set_task(task.abort_handle());
+    limit.is_none()
 }
 
 async fn refused(error: &io::Error, shared: &Shared) {
@@ -134,20 +146,19 @@ async fn refused(error: &io::Error, shared: &Shared) {
 /// Updates the coarse clock, and ends connections that were silent for too long or whose client does not sign
 /// in, until it is aborted.
 pub(crate) fn spawn_sweep(shared: Arc<Shared>) -> JoinHandle<()> {
-    let Patience { idle_ms, authentication_ms } = shared.patience;
+    let ConnectionTimeouts { idle_ms, authentication_ms } = shared.timeouts;
     let period = Duration::from_millis((idle_ms.min(authentication_ms) / 4).clamp(50, 1_000));
     let started_at = Instant::now();
     tokio::spawn(async move {
         let mut ticks = tokio::time::interval(period);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut closed_since_ms = None;
         loop {
             ticks.tick().await;
             let now_ms = u64::try_from(started_at.elapsed().as_millis()).unwrap_or(u64::MAX);
             shared.clock.set(now_ms);
-            for swept in shared.registry.sweep(shared.patience) {
-                let Swept { peer, phase, silent_ms, .. } = swept;
-                if swept.is_unknown {
+            for (control, reason) in shared.registry.sweep(shared.timeouts) {
+                let peer = control.peer();
+                if reason == Expired::Unauthenticated {
                     shared.warn("authentication.timeout.ms", || {
                         format!(
                             "closed {peer}: it had not signed in after {authentication_ms} ms \
@@ -155,29 +166,10 @@ pub(crate) fn spawn_sweep(shared: Arc<Shared>) -> JoinHandle<()> {
                         )
                     });
                 } else {
-                    tracing::debug!(
-                        "closed {peer}: silent for {silent_ms} ms ({phase:?}, connections.max.idle.ms)"
-                    );
+                    let (phase, silent_ms) = (control.phase(), control.silent_ms());
+                    tracing::debug!(%peer, ?reason, ?phase, silent_ms, "closed an expired connection");
                 }
-            }
-            closed_since_ms = shared.gate.is_closed().then(|| closed_since_ms.unwrap_or(now_ms));
-            if closed_since_ms.is_some_and(|since| now_ms - since >= STUCK_MS_MIN) {
-                relieve(&shared);
             }
         }
     })
-}
-
-fn relieve(shared: &Shared) {
-    if let Some(swept) = shared.registry.relieve(STUCK_MS_MIN) {
-        shared.warn("queued.max.request.bytes", || {
-            format!(
-                "closed {}: it holds {} bytes of a request that does not arrive, while requests hold {} bytes, \
-                 the limit (queued.max.request.bytes)",
-                swept.peer,
-                swept.held_bytes,
-                shared.gate.limit()
-            )
-        });
-    }
 }

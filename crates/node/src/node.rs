@@ -33,6 +33,7 @@ use crate::schema_registry;
 use crate::search;
 use crate::secrets;
 use crate::start_error::{SPARE_DESCRIPTORS, StartError};
+use crate::startup::StartupServer;
 use crate::tls::Tls;
 
 /// How long a node that stops waits for unanswered requests: 5 s.
@@ -108,6 +109,7 @@ impl Node {
         };
         let (address, address_of_nodes, advertised) =
             (main.address, of_nodes.address, main.advertised.clone());
+        let startup = StartupServer::start(&listeners, &settings, &shown);
         let temp_dir = match temp_dir {
             None if config.ephemeral => Some(new_temp_dir()?),
             kept => kept,
@@ -155,6 +157,10 @@ impl Node {
         if place.join.is_some() {
             let wanted = (*settings.source("node.id") != Source::Default).then_some(config.node_id);
             let addresses: Vec<String> = config.join.iter().map(ToString::to_string).collect();
+            startup.set_reason(format!(
+                "the node is waiting to join the cluster at {}; its log has the cause",
+                addresses.join(", ")
+            ));
             let own = endpoints(place.identity.node_id);
             let rack = config.broker_rack.clone();
             let joined = tokio::select! {
@@ -162,6 +168,7 @@ impl Node {
                 never = &mut changes_of_secret => match never {},
             };
             place.joined(joined);
+            startup.set_reason("the node has joined the cluster and is starting".to_owned());
             peers.update_hello(|hello| hello.node_id = place.identity.node_id);
             peers.set_cluster_id(place.identity.cluster_id.unwrap_or(Uuid::ZERO));
         }
@@ -240,6 +247,7 @@ impl Node {
         });
         let accept =
             sockets.map(|(socket, entrance)| tokio::spawn(listener::accept(socket, entrance))).collect();
+        startup.hand_over(entrances);
         Ok(RunningNode {
             address,
             listeners,
@@ -437,7 +445,8 @@ fn log_start(
         };
         tracing::info!("{served}");
         let signs_in = settings.protocol.is_some_and(Protocol::signs_in);
-        if config.security == Security::Open && !signs_in && !address.ip().is_loopback() {
+        let has_authorizer = config.authorizer_class_name.is_some();
+        if config.security == Security::Open && !signs_in && !has_authorizer && !address.ip().is_loopback() {
             tracing::warn!(
                 "everybody who reaches {address} may read, write and delete everything (security = open): docs/security.md says how to change that"
             );

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_broker::{CloseReason, ConnectionContext};
 use chronik_http::Caller;
+use chronik_protocol::{FirstBytes, first_bytes};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
@@ -14,31 +15,49 @@ use crate::connection::{Connection, Ending};
 use crate::control::{Control, Phase};
 use crate::entrance::Entrance;
 use crate::http;
-use crate::registry::Place;
+use crate::registry::RegisteredConnection;
 use crate::service::BrokerService;
+use crate::sniff;
 use crate::socket::{PlainSocket, Socket};
 
-/// Serves a connection to its end, and keeps its `place` until then. `is_local` says that only this machine
+/// Serves a connection to its end. `is_local` says that only this machine
 /// can reach the listener.
 pub(crate) async fn serve(
     stream: TcpStream,
     control: Arc<Control>,
-    place: Place,
+    registered: RegisteredConnection,
     entrance: Arc<Entrance>,
     is_local: bool,
 ) {
     // Answers are small, and the client waits for each.
     let _ = stream.set_nodelay(true);
-    if let Err(wait) = entrance.shared.broker.admit_connection(control.peer().ip()) {
-        // A client that is refused at once would come again at once.
+    let throttle = entrance.shared.broker.admit_connection(control.peer().ip()).err();
+    if let Some(wait) = throttle {
+        // `connection_creation_rate` is a quota for clients: nodes and probes at the same address are exempt.
+        let is_exempt = async {
+            let until = tokio::time::Instant::now() + wait;
+            let first = sniff::peek(&stream, wait).await;
+            let is_exempt = sniff::is_health_probe(&first) || first_bytes(&first, 0) == FirstBytes::Peer;
+            if !is_exempt {
+                // A client that is refused at once would come again at once.
+                tokio::time::sleep_until(until).await;
+            }
+            is_exempt
+        };
         tokio::select! {
-            () = tokio::time::sleep(wait) => {}
-            () = control.drained() => {}
+            is_exempt = Box::pin(is_exempt) => if !is_exempt { return },
+            () = control.drained() => return,
         }
-        return;
     }
     let Ok(local) = stream.local_addr() else { return };
-    let served = Served { control, entrance, local: canonical(local), is_local };
+    let served = Served {
+        control,
+        registered: Arc::new(registered),
+        entrance,
+        local: canonical(local),
+        is_local,
+        is_probe_only: throttle.is_some(),
+    };
     match served.serve(PlainSocket::new(stream), Arc::new(served.context())).await {
         Some((socket, Opened::Tls(read))) => Box::pin(served.serve_tls(socket.into_inner(), read)).await,
         Some((_, Opened::Peer(_))) if let Some(detail) = &served.entrance.nodes_refused => {
@@ -51,19 +70,23 @@ pub(crate) async fn serve(
             // Connections of nodes check by themselves whether the other end is alive, so the sweep ignores
             // them.
             served.control.set_phase(Phase::Peer);
-            Box::pin(served.entrance.shared.peers.serve(socket.into_inner(), read)).await;
+            let on_authenticated = || served.registered.exempt_as_node();
+            Box::pin(served.entrance.shared.peers.serve_with(socket.into_inner(), read, on_authenticated))
+                .await;
         }
         None => {}
     }
-    drop(place);
 }
 
 /// What a connection is served with.
 struct Served {
     control: Arc<Control>,
+    registered: Arc<RegisteredConnection>,
     entrance: Arc<Entrance>,
     local: SocketAddr,
     is_local: bool,
+    /// The connection exceeds a quota, so HTTP ends after the first response.
+    is_probe_only: bool,
 }
 
 /// A connection that turned out to be of another kind, with what was read of it.
@@ -82,30 +105,25 @@ impl Served {
     async fn serve<T: Socket>(&self, socket: T, context: Arc<ConnectionContext>) -> Option<(T, Opened)> {
         let (control, entrance, peer) = (&self.control, &self.entrance, self.control.peer());
         let shared = &entrance.shared;
-        let service = BrokerService::new(shared.broker.clone(), context.clone());
+        let service = BrokerService::new(shared.broker.clone(), context.clone(), self.registered.clone());
         let mut limits = shared.limits;
         limits.tls_required = entrance.tls_required && !context.is_over_tls();
-        let mut connection = Connection::new(socket, service, control.clone(), shared.gate.clone(), limits);
+        let mut connection = Connection::new(socket, service, control.clone(), shared.memory.clone(), limits);
         match (&mut connection).await {
             Ending::Http(read) => {
                 control.set_phase(Phase::Http);
                 let socket = connection.into_socket();
+                let (is_over_tls, certified) = (context.is_over_tls(), context.certified());
+                let caller = Caller { peer, is_local: self.is_local, is_over_tls, certified };
+                self.registered.speaks_http();
+                let connection = http::HttpConnection {
+                    control: control.clone(),
+                    registered: self.registered.clone(),
+                    caller,
+                    keep_alive: !self.is_probe_only,
+                };
                 // Boxed, so that the tasks of Kafka connections don't need the memory for it.
-                match shared.http_places.try_acquire() {
-                    Ok(_place) => {
-                        let is_over_tls = context.is_over_tls();
-                        let certified = context.certified();
-                        let caller = Caller { peer, is_local: self.is_local, is_over_tls, certified };
-                        Box::pin(http::serve(socket, read, control, entrance.routes.clone(), caller)).await;
-                    }
-                    Err(_) => {
-                        let limit = shared.http_connections_max;
-                        shared.warn("HTTP connection limit", || {
-                            format!("refused the HTTP connection of {peer}: {limit} are open (raise http.max.connections to allow more)")
-                        });
-                        Box::pin(http::refuse(socket, limit)).await;
-                    }
-                }
+                Box::pin(http::serve(socket, read, entrance.routes.clone(), connection)).await;
             }
             Ending::Refused(reason) => self.refused(&reason),
             Ending::Tls(read) => return Some((connection.into_socket(), Opened::Tls(read))),

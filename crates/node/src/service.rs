@@ -5,7 +5,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use chronik_broker::{Broker, ConnectionContext, Outcome};
+use chronik_broker::{Broker, CloseReason, ConnectionContext, Outcome};
+
+use crate::owner::Owner;
+use crate::registry::RegisteredConnection;
 
 /// Takes the request frames of one connection, in order.
 pub trait Service: Send + Unpin + 'static {
@@ -15,6 +18,12 @@ pub trait Service: Send + Unpin + 'static {
 
     /// Whether the client is served: where it must sign in, once it has. From then on it always is.
     fn serves_client(&self) -> bool;
+
+    /// Called once, when the client is served and speaks Kafka's protocol. Returns whom it is charged to.
+    ///
+    /// # Errors
+    /// A limit on connections leaves no room for it.
+    fn admit(&self) -> Result<Owner, CloseReason>;
 
     /// All frames of one read were handled. They had so many bytes.
     fn end_of_read(&mut self, bytes: usize);
@@ -30,14 +39,19 @@ const BULK_BYTES: usize = 32 << 10;
 pub struct BrokerService {
     broker: Arc<Broker>,
     context: Arc<ConnectionContext>,
+    registered: Arc<RegisteredConnection>,
     /// Ends when storage has caught up. Only present while it is behind.
     relief: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
 }
 
 impl BrokerService {
     /// Passes requests of the connection `context` to `broker`.
-    pub fn new(broker: Arc<Broker>, context: Arc<ConnectionContext>) -> Self {
-        Self { broker, context, relief: None }
+    pub fn new(
+        broker: Arc<Broker>,
+        context: Arc<ConnectionContext>,
+        registered: Arc<RegisteredConnection>,
+    ) -> Self {
+        Self { broker, context, registered, relief: None }
     }
 }
 
@@ -48,6 +62,14 @@ impl Service for BrokerService {
 
     fn serves_client(&self) -> bool {
         self.broker.serves(&self.context)
+    }
+
+    fn admit(&self) -> Result<Owner, CloseReason> {
+        let owner = Owner::new(self.context.principal(), self.context.peer.ip());
+        match self.registered.identify(&owner, false) {
+            Ok(()) => Ok(owner),
+            Err(limit) => Err(CloseReason { kind: "connection limit", detail: limit.to_string() }),
+        }
     }
 
     fn end_of_read(&mut self, bytes: usize) {

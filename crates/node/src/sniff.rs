@@ -1,8 +1,11 @@
 //! Recognises the protocol by a connection's first bytes, and has the messages for protocols that this
 //! listener does not speak.
 
+use std::time::Duration;
+
 use chronik_broker::CloseReason;
 use chronik_protocol::{FirstBytes, first_bytes};
+use tokio::net::TcpStream;
 
 /// The protocol that a connection's first bytes belong to.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,4 +42,17 @@ pub(crate) fn opening(bytes: &[u8], request_bytes_max: usize) -> Opening {
             ),
         }),
     }
+}
+
+/// The first bytes of a connection, which stay in the socket; none if nothing arrives within `limit`.
+pub(crate) async fn peek(stream: &TcpStream, limit: Duration) -> Vec<u8> {
+    let mut bytes = vec![0; 16];
+    let peeked = tokio::time::timeout(limit, stream.peek(&mut bytes)).await;
+    bytes.truncate(peeked.ok().and_then(Result::ok).unwrap_or(0));
+    bytes
+}
+
+/// Whether a connection's first bytes are a request for `/health/live` or `/health/ready`.
+pub(crate) fn is_health_probe(bytes: &[u8]) -> bool {
+    bytes.starts_with(b"GET /health/") || bytes.starts_with(b"HEAD /health/")
 }

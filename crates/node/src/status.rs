@@ -10,7 +10,7 @@ use chronik_metrics::Page;
 use chronik_search::Search;
 use chronik_status::{ClusterStatus, LagReport, PromoteAnswer, PromoteRequest, Refusal};
 
-use crate::gate::Gate;
+use crate::memory::RequestMemory;
 use crate::metrics::NodeFigures;
 use crate::registry::Registry;
 use crate::tls::Tls;
@@ -19,7 +19,7 @@ use crate::tls::Tls;
 pub(crate) struct Status {
     pub(crate) broker: Arc<Broker>,
     pub(crate) registry: Arc<Registry>,
-    pub(crate) gate: Arc<Gate>,
+    pub(crate) memory: Arc<RequestMemory>,
     pub(crate) search: Arc<Search>,
     pub(crate) certificates: Vec<Arc<Tls>>,
 }
@@ -34,8 +34,8 @@ impl NodeStatus for Status {
         let node = NodeFigures {
             is_ready: self.broker.not_ready().is_none(),
             connections: self.registry.count(),
-            queued_bytes: self.gate.held(),
-            queued_bytes_max: self.gate.limit(),
+            queued_bytes: self.memory.held(),
+            queued_bytes_max: self.memory.limit(),
             data_dir: self.broker.data_path(),
             certificates: self.certificates.iter().flat_map(|tls| tls.certificates()).collect(),
         };

@@ -49,7 +49,12 @@ impl TurnAway {
 }
 
 /// Serves a peer's connection to its end. `read` is what has already been read from it.
-pub(crate) async fn serve(peers: Arc<PeersShared>, socket: TcpStream, read: Bytes) {
+pub(crate) async fn serve(
+    peers: Arc<PeersShared>,
+    socket: TcpStream,
+    read: Bytes,
+    on_authenticated: impl FnOnce(),
+) {
     let Ok(address) = socket.peer_addr() else { return };
     socket_options::set(&socket);
     let mut socket = LinkSocket::new(socket);
@@ -80,6 +85,7 @@ pub(crate) async fn serve(peers: Arc<PeersShared>, socket: TcpStream, read: Byte
         return;
     }
     reader.set_limit(PAYLOAD_BYTES_MAX);
+    on_authenticated();
     registered.accepted();
     peers.nudge(link.peer().node());
     let end = Link::new(

@@ -242,7 +242,12 @@ impl Peers {
     /// Serves a peer's connection to its end. The node's listener has recognised it by its first bytes,
     /// `read` ([`MAGIC`](crate::MAGIC)).
     pub async fn serve(&self, socket: TcpStream, read: Bytes) {
-        accept::serve(self.shared.clone(), socket, read).await;
+        self.serve_with(socket, read, || {}).await;
+    }
+
+    /// Like [`Peers::serve`], and calls `on_authenticated` when the other node has been accepted.
+    pub async fn serve_with(&self, socket: TcpStream, read: Bytes, on_authenticated: impl FnOnce()) {
+        accept::serve(self.shared.clone(), socket, read, on_authenticated).await;
     }
 
     /// Sends a one-way message on the link that this node dials. Messages to one node keep their order.

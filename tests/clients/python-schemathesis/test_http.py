@@ -149,10 +149,12 @@ def test_connections_are_limited():
     host, port = broker.bootstrap.rsplit(":", 1)
     try:
         with requests.Session() as session:
-            assert session.get(f"http://{broker.bootstrap}/health/live", timeout=30).ok
-            refused(requests.get(f"http://{broker.bootstrap}/health/live", timeout=30), 503, "too_many_connections")
+            status = f"http://{broker.bootstrap}/v1/cluster/status"
+            assert session.get(status, timeout=30).ok
+            refused(requests.get(status, timeout=30), 503, "too_many_connections")
+            assert requests.get(f"http://{broker.bootstrap}/health/live", timeout=30).ok
         deadline = time.monotonic() + 30
-        while not requests.get(f"http://{broker.bootstrap}/health/live", timeout=30).ok:
+        while not requests.get(status, timeout=30).ok:
             assert time.monotonic() < deadline
     finally:
         broker.close()

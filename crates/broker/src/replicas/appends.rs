@@ -12,6 +12,9 @@ use super::produce_wait::{ProduceShare, Wakers};
 use super::role::ReplicaRole;
 use crate::ground::sync::{Hold, Share};
 
+/// The largest record batch that fits into a frame between nodes: 127 MiB.
+const REPLICATED_BATCH_BYTES_MAX: usize = chronik_peer::PAYLOAD_BYTES_MAX - (1 << 20);
+
 /// When a produce request is answered.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Acks {
@@ -81,6 +84,12 @@ pub(crate) enum PartitionAppendError {
     /// Too few replicas are in sync for `acks=all`.
     #[error(transparent)]
     Leader(#[from] LeaderError),
+    /// The batch, of this many bytes, could never reach the followers.
+    #[error(
+        "record batch of {0} bytes: a partition with several replicas accepts {REPLICATED_BATCH_BYTES_MAX} at most, \
+         whatever max.message.bytes allows; send smaller batches"
+    )]
+    TooLargeToReplicate(usize),
     /// The log refused it.
     #[error(transparent)]
     Log(#[from] AppendError),
@@ -95,6 +104,7 @@ impl PartitionAppendError {
             PartitionAppendError::Leader(_) | PartitionAppendError::NotLeader => {
                 ErrorCode::NotLeaderOrFollower
             }
+            PartitionAppendError::TooLargeToReplicate(_) => ErrorCode::MessageTooLarge,
             PartitionAppendError::Log(error) => error.error_code(),
         }
     }
@@ -244,6 +254,9 @@ impl Partition {
             _ => Err(PartitionAppendError::NotLeader),
         };
         let appended = match led {
+            Ok(leader) if batch.len() > REPLICATED_BATCH_BYTES_MAX && leader.has_followers() => {
+                Err(PartitionAppendError::TooLargeToReplicate(batch.len()))
+            }
             Ok(leader) => match append(&self.log, batch, leader.epoch()) {
                 Ok((appended, end, was_there)) => Ok((appended, end, was_there, leader)),
                 Err(error) => Err(error.into()),

@@ -20,6 +20,7 @@ use super::messages::NO_ROOM;
 use super::partition::Partition;
 use super::throttle::Throttle;
 use super::wire::{self, AppendHead, Marks};
+use crate::ground::rate_limit::RateLimit;
 use crate::ground::sync::Hold;
 
 /// Bytes of record batches in one frame; a larger batch goes alone.
@@ -31,6 +32,8 @@ pub(super) struct Feed {
     link: InboundLink,
     replicas: Weak<Replicas>,
     state: Mutex<State>,
+    /// A follower that can't be sent a partition subscribes to it again and again.
+    problem_lines: RateLimit,
 }
 
 #[derive(Default)]
@@ -177,7 +180,13 @@ fn next_frame(
 
 impl Feed {
     pub(super) fn new(replicas: Weak<Replicas>, link: InboundLink) -> Arc<Self> {
-        Arc::new(Self { follower: link.peer().node(), link, replicas, state: Mutex::default() })
+        Arc::new(Self {
+            follower: link.peer().node(),
+            link,
+            replicas,
+            state: Mutex::default(),
+            problem_lines: RateLimit::default(),
+        })
     }
 
     /// Sends `partition` from `next` on, as its leader in `epoch`, in place of any earlier stream.
@@ -263,7 +272,13 @@ impl Feed {
         })
     }
 
-    fn turn(follower: NodeId, key: PartitionKey, one: &mut Followed, is_live: bool) -> Turn {
+    fn turn(
+        follower: NodeId,
+        key: PartitionKey,
+        one: &mut Followed,
+        is_live: bool,
+        may_log: impl Fn() -> Option<u64>,
+    ) -> Turn {
         let partition = &one.partition;
         let high_watermark = partition.high_watermark();
         let log_start = partition.log.log_start_offset();
@@ -316,6 +331,22 @@ impl Feed {
                 one.lacks_flush = !flush;
                 one.next = plan.next_offset;
                 let frame = OutFrame::partly_checked(wire::APPEND, chunks, checked_bytes);
+                if frame.payload_bytes() > chronik_peer::PAYLOAD_BYTES_MAX {
+                    // It was appended while the partition had one replica. Sending it would end the connection,
+                    // and with it the replication of all other partitions.
+                    if let Some(suppressed) = may_log() {
+                        tracing::error!(
+                            topic = %partition.topic,
+                            partition = partition.index,
+                            follower,
+                            bytes = frame.payload_bytes(),
+                            next_offset = plan.next_offset,
+                            suppressed,
+                            "record batch is too large to replicate; cancel the reassignment, or delete the records before next_offset"
+                        );
+                    }
+                    return Turn::Ended;
+                }
                 Turn::Frame { frame, more: one.next < end }
             }
             // What was written a moment ago was taken back, or compaction is at work: the follower asks
@@ -323,7 +354,16 @@ impl Feed {
             Ok(_) => Turn::Ended,
             Err(ReadError::OutOfRange(_)) => Turn::Ended,
             Err(error) => {
-                tracing::warn!(topic = %partition.topic, partition = partition.index, "can't be read for its follower {follower}: {error}");
+                if let Some(suppressed) = may_log() {
+                    tracing::warn!(
+                        topic = %partition.topic,
+                        partition = partition.index,
+                        follower,
+                        %error,
+                        suppressed,
+                        "failed to read the log for a follower"
+                    );
+                }
                 Turn::Ended
             }
         }
@@ -343,7 +383,8 @@ impl Source for Feed {
             }
             wait.is_some()
         };
-        let turn = |key, one: &mut Followed, is_live| Self::turn(self.follower, key, one, is_live);
+        let may_log = || self.problem_lines.allow(replicas.node.now_ms());
+        let turn = |key, one: &mut Followed, is_live| Self::turn(self.follower, key, one, is_live, may_log);
         let (frame, is_live) = next_frame(&self.state, is_held_back, turn)?;
         if !is_live {
             throttle.spend(frame.payload_bytes());
@@ -445,7 +486,7 @@ mod tests {
         let world = World::leading();
         let partition = &world.partition;
         let mut one = Followed { epoch: partition.leader_epoch(), ..followed(&world) };
-        let mut turn = || match Feed::turn(2, partition.key(), &mut one, true) {
+        let mut turn = || match Feed::turn(2, partition.key(), &mut one, true, || None) {
             Turn::Frame { frame, .. } => Some(frame.payload_bytes()),
             Turn::Nothing => None,
             Turn::Ended => panic!("it leads"),

@@ -16,6 +16,7 @@ mod http_authentication;
 mod joining;
 mod listeners;
 mod offline_log;
+mod overload;
 mod rest;
 mod rest_proxy;
 mod rest_proxy_v3;

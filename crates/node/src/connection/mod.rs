@@ -5,7 +5,7 @@
 //! read is over. Only the oldest waiting request is polled; the others make progress by themselves.
 //!
 //! The loop stops reading, so that TCP slows the client down, while too many requests wait, while their bytes
-//! are too many (for the connection or the node), while the client does not take its answers, or while a
+//! are too many (for the connection, or for the node's memory pool), while the client does not take its answers, or while a
 //! quota holds the client back.
 
 mod reader;
@@ -16,7 +16,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -26,7 +26,8 @@ use chronik_peer::SendQueue;
 use tokio::time::{Instant, Sleep};
 
 use crate::control::{Control, Phase};
-use crate::gate::{Gate, Reading};
+use crate::memory::{ALLOWANCE_BYTES, Lease, RequestMemory, Usage, WaitsFor};
+use crate::owner::Owner;
 use crate::service::Service;
 use crate::sniff::{self, Opening};
 use crate::socket::Socket;
@@ -98,7 +99,8 @@ pub struct Connection<T, S> {
     socket: T,
     service: S,
     control: Arc<Control>,
-    held: Held,
+    memory: Arc<RequestMemory>,
+    lease: Lease,
     limits: ConnectionLimits,
     reader: FrameReader,
     waiting: VecDeque<Waiting>,
@@ -111,12 +113,17 @@ pub struct Connection<T, S> {
     /// Whether the client is served. One that must sign in first sends only small requests until then, and
     /// has limited time for it.
     is_served: bool,
+    /// Whether the connection has a slot, and is charged to its owner in the clients' memory pool.
+    is_admitted: bool,
     /// No request is taken before this ends: a quota holds the client back.
     held_back: Option<Pin<Box<Sleep>>>,
     /// Why nothing more is read. The connection ends when everything is answered.
     ending: Option<Ending>,
     is_registered: bool,
-    is_active: bool,
+    /// Bytes received and sent in this turn.
+    moved_bytes: usize,
+    /// Whether this turn ended at an empty socket.
+    is_socket_empty: bool,
 }
 
 impl<T: Socket, S: Service> Connection<T, S> {
@@ -125,14 +132,15 @@ impl<T: Socket, S: Service> Connection<T, S> {
         socket: T,
         service: S,
         control: Arc<Control>,
-        gate: Arc<Gate>,
+        memory: Arc<RequestMemory>,
         limits: ConnectionLimits,
     ) -> Self {
         Self {
             socket,
             service,
+            lease: Lease::new(memory.unauthenticated.account(Owner::Address(control.peer().ip()))),
             control,
-            held: Held { gate, bytes: 0 },
+            memory,
             limits,
             reader: FrameReader::new(limits.first_request_bytes_max.min(limits.request_bytes_max)),
             waiting: VecDeque::new(),
@@ -141,10 +149,12 @@ impl<T: Socket, S: Service> Connection<T, S> {
             output: SendQueue::default(),
             is_kafka: false,
             is_served: false,
+            is_admitted: false,
             held_back: None,
             ending: None,
             is_registered: false,
-            is_active: false,
+            moved_bytes: 0,
+            is_socket_empty: false,
         }
     }
 
@@ -164,13 +174,14 @@ impl<T: Socket, S: Service> Connection<T, S> {
                 self.reader.set_limit(self.limits.request_bytes_max);
                 self.control.set_served();
             }
+            self.admit();
             let mut sent_bytes = 0;
             let mut sent = self.output.poll_send(&mut self.socket, cx, T::poll_send_file, &mut sent_bytes);
             if matches!(sent, Poll::Ready(Ok(()))) {
                 // TLS may still hold some of it.
                 sent = Pin::new(&mut self.socket).poll_flush(cx);
             }
-            self.is_active |= sent_bytes > 0;
+            self.moved_bytes += sent_bytes as usize;
             let is_sent = sent.is_ready();
             match sent {
                 Poll::Ready(Ok(())) if is_held_up => continue,
@@ -191,11 +202,14 @@ impl<T: Socket, S: Service> Connection<T, S> {
                 cx.waker().wake_by_ref();
                 return Poll::Pending;
             }
-            match self.reader.poll_fill(&mut self.socket, cx) {
+            let room = ready!(self.lease.poll_room(self.request_bytes(), self.reader.missing(), cx));
+            match self.reader.poll_fill(&mut self.socket, room, cx) {
                 Poll::Ready(Ok(Filled::Bytes(count))) => {
-                    self.is_active = true;
+                    self.moved_bytes += count;
+                    self.lease.received(count);
                     if !self.is_kafka {
                         self.look_at_first_bytes();
+                        self.admit();
                     }
                     self.take_requests();
                     read_bytes += count;
@@ -203,11 +217,29 @@ impl<T: Socket, S: Service> Connection<T, S> {
                 Poll::Ready(Ok(Filled::End)) => self.ending = Some(Ending::Client),
                 Poll::Ready(Err(error)) => return Poll::Ready(Ending::Socket(error)),
                 Poll::Pending => {
+                    self.is_socket_empty = true;
                     self.socket.sleep_for(if self.is_kafka { self.reader.missing() } else { 0 });
                     return Poll::Pending;
                 }
             }
         }
+    }
+
+    /// Admits the client once it speaks Kafka's protocol and has authenticated, where it must.
+    fn admit(&mut self) {
+        if self.is_admitted || !self.is_served || !self.is_kafka || self.ending.is_some() {
+            return;
+        }
+        self.is_admitted = true;
+        match self.service.admit() {
+            Ok(owner) => self.lease = Lease::new(self.memory.clients.account(owner)),
+            Err(reason) => self.ending = Some(Ending::Refused(reason)),
+        }
+    }
+
+    /// Bytes of requests that are arriving or wait for their responses.
+    fn request_bytes(&self) -> usize {
+        self.waiting_bytes + self.reader.buffered().len()
     }
 
     /// Moves answers from the front of the queue to the output, up to the first one that is not ready.
@@ -254,7 +286,7 @@ impl<T: Socket, S: Service> Connection<T, S> {
     }
 
     /// Whether more requests may be taken now. If not, the task is woken later: by an answer, by the client
-    /// taking its answers, by storage that has caught up, by the gate, or when its quota lets the client go
+    /// taking its answers, by storage that has caught up, or when its quota lets the client go
     /// on.
     fn may_take_requests(&mut self, cx: &mut Context<'_>) -> bool {
         if self.ending.is_some() || self.is_full() || self.waits_for_order() {
@@ -262,12 +294,12 @@ impl<T: Socket, S: Service> Connection<T, S> {
         }
         if let Some(held_back) = &mut self.held_back {
             if held_back.as_mut().poll(cx).is_pending() {
+                self.lease.leave_queue();
                 return false;
             }
             self.held_back = None;
         }
-        let reading = if self.reader.held_bytes() == 0 { Reading::Begin } else { Reading::GoOn };
-        self.service.poll_unpressured(cx).is_ready() && !self.held.gate.wait(reading, cx.waker())
+        self.service.poll_unpressured(cx).is_ready()
     }
 
     /// Whether the latest request has no place in the order yet.
@@ -277,6 +309,7 @@ impl<T: Socket, S: Service> Connection<T, S> {
 
     fn is_full(&self) -> bool {
         self.waiting_bytes >= self.limits.waiting_bytes_max
+            || self.lease.is_beyond_share() && self.waiting_bytes >= ALLOWANCE_BYTES
             || self.output.memory_bytes() + self.ready_bytes >= UNSENT_BYTES_MAX
     }
 
@@ -355,12 +388,17 @@ impl<T: Socket, S: Service> Connection<T, S> {
     }
 
     /// Reports to the node what this turn changed, and returns memory that an idle connection doesn't need.
-    fn settle(&mut self) {
+    ///
+    /// # Errors
+    /// The connection is stalled, and holds memory that others need.
+    fn settle(&mut self) -> Result<(), CloseReason> {
+        self.reader.release_slack();
         self.output.settle();
         if self.waiting.is_empty() && self.waiting.capacity() > QUEUE_KEPT {
             self.waiting = VecDeque::new();
         }
-        if std::mem::take(&mut self.is_active) {
+        let moved_bytes = std::mem::take(&mut self.moved_bytes);
+        if moved_bytes > 0 {
             self.control.touch();
         }
         if self.is_kafka {
@@ -370,11 +408,19 @@ impl<T: Socket, S: Service> Connection<T, S> {
                 () => Phase::Waiting,
             });
         }
-        let held_bytes = self.waiting_bytes + self.reader.held_bytes();
-        if held_bytes != self.held.bytes {
-            self.held.set(held_bytes);
-            self.control.set_held_bytes(held_bytes);
-        }
+        let lacks_bytes = std::mem::take(&mut self.is_socket_empty) && !self.reader.buffered().is_empty();
+        let usage = Usage {
+            request_bytes: self.request_bytes(),
+            response_bytes: self.output.memory_bytes() + self.ready_bytes,
+            moved_bytes,
+            waits_for: if lacks_bytes || !self.output.is_empty() {
+                WaitsFor::Client
+            } else {
+                WaitsFor::Broker
+            },
+        };
+        self.control.wake_at(self.lease.report(usage, self.control.now_ms())?);
+        Ok(())
     }
 }
 
@@ -396,27 +442,10 @@ impl<T: Socket, S: Service> Future for Connection<T, S> {
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Ending> {
         let this = self.get_mut();
         let poll = this.drive(cx);
-        this.settle();
-        poll
-    }
-}
-
-/// The bytes that the gate counts for a connection, until this is dropped.
-struct Held {
-    gate: Arc<Gate>,
-    bytes: usize,
-}
-
-impl Held {
-    fn set(&mut self, bytes: usize) {
-        self.gate.change(self.bytes, bytes);
-        self.bytes = bytes;
-    }
-}
-
-impl Drop for Held {
-    fn drop(&mut self) {
-        self.set(0);
+        match (poll, this.settle()) {
+            (Poll::Pending, Err(reason)) => Poll::Ready(Ending::Refused(reason)),
+            (poll, _) => poll,
+        }
     }
 }
 

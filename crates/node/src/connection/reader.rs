@@ -5,7 +5,7 @@ use std::io;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 
 /// The size of the read buffer that the connections of a thread share.
@@ -14,9 +14,9 @@ const SHARED_BYTES: usize = 64 << 10;
 /// If a frame lacks more than this, the rest is read directly into its own buffer.
 const DIRECT_BYTES_MIN: usize = 16 << 10;
 
-/// A buffer grows to the full size of its frame, but by no more than this or what has arrived, whichever is
-/// larger. A length alone must not reserve memory.
-const GROWTH_BYTES_MIN: usize = 1 << 20;
+/// A buffer grows with the bytes that have arrived, never with the length that a frame claims: sixteenfold up to
+/// this size, 1 MiB, and twofold beyond it.
+const QUICK_GROWTH_BYTES_MAX: usize = 1 << 20;
 
 thread_local! {
     // A connection owns a buffer only while it holds a part of a frame, so ten thousand idle connections own
@@ -28,6 +28,8 @@ thread_local! {
 #[derive(Debug)]
 pub(crate) struct FrameReader {
     buffer: BytesMut,
+    /// Whether `buffer` is the rest of an allocation that frames were split from.
+    is_remainder: bool,
     frame_bytes_max: usize,
 }
 
@@ -52,7 +54,7 @@ pub(crate) enum Filled {
 impl FrameReader {
     /// A reader that refuses frames of more than `frame_bytes_max` bytes.
     pub(crate) fn new(frame_bytes_max: usize) -> Self {
-        Self { buffer: BytesMut::new(), frame_bytes_max }
+        Self { buffer: BytesMut::new(), is_remainder: false, frame_bytes_max }
     }
 
     /// Refuses frames of more than `frame_bytes_max` bytes from now on.
@@ -70,9 +72,12 @@ impl FrameReader {
         std::mem::take(&mut self.buffer).freeze()
     }
 
-    /// Bytes of memory that an incomplete frame holds.
-    pub(crate) fn held_bytes(&self) -> usize {
-        if self.buffer.is_empty() { 0 } else { self.buffer.capacity() }
+    /// Moves a short remainder into an allocation of its own, so that it doesn't keep earlier frames in memory
+    /// while the connection sleeps.
+    pub(crate) fn release_slack(&mut self) {
+        if std::mem::take(&mut self.is_remainder) && self.buffer.len() < DIRECT_BYTES_MIN {
+            self.buffer = BytesMut::from(&self.buffer[..]);
+        }
     }
 
     /// The next whole frame, without its length; `None` if it has not arrived yet.
@@ -83,7 +88,8 @@ impl FrameReader {
         }
         self.buffer.advance(4);
         let frame = self.buffer.split_to(length).freeze();
-        if self.buffer.is_empty() {
+        self.is_remainder = !self.buffer.is_empty();
+        if !self.is_remainder {
             // The frames share this memory. It is freed with the last of them.
             self.buffer = BytesMut::new();
         }
@@ -108,31 +114,48 @@ impl FrameReader {
         }
     }
 
-    /// Reads once.
+    /// Reads once, at most `room` bytes.
     pub(crate) fn poll_fill<T: AsyncRead + Unpin>(
         &mut self,
         socket: &mut T,
+        room: usize,
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<Filled>> {
-        let missing = self.missing();
-        let read = if missing > DIRECT_BYTES_MIN {
-            if self.buffer.capacity() - self.buffer.len() < DIRECT_BYTES_MIN {
-                self.buffer.reserve(missing.min(self.buffer.len().max(GROWTH_BYTES_MIN)));
+        let (received, missing) = (self.buffer.len(), self.missing());
+        // The shared buffer may bring the next frame's start, for which a large buffer would have to grow.
+        let is_direct = received >= DIRECT_BYTES_MIN && missing > DIRECT_BYTES_MIN
+            || received > 2 * SHARED_BYTES && missing > 0;
+        let read = if is_direct {
+            if self.buffer.capacity() - received < missing.min(DIRECT_BYTES_MIN) {
+                self.grow(missing);
             }
-            ready!(pin!(socket.read_buf(&mut self.buffer)).poll(cx))?
+            let mut target = (&mut self.buffer).limit(room.min(missing).min(QUICK_GROWTH_BYTES_MAX));
+            ready!(pin!(socket.read_buf(&mut target)).poll(cx))?
         } else {
-            ready!(self.poll_fill_shared(socket, cx))?
+            ready!(self.poll_fill_shared(socket, room, cx))?
         };
         Poll::Ready(Ok(if read == 0 { Filled::End } else { Filled::Bytes(read) }))
+    }
+
+    fn grow(&mut self, missing: usize) {
+        let received = self.buffer.len();
+        if received < QUICK_GROWTH_BYTES_MAX {
+            return self.buffer.reserve(missing.min(QUICK_GROWTH_BYTES_MAX).min(15 * received));
+        }
+        // `BytesMut::reserve` would double the capacity beyond the frame's end. These conversions don't copy.
+        let mut bytes = Vec::from(std::mem::take(&mut self.buffer));
+        bytes.reserve_exact(missing.min(received));
+        self.buffer = BytesMut::from(Bytes::from(bytes));
     }
 
     fn poll_fill_shared<T: AsyncRead + Unpin>(
         &mut self,
         socket: &mut T,
+        room: usize,
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<usize>> {
         SHARED.with_borrow_mut(|shared| {
-            let mut target = ReadBuf::new(shared);
+            let mut target = ReadBuf::new(shared.get_mut(..room.min(SHARED_BYTES)).unwrap_or_default());
             ready!(Pin::new(socket).poll_read(cx, &mut target))?;
             self.buffer.extend_from_slice(target.filled());
             Poll::Ready(Ok(target.filled().len()))
@@ -147,7 +170,7 @@ mod tests {
     use super::*;
 
     fn reader_of(bytes: &[u8], frame_bytes_max: usize) -> FrameReader {
-        FrameReader { buffer: BytesMut::from(bytes), frame_bytes_max }
+        FrameReader { buffer: BytesMut::from(bytes), ..FrameReader::new(frame_bytes_max) }
     }
 
     #[test]
@@ -166,7 +189,7 @@ mod tests {
         assert_eq!(reader.next_frame(), Ok(Some(Bytes::new())));
         assert_eq!(reader.next_frame(), Ok(Some(Bytes::from_static(&[9]))));
         assert_eq!(reader.next_frame(), Ok(None));
-        assert_eq!(reader.held_bytes(), 0);
+        assert_eq!(reader.buffer.capacity(), 0);
     }
 
     #[tokio::test]
@@ -178,14 +201,14 @@ mod tests {
         let mut reader = FrameReader::new(limit);
         for _ in 0..2 {
             client.write_all(&[7]).await.unwrap();
-            std::future::poll_fn(|cx| reader.poll_fill(&mut server, cx)).await.unwrap();
+            std::future::poll_fn(|cx| reader.poll_fill(&mut server, usize::MAX, cx)).await.unwrap();
         }
-        assert!(reader.held_bytes() <= 2 * GROWTH_BYTES_MIN, "{}", reader.held_bytes());
+        assert!(reader.buffer.capacity() <= 64, "{}", reader.buffer.capacity());
     }
 
     #[tokio::test]
     async fn a_large_frame_arrives_whole() {
-        let body: Vec<u8> = (0..3_000_000u32).map(|i| i as u8).collect();
+        let body: Vec<u8> = (0..5_000_000u32).map(|i| i as u8).collect();
         let (mut client, mut server) = tokio::io::duplex(50_000);
         let sent = body.clone();
         let writer = tokio::spawn(async move {
@@ -194,13 +217,14 @@ mod tests {
                 client.write_all(&sent).await.unwrap();
             }
         });
-        let mut reader = FrameReader::new(4_000_000);
+        let mut reader = FrameReader::new(6_000_000);
         for _ in 0..2 {
             let frame = loop {
                 if let Some(frame) = reader.next_frame().unwrap() {
                     break frame;
                 }
-                std::future::poll_fn(|cx| reader.poll_fill(&mut server, cx)).await.unwrap();
+                assert!(reader.buffer.capacity() <= 4 + body.len(), "{}", reader.buffer.capacity());
+                std::future::poll_fn(|cx| reader.poll_fill(&mut server, usize::MAX, cx)).await.unwrap();
             };
             assert!(frame == body);
         }

@@ -97,6 +97,10 @@ impl Service for Echo {
         !self.0.must_sign_in.load(Ordering::SeqCst)
     }
 
+    fn admit(&self) -> Result<Owner, CloseReason> {
+        Ok(Owner::Address([127, 0, 0, 1].into()))
+    }
+
     fn end_of_read(&mut self, _: usize) {
         self.0.reads.fetch_add(1, Ordering::SeqCst);
     }
@@ -110,7 +114,7 @@ impl Service for Echo {
 struct Fixture {
     client: DuplexStream,
     seen: Arc<Seen>,
-    gate: Arc<Gate>,
+    memory: Arc<RequestMemory>,
     control: Arc<Control>,
     task: JoinHandle<Ending>,
 }
@@ -130,12 +134,13 @@ fn start(pipe_bytes: usize, limits: ConnectionLimits) -> Fixture {
 fn start_as(is_kafka: bool, pipe_bytes: usize, limits: ConnectionLimits) -> Fixture {
     let (client, server) = tokio::io::duplex(pipe_bytes);
     let seen = Arc::new(Seen::default());
-    let gate = Arc::new(Gate::new(1_000_000));
+    let memory =
+        Arc::new(RequestMemory::new(1_000_000, limits.request_bytes_max, limits.first_request_bytes_max));
     let control = Arc::new(Control::new(([127, 0, 0, 1], 1).into(), Arc::new(CoarseClock::default())));
-    let mut connection = Connection::new(server, Echo(seen.clone()), control.clone(), gate.clone(), limits);
+    let mut connection = Connection::new(server, Echo(seen.clone()), control.clone(), memory.clone(), limits);
     connection.is_kafka = is_kafka;
     let task = tokio::spawn(connection);
-    Fixture { client, seen, gate, control, task }
+    Fixture { client, seen, memory, control, task }
 }
 
 impl Fixture {
@@ -188,7 +193,7 @@ async fn answers_go_out_in_the_order_of_the_requests() {
         assert_eq!(fixture.receive().await, body);
     }
     fixture.quiesce().await;
-    assert_eq!(fixture.gate.held(), 0);
+    assert_eq!(fixture.memory.held(), 0);
     assert_eq!(fixture.control.phase(), Phase::Kafka);
     fixture.client.shutdown().await.unwrap();
     assert!(matches!(fixture.end().await, Ending::Client));
@@ -217,7 +222,7 @@ async fn nothing_is_taken_after_a_request_without_a_place_in_the_order() {
             assert_eq!(fixture.receive().await, body);
         }
         fixture.quiesce().await;
-        assert_eq!(fixture.gate.held(), 0);
+        assert_eq!(fixture.memory.held(), 0);
     }
     let mut fixture = start(1 << 20, LIMITS);
     fixture.send(b"o1c").await;
@@ -323,28 +328,37 @@ async fn request_bytes_beyond_the_limit_wait_in_the_socket() {
     }
     fixture.quiesce().await;
     assert_eq!(fixture.requests(), 2);
-    assert!(fixture.gate.held() >= 120_000);
+    assert!(fixture.memory.held() >= 120_000);
     for i in 0..4 {
         fixture.release(i);
         assert_eq!(fixture.receive().await.len(), 60_000);
     }
     fixture.quiesce().await;
-    assert_eq!(fixture.gate.held(), 0);
+    assert_eq!(fixture.memory.held(), 0);
 }
 
 #[tokio::test]
-async fn a_closed_gate_stops_reading_until_it_opens() {
+async fn requests_complete_one_at_a_time_beyond_the_share() {
     let mut fixture = start(1 << 20, LIMITS);
-    fixture.client.write_all(&frame(b"r1")[..5]).await.unwrap();
+    let mut others = Lease::new(fixture.memory.clients.account(Owner::Address([127, 0, 0, 1].into())));
+    let usage =
+        Usage { request_bytes: 600_000, response_bytes: 0, moved_bytes: 0, waits_for: WaitsFor::Broker };
+    others.report(usage, 0).unwrap();
+    fixture.send(b"r1").await;
+    assert_eq!(fixture.receive().await, b"r1");
+    let mut body = vec![b'x'; 30_000];
+    for i in 0..3 {
+        body[..2].copy_from_slice(&[b'p', i]);
+        fixture.send(&body).await;
+    }
+    for i in 0..3 {
+        fixture.quiesce().await;
+        assert_eq!(fixture.requests(), 2 + usize::from(i));
+        fixture.release(i);
+        assert_eq!(fixture.receive().await.len(), 30_000);
+    }
     fixture.quiesce().await;
-    fixture.gate.change(0, 600_000);
-    fixture.client.write_all(&frame(b"r1")[5..]).await.unwrap();
-    assert_eq!(fixture.receive().await, b"r1", "a request that has begun goes on");
-    fixture.send(b"r2").await;
-    fixture.quiesce().await;
-    assert_eq!(fixture.requests(), 1);
-    fixture.gate.change(600_000, 0);
-    assert_eq!(fixture.receive().await, b"r2");
+    assert_eq!(fixture.memory.held(), 600_000);
 }
 
 #[tokio::test]

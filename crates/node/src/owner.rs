@@ -1,0 +1,22 @@
+//! The unit of fairness for connections and request memory.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use chronik_access::Principal;
+
+/// Whom a connection and its memory are charged to.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Owner {
+    /// An authenticated client.
+    Principal(Arc<Principal>),
+    /// All anonymous clients at one address.
+    Address(IpAddr),
+}
+
+impl Owner {
+    /// The owner of a connection from `address` whose requests are made by `principal`.
+    pub fn new(principal: Arc<Principal>, address: IpAddr) -> Self {
+        if *principal == Principal::anonymous() { Self::Address(address) } else { Self::Principal(principal) }
+    }
+}

@@ -1,0 +1,168 @@
+//! The listeners while the node starts: recovery or joining a cluster may take long, and probes must be served.
+//!
+//! `/health/live` responds with 200, and `/health/ready` with 503 and the reason. Any other connection is kept
+//! unread, and passed on if the node has started within [`HOLD_TIME`]. After that, HTTP gets 503 and the other
+//! protocols are disconnected, on which clients and nodes retry.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use chronik_config::{Protocol, Settings};
+use chronik_http::axum::http::{StatusCode, header};
+use chronik_http::axum::routing::get;
+use chronik_http::{ApiError, Json, Router};
+use chronik_protocol::{FirstBytes, first_bytes};
+use serde_json::json;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Semaphore, watch};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use crate::entrance::{Certificates, Entrance};
+use crate::listeners::OpenListener;
+use crate::socket::PlainSocket;
+use crate::tls::Tls;
+use crate::{http, listener, sniff};
+
+/// A start that takes less than this leaves all connections in the listeners' backlog: 200 ms.
+const QUICK_START: Duration = Duration::from_millis(200);
+
+/// How long a connection is kept for the started node, and how long its request may take: 5 s.
+const HOLD_TIME: Duration = Duration::from_secs(5);
+
+/// Connections at once, and how many of them are kept for the started node. The others are left to probes.
+const CONNECTIONS_MAX: usize = 128;
+const HELD_MAX: usize = 96;
+
+#[derive(Clone)]
+enum Progress {
+    /// With the reason why the node is not ready.
+    Starting(String),
+    /// With the context of each listener.
+    Started(Vec<Arc<Entrance>>),
+}
+
+/// Serves the listeners until [`StartupServer::hand_over`], or until it is dropped.
+pub(crate) struct StartupServer {
+    progress: watch::Sender<Progress>,
+    _accept: JoinSet<()>,
+}
+
+struct StartupListener {
+    index: usize,
+    is_local: bool,
+    tls: Option<Arc<Tls>>,
+    tls_required: bool,
+    progress: watch::Receiver<Progress>,
+    connections: Arc<Semaphore>,
+    held: Arc<Semaphore>,
+}
+
+impl StartupServer {
+    pub(crate) fn start(
+        listeners: &[OpenListener],
+        settings: &Settings,
+        certificates: &Certificates,
+    ) -> Self {
+        let progress = watch::Sender::new(Progress::Starting("the node is starting".to_owned()));
+        let [connections, held] = [CONNECTIONS_MAX, HELD_MAX].map(|count| Arc::new(Semaphore::new(count)));
+        let mut accept = JoinSet::new();
+        for (index, open) in listeners.iter().enumerate() {
+            let by_protocol = open.settings.protocol.map(Protocol::is_over_tls);
+            let tls_required = by_protocol.unwrap_or_else(|| settings.config_of(&open.settings).tls_required);
+            for socket in &open.sockets {
+                let listener = Arc::new(StartupListener {
+                    index,
+                    is_local: listener::is_local(socket),
+                    tls: certificates.of_listener(index),
+                    tls_required,
+                    progress: progress.subscribe(),
+                    connections: connections.clone(),
+                    held: held.clone(),
+                });
+                accept.spawn(listener.accept(socket.clone()));
+            }
+        }
+        Self { progress, _accept: accept }
+    }
+
+    /// Sets the reason that `/health/ready` gives.
+    pub(crate) fn set_reason(&self, reason: String) {
+        self.progress.send_replace(Progress::Starting(reason));
+    }
+
+    /// Stops accepting, and passes the kept connections on.
+    pub(crate) fn hand_over(self, entrances: Vec<Arc<Entrance>>) {
+        self.progress.send_replace(Progress::Started(entrances));
+    }
+}
+
+impl StartupListener {
+    async fn accept(self: Arc<Self>, socket: Arc<TcpListener>) {
+        sleep(QUICK_START).await;
+        while let Ok(permit) = self.connections.clone().acquire_owned().await {
+            let Ok((stream, peer)) = socket.accept().await else {
+                sleep(QUICK_START).await;
+                continue;
+            };
+            let listener = self.clone();
+            tokio::spawn(async move {
+                listener.serve(stream, peer).await;
+                drop(permit);
+            });
+        }
+    }
+
+    async fn serve(&self, stream: TcpStream, peer: SocketAddr) {
+        let first = sniff::peek(&stream, QUICK_START).await;
+        let protocol = first_bytes(&first, u32::MAX);
+        let is_tls = protocol == FirstBytes::TlsClientHello;
+        // Only the handshake shows whether a TLS connection is a probe, and it can't be passed on after that.
+        let hold_time = if is_tls { QUICK_START } else { HOLD_TIME };
+        if !sniff::is_health_probe(&first)
+            && let Ok(_held) = self.held.try_acquire()
+            && let Ok(Some(entrance)) = timeout(hold_time, self.started()).await
+        {
+            listener::admit(stream, peer, &entrance, self.is_local);
+            return;
+        }
+        let respond = async {
+            if protocol == FirstBytes::Http && !self.tls_required {
+                http::serve_once(PlainSocket::new(stream), self.routes()).await;
+            } else if let Some(tls) = self.tls.as_ref().filter(|_| is_tls)
+                && let Ok(accepted) = tls.accept(stream, Bytes::new()).await
+            {
+                http::serve_once(accepted.socket, self.routes()).await;
+            }
+        };
+        let _ = timeout(HOLD_TIME, respond).await;
+    }
+
+    /// Waits until the node has started; `None` if it failed to.
+    async fn started(&self) -> Option<Arc<Entrance>> {
+        let mut progress = self.progress.clone();
+        match &*progress.wait_for(|progress| matches!(progress, Progress::Started(_))).await.ok()? {
+            Progress::Started(entrances) => entrances.get(self.index).cloned(),
+            Progress::Starting(_) => None,
+        }
+    }
+
+    fn routes(&self) -> Router {
+        let reason = match &*self.progress.borrow() {
+            Progress::Starting(reason) => reason.clone(),
+            Progress::Started(_) => "the node is starting".to_owned(),
+        };
+        let not_ready = json!({ "status": "not ready", "reason": reason });
+        let starting = move || async move {
+            let error = ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "starting", reason)
+                .hint("retry when /health/ready responds with 200; the node's log shows its progress");
+            ([(header::RETRY_AFTER, "1")], error)
+        };
+        Router::new()
+            .route("/health/live", get(|| async { Json(json!({ "status": "live" })) }))
+            .route("/health/ready", get(|| async { (StatusCode::SERVICE_UNAVAILABLE, Json(not_ready)) }))
+            .fallback(starting)
+    }
+}
