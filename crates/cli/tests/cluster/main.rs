@@ -211,11 +211,12 @@ fn status_and_lag_over_http() {
 
 #[test]
 fn nobody_there_is_said_plainly() {
+    let free = chronik_launch::free_address().unwrap();
     let output = chronik_launch::chronik(env!("CARGO_BIN_EXE_chronik"))
-        .args(["cluster", "status", "--bootstrap-server", "127.0.0.1:1"])
+        .args(["cluster", "status", "--bootstrap-server", &free])
         .output()
         .unwrap();
     let error = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(1));
-    assert!(error.starts_with("error: no node answers: 127.0.0.1:1: Connection refused"), "{error}");
+    assert!(error.starts_with(&format!("error: no node answers: {free}: Connection refused")), "{error}");
 }

@@ -109,9 +109,10 @@ fn offsets_of_groups_are_reset() {
 
 #[test]
 fn an_unreachable_cluster_is_named() {
-    let output = run(&["topic", "list", "--bootstrap-server", "127.0.0.1:1"]);
+    let free = chronik_launch::free_address().unwrap();
+    let output = run(&["topic", "list", "--bootstrap-server", &free]);
     assert_eq!(output.status.code(), Some(1));
-    assert!(stderr(&output).contains("127.0.0.1:1"), "{}", stderr(&output));
+    assert!(stderr(&output).contains(&free), "{}", stderr(&output));
     assert_eq!(stderr(&output).lines().count(), 1);
 }
 

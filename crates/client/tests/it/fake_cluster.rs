@@ -330,10 +330,11 @@ async fn refusals_say_what_was_asked_and_why() {
 async fn what_cannot_be_reached_is_named() {
     // Ports that were free a moment ago: connections to them are refused.
     let free = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
-    let error = Client::connect(options(&format!("{free},127.0.0.1:1"))).await.err().unwrap();
+    let other = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+    let error = Client::connect(options(&format!("{free},{other}"))).await.err().unwrap();
     let text = error.to_string();
     assert!(matches!(error, ClientError::NoBootstrap(_)), "{text}");
-    assert!(text.contains(&free.to_string()) && text.contains("127.0.0.1:1: "), "{text}");
+    assert!(text.contains(&free.to_string()) && text.contains(&format!("{other}: ")), "{text}");
 }
 
 #[tokio::test]
