@@ -207,15 +207,21 @@ async fn starts(
     let topic = &args.topic;
     let mut positions = BTreeMap::new();
     let mut furthest = 0;
+    // An explicit offset may lie within an open transaction.
+    let is_stable = !args.uncommitted && !matches!(args.from, From::Offset(_));
     for &partition in partitions {
+        let offset_at = async |time| match is_stable {
+            true => client.stable_offset_at(topic, partition, time).await,
+            false => client.offset_at(topic, partition, time).await,
+        };
         if let From::Time(time) = args.from
-            && let Some(offset) = client.offset_at(topic, partition, time).await?
+            && let Some(offset) = offset_at(time).await?
         {
             positions.insert(partition, offset);
             continue;
         }
-        let first = client.offset_at(topic, partition, EARLIEST).await?.unwrap_or_default();
-        let end = client.offset_at(topic, partition, LATEST).await?.unwrap_or_default().max(first);
+        let first = offset_at(EARLIEST).await?.unwrap_or_default();
+        let end = offset_at(LATEST).await?.unwrap_or_default().max(first);
         furthest = furthest.max(end);
         let wanted = match args.from {
             // Nothing is as late as that.
