@@ -253,6 +253,16 @@ impl Broker {
         self.parts.access.is_valid(token)
     }
 
+    /// The settings as they were when the node started.
+    pub fn startup_config(&self) -> &NodeConfig {
+        &self.parts.settings.fixed
+    }
+
+    /// Whether any client of this node is subject to ACLs.
+    pub fn enforces_acls(&self) -> bool {
+        self.parts.access.enforces_acls()
+    }
+
     /// What somebody who was let in may do, and may ask of the cluster.
     pub fn on_behalf_of(&self, admitted: Admitted) -> OnBehalf {
         OnBehalf::new(self.parts.clone(), admitted)

@@ -52,6 +52,16 @@ impl OnBehalf {
         }
         may
     }
+
+    /// Charges bytes that were read without a Fetch request to `consumer_byte_rate`. Returns the throttle time.
+    pub fn charge_read(&self, client_id: &str, bytes: u64) -> Duration {
+        self.parts.quotas.charge_read(&self.admitted.principal, client_id, bytes)
+    }
+
+    /// The most bytes that `consumer_byte_rate` allows in one response.
+    pub fn read_bytes_max(&self, client_id: &str) -> usize {
+        self.parts.quotas.read_bytes_max(&self.admitted.principal, client_id)
+    }
 }
 
 impl KafkaApi for OnBehalf {

@@ -16,9 +16,11 @@ use chronik_base::{BoxFuture, KafkaApi, NodeId};
 
 use crate::door::failed;
 use crate::error::ApiError;
+use crate::limiter::ReadQuota;
+use crate::slots::{NoSlot, Slot};
 
 /// What somebody may do. Requests of Kafka's protocol that are asked of it are sent in their name.
-pub trait Rights: KafkaApi {
+pub trait Rights: KafkaApi + ReadQuota {
     /// Whether they may do `operation` with a resource that they named. A refusal is recorded.
     fn may(&self, operation: Operation, kind: ResourceKind, name: &str) -> bool;
 
@@ -28,6 +30,18 @@ pub trait Rights: KafkaApi {
     /// Whether it is no longer proven who they are: their token has expired, their session has ended, or the user
     /// is gone or has another password. An answer that goes on ends then.
     fn have_ended(&self) -> bool;
+
+    /// Takes a slot for a request in progress (`http.max.requests.per.principal`).
+    ///
+    /// # Errors
+    /// The limit that was reached.
+    fn request_slot(&self) -> Result<Slot, NoSlot>;
+
+    /// Takes a slot for a REST consumer instance (`http.max.consumers`, `http.max.consumers.per.principal`).
+    ///
+    /// # Errors
+    /// The limit that was reached.
+    fn consumer_slot(&self) -> Result<Slot, NoSlot>;
 }
 
 /// Who sent a request. Handlers of operations that are for everybody don't have it.

@@ -2,11 +2,12 @@
 //! match.
 
 use axum::handler::Handler;
-use axum::middleware::from_fn;
+use axum::middleware::{from_fn, from_fn_with_state};
 use axum::routing::{MethodFilter, MethodRouter, on};
 
 use crate::asker::add_authentication_info;
 use crate::document::Tag;
+use crate::limiter;
 use crate::operation::Operation;
 
 /// One operation and what answers it.
@@ -40,7 +41,8 @@ impl<S: Clone + Send + Sync + 'static> Routes<S> {
         T: 'static,
     {
         if let Ok(method) = MethodFilter::try_from(operation.method.clone()) {
-            let handler = on(method, handler).layer(from_fn(add_authentication_info));
+            let limited = on(method, handler).layer(from_fn_with_state(operation.need, limiter::serve));
+            let handler = limited.layer(from_fn(add_authentication_info));
             self.routes.push(Route { operation, handler });
         }
         self

@@ -6,16 +6,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use chronik_access::Principal;
 use tokio::sync::Semaphore;
 
-use crate::asker::Asker;
-
 /// Searches and record reads that run at once for one principal. Its others wait, so they don't queue ahead of
 /// other principals.
 const CONCURRENT_READS: usize = 8;
 
-/// A limited number of slots, with a lower limit for each principal.
+/// The slots of one resource that are taken, in total and by principal.
+#[derive(Default)]
 pub struct Slots {
-    max: usize,
-    max_per_principal: usize,
     taken: Mutex<Taken>,
 }
 
@@ -34,8 +31,8 @@ struct Share {
 /// Which limit was reached, and its value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NoSlot {
-    /// All slots of the node are taken.
-    Node(usize),
+    /// All slots are taken.
+    Total(usize),
     /// The principal holds as many as one may.
     Principal(usize),
 }
@@ -47,28 +44,24 @@ pub struct Slot {
 }
 
 impl Slots {
-    /// `max` slots, of which one principal may hold `max_per_principal`.
-    pub fn new(max: usize, max_per_principal: usize) -> Arc<Self> {
-        Arc::new(Self { max, max_per_principal, taken: Mutex::default() })
-    }
-
-    /// Takes a slot. On a listener without authentication all clients are the same principal, so only the node's
-    /// limit applies.
+    /// Takes one of `max` slots, of which one principal may hold `max_per_principal`. Without a principal only
+    /// `max` applies.
     ///
     /// # Errors
     /// The limit that was reached.
-    pub fn acquire(self: &Arc<Self>, asker: &Asker) -> Result<Slot, NoSlot> {
-        self.acquire_for(asker.may_sign_in.then(|| asker.principal.clone()))
-    }
-
-    fn acquire_for(self: &Arc<Self>, principal: Option<Arc<Principal>>) -> Result<Slot, NoSlot> {
+    pub fn acquire(
+        self: &Arc<Self>,
+        principal: Option<Arc<Principal>>,
+        max: usize,
+        max_per_principal: usize,
+    ) -> Result<Slot, NoSlot> {
         let mut taken = self.taken();
         let share = principal.as_ref().and_then(|principal| taken.by_principal.get(principal));
-        if share.is_some_and(|share| share.slots >= self.max_per_principal) {
-            return Err(NoSlot::Principal(self.max_per_principal));
+        if share.is_some_and(|share| share.slots >= max_per_principal) {
+            return Err(NoSlot::Principal(max_per_principal));
         }
-        if taken.total >= self.max {
-            return Err(NoSlot::Node(self.max));
+        if taken.total >= max {
+            return Err(NoSlot::Total(max));
         }
         taken.total += 1;
         if let Some(principal) = &principal {
@@ -109,18 +102,18 @@ mod tests {
 
     #[test]
     fn one_principal_leaves_slots_for_the_others() {
-        let slots = Slots::new(3, 2);
-        let acquire = |name: &str| slots.acquire_for(Some(Arc::new(Principal::user(name))));
+        let slots = Arc::new(Slots::default());
+        let acquire = |name: &str| slots.acquire(Some(Arc::new(Principal::user(name))), 3, 2);
         let (first, second) = (acquire("alice").unwrap(), acquire("alice").unwrap());
         assert_eq!(acquire("alice").err(), Some(NoSlot::Principal(2)));
         let of_bob = acquire("bob").unwrap();
-        assert_eq!(acquire("carol").err(), Some(NoSlot::Node(3)));
+        assert_eq!(acquire("carol").err(), Some(NoSlot::Total(3)));
         assert!(Arc::ptr_eq(&first.reads().unwrap(), &second.reads().unwrap()));
         assert!(!Arc::ptr_eq(&first.reads().unwrap(), &of_bob.reads().unwrap()));
         drop(first);
         drop((acquire("alice").unwrap(), second, of_bob));
         assert!(slots.taken().by_principal.is_empty());
-        let unauthenticated = [(); 4].map(|()| slots.acquire_for(None));
-        assert_eq!(unauthenticated.map(|slot| slot.err()), [None, None, None, Some(NoSlot::Node(3))]);
+        let unauthenticated = [(); 4].map(|()| slots.acquire(None, 3, 2));
+        assert_eq!(unauthenticated.map(|slot| slot.err()), [None, None, None, Some(NoSlot::Total(3))]);
     }
 }

@@ -15,7 +15,9 @@ use chronik_base::{BoxFuture, ErrorCode, KafkaApi, NodeId};
 use chronik_broker::{Broker, HttpAsker, HttpChange, HttpProof, Listener, OnBehalf, Passwords, Unwelcome};
 use chronik_client::ScramParameters;
 use chronik_http::axum::http::{HeaderValue, StatusCode};
-use chronik_http::{ApiError, Asker, Caller, Changed, Credentials, Guard, Recorder, Rights};
+use chronik_http::{
+    ApiError, Asker, Caller, Changed, Credentials, Guard, NoSlot, ReadQuota, Recorder, Rights, Slot,
+};
 
 use crate::sessions::Sessions;
 pub(crate) use scram::PendingExchanges;
@@ -90,7 +92,8 @@ impl Guard for HttpGuard {
             })?;
             let principal = admitted.principal.clone();
             let on_behalf = broker.on_behalf_of(admitted);
-            let rights = Arc::new(Granted { on_behalf, proven, broker, sessions });
+            let limited = (!is_open).then(|| principal.clone());
+            let rights = Arc::new(Granted { on_behalf, proven, limited, broker, sessions });
             Ok(Asker {
                 principal,
                 rights,
@@ -205,6 +208,8 @@ struct Authenticated {
 /// What somebody may do, as the broker knows it.
 struct Granted {
     on_behalf: OnBehalf,
+    /// Whose per-principal limits apply. None on an open listener, where all clients are the same principal.
+    limited: Option<Arc<Principal>>,
     proven: Proven,
     broker: Arc<Broker>,
     sessions: Arc<Sessions>,
@@ -228,6 +233,20 @@ impl KafkaApi for Granted {
     }
 }
 
+impl ReadQuota for Granted {
+    fn charge_read(&self, bytes: u64) -> Duration {
+        self.on_behalf.charge_read(chronik_http::CLIENT_ID, bytes)
+    }
+
+    fn read_bytes_max(&self) -> usize {
+        self.on_behalf.read_bytes_max(chronik_http::CLIENT_ID)
+    }
+
+    fn read_time_limit(&self) -> Duration {
+        Duration::from_millis(self.broker.startup_config().http_request_timeout_ms)
+    }
+}
+
 impl Rights for Granted {
     fn may(&self, operation: Operation, kind: ResourceKind, name: &str) -> bool {
         self.on_behalf.may(operation, kind, name)
@@ -235,6 +254,18 @@ impl Rights for Granted {
 
     fn sees(&self, operation: Operation, kind: ResourceKind, name: &str) -> bool {
         self.on_behalf.sees(operation, kind, name)
+    }
+
+    fn request_slot(&self) -> Result<Slot, NoSlot> {
+        let max_per_principal = self.broker.startup_config().http_max_requests_per_principal;
+        // http.max.connections limits the total.
+        self.sessions.requests.acquire(self.limited.clone(), usize::MAX, max_per_principal)
+    }
+
+    fn consumer_slot(&self) -> Result<Slot, NoSlot> {
+        let config = self.broker.startup_config();
+        let (max, max_per_principal) = (config.http_max_consumers, config.http_max_consumers_per_principal);
+        self.sessions.consumers.acquire(self.limited.clone(), max, max_per_principal)
     }
 
     fn have_ended(&self) -> bool {

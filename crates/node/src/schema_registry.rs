@@ -18,7 +18,8 @@ struct SchemasTopic {
 /// The registry of this node. It costs nothing until somebody asks it, or a topic wants records with schemas.
 pub(crate) fn registry(broker: &Broker) -> Arc<Registry> {
     let topic = SchemasTopic { topic: broker.shared_topic(TOPIC), clock: SystemClock::new() };
-    let registry = Arc::new(Registry::new(Box::new(topic)));
+    let bytes_max = broker.startup_config().schema_registry_max_bytes;
+    let registry = Arc::new(Registry::new(Box::new(topic)).with_max_bytes(bytes_max));
     broker.set_schemas(Arc::new(RegisteredSchemas(Arc::downgrade(&registry))));
     registry
 }

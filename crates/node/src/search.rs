@@ -10,7 +10,7 @@ use chronik_broker::{BESIDE_BROKER, Broker, CommittedError, PeerEar};
 use chronik_config::NodeConfig;
 use chronik_log::ReadError;
 use chronik_meta::{Image, Topic};
-use chronik_schema_registry::{ParsedSchema, Registry};
+use chronik_schema_registry::{ParsedSchema, Registry, SchemaScope};
 use chronik_search::{Bounds, CommittedBatches, Host, HostError, Options, Search, TopicInfo};
 use tokio::runtime::Handle;
 
@@ -91,10 +91,16 @@ impl Host for BrokerHost {
     fn schema(&self, topic: &TopicId, schema: SchemaName) -> Result<Option<Arc<ParsedSchema>>, String> {
         let image = self.broker.quorum().image();
         let Some(topic) = image.topic_by_id(topic) else { return Ok(None) };
-        let found =
-            async { tokio::time::timeout(SCHEMA_WAIT, self.schemas.schema(&topic.name, schema)).await };
+        let scope = if self.restricts_schemas() { SchemaScope::Topic } else { SchemaScope::All };
+        let found = async {
+            tokio::time::timeout(SCHEMA_WAIT, self.schemas.schema_in(scope, &topic.name, schema)).await
+        };
         let found = self.runtime.block_on(found);
         found.unwrap_or_else(|_| Err(format!("the registry did not answer within {SCHEMA_WAIT:?}")))
+    }
+
+    fn restricts_schemas(&self) -> bool {
+        self.broker.enforces_acls()
     }
 
     fn call(&self, node: NodeId, payload: Bytes, timeout: Duration) -> BoxFuture<Result<Bytes, String>> {

@@ -1,16 +1,18 @@
 //! Browsers that have signed in. A session is known to this node only, and ends with it, and with the password
 //! that it began with.
 
+use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use chronik_access::Principal;
 use chronik_broker::Passwords;
+use chronik_http::Slots;
 
 use crate::http_guard::PendingExchanges;
 
-/// With more, the one that was unused for longest ends.
+/// With more, the principal that has the most loses its least recently used one.
 const SESSIONS_MAX: usize = 10_000;
 
 /// Who has signed in.
@@ -20,6 +22,10 @@ pub(crate) struct Sessions {
     by_id: Mutex<HashMap<String, Session>>,
     /// Clients that are in the middle of authenticating with SCRAM.
     pub(crate) scram: PendingExchanges,
+    /// HTTP requests in progress, over all listeners.
+    pub(crate) requests: Arc<Slots>,
+    /// REST consumer instances, over all listeners.
+    pub(crate) consumers: Arc<Slots>,
 }
 
 struct Session {
@@ -31,7 +37,13 @@ struct Session {
 
 impl Sessions {
     pub(crate) fn new(timeout: Duration) -> Self {
-        Self { timeout, by_id: Mutex::default(), scram: PendingExchanges::default() }
+        Self {
+            timeout,
+            by_id: Mutex::default(),
+            scram: PendingExchanges::default(),
+            requests: Arc::default(),
+            consumers: Arc::default(),
+        }
     }
 
     /// Begins a session of a user with these passwords, and returns its id: a secret.
@@ -40,7 +52,10 @@ impl Sessions {
         let mut sessions = self.by_id.lock().unwrap_or_else(PoisonError::into_inner);
         sessions.retain(|_, session| session.used.elapsed() < self.timeout);
         if sessions.len() >= SESSIONS_MAX {
-            let oldest = sessions.iter().min_by_key(|(_, session)| session.used).map(|(id, _)| id.clone());
+            let mut counts = HashMap::<&Principal, usize>::new();
+            sessions.values().for_each(|session| *counts.entry(&session.principal).or_default() += 1);
+            let rank = |session: &Session| (counts.get(&*session.principal).copied(), Reverse(session.used));
+            let oldest = sessions.iter().max_by_key(|(_, session)| rank(session)).map(|(id, _)| id.clone());
             oldest.map(|id| sessions.remove(&id));
         }
         sessions.insert(id.clone(), Session { principal, passwords, used: Instant::now() });
@@ -117,5 +132,17 @@ mod tests {
         assert_eq!(principal(&sessions, &other), Some(alice.clone()));
         let sessions = Sessions::new(Duration::ZERO);
         assert_eq!(principal(&sessions, &begin(&sessions)), None);
+    }
+
+    #[test]
+    fn one_principal_can_not_end_the_sessions_of_others() {
+        let sessions = Sessions::new(Duration::from_secs(3_600));
+        let begin = |user: &str| sessions.begin(Arc::new(Principal::user(user)), passwords(b"salt"));
+        let (of_admin, first) = (begin("admin"), begin("alice"));
+        let alice = Arc::new(Principal::user("alice"));
+        let session = || Session { principal: alice.clone(), passwords: [None, None], used: Instant::now() };
+        sessions.by_id.lock().unwrap().extend((2..SESSIONS_MAX).map(|id| (id.to_string(), session())));
+        begin("alice");
+        assert!(sessions.used(&of_admin).is_some() && sessions.used(&first).is_none());
     }
 }

@@ -18,7 +18,7 @@ mod write;
 
 use std::sync::Arc;
 
-use chronik_http::{Routes, Slots};
+use chronik_http::Routes;
 use chronik_schema_registry::Registry;
 
 pub use client::{authorize_topic, client_of, refusal};
@@ -36,14 +36,13 @@ type Shared = Arc<State>;
 /// The routes under `/v1`, and those of Confluent's REST proxy. Records are read and written by the schemas
 /// of `registry`.
 pub fn routes(registry: Arc<Registry>) -> Vec<Routes> {
-    let consumer_slots = Slots::new(1000, 250);
     let shared = Arc::new(State { registry: registry.clone(), written: once::Once::default() });
     let topics = Routes::new("topics", "Topics, their records and settings");
     let groups = Routes::new("groups", "Consumer groups");
     vec![
         records::add(topics::add(topics)).with_state(shared.clone()),
         groups::add(groups).with_state(shared),
-        v2::routes(registry.clone(), consumer_slots),
+        v2::routes(registry.clone()),
         v3::routes(registry),
         metadata::routes(),
     ]

@@ -105,18 +105,6 @@ impl Registry {
         Ok(Some(found).filter(|subject| !subject.versions.is_empty()))
     }
 
-    /// [`Registry::schema_in`] among all schemas.
-    ///
-    /// # Errors
-    /// The registry can't be read now.
-    pub async fn schema(
-        self: &Arc<Self>,
-        topic: &str,
-        schema: SchemaName,
-    ) -> Result<Option<Arc<ParsedSchema>>, String> {
-        self.schema_in(SchemaScope::All, topic, schema).await
-    }
-
     /// The schema of that name, for values of a topic; `None` if there is none in `scope` that can be used.
     ///
     /// # Errors

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use chronik_http::axum::extract::State;
-use chronik_http::{ApiError, InProgress, Json, Operation, Path, Query, Routes};
+use chronik_http::{ApiError, Asker, Json, Operation, Path, Query, Routes};
 use serde::Deserialize;
 
 use crate::ask::bad;
@@ -164,7 +164,7 @@ async fn post(
 
 async fn records(
     State(search): State<Arc<Search>>,
-    request: InProgress,
+    asker: Asker,
     Path((topic, partition)): Path<(String, u32)>,
     Query(query): Query<RecordsQuery>,
 ) -> Result<Json<RecordsAnswer>, ApiError> {
@@ -187,10 +187,7 @@ async fn records(
         return Err(bad("bad_limit", format!("limit is {limit}: expected 1 to {RECORDS_MAX}")));
     }
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-    search
-        .records(&topic, partition, from, limit, request.read_bytes_max.unwrap_or(usize::MAX))
-        .await
-        .map(Json)
+    search.records(&topic, partition, from, limit, asker.rights.read_bytes_max()).await.map(Json)
 }
 
 async fn key(

@@ -99,6 +99,11 @@ impl Access {
         })
     }
 
+    /// Whether any client is subject to ACLs.
+    pub(crate) fn enforces_acls(&self) -> bool {
+        self.is_for_all || self.has_users
+    }
+
     /// How clients sign in.
     pub(crate) fn sign_in(&self) -> &SignIn {
         &self.sign_in
@@ -227,7 +232,7 @@ impl<'a> Asker<'a> {
 
     /// Whether this cluster has access control lists at all.
     pub(crate) fn has_acls(self) -> bool {
-        self.access.is_for_all || self.access.has_users
+        self.access.enforces_acls()
     }
 
     /// Whether they say what this client may do.

@@ -111,6 +111,24 @@ impl Quotas {
         most.map_or(usize::MAX, |most| most as usize)
     }
 
+    /// The same for a read without a Fetch request.
+    pub(crate) fn read_bytes_max(&self, principal: &Principal, client_id: &str) -> usize {
+        let client = Client { user: principal.name(), client_id };
+        self.limiter.hold().most(QuotaKey::ConsumerByteRate, client).map_or(usize::MAX, |most| most as usize)
+    }
+
+    /// Charges bytes that were read without a Fetch request, and returns the throttle time.
+    pub(crate) fn charge_read(&self, principal: &Principal, client_id: &str, bytes: u64) -> Duration {
+        let (now_ms, client) = (self.node.now_ms(), Client { user: principal.name(), client_id });
+        let wait_ms = self.limiter.hold().charge(now_ms, QuotaKey::ConsumerByteRate, client, bytes as f64);
+        // Without bytes, the caller only looks up a throttle time that was counted before.
+        if wait_ms > 0 && bytes > 0 {
+            self.held_back.inc();
+            self.held_back_ms.inc_by(wait_ms);
+        }
+        Duration::from_millis(wait_ms)
+    }
+
     /// Lets a connection from an address in, or says how long it waits until it is closed.
     pub(crate) fn admit_connection(&self, from: IpAddr) -> Result<(), Duration> {
         if !self.are_any() {

@@ -1,5 +1,7 @@
 //! Topics, records and groups over HTTP.
 
+mod limits;
+
 use std::io::{BufRead, BufReader, Write};
 use std::time::{Duration, Instant};
 

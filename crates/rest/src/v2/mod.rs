@@ -13,7 +13,7 @@ use chronik_client::ClientError;
 use chronik_http::axum::extract::FromRef;
 use chronik_http::axum::http::{HeaderValue, header};
 use chronik_http::axum::response::{IntoResponse, Response};
-use chronik_http::{ApiError, Json, Routes, Slots};
+use chronik_http::{ApiError, Json, Routes};
 use chronik_schema_registry::Registry;
 use serde::Serialize;
 
@@ -27,7 +27,6 @@ const MEDIA_TYPE: &str = "application/vnd.kafka.v2+json";
 #[derive(Clone)]
 struct Shared {
     consumers: Consumers,
-    consumer_slots: Arc<Slots>,
     registry: Arc<Registry>,
 }
 
@@ -43,16 +42,10 @@ impl FromRef<Shared> for Arc<Registry> {
     }
 }
 
-impl FromRef<Shared> for Arc<Slots> {
-    fn from_ref(shared: &Shared) -> Self {
-        shared.consumer_slots.clone()
-    }
-}
-
-pub(crate) fn routes(registry: Arc<Registry>, consumer_slots: Arc<Slots>) -> Routes {
+pub(crate) fn routes(registry: Arc<Registry>) -> Routes {
     let routes = Routes::new("rest-proxy", "Version 2 of Confluent's REST proxy, for programs that use it");
     let routes = write::add(topics::add(routes));
-    consumers::add(routes).with_state(Shared { consumers: Arc::default(), consumer_slots, registry })
+    consumers::add(routes).with_state(Shared { consumers: Arc::default(), registry })
 }
 
 /// An answer of a media type.

@@ -8,7 +8,7 @@ use chronik_client::Consumer;
 use chronik_http::axum::extract::State;
 use chronik_http::axum::http::{HeaderMap, Method, StatusCode, header};
 use chronik_http::schemars::JsonSchema;
-use chronik_http::{ApiError, Asker, Json, NoSlot, Operation, Path, Routes, Slots};
+use chronik_http::{ApiError, Asker, Json, NoSlot, Operation, Path, Routes};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::oneshot;
@@ -71,7 +71,6 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
 
 async fn create(
     State(consumers): State<Consumers>,
-    State(slots): State<Arc<Slots>>,
     asker: Asker,
     Path(group): Path<String>,
     headers: HeaderMap,
@@ -112,7 +111,7 @@ async fn create(
     };
     let name = new.name.filter(|name| !name.is_empty());
     let name = name.unwrap_or_else(|| format!("rest-consumer-{}", chronik_client::random_id()));
-    let slot = slots.acquire(&asker).map_err(|limit| too_many(&asker, limit))?;
+    let slot = asker.rights.consumer_slot().map_err(|limit| too_many(&asker, limit))?;
     let (exists, ended) = oneshot::channel();
     let consumer = Consumer::new(client_of(&asker), &group, from_start);
     let instance = Arc::new(Instance {
@@ -147,7 +146,7 @@ fn too_many(asker: &Asker, limit: NoSlot) -> ApiError {
             let message = format!("{} has {max} consumer instances on this node, the limit", asker.principal);
             error(429, 429, message).hint("delete some, or raise http.max.consumers.per.principal")
         }
-        NoSlot::Node(max) => error(503, 503, format!("this node has {max} consumer instances, the limit"))
+        NoSlot::Total(max) => error(503, 503, format!("this node has {max} consumer instances, the limit"))
             .hint("delete some, use another node, or raise http.max.consumers"),
     }
 }
