@@ -142,13 +142,27 @@ pub async fn ongoing(client: &Client, of: Option<&BTreeSet<(String, i32)>>) -> R
 /// Sets the target replicas of partitions; `None` cancels a move. Returns what was refused.
 ///
 /// # Errors
-/// Nothing was changed.
+/// A request failed. Each has up to 10,000 partitions, and the earlier ones were carried out.
 pub async fn alter<'a>(
     client: &Client,
     targets: impl Iterator<Item = (&'a str, i32, Option<&'a [NodeId]>)>,
 ) -> Result<Vec<ClientError>, ClientError> {
+    /// With their replicas, this many stay well within the node's `request.max.elements`.
+    const PARTITIONS_PER_REQUEST: usize = 10_000;
+    let targets: Vec<_> = targets.collect();
+    let mut refusals = Vec::new();
+    for targets in targets.chunks(PARTITIONS_PER_REQUEST) {
+        refusals.extend(alter_in_one_request(client, targets).await?);
+    }
+    Ok(refusals)
+}
+
+async fn alter_in_one_request(
+    client: &Client,
+    targets: &[(&str, i32, Option<&[NodeId]>)],
+) -> Result<Vec<ClientError>, ClientError> {
     let mut topics: Vec<ReassignableTopic> = Vec::new();
-    for (name, partition, replicas) in targets {
+    for &(name, partition, replicas) in targets {
         let partition =
             ReassignablePartition { partition_index: partition, replicas: replicas.map(<[_]>::to_vec) };
         match topics.last_mut().filter(|topic| *topic.name == *name) {

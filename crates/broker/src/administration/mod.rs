@@ -107,6 +107,20 @@ impl Administration {
         settled.collect()
     }
 
+    /// [`Self::commit_planned`] for ACLs, quotas and SCRAM credentials. Each takes kilobytes of memory on every
+    /// node, so one request changes at most 10,000, as in Kafka.
+    pub(crate) async fn commit_security_changes(
+        &self,
+        planned: Vec<Result<Command, Refusal>>,
+    ) -> Vec<Result<(), Refusal>> {
+        const CHANGES_MAX: usize = 10_000;
+        if planned.iter().flatten().count() > CHANGES_MAX {
+            let message = format!("A request can make at most {CHANGES_MAX} changes: split it.");
+            return vec![Err(Refusal::new(chronik_base::ErrorCode::PolicyViolation, message)); planned.len()];
+        }
+        self.commit_planned(planned, NO_TIMEOUT).await
+    }
+
     /// Creates topics with the node's defaults, and says which, for the record of changes. A topic that can't
     /// be created stays missing, and is answered so.
     #[must_use]

@@ -14,7 +14,7 @@ use chronik_protocol::messages::create_acls::{
 
 use super::acls::{NO_AUTHORIZER, WireAcl};
 use super::recorded::Changes;
-use crate::administration::{Administration, NO_TIMEOUT};
+use crate::administration::Administration;
 use crate::audit::Change;
 use crate::call::Call;
 use crate::outcome::Outcome;
@@ -65,7 +65,7 @@ pub(crate) fn handle(
         return call.ready(&answer(planned.into_iter().map(|plan| plan.map(|_| ())).collect()));
     }
     let administration = administration.clone();
-    call.spawn(async move { answer(administration.commit_planned(planned, NO_TIMEOUT).await) })
+    call.spawn(async move { answer(administration.commit_security_changes(planned).await) })
 }
 
 fn answer(outcomes: Vec<Result<(), Refusal>>) -> CreateAclsResponse {

@@ -17,7 +17,7 @@ use chronik_protocol::messages::alter_client_quotas::{
 };
 
 use super::recorded::{Changes, unless_checked_only};
-use crate::administration::{Administration, NO_TIMEOUT};
+use crate::administration::Administration;
 use crate::audit::Change;
 use crate::call::Call;
 use crate::outcome::Outcome;
@@ -80,7 +80,7 @@ pub(crate) fn handle(
     let administration = administration.clone();
     call.spawn(async move {
         let (entities, plans): (Vec<_>, Vec<_>) = planned.into_iter().unzip();
-        let outcomes = administration.commit_planned(plans, NO_TIMEOUT).await;
+        let outcomes = administration.commit_security_changes(plans).await;
         answer(entities.into_iter().zip(outcomes))
     })
 }

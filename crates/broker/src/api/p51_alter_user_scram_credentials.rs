@@ -16,7 +16,7 @@ use chronik_protocol::messages::alter_user_scram_credentials::{
 };
 
 use super::recorded::Changes;
-use crate::administration::{Administration, NO_TIMEOUT};
+use crate::administration::Administration;
 use crate::audit::Change;
 use crate::call::Call;
 use crate::metadata::Metadata;
@@ -78,7 +78,7 @@ pub(crate) fn handle(
     let administration = administration.clone();
     call.spawn(async move {
         let (users, plans): (Vec<_>, Vec<_>) = planned.into_iter().unzip();
-        let outcomes = administration.commit_planned(plans, NO_TIMEOUT).await;
+        let outcomes = administration.commit_security_changes(plans).await;
         answer(users.into_iter().zip(outcomes))
     })
 }
@@ -94,6 +94,12 @@ fn deletion(deletion: &ScramCredentialDeletion, image: &Image) -> Result<Command
 
 fn upsertion(call: &Call<'_>, upsertion: &ScramCredentialUpsertion) -> Result<Command, Refusal> {
     let mechanism = checked(&upsertion.name, upsertion.mechanism)?;
+    // The salt is stored, and sent to anybody who starts to authenticate as this user.
+    const SALT_MAX: usize = 1024;
+    if upsertion.salt.len() > SALT_MAX {
+        let message = format!("The salt has {} bytes: use one of at most {SALT_MAX}.", upsertion.salt.len());
+        return Err(Refusal::new(ErrorCode::UnacceptableCredential, message));
+    }
     if call.asker.has_password_file(&upsertion.name) {
         let overridden = "The password of admin comes from admin.password.file: change that file on every node and \
                           restart the nodes, or create a user with another name";

@@ -4,6 +4,9 @@ use bytes::Bytes;
 use chronik_base::ErrorCode;
 use chronik_broker::Outcome;
 use chronik_protocol::Str;
+use chronik_protocol::messages::alter_user_scram_credentials::{
+    AlterUserScramCredentialsRequest, ScramCredentialUpsertion,
+};
 use chronik_protocol::messages::create_acls::{AclCreation, CreateAclsRequest};
 use chronik_protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest};
 use chronik_protocol::messages::delete_acls::{DeleteAclsFilter, DeleteAclsRequest};
@@ -117,7 +120,7 @@ async fn append_does_not_grow_a_setting_without_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn delete_acls_bounds_filters_times_acls() {
+async fn requests_that_create_or_delete_acls_are_bounded() {
     let (broker, _directory) =
         start(&[("authorizer.class.name", "acl"), ("allow.everyone.if.no.acl.found", "true")]).await;
     let acl = |at| AclCreation {
@@ -129,6 +132,8 @@ async fn delete_acls_bounds_filters_times_acls() {
         operation: 3,
         permission_type: 3,
     };
+    let too_many = broker.ask(3, &CreateAclsRequest { creations: (0..10_001).map(acl).collect() }).await;
+    assert_eq!(too_many.results[0].error_code, ErrorCode::PolicyViolation.code());
     broker.ask(3, &CreateAclsRequest { creations: (0..5_000).map(acl).collect() }).await;
     let filter = |name: Option<String>, principal: &str| DeleteAclsFilter {
         resource_type_filter: 1,
@@ -149,5 +154,22 @@ async fn delete_acls_bounds_filters_times_acls() {
     let exact = (0..4_990).map(|at| filter(Some(format!("t{at}")), "User:a"));
     assert_eq!(delete(exact.collect()).await, (0, 4_990));
     assert_eq!(delete(vec![filter(None, "User:a"); 2]).await, (0, 20), "each filter lists its matches");
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_salt_has_at_most_1024_bytes() {
+    let (broker, _directory) = start(&[]).await;
+    for (length, error) in [(1024, ErrorCode::None), (1025, ErrorCode::UnacceptableCredential)] {
+        let upsertions = vec![ScramCredentialUpsertion {
+            name: "alice".into(),
+            mechanism: 1,
+            iterations: 4096,
+            salt: vec![1; length].into(),
+            salted_password: vec![1; 32].into(),
+        }];
+        let request = AlterUserScramCredentialsRequest { upsertions, ..Default::default() };
+        assert_eq!(broker.ask(0, &request).await.results[0].error_code, error.code());
+    }
     broker.stop().await;
 }

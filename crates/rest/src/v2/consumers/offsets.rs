@@ -148,7 +148,10 @@ async fn seek(
     let mut places: Vec<(TopicPartition, i64)> =
         offsets.map(|one| ((one.topic, one.partition), one.offset)).collect();
     let client = client_of(&asker);
-    for Moment { topic, partition, timestamp } in wanted.timestamps.into_iter().flatten() {
+    // Each takes a request to the leader. Of a partition that is repeated, the last entry counts.
+    let moments = wanted.timestamps.into_iter().flatten();
+    let moments: BTreeMap<_, _> = moments.map(|one| ((one.topic, one.partition), one.timestamp)).collect();
+    for ((topic, partition), timestamp) in moments {
         // Numbers below 0 have meanings of their own.
         let from = time(&timestamp)?.max(0);
         let found = match client.stable_offset_at(&topic, partition, from).await.map_err(refusal)? {

@@ -19,6 +19,10 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The most memory for a compiled `topic_pattern`, and again for its cache, in bytes.
 const PATTERN_BYTES_MAX: usize = 256 << 10;
+/// The longest `topic_pattern`, in bytes. Parsing takes 200 times that, before the limit above applies.
+const PATTERN_LENGTH_MAX: usize = 16 << 10;
+/// The longest `topic_pattern` that may have Unicode classes, in bytes: each can take milliseconds to compile.
+const UNICODE_PATTERN_LENGTH_MAX: usize = 128;
 
 /// Topics that are known by how their names look.
 pub(super) struct Pattern {
@@ -108,9 +112,26 @@ async fn subscribe(
 
 /// Topic names are ASCII, so Unicode classes, which are large, are used only where the pattern needs them.
 fn compile(pattern: &str) -> Result<Regex, regex::Error> {
+    if pattern.len() > PATTERN_LENGTH_MAX {
+        let message = format!("it has {} bytes, and {PATTERN_LENGTH_MAX} are allowed", pattern.len());
+        return Err(regex::Error::Syntax(message));
+    }
     let mut builder = RegexBuilder::new(&format!("^(?:{pattern})$"));
     builder.size_limit(PATTERN_BYTES_MAX).dfa_size_limit(PATTERN_BYTES_MAX);
-    builder.unicode(false).build().or_else(|_| builder.unicode(true).build())
+    if pattern.len() <= UNICODE_PATTERN_LENGTH_MAX {
+        return builder.unicode(false).build().or_else(|_| builder.unicode(true).build());
+    }
+    // The flag `u`, as in `(?u)` and `(?iu:...)`, would turn the classes on again.
+    let sets_flag = |rest: &str| {
+        let end = rest.find(|c| !"imsxRUu-".contains(c)).and_then(|at| rest.split_at_checked(at));
+        end.is_some_and(|(flags, rest)| flags.contains('u') && rest.starts_with([')', ':']))
+    };
+    if pattern.split('?').skip(1).any(sets_flag) {
+        let message =
+            format!("the flag u is allowed only in patterns of up to {UNICODE_PATTERN_LENGTH_MAX} bytes");
+        return Err(regex::Error::Syntax(message));
+    }
+    builder.unicode(false).build()
 }
 
 async fn subscribed(
@@ -198,5 +219,9 @@ mod tests {
         assert!(compile(r"\w{1,249}").unwrap().is_match(b"orders"));
         assert!(compile(r"\p{L}+-.*").unwrap().is_match(b"orders-eu"));
         assert!(matches!(compile("(a{200}){200}"), Err(regex::Error::CompiledTooBig(_))));
+        let padded = |start: &str, length: usize| compile(&format!("(?x){start:<0$}", length - 4));
+        for (start, most) in [("a", 16 << 10), (r"\pL", 128), ("(?iu)a", 128)] {
+            assert!(padded(start, most).is_ok() && padded(start, most + 1).is_err(), "{start}");
+        }
     }
 }
