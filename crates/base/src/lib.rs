@@ -3,6 +3,7 @@
 //!
 //! Nothing here does I/O, and nothing here depends on the wire format or the files.
 
+mod capacity;
 mod chunk;
 mod clock;
 mod error_code;
@@ -15,6 +16,7 @@ pub mod text;
 mod transport;
 pub mod units;
 
+pub use capacity::Capacity;
 pub use chunk::{Chunk, FileRange};
 pub use clock::{Clock, ManualClock, Timestamp};
 pub use error_code::ErrorCode;

@@ -60,7 +60,9 @@ fn take_row<const N: usize>(bytes: &mut &[u8], previous: &mut [i64; N]) -> Optio
 impl ProducerSnapshot {
     /// The producers must be ordered by id.
     pub(crate) fn new<'a>(all: impl Iterator<Item = (i64, Cow<'a, Producer>)>) -> Self {
-        let mut new = Self::default();
+        // Enough for producers with one batch, so that the buffer rarely has to be copied.
+        let rows = Vec::with_capacity(all.size_hint().1.unwrap_or(0) * 16);
+        let mut new = Self { rows, ..Self::default() };
         let (mut previous, mut previous_batch) = ([0; 8], [0; 4]);
         for (id, p) in all {
             let open = p.transaction.unwrap_or(NOT_OPEN);

@@ -6,10 +6,14 @@
 use std::borrow::Cow;
 use std::hash::{BuildHasher, RandomState};
 
+use chronik_base::Capacity;
+
 use super::{BatchMark, Producer};
 
 /// Up to this many producers are searched linearly, without an index.
-const UNINDEXED: usize = 8;
+const UNINDEXED: Capacity = Capacity::new(8, 1);
+/// Entries in one allocation. A single growing vector would leave its earlier copies with the allocator.
+const CHUNK: Capacity = Capacity::new(1_024, 2);
 /// An unused slot of the index.
 const FREE: u32 = u32::MAX;
 
@@ -98,10 +102,39 @@ impl Stored {
     }
 }
 
+/// A list in chunks, of which all but the last are full.
+#[derive(Clone, Debug, Default)]
+struct Entries(Vec<Vec<(i64, Stored)>>);
+
+impl Entries {
+    fn len(&self) -> usize {
+        self.0.last().map_or(0, |last| (self.0.len() - 1) * CHUNK.get() + last.len())
+    }
+
+    fn get(&self, position: usize) -> Option<&(i64, Stored)> {
+        self.0.get(position / CHUNK.get())?.get(position % CHUNK.get())
+    }
+
+    fn get_mut(&mut self, position: usize) -> Option<&mut (i64, Stored)> {
+        self.0.get_mut(position / CHUNK.get())?.get_mut(position % CHUNK.get())
+    }
+
+    fn iter(&self) -> impl Iterator<Item = &(i64, Stored)> {
+        self.0.iter().flatten()
+    }
+
+    fn push(&mut self, entry: (i64, Stored)) {
+        match self.0.last_mut() {
+            Some(last) if last.len() < CHUNK.get() => last.push(entry),
+            _ => self.0.push(vec![entry]),
+        }
+    }
+}
+
 /// A map from producer id to [`Producer`] that iterates in insertion order.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ProducerTable {
-    entries: Vec<(i64, Stored)>,
+    entries: Entries,
     /// Positions in `entries`, as a hash table with linear probing. Its length is a power of two, and at least a
     /// quarter of it is free. Empty for up to [`UNINDEXED`] entries.
     index: Vec<u32>,
@@ -130,7 +163,7 @@ impl ProducerTable {
     #[allow(clippy::indexing_slicing, reason = "the position was just found or filled")]
     pub(crate) fn get_or_insert(&mut self, id: i64, new: impl FnOnce() -> Producer) -> &mut Producer {
         let position = self.position(id).unwrap_or_else(|| self.push(id, new()));
-        self.entries[position].1.get_mut()
+        self.entries.0[position / CHUNK.get()][position % CHUNK.get()].1.get_mut()
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (i64, Cow<'_, Producer>)> {
@@ -144,13 +177,13 @@ impl ProducerTable {
     /// Keeps the producers for which `keep` returns true. It may change them.
     pub(crate) fn retain(&mut self, mut keep: impl FnMut(i64, &mut Producer) -> bool) {
         let before = self.entries.len();
-        self.entries.retain_mut(|(id, stored)| {
-            let is_kept = keep(*id, stored.get_mut());
-            stored.pack();
-            is_kept
-        });
+        for (id, mut stored) in std::mem::take(&mut self.entries).0.into_iter().flatten() {
+            if keep(id, stored.get_mut()) {
+                stored.pack();
+                self.entries.push((id, stored));
+            }
+        }
         if self.entries.len() < before {
-            self.entries.shrink_to_fit();
             self.rebuild_index();
         }
     }
@@ -165,21 +198,17 @@ impl ProducerTable {
 
     /// Packs the producers that fit, such as those whose transactions have ended.
     pub(crate) fn pack(&mut self) {
-        self.entries.iter_mut().for_each(|(_, stored)| stored.pack());
+        self.entries.0.iter_mut().flatten().for_each(|(_, stored)| stored.pack());
     }
 
     /// Adds a producer that is not in the table, and returns its position.
     #[cold]
     fn push(&mut self, id: i64, producer: Producer) -> usize {
         // The previous newcomer has its first batch by now.
-        if let Some((_, previous)) = self.entries.last_mut() {
+        if let Some((_, previous)) = self.entries.0.last_mut().and_then(|last| last.last_mut()) {
             previous.pack();
         }
         let position = self.entries.len();
-        if position == 0 {
-            // Many partitions only ever have one producer.
-            self.entries.reserve_exact(1);
-        }
         self.entries.push((id, Stored::Full(Box::new(producer))));
         if self.entries.len() > self.index.len() / 4 * 3 {
             self.rebuild_index();
@@ -191,7 +220,9 @@ impl ProducerTable {
 
     fn position(&self, id: i64) -> Option<usize> {
         if self.index.is_empty() {
-            return self.entries.iter().position(|(known, _)| *known == id);
+            return (0..UNINDEXED.get())
+                .map_while(|at| self.entries.get(at))
+                .position(|(known, _)| *known == id);
         }
         let mut slot = self.hasher.hash_one(id) as usize;
         loop {
@@ -206,7 +237,7 @@ impl ProducerTable {
 
     fn rebuild_index(&mut self) {
         self.index = Vec::new();
-        if self.entries.len() > UNINDEXED {
+        if self.entries.len() > UNINDEXED.get() {
             self.index = vec![FREE; (self.entries.len() * 3 / 2).next_power_of_two()];
             for (position, (id, _)) in self.entries.iter().enumerate() {
                 add_to_index(&mut self.index, self.hasher.hash_one(id), position);
@@ -249,10 +280,11 @@ mod tests {
         }
         let unpacked = table.entries.iter().filter(|(_, stored)| matches!(stored, Stored::Full(_)));
         assert_eq!(unpacked.count(), 1);
-        let bytes = size_of_val(&table.entries[..]) + size_of_val(&table.index[..]);
+        let entries: usize = table.entries.0.iter().map(Vec::capacity).sum();
+        let bytes = entries * size_of::<(i64, Stored)>() + size_of_val(&table.index[..]);
         assert!(bytes < 50 * table.len(), "{bytes}");
         table.retain(|id, _| id == 7);
-        assert_eq!((table.entries.capacity(), table.index.capacity()), (1, 0));
+        assert_eq!((table.entries.0[0].capacity(), table.index.capacity()), (1, 0));
     }
 
     fn producer() -> impl Strategy<Value = Producer> {
