@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::NodeId;
+use chronik_base::{Capacity, NodeId};
 use chronik_meta::MetaOffset;
 use tokio::time::{Instant, sleep_until};
 
@@ -16,7 +16,7 @@ use crate::message::{Content, Fetch, Fetched, View, Want};
 use crate::shared::{Matter, QuorumShared, lock};
 
 /// Bytes of a snapshot in one answer.
-const PIECE: usize = 1 << 20;
+const PIECE: Capacity = Capacity::new(1 << 20, 64);
 
 /// How long a snapshot is kept for an observer that is fetching it while the image goes on changing: 30 s.
 const SNAPSHOT_KEPT_MS: u64 = 30_000;
@@ -116,32 +116,35 @@ impl QuorumShared {
             return (fetch.view != *view).then(|| Content::Commands(Vec::new()));
         }
         match fetch.want {
-            Want::Rest { offset, position } => return Some(self.piece(Some(offset), position)),
+            Want::Rest { offset, position } => return Some(self.piece(fetch.after, Some(offset), position)),
             // An image from the time of another voter may have changes that this one never had.
-            Want::Snapshot => return Some(self.piece(None, 0)),
-            Want::Changes if fetch.generation != data => return Some(self.piece(None, 0)),
+            Want::Snapshot => return Some(self.piece(fetch.after, None, 0)),
+            Want::Changes if fetch.generation != data => return Some(self.piece(fetch.after, None, 0)),
             Want::Changes => {}
         }
         let applied = self.published.applied();
         if fetch.after < applied {
             return Some(match self.published.commands_after(fetch.after) {
                 Some(commands) => Content::Commands(commands),
-                None => self.piece(None, 0),
+                None => self.piece(fetch.after, None, 0),
             });
         }
         (fetch.view != *view).then(|| Content::Commands(Vec::new()))
     }
 
     /// A piece of the snapshot that the observer began with, or the first piece of a new one.
-    fn piece(&self, wanted: Option<MetaOffset>, position: u64) -> Content {
+    /// The observer has the metadata up to `after`.
+    fn piece(&self, after: MetaOffset, wanted: Option<MetaOffset>, position: u64) -> Content {
         let now = self.now();
         let mut kept = lock(&self.fetches.snapshot);
         let goes_on = |snapshot: &Snapshot| match wanted {
             Some(offset) => snapshot.offset == offset,
-            // Another observer is fetching this one. It is good enough for a new observer too.
+            // Another observer is fetching this one. It is good enough for this one too, unless this one is there
+            // already: then it lacks the changes since, and would be sent the same snapshot for ever.
             None => {
                 snapshot.offset == self.published.applied()
-                    || (snapshot.bytes.len() > PIECE
+                    || (snapshot.offset > after
+                        && snapshot.bytes.len() > PIECE.get()
                         && now.saturating_sub(snapshot.used_ms) < SNAPSHOT_KEPT_MS)
             }
         };
@@ -160,9 +163,32 @@ impl QuorumShared {
             offset: snapshot.offset,
             total: total as u64,
             position: begin as u64,
-            piece: snapshot.bytes.slice(begin..begin.saturating_add(PIECE).min(total)),
+            piece: snapshot.bytes.slice(begin..begin.saturating_add(PIECE.get()).min(total)),
         };
         *kept = Some(snapshot);
         content
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::options::Mode;
+    use crate::testing;
+
+    #[tokio::test]
+    async fn an_observer_is_not_sent_the_outdated_snapshot_that_it_has() {
+        let (quorum, _folder) = testing::node(Mode::Single).await;
+        let shared = &quorum.shared;
+        shared.published.watch().wait_for(|applied| *applied > 1).await.unwrap();
+        let bytes = vec![0; 2 * PIECE.get()].into();
+        *lock(&shared.fetches.snapshot) = Some(Snapshot { offset: 1, bytes, used_ms: shared.now() });
+        let offset_for = |after| match shared.piece(after, None, 0) {
+            Content::Snapshot { offset, .. } => offset,
+            Content::Commands(_) => panic!("not a snapshot"),
+        };
+        assert_eq!(offset_for(0), 1, "a new observer shares the snapshot that another one is fetching");
+        assert!(offset_for(1) > 1);
+        quorum.close().await;
     }
 }
