@@ -10,7 +10,7 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use chronik_base::Uuid;
+use chronik_base::{Capacity, Uuid};
 use chronik_files::Steps;
 
 use crate::disk::{Disk, DiskFile, OpenMode};
@@ -27,16 +27,16 @@ const BLOCK_MAGIC: u32 = 0x4b4c_4243;
 /// Bytes before a block's payload: magic, length, CRC.
 const BLOCK_HEADER: usize = 12;
 /// A block that has so many bytes gets no further record: its length has 32 bits.
-const BLOCK_BYTES: usize = 1 << 30;
+const BLOCK_BYTES: Capacity = Capacity::new(1 << 30, 1);
 /// What a record begins with: the partition was deleted, it stands so, or it stands so and has something to
 /// say of transactions.
 const DELETED: u8 = 0;
 const STANDS: u8 = 1;
 const HAS_TRANSACTIONS: u8 = 2;
 /// The file is written anew when it has grown by its size and so much more.
-const SLACK: u64 = 1 << 20;
+const SLACK: Capacity<u64> = Capacity::new(1 << 20, 500);
 /// A block is written in pieces of about this many bytes.
-const WRITE_BYTES: usize = 256 << 10;
+const WRITE_BYTES: Capacity = Capacity::new(256 << 10, 100);
 
 /// How a partition stood.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -309,8 +309,8 @@ impl Block {
             file.write_at(&mut [IoSlice::new(bytes)], position).map(|()| position + bytes.len() as u64)
         };
         let (mut written, mut buffer) = (Ok(position), first.to_vec());
-        self.encode(replay_before, BLOCK_BYTES, &mut |bytes| {
-            if buffer.len() >= WRITE_BYTES {
+        self.encode(replay_before, BLOCK_BYTES.get(), &mut |bytes| {
+            if buffer.len() >= WRITE_BYTES.get() {
                 if let Ok(position) = written {
                     written = write(position, &buffer);
                 }
@@ -427,7 +427,7 @@ impl CheckpointFile {
 
     /// True if the next block has to name all partitions: it begins the file anew.
     pub(crate) fn wants_all(&self) -> bool {
-        self.file.is_none() || self.length > 2 * self.first_length + SLACK
+        self.file.is_none() || self.length > 2 * self.first_length + SLACK.get()
     }
 
     /// The first journal file that a start has to read, as the last block says.
@@ -581,9 +581,9 @@ mod tests {
             records: vec![(key(0), None), (key(1), Some(last.clone()))],
         };
         let mut bytes = MAGIC.to_vec();
-        bytes.extend(first.bytes(1, BLOCK_BYTES));
+        bytes.extend(first.bytes(1, usize::MAX));
         let end_of_first = bytes.len();
-        bytes.extend(second.bytes(1, BLOCK_BYTES));
+        bytes.extend(second.bytes(1, usize::MAX));
 
         let mut loaded = Loaded::default();
         loaded.parse(&bytes).unwrap();
@@ -628,7 +628,7 @@ mod tests {
         let block = Block { replay_from: 9, clean: true, records: records.collect() };
         // One record is more than that.
         let bytes = [&MAGIC[..], &block.bytes(7, 10)].concat();
-        assert!(bytes.len() > MAGIC.len() + block.bytes(7, BLOCK_BYTES).len());
+        assert!(bytes.len() > MAGIC.len() + block.bytes(7, usize::MAX).len());
         let mut known = 0;
         for end in MAGIC.len()..=bytes.len() {
             let mut loaded = Loaded::default();
@@ -649,7 +649,7 @@ mod tests {
             [("checkpoint block", record(2)), ("checkpoint block with transactions", with_transactions())];
         for (sort, first) in sorts {
             let records = vec![(key(0), Some(first)), (key(1), None)];
-            let block = Block { replay_from: 1, clean: true, records }.bytes(1, BLOCK_BYTES);
+            let block = Block { replay_from: 1, clean: true, records }.bytes(1, usize::MAX);
             let today = format!("CRC-32C {:08x}", crc32c::crc32c(&block));
             assert_eq!(crate::formats::brought(sort).last(), Some(&today), "{}", crate::formats::HOW);
         }
@@ -663,7 +663,7 @@ mod tests {
             [&BLOCK_MAGIC.to_le_bytes()[..], &length, &crc.to_le_bytes(), payload].concat()
         };
         let block = Block { replay_from: 1, clean: true, records: vec![(key(0), Some(record(2)))] };
-        let block = block.bytes(1, BLOCK_BYTES);
+        let block = block.bytes(1, usize::MAX);
         let first = [&MAGIC[..], &block].concat();
         // A further field at the end of the block.
         let longer = whole(&[&block[BLOCK_HEADER..], &[7]].concat());

@@ -1,6 +1,7 @@
 //! What the log is told about itself. The broker fills these from its settings; names in the docs are the
 //! settings'.
 
+use chronik_base::Capacity;
 use chronik_records::DEFAULT_MAX_DECOMPRESSED_BYTES;
 
 /// When an append counts as flushed.
@@ -56,13 +57,13 @@ impl Default for LogOptions {
             flush: FlushMode::Disk,
             flush_ms: 1_000,
             journal_segment_bytes: 16 << 20,
-            journal_memory_bytes: 32 << 20,
+            journal_memory_bytes: Capacity::new(32 << 20, 0).get(),
             checkpoint_interval_ms: 30_000,
             retention_check_ms: 300_000,
-            max_open_files: 2_048,
+            max_open_files: Capacity::new(2_048, 1).get(),
             direct_bytes: 64 << 10,
             producer_id_expiration_ms: 86_400_000,
-            aborted_in_memory: 4_096,
+            aborted_in_memory: Capacity::new(4_096, 1).get(),
             is_replicated: false,
             keeps_reserve: false,
         }

@@ -8,13 +8,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 
 use bytes::{Bytes, BytesMut};
+use chronik_base::Capacity;
 use chronik_records::{BatchHeader, HEADER_SIZE};
 
 use crate::entry::{Cut, Definition, ENTRY_HEADER, FILE_HEADER, Kind, encode_header};
 use crate::sync::Lock;
 
 /// Bytes of a buffer that groups are collected in; it also serves the readers of the logs' tails.
-const CHUNK: usize = 256 << 10;
+const CHUNK: Capacity = Capacity::new(256 << 10, 200);
 /// What an entry is charged to the reserve beside its batch: its header, a definition, a flush mark.
 const RESERVE_OVERHEAD: u64 = 64;
 /// Less than this is left of a budget that counts as used up.
@@ -482,7 +483,7 @@ impl<P> Collecting<P> {
                 let full = self.chunk.split().freeze();
                 self.group.chunks.push(full);
             }
-            self.chunk = BytesMut::with_capacity(bytes.max(CHUNK));
+            self.chunk = BytesMut::with_capacity(bytes.max(CHUNK.get()));
         }
         (self.group.chunks.len() as u32, self.chunk.len() as u32)
     }

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use chronik_base::Capacity;
 use chronik_records::{Batch, BatchHeader, HEADER_SIZE};
 
 use crate::disk::DiskFile;
@@ -28,7 +29,7 @@ pub(crate) fn parse_log_name(name: &str) -> Option<i64> {
 }
 
 /// Bytes read at a time when headers are walked through.
-const WINDOW: usize = 64 << 10;
+const WINDOW: Capacity = Capacity::new(64 << 10, 100);
 
 /// Why a walk stopped before its end.
 #[derive(Debug)]
@@ -128,7 +129,7 @@ impl<'a> Scanner<'a> {
         };
         if !in_window(self.window_start, self.window.len(), self.position) {
             let left = usize::try_from(self.end - self.position).unwrap_or(usize::MAX);
-            let want = count.max(WINDOW).min(left.max(count));
+            let want = count.max(WINDOW.get()).min(left.max(count));
             self.window.resize(want, 0);
             let read = self.file.read_at(&mut self.window, self.position).map_err(ScanFault::Io)?;
             self.window.truncate(read);

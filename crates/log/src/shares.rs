@@ -2,10 +2,12 @@
 
 use std::thread::Builder;
 
+use chronik_base::Capacity;
+
 use crate::error::LogError;
 
 /// Fewer are not worth a thread.
-const SHARE_MIN: usize = 8;
+const SHARE_MIN: Capacity = Capacity::new(8, 1);
 
 /// Does `work` with each of up to `threads` shares of `all` on a thread of its own; gives what came of each,
 /// in order. For flushes: the file system takes those that come together for one.
@@ -14,7 +16,7 @@ pub(crate) fn in_shares<T: Sync, R: Send>(
     threads: usize,
     work: impl Fn(&[T]) -> Result<R, LogError> + Sync,
 ) -> Result<Vec<R>, LogError> {
-    let share = all.len().div_ceil(threads.max(1)).max(SHARE_MIN);
+    let share = all.len().div_ceil(threads.max(1)).max(SHARE_MIN.get());
     let work = &work;
     std::thread::scope(|scope| {
         let mut helpers = Vec::with_capacity(threads);

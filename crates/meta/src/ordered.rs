@@ -8,8 +8,10 @@ use std::borrow::Borrow;
 use std::cmp::Ordering;
 use std::sync::Arc;
 
+use chronik_base::Capacity;
+
 /// The most entries in a node.
-const FULL: usize = 64;
+const FULL: Capacity = Capacity::new(64, 4);
 
 /// See the module's documentation.
 #[derive(Clone, Debug)]
@@ -288,7 +290,7 @@ fn insert<K: Ord + Clone, V: Clone>(
             Ok(at) => (entries.get_mut(at).map(|(_, own)| std::mem::replace(own, value)), None),
             Err(at) => {
                 entries.insert(at, (key, value));
-                if entries.len() <= FULL {
+                if entries.len() <= FULL.get() {
                     return (None, None);
                 }
                 let right = entries.split_off(split_at(entries.len(), at));
@@ -305,7 +307,7 @@ fn insert<K: Ord + Clone, V: Clone>(
             let (old, split) = insert(child, key, value);
             let Some(split) = split else { return (old, None) };
             children.insert(at + 1, split);
-            if children.len() <= FULL {
+            if children.len() <= FULL.get() {
                 return (old, None);
             }
             let right = children.split_off(split_at(children.len(), at + 1));
@@ -461,6 +463,6 @@ mod tests {
         };
         snapshot.difference(&map, same, |_, _, _| found.set(found.get() + 1));
         assert_eq!(found.get(), 3);
-        assert!(compared.get() < 4 * FULL, "{} entries compared", compared.get());
+        assert!(compared.get() < 4 * FULL.get(), "{} entries compared", compared.get());
     }
 }

@@ -3,10 +3,12 @@
 
 use std::sync::Arc;
 
+use chronik_base::Capacity;
+
 use crate::image::Partition;
 
 /// Partitions in a piece.
-const PIECE: usize = 32;
+const PIECE: Capacity = Capacity::new(32, 2);
 
 /// The partitions of a topic by index, from 0.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -29,19 +31,19 @@ impl Partitions {
     /// The partition with that index.
     pub fn get(&self, index: i32) -> Option<&Partition> {
         let index = usize::try_from(index).ok()?;
-        self.pieces.get(index / PIECE)?.get(index % PIECE)
+        self.pieces.get(index / PIECE.get())?.get(index % PIECE.get())
     }
 
     /// The partition with that index, for changes.
     pub(crate) fn get_mut(&mut self, index: i32) -> Option<&mut Partition> {
         let index = usize::try_from(index).ok()?;
-        Arc::make_mut(self.pieces.get_mut(index / PIECE)?).get_mut(index % PIECE)
+        Arc::make_mut(self.pieces.get_mut(index / PIECE.get())?).get_mut(index % PIECE.get())
     }
 
     /// Adds a partition. Its index is the number of partitions before it.
     pub(crate) fn push(&mut self, partition: Partition) {
         match self.pieces.last_mut() {
-            Some(piece) if piece.len() < PIECE => Arc::make_mut(piece).push(partition),
+            Some(piece) if piece.len() < PIECE.get() => Arc::make_mut(piece).push(partition),
             _ => self.pieces.push(Arc::new(vec![partition])),
         }
         self.len += 1;
@@ -75,7 +77,7 @@ impl Partitions {
             }
             for (within, partition) in piece.iter().enumerate() {
                 if old.and_then(|old| old.get(within)) != Some(partition) {
-                    changed.extend(i32::try_from(at * PIECE + within));
+                    changed.extend(i32::try_from(at * PIECE.get() + within));
                 }
             }
         }

@@ -5,6 +5,8 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::thread::{self, JoinHandle};
 
+use chronik_base::Capacity;
+
 use crate::command::{Command, Reply};
 use crate::error::MetaError;
 use crate::image::{Image, MetaOffset};
@@ -25,7 +27,7 @@ pub struct ImageChange<'a> {
 }
 
 /// The most commands that share a flush. It limits the size of a frame, and so the wait for it.
-const COMMIT_MAX: usize = 10_000;
+const COMMIT_MAX: Capacity = Capacity::new(10_000, 2);
 
 struct Submission {
     commands: Vec<Command>,
@@ -211,7 +213,7 @@ fn run(
             Work::Commit(first) => {
                 let mut count = first.commands.len();
                 let mut submissions = vec![first];
-                while count < COMMIT_MAX {
+                while count < COMMIT_MAX.get() {
                     match receiver.try_recv() {
                         Ok(Work::Commit(more)) => {
                             count += more.commands.len();

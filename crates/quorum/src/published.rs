@@ -4,6 +4,7 @@
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use bytes::Bytes;
+use chronik_base::Capacity;
 use chronik_meta::{Image, ImageChange, MetaOffset};
 use tokio::sync::watch;
 
@@ -12,10 +13,10 @@ use crate::history::History;
 use crate::options::OnChange;
 
 /// How many bytes of commands are kept for observers.
-const HISTORY_BYTES: usize = 4 << 20;
+const HISTORY_BYTES: Capacity = Capacity::new(4 << 20, 512);
 
 /// The most bytes of commands in one answer to an observer. A single larger command is sent alone.
-const ANSWER_BYTES: usize = 1 << 20;
+const ANSWER_BYTES: Capacity = Capacity::new(1 << 20, 64);
 
 /// The image after the last change that the owner has handled.
 pub(crate) struct Published {
@@ -32,7 +33,7 @@ impl Published {
         Self {
             image: RwLock::default(),
             applied: watch::Sender::new(0),
-            history: Mutex::new(History::new(0, HISTORY_BYTES)),
+            history: Mutex::new(History::new(0, HISTORY_BYTES.get())),
             owner: Mutex::new(on_change),
             signals,
         }
@@ -109,7 +110,7 @@ impl Published {
 
     /// The commands after `offset` for an observer, if they are still available.
     pub(crate) fn commands_after(&self, offset: MetaOffset) -> Option<Vec<Bytes>> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner).after(offset, ANSWER_BYTES)
+        self.history.lock().unwrap_or_else(PoisonError::into_inner).after(offset, ANSWER_BYTES.get())
     }
 
     /// Everything that was decided after `offset`, if it is still available.

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use chronik_base::{CallError, Transport};
+use chronik_base::{CallError, Capacity, Transport};
 use openraft::error::{
     Fatal, NetworkError, RPCError, RaftError, ReplicationClosed, StreamingError, Timeout, Unreachable,
 };
@@ -21,7 +21,7 @@ use crate::messages::{Message, SnapshotPiece, kind};
 use crate::types::{Snapshot, TypeConfig, Vote, node_id};
 
 /// Bytes of a snapshot in one request.
-const PIECE: usize = 1 << 20;
+const PIECE: Capacity = Capacity::new(1 << 20, 64);
 
 /// The time limit for a piece of a snapshot. The last one is answered when the snapshot is on the other disk.
 const PIECE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -171,7 +171,7 @@ impl RaftNetwork<TypeConfig> for Link {
         let mut cancel = pin!(cancel);
         let mut position = 0;
         loop {
-            let end = bytes.len().min(position + PIECE);
+            let end = bytes.len().min(position + PIECE.get());
             let piece = SnapshotPiece {
                 vote,
                 meta: snapshot.meta.clone(),

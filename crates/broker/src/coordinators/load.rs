@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::Chunk;
+use chronik_base::{Capacity, Chunk};
 use chronik_coordinator::transactions::ProducerIdAndEpoch;
 use chronik_log::ReadError;
 use chronik_records::{BatchScanError, Batches, EndTransaction, RecordsError};
@@ -15,7 +15,7 @@ use chronik_records::{BatchScanError, Batches, EndTransaction, RecordsError};
 use super::{Coordinators, Kind, Shard, Writer};
 
 /// Bytes read at a time.
-const READ_BYTES: usize = 1 << 20;
+const READ_BYTES: Capacity = Capacity::new(1 << 20, 100);
 /// After a failure it is tried again, first after this long, then after twice as long each time.
 const RETRY_FIRST: Duration = Duration::from_secs(1);
 const RETRY_MOST: Duration = Duration::from_secs(60);
@@ -120,7 +120,7 @@ fn read<K: Kind>(shard: &Shard<K>, max_decompressed: usize) -> Result<usize, Loa
     let mut offset = log.log_start_offset();
     let mut damaged = 0;
     while offset < end {
-        let plan = log.read(offset, READ_BYTES, end, true)?;
+        let plan = log.read(offset, READ_BYTES.get(), end, true)?;
         let mut bytes = Vec::with_capacity(plan.bytes);
         plan.chunks.iter().try_for_each(|chunk| append(chunk, &mut bytes))?;
         for batch in Batches::new(&bytes) {

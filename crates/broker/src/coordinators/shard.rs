@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use chronik_base::ErrorCode;
+use chronik_base::{Capacity, ErrorCode};
 use chronik_coordinator::{InTransaction, Now, RequestId, WriteToken};
 use chronik_log::VerificationGuard;
 use chronik_records::{BatchBuilder, BatchOptions, BuildError};
@@ -23,7 +23,7 @@ const LOAD_WAIT: Duration = Duration::from_secs(3);
 /// A write is given up after so long, as `offsets.commit.timeout.ms` has it in Kafka.
 const WRITE_TIMEOUT_MS: i32 = 5_000;
 /// Records of one write are divided into batches of about this size.
-const BATCH_BYTES: usize = 512 << 10;
+const BATCH_BYTES: Capacity = Capacity::new(512 << 10, 200);
 /// The largest record: 16 MiB. Members of a group bring as much metadata as they like, and with a batch that is
 /// too large for one frame a follower could be sent nothing any more. In Kafka, `max.message.bytes` is the limit.
 const RECORD_BYTES_MAX: usize = 16 << 20;
@@ -389,7 +389,7 @@ fn batches<K: Kind>(
         if size > RECORD_BYTES_MAX {
             return Err(UnfitRecords::TooLarge { size });
         }
-        if !builder.is_empty() && builder.size() + size > BATCH_BYTES {
+        if !builder.is_empty() && builder.size() + size > BATCH_BYTES.get() {
             let full = std::mem::replace(&mut builder, BatchBuilder::new(options));
             batches.push((full.count(), full.finish()?));
         }

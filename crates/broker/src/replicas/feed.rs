@@ -10,7 +10,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, Weak};
 
 use bytes::Bytes;
-use chronik_base::{Chunk, NodeId};
+use chronik_base::{Capacity, Chunk, NodeId};
 use chronik_log::{PartitionKey, ReadError};
 use chronik_peer::{InboundLink, OutFrame, Source};
 use chronik_replica::StreamId;
@@ -24,7 +24,7 @@ use crate::ground::rate_limit::RateLimit;
 use crate::ground::sync::Hold;
 
 /// Bytes of record batches in one frame; a larger batch goes alone.
-const FRAME_BYTES: usize = 256 << 10;
+const FRAME_BYTES: Capacity = Capacity::new(256 << 10, 200);
 
 /// What one follower is sent over one connection.
 pub(super) struct Feed {
@@ -306,7 +306,7 @@ impl Feed {
             return Turn::Frame { frame, more: false };
         }
         // A copy begins with the first batch, also where the log starts in the midst of it.
-        match partition.log.read(one.next.max(log_start), FRAME_BYTES, end, true) {
+        match partition.log.read(one.next.max(log_start), FRAME_BYTES.get(), end, true) {
             Ok(plan) if plan.next_offset > one.next => {
                 // One that is to come into sync is waited for, too.
                 let flush = partition.wants_flush() || !is_live;

@@ -132,7 +132,7 @@ impl Following {
             }
         }
         for (leader, subscriptions) in by_leader {
-            for some in subscriptions.chunks(wire::SUBSCRIPTIONS_MAX) {
+            for some in subscriptions.chunks(wire::SUBSCRIPTIONS_MAX.get()) {
                 let payload = vec![Chunk::Bytes(wire::encode_subscribe(some))];
                 if replicas.peers.send(leader, wire::SUBSCRIBE, payload).is_err() {
                     // Its connection is being made again, which asks for everything it leads, or has no room now.
@@ -170,7 +170,7 @@ impl Following {
 
     /// Tells a leader that its streams can't be written here, so that nobody waits for these replicas.
     pub(super) fn unable(&self, replicas: &Replicas, leader: NodeId, streams: &[(PartitionKey, StreamId)]) {
-        for some in streams.chunks(wire::SUBSCRIPTIONS_MAX) {
+        for some in streams.chunks(wire::SUBSCRIPTIONS_MAX.get()) {
             let places = vec![Chunk::Bytes(wire::encode_places(some))];
             if let Err(error) = replicas.peers.send(leader, wire::UNABLE, places) {
                 tracing::debug!(leader, "not told that its streams can't be written: {error}");

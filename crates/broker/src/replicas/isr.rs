@@ -3,7 +3,7 @@
 
 use std::sync::{Arc, Mutex, Weak};
 
-use chronik_base::ErrorCode;
+use chronik_base::{Capacity, ErrorCode};
 use chronik_meta::{AlterPartition, Command, MetaError};
 use chronik_replica::ProposalFailure;
 use tokio::sync::Notify;
@@ -13,7 +13,7 @@ use super::partition::Partition;
 use crate::ground::sync::Hold;
 
 /// Proposals of one submission, at most.
-const PROPOSALS_MAX: usize = 1_000;
+const PROPOSALS_MAX: Capacity = Capacity::new(1_000, 1);
 
 /// Partitions whose leader may have something to propose.
 #[derive(Default)]
@@ -35,7 +35,7 @@ impl IsrChanges {
             let Some(strong) = replicas.upgrade() else { return };
             let some = {
                 let mut waiting = strong.isr.partitions.hold();
-                let keep = waiting.len().saturating_sub(PROPOSALS_MAX);
+                let keep = waiting.len().saturating_sub(PROPOSALS_MAX.get());
                 waiting.split_off(keep)
             };
             if some.is_empty() {

@@ -6,7 +6,7 @@
 //! never taken for news.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use chronik_base::Uuid;
+use chronik_base::{Capacity, Uuid};
 use chronik_log::PartitionKey;
 use chronik_replica::{Answer, StreamId, Subscription, SubscriptionRefusal};
 
@@ -29,7 +29,7 @@ pub(super) const SUBSCRIBED: u8 = 38;
 pub(super) const UNABLE: u8 = 39;
 
 /// Partitions of one subscription, at most.
-pub(super) const SUBSCRIPTIONS_MAX: usize = 2_000;
+pub(super) const SUBSCRIPTIONS_MAX: Capacity = Capacity::new(2_000, 2);
 
 const KEY_BYTES: usize = 16 + 4;
 const STREAM_BYTES: usize = 8 + 8;

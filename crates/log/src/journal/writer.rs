@@ -4,6 +4,8 @@ use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use chronik_base::Capacity;
+
 use super::Journal;
 use super::spares::{Reused, end_entry};
 use crate::counters::count;
@@ -36,7 +38,7 @@ pub(super) struct JournalFile {
 }
 
 /// Space is reserved in steps of so many bytes: each costs a flush some extra time.
-const ALLOCATION: u64 = 16 << 20;
+const ALLOCATION: Capacity<u64> = Capacity::new(16 << 20, 4 << 10);
 
 /// The note of how far the journal is flushed takes so many bytes.
 const MARK: usize = ENTRY_HEADER + 8;
@@ -49,7 +51,7 @@ const SLOW_FOR_TIMES: u64 = 20;
 const SLOW_FOR_MAX_MS: u64 = 1_000;
 
 /// Groups up to this size are written by whoever has appended to them: 64 KiB.
-const SMALL_BYTES: u64 = 64 << 10;
+const SMALL_BYTES: Capacity<u64> = Capacity::new(64 << 10, 300);
 
 /// Journal files from one checkpoint to the next.
 pub(crate) const FILES_PER_CHECKPOINT: u64 = 8;
@@ -80,7 +82,7 @@ impl Journal {
         }
         let Some(mut journal) = self.file.try_hold() else { return false };
         // Neither a new file nor more space for this one: both may take long.
-        let room = journal.allocated.saturating_sub(journal.at.position + MARK as u64).min(SMALL_BYTES);
+        let room = journal.allocated.saturating_sub(journal.at.position + MARK as u64).min(SMALL_BYTES.get());
         if journal.file.is_some()
             && let Some(group) = self.shared.queue.take_small(journal.at.file, room)
         {
@@ -253,7 +255,7 @@ impl Journal {
         slices.extend(group.chunks.iter().map(|c| IoSlice::new(c)));
         let end = journal.at.position + before + group.journal_bytes;
         if end > journal.allocated {
-            let step = ALLOCATION.min(self.storage.journal_file_bytes(&self.shared.options));
+            let step = ALLOCATION.get().min(self.storage.journal_file_bytes(&self.shared.options));
             // What is left of a full disk is not the journal's alone.
             let step = if self.storage.is_full() { 1 } else { step };
             journal.allocated = end.next_multiple_of(step);

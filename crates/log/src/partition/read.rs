@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use chronik_base::{Chunk, FileRange};
+use chronik_base::{Capacity, Chunk, FileRange};
 use chronik_records::BatchHeader;
 
 use super::segments::StoredSegment;
@@ -27,7 +27,7 @@ pub struct ReadPlan {
 }
 
 /// Batches smaller than this are copied together: a piece of its own for each would cost more than the copy.
-const SMALL: usize = 2 << 10;
+const SMALL: Capacity = Capacity::new(2 << 10, 100);
 /// A read is tried again so often when the files were exchanged under it.
 pub(crate) const ATTEMPTS: usize = 4;
 
@@ -329,7 +329,7 @@ impl PartitionLog {
         let mut plan = ReadPlan { next_offset: offset, ..ReadPlan::default() };
         let mut small = BytesMut::new();
         let mut direct: Option<(i64, u64, u64)> = None;
-        let small_run: usize = batches.iter().map(|b| b.bytes.len()).filter(|size| *size < SMALL).sum();
+        let small_run: usize = batches.iter().map(|b| b.bytes.len()).filter(|size| *size < SMALL.get()).sum();
         for batch in batches {
             plan.bytes += batch.size as usize;
             plan.next_offset = batch.last_offset + 1;
@@ -352,7 +352,7 @@ impl PartitionLog {
                 continue;
             }
             self.take_direct(direct.take(), &mut plan.chunks)?;
-            if batch.bytes.len() >= SMALL {
+            if batch.bytes.len() >= SMALL.get() {
                 take_small(&mut small, &mut plan.chunks);
                 plan.chunks.push(Chunk::Bytes(batch.bytes));
             } else {
@@ -419,8 +419,8 @@ impl LogState {
     }
 
     fn remember(&mut self, hint: ReadHint) {
-        const KEPT: usize = 4;
-        if self.hints.len() == KEPT {
+        const KEPT: Capacity = Capacity::new(4, 1);
+        if self.hints.len() == KEPT.get() {
             self.hints.remove(0);
         }
         self.hints.push(hint);

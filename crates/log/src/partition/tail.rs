@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use chronik_base::ErrorCode;
+use chronik_base::{Capacity, ErrorCode};
 
 use super::state::TailBatch;
 use super::{LogState, PartitionLog, Stored};
@@ -19,7 +19,7 @@ use crate::segment::Sealed;
 use crate::sync::Lock;
 
 /// So much of a segment is written and flushed at once.
-const PIECE_BYTES: u64 = 256 << 10;
+const PIECE_BYTES: Capacity<u64> = Capacity::new(256 << 10, 300);
 
 /// What a spill changes in the state.
 struct Spilled {
@@ -247,7 +247,7 @@ impl PartitionLog {
             let mut bytes = 0;
             let fits = |batch: &&&TailBatch| {
                 bytes += u64::from(batch.size);
-                bytes <= PIECE_BYTES
+                bytes <= PIECE_BYTES.get()
             };
             let count_of_piece = rest.iter().take_while(fits).count().max(1);
             let (piece, others) = rest.split_at(count_of_piece);

@@ -8,10 +8,11 @@ use super::{LogState, PartitionLog};
 use crate::disk::DiskFile;
 use crate::error::LogError;
 use crate::segment::Scanner;
+use chronik_base::Capacity;
 use chronik_records::{BatchHeader, HEADER_SIZE};
 
 /// Parts of one segment that are remembered as checked: so many readers may go through it side by side.
-const PARTS: usize = 8;
+const PARTS: Capacity = Capacity::new(8, 1);
 
 /// A part of a segment in which batches follow one another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -137,7 +138,7 @@ impl LogState {
             }
         }
         kept.push(part);
-        if kept.len() > PARTS {
+        if kept.len() > PARTS.get() {
             let shortest = (0..kept.len()).min_by_key(|i| kept.get(*i).map(|p| p.to - p.from));
             kept.remove(shortest.unwrap_or(0));
         }
@@ -178,7 +179,7 @@ mod tests {
         for i in 1..100 {
             state.note_checked(0, part(i * 100, i * 100 + 1)).unwrap();
         }
-        assert_eq!(state.checked.get(&0).map(Vec::len), Some(PARTS));
+        assert_eq!(state.checked.get(&0).map(Vec::len), Some(PARTS.get()));
         assert_eq!(state.checked_part(0, 20), Some(part(0, 50)));
     }
 }

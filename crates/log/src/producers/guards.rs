@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use chronik_base::Capacity;
 use chronik_records::BatchHeader;
 
 use super::SequenceError;
@@ -16,7 +17,7 @@ use super::transactions::TransactionError;
 /// A question that nobody came back with after so many milliseconds is forgotten.
 const KEPT_FOR_MS: i64 = 600_000;
 /// So many questions are kept without looking whether some can be forgotten.
-const KEPT: usize = 1_024;
+const KEPT: Capacity = Capacity::new(1_024, 1);
 
 /// Guards have numbers that no other has in this process: a log may be thrown away and begin anew meanwhile.
 static NEXT: AtomicU64 = AtomicU64::new(1);
@@ -76,7 +77,7 @@ impl Guards {
             known.begun_ms = now_ms;
             return known.guard;
         }
-        if self.by_producer.len() >= self.sweep_at.max(KEPT) {
+        if self.by_producer.len() >= self.sweep_at.max(KEPT.get()) {
             self.by_producer.retain(|_, known| now_ms.saturating_sub(known.begun_ms) < KEPT_FOR_MS);
             self.sweep_at = 2 * self.by_producer.len();
         }

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
-use chronik_base::ErrorCode;
+use chronik_base::{Capacity, ErrorCode};
 use chronik_records::{Batch, BatchHeader, EndTransaction, NO_PRODUCER_ID};
 
 use super::aborted::{Aborted, AbortedTransactions};
@@ -14,7 +14,7 @@ use super::{Producer, Producers, SequenceError};
 
 /// So many transactions that ended are remembered of a log that was read from its segments. Those before them
 /// count as one.
-const REMEMBERED: usize = 4_096;
+const REMEMBERED: Capacity = Capacity::new(4_096, 2);
 /// The log was cut back further than its transactions are remembered.
 const UNSURE: i64 = i64::MAX;
 /// See [`Extent::last`].
@@ -217,7 +217,9 @@ impl Transactions {
     /// After a whole log was read: nobody has said yet how much of it is settled, and there may be any number
     /// of transactions.
     pub(crate) fn shorten_history(&mut self) {
-        let Some(over) = self.ended.len().checked_sub(REMEMBERED).filter(|over| *over > 0) else { return };
+        let Some(over) = self.ended.len().checked_sub(REMEMBERED.get()).filter(|over| *over > 0) else {
+            return;
+        };
         let earlier: Vec<Ended> = self.ended.drain(..over).collect();
         let first = earlier.iter().map(|ended| ended.records.first).min();
         if let (Some(first), Some(last)) = (first, earlier.last()) {

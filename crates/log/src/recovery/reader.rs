@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use chronik_base::Capacity;
 
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::entry::{
@@ -14,7 +15,7 @@ use crate::entry::{
 use crate::ids::PartitionKey;
 
 /// Bytes read at a time.
-const WINDOW: usize = 1 << 20;
+const WINDOW: Capacity = Capacity::new(1 << 20, 200);
 /// Bytes that tell of any entry whether it is one.
 const LOOK: usize = ENTRY_HEADER + 128;
 
@@ -40,7 +41,7 @@ impl JournalReader {
             return Ok(true);
         }
         let left = self.length.saturating_sub(self.at + self.window.len() as u64);
-        let want = count.max(WINDOW);
+        let want = count.max(WINDOW.get());
         let more = usize::try_from(left).unwrap_or(usize::MAX).min(want - self.window.len());
         let mut bytes = BytesMut::zeroed(self.window.len() + more);
         let (old, new) = bytes.split_at_mut(self.window.len());

@@ -8,6 +8,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use chronik_base::Capacity;
 use chronik_files::frame::Found;
 
 use super::frame::{self, Record};
@@ -23,7 +24,7 @@ const NAME: &[u8; 8] = b"CHRONQLG";
 const PREFIX: &str = "log-";
 /// The last segment is filled with zeros this far ahead of its end. A flush that changes neither the file's
 /// size nor its blocks only waits for its own bytes.
-const AHEAD: u64 = 256 << 10;
+const AHEAD: Capacity<u64> = Capacity::new(256 << 10, 32);
 
 /// A segment's head: name, version, number (8), the log id before its first entry (25), CRC-32C of the last
 /// two (4).
@@ -304,7 +305,7 @@ impl LogFile {
                     chronik_files::flush_data(file).map_err(flush_failed)?;
                 }
                 if end > segment.allocated {
-                    segment.allocated = end + AHEAD;
+                    segment.allocated = end + AHEAD.get();
                 }
                 segment.length = end;
                 Ok(())
@@ -330,7 +331,7 @@ impl LogFile {
         bytes.extend_from_slice(frame);
         let mut segment = Segment::new(number, path, self.last);
         segment.length = bytes.len() as u64;
-        segment.allocated = segment.length + AHEAD;
+        segment.allocated = segment.length + AHEAD.get();
         let file = File::create(&segment.path)?;
         if let Err(error) = file.write_all_at(&with_room(bytes), 0) {
             fs::remove_file(&segment.path).map_err(flush_failed)?;
@@ -351,7 +352,7 @@ impl LogFile {
 
 /// The bytes, with zeros behind them for what comes next.
 fn with_room(mut bytes: Vec<u8>) -> Vec<u8> {
-    bytes.resize(bytes.len() + AHEAD as usize, 0);
+    bytes.resize(bytes.len() + AHEAD.get() as usize, 0);
     bytes
 }
 

@@ -10,6 +10,7 @@ use std::sync::mpsc::{self, Sender};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 
+use chronik_base::Capacity;
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{AnyError, LogState, OptionalSend, RaftLogReader, StorageIOError};
 use tokio::sync::oneshot;
@@ -23,7 +24,7 @@ use crate::error::StartError;
 use crate::types::{Entry, LogId, StorageError, TypeConfig, Vote};
 
 /// A replication request carries about this many bytes of entries, and at least one entry.
-const READ_BYTES: usize = 1 << 20;
+const READ_BYTES: Capacity = Capacity::new(1 << 20, 64);
 
 /// What the log holds, for all who read it.
 pub(crate) struct LogShared {
@@ -195,7 +196,7 @@ impl RaftLogReader<TypeConfig> for Arc<LogShared> {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, StorageError> {
-        Ok(self.read(start..end, READ_BYTES))
+        Ok(self.read(start..end, READ_BYTES.get()))
     }
 }
 

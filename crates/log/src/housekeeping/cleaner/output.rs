@@ -4,6 +4,7 @@ use std::io::IoSlice;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chronik_base::Capacity;
 use chronik_records::BatchHeader;
 
 use crate::counters::count;
@@ -14,7 +15,7 @@ use crate::partition::{LogShared, PartitionLog, StoredSegment};
 use crate::swap::{cleaned_name, swap_name};
 
 /// Bytes collected before they are written.
-const BUFFER: usize = 1 << 20;
+const BUFFER: Capacity = Capacity::new(1 << 20, 200);
 
 /// Neighbouring segments that may become one.
 pub(super) fn neighbours(segments: &[StoredSegment], limit: u64) -> Vec<&[StoredSegment]> {
@@ -70,7 +71,7 @@ impl Output {
             file,
             base,
             interval,
-            buffer: Vec::with_capacity(BUFFER),
+            buffer: Vec::with_capacity(BUFFER.get()),
             written: 0,
             index: IndexCursor::default(),
             entries: Vec::new(),
@@ -96,7 +97,7 @@ impl Output {
         self.index.batch(self.base, offset, position, time, self.interval, &mut self.entries);
         self.buffer.extend_from_slice(bytes);
         self.next_offset = header.next_offset();
-        if self.buffer.len() >= BUFFER { self.write() } else { Ok(()) }
+        if self.buffer.len() >= BUFFER.get() { self.write() } else { Ok(()) }
     }
 
     fn write(&mut self) -> Result<(), LogError> {

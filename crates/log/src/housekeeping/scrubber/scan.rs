@@ -3,6 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
+use chronik_base::Capacity;
 use chronik_records::{BatchHeader, CRC_COVERS_FROM, HEADER_SIZE};
 
 use crate::disk::DiskFile;
@@ -11,7 +12,7 @@ use crate::segment::{ScanFault, Scanner};
 
 /// Bytes that a step reads, unless one batch is larger. It also bounds the memory: a damaged length field can claim
 /// the rest of the segment.
-const STEP: u64 = 256 << 10;
+const STEP: Capacity<u64> = Capacity::new(256 << 10, 150);
 
 /// The progress through a segment.
 pub(super) struct Scan {
@@ -82,7 +83,7 @@ impl Scan {
 
     fn check_batches(&mut self, file: &dyn DiskFile, read: &mut u64) -> io::Result<()> {
         let mut scanner = Scanner::new(file, self.position, self.segment.size);
-        while *read < STEP && !self.is_done() {
+        while *read < STEP.get() && !self.is_done() {
             match self.check_batch(file, &mut scanner, read) {
                 Ok(header) => {
                     self.position += header.total_size() as u64;
@@ -113,7 +114,7 @@ impl Scan {
             return Err(bad(format!("a batch has offsets {first} to {last}, outside of {from} to {to}")));
         }
         *read += size;
-        if last >= self.log_start && size <= STEP {
+        if last >= self.log_start && size <= STEP.get() {
             scanner.back_to(position);
             scanner.next_batch()?;
         } else if last >= self.log_start && crc_of(file, position, size).map_err(ScanFault::Io)? != header.crc
@@ -134,7 +135,7 @@ impl Scan {
     /// Looks for the end of the damage at every byte, because the damaged batch's length can't be trusted.
     fn find_intact_batch(&mut self, file: &dyn DiskFile, read: &mut u64) -> io::Result<()> {
         let (from, end) = (self.position, self.segment.size);
-        let count = STEP.min(end - from);
+        let count = STEP.get().min(end - from);
         let mut window = vec![0; count as usize + HEADER_SIZE];
         match file.read_at(&mut window, from) {
             Ok(length) => window.truncate(length),
@@ -160,7 +161,7 @@ impl Scan {
                 }
                 Err(fault) => drop(cause_of(fault)?),
             }
-            if *read >= STEP {
+            if *read >= STEP.get() {
                 self.position = position + 1;
                 break;
             }
@@ -184,8 +185,8 @@ fn cause_of(fault: ScanFault) -> io::Result<String> {
 /// The CRC of the batch of `size` bytes at `position`, read in pieces.
 fn crc_of(file: &dyn DiskFile, position: u64, size: u64) -> io::Result<u32> {
     let (mut crc, mut piece, end) = (0, Vec::new(), position + size);
-    for at in (position + CRC_COVERS_FROM as u64..end).step_by(STEP as usize) {
-        piece.resize(STEP.min(end - at) as usize, 0);
+    for at in (position + CRC_COVERS_FROM as u64..end).step_by(STEP.get() as usize) {
+        piece.resize(STEP.get().min(end - at) as usize, 0);
         let length = file.read_at(&mut piece, at)?;
         crc = crc32c::crc32c_append(crc, piece.get(..length).unwrap_or_default());
     }
