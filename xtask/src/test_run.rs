@@ -40,6 +40,22 @@ const SHOWN_AGAIN: usize = 60;
 /// What the names of the tests in crates/harness that are a client suite begin with.
 pub const CLIENT_SUITE: &str = "rdkafka_";
 
+/// The tests that run a second time with tiny internal capacities (`chronik_base::Capacity`): models, random
+/// histories, the simulation and clusters.
+const TINY_CAPACITY_TESTS: [&str; 11] = [
+    "_model::",
+    "model_tests::",
+    "the_model_holds",
+    "histories::",
+    "crashes::",
+    "idle_producers::",
+    "scrubber::",
+    "a_hundred_seeds",
+    "promote::",
+    "cluster::",
+    "joining::",
+];
+
 /// How one suite went.
 #[derive(Default)]
 pub struct Outcome {
@@ -77,7 +93,7 @@ pub fn run(args: &Args) -> Result<()> {
     let debug = shell::build_for_tests()?;
     let (packages, options) = OPTIMISED;
     let build = BackgroundBuild::release(packages, options)?;
-    let mut outcomes = vec![end_to_end(false)?];
+    let mut outcomes = vec![end_to_end(false)?, tiny_capacities()?];
     let broker = if args.release { broker(true)? } else { debug.join("chronik") };
     std::thread::scope(|scope| {
         let others = scope.spawn(|| {
@@ -128,6 +144,15 @@ fn unit_tests(fast: bool) -> Result<Outcome> {
 /// The tests that drive whole crates and the binary from outside.
 fn end_to_end(fast: bool) -> Result<Outcome> {
     cargo_test("end to end", &["--test", "*", "--", "--skip", CLIENT_SUITE], fast)
+}
+
+fn tiny_capacities() -> Result<Outcome> {
+    let mut command = shell::cargo()?;
+    command.args(["test", "--workspace", "--no-fail-fast", "--tests", "--"]).args(TINY_CAPACITY_TESTS);
+    // These only check that the models find planted mistakes.
+    command.args(["--skip", "mistakes_of_those", "--skip", "a_step_that_is_left_out"]);
+    command.env("TINY_CAPACITIES", "1");
+    follow("tiny capacities", &mut command)
 }
 
 fn documentation_examples() -> Result<Outcome> {

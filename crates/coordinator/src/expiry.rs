@@ -5,7 +5,7 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use chronik_base::Timestamp;
+use chronik_base::{Capacity, Timestamp};
 
 use crate::admin;
 use crate::context::{Context, OffsetKey, Write};
@@ -16,7 +16,7 @@ use crate::records::OffsetCommitRecord;
 use crate::timers::Timer;
 
 /// Groups that one step of the search looks at.
-const GROUPS_PER_STEP: usize = 100;
+const GROUPS_PER_STEP: Capacity = Capacity::new(100, 1);
 
 impl GroupCoordinator {
     /// Searches the next groups. The search goes on after a millisecond, or starts again after the interval.
@@ -29,13 +29,13 @@ impl GroupCoordinator {
         let mut looked_at = 0;
         let mut last = None;
         for (id, group) in
-            self.groups.range_mut::<Arc<str>, _>((start, Bound::Unbounded)).take(GROUPS_PER_STEP)
+            self.groups.range_mut::<Arc<str>, _>((start, Bound::Unbounded)).take(GROUPS_PER_STEP.get())
         {
             expire(group, ctx);
             looked_at += 1;
             last = Some(id.clone());
         }
-        self.expiry_cursor = last.filter(|_| looked_at == GROUPS_PER_STEP);
+        self.expiry_cursor = last.filter(|_| looked_at == GROUPS_PER_STEP.get());
         let wait = match self.expiry_cursor {
             Some(_) => 1,
             None => ctx.config.offsets_retention_check_interval_ms.max(1),

@@ -4,14 +4,14 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use chronik_base::ErrorCode;
+use chronik_base::{Capacity, ErrorCode};
 
 use super::coordinator::{Change, TransactionCoordinator};
 use super::event::{TransactionAction, TransactionResponse};
 use super::record::{TransactionRecord, TransactionState};
 
 /// Ids that are removed with one write.
-const EXPIRED_AT_ONCE: usize = 1_000;
+const EXPIRED_AT_ONCE: Capacity = Capacity::new(1_000, 1);
 
 impl TransactionCoordinator {
     pub(super) fn tick(&mut self) {
@@ -73,7 +73,7 @@ impl TransactionCoordinator {
             .filter(|(_, t)| t.value.state.is_idle() && !t.is_busy() && t.value.updated_ms <= oldest)
             .map(|(id, _)| id.clone())
             .collect();
-        for ids in expired.chunks(EXPIRED_AT_ONCE) {
+        for ids in expired.chunks(EXPIRED_AT_ONCE.get()) {
             for id in ids {
                 if let Some(transaction) = self.transactions.get_mut(id) {
                     transaction.is_changing = true;
