@@ -13,7 +13,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_base::ErrorCode;
+use chronik_base::{Capacity, ErrorCode};
 use chronik_log::disk::Disk;
 use chronik_log::{
     Appended, CleanupPolicy, LogManager, LogOptions, PartitionLog, PartitionOptions, ProducerInfo,
@@ -28,6 +28,9 @@ use crate::common::*;
 const PRODUCERS: i64 = 4;
 const KEYS: u8 = 5;
 const DELETE_RETENTION_MS: i64 = 1_000;
+/// A log that was read from its segments merges its oldest transactions into one if there are too many. Its last
+/// stable offset then stays lower than necessary until the high watermark has passed all their markers.
+const MERGES_TRANSACTIONS: Capacity<bool> = Capacity::new(false, true);
 
 #[derive(Clone, Copy, Debug)]
 enum Stop {
@@ -554,8 +557,13 @@ impl History {
             let (start, end) = (log.log_start_offset(), log.log_end_offset());
             let view = View::of(&self.sent, end);
             let [least, most] = view.first_unstable(log.high_watermark(), start);
+            let is_unsettled = |sent: &Sent| {
+                matches!(sent.what, What::Marker { .. }) && (log.high_watermark()..end).contains(&sent.base)
+            };
+            let may_lag = MERGES_TRANSACTIONS.get() && self.sent.iter().any(is_unsettled);
             let unstable = log.first_unstable_offset();
-            let fits = (least..=most).contains(&unstable);
+            let lags = may_lag && (start..least).contains(&unstable);
+            let fits = lags || (least..=most).contains(&unstable);
             assert!(fits, "{n}: {unstable} of {least} to {most} is unstable in {log:?}: {view:?}");
             let stable = unstable.min(log.high_watermark());
             assert_eq!(log.last_stable_offset(), stable, "{n}");
@@ -571,6 +579,10 @@ impl History {
                 }
                 if !self.compact {
                     assert_eq!(found.len(), expected.len(), "{n}: what is read from {from}: {found:?}");
+                }
+                if lags {
+                    // Compaction may have removed records whose successors are not readable yet.
+                    continue;
                 }
                 let last = |values: &mut dyn Iterator<Item = Value>| values.collect::<BTreeMap<_, _>>();
                 assert_eq!(
