@@ -115,13 +115,14 @@ impl Consumer {
     }
 
     /// Reads what there is, for at most `timeout` if there is nothing. Joins its group first where that is
-    /// needed. Ends early when `visit` returns false: it then has that record, and none after it.
+    /// needed. A fetch asks for `fetch_bytes` at most. Ends early when `visit` returns false: it then has that record, and none after it.
     ///
     /// # Errors
     /// The cluster can't be asked, or refuses.
     pub async fn poll(
         &mut self,
         timeout: Duration,
+        fetch_bytes: usize,
         mut visit: impl FnMut(&str, i32, &Record<'_>) -> bool,
     ) -> Result<usize, ClientError> {
         let deadline = Instant::now() + timeout;
@@ -138,7 +139,8 @@ impl Consumer {
         let mut visited = 0;
         loop {
             for (topic, positions) in &mut by_topic {
-                let options = ReadOptions { max_wait: Duration::ZERO, ..ReadOptions::default() };
+                let mut options = ReadOptions { max_wait: Duration::ZERO, ..ReadOptions::default() };
+                options.max_bytes = options.max_bytes.min(i32::try_from(fetch_bytes).unwrap_or(i32::MAX));
                 let mut reader = self.client.read(topic, positions.clone(), options);
                 let mut goes_on = true;
                 let read = reader

@@ -98,14 +98,8 @@ pub(crate) fn entrances(
             .name
             .is_some()
             .then(|| Arc::new(Listener::new(own, &config, open.advertised.clone(), at == 0)));
-        let options = http::options(
-            &config,
-            settings.listeners(),
-            own,
-            shared.broker.clone(),
-            listener.clone(),
-            sessions.clone(),
-        );
+        let options =
+            http::options(&config, settings, own, shared.broker.clone(), listener.clone(), sessions.clone());
         let refused = || {
             format!(
                 "nodes connect to the listener {of_nodes} (inter.broker.listener.name), not to {}",

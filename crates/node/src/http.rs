@@ -11,7 +11,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_broker::{Broker, Listener};
-use chronik_config::{HttpWrites, Listener as ListenerSettings, NodeConfig, Protocol, Security};
+use chronik_config::{
+    HttpWrites, Listener as ListenerSettings, NodeConfig, Protocol, Security, Settings, Source,
+};
 use chronik_http::{ApiError, Caller, Hosts, OnAuthenticated, Options, Origins, Router, Writes};
 use chronik_peer::ReadAhead;
 use hyper::body::Incoming;
@@ -44,16 +46,17 @@ const EVENT_STREAM: &str = "text/event-stream";
 /// Where Linux has the name of the machine.
 const HOST_NAME_FILE: &str = "/proc/sys/kernel/hostname";
 
-/// The options of all routes at one listener, which is `own` of all `listeners`. `config` are the settings as
+/// The options of all routes at one listener, which is `own` of those in `settings`. `config` are the settings as
 /// they are for it, and `listener` is what the broker knows of it.
 pub(crate) fn options(
     config: &NodeConfig,
-    listeners: &[ListenerSettings],
+    settings: &Settings,
     own: &ListenerSettings,
     broker: Arc<Broker>,
     listener: Option<Arc<Listener>>,
     sessions: Arc<Sessions>,
 ) -> Options {
+    let listeners = settings.listeners();
     let host_of = |address: &str| address.rsplit_once(':').map(|(host, _)| host.to_owned());
     let machine = std::fs::read_to_string(HOST_NAME_FILE).ok().map(|name| name.trim().to_owned());
     let named = config.http_hosts.iter().cloned().chain(machine.filter(|name| !name.is_empty()));
@@ -63,7 +66,9 @@ pub(crate) fn options(
     let peers = config.peers.iter().map(|peer| peer.address.host.clone());
     let signs_in = own.protocol.is_some_and(Protocol::signs_in);
     let is_open = config.security == Security::Open && config.authorizer_class_name.is_none() && !signs_in;
-    let guard = Arc::new(HttpGuard { broker, listener, is_open, sessions });
+    let has_default_mechanisms = *settings.source("sasl.enabled.mechanisms") == Source::Default
+        && config.sasl_enabled_mechanisms == NodeConfig::default().sasl_enabled_mechanisms;
+    let guard = Arc::new(HttpGuard { broker, listener, is_open, has_default_mechanisms, sessions });
     Options {
         guard: Some(guard.clone()),
         recorder: Some(guard),

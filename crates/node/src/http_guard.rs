@@ -32,6 +32,8 @@ pub(crate) struct HttpGuard {
     pub(crate) listener: Option<Arc<Listener>>,
     /// Nobody is asked who they are, so it doesn't matter what they say.
     pub(crate) is_open: bool,
+    /// Whether the operator has left `sasl.enabled.mechanisms` at its default.
+    pub(crate) has_default_mechanisms: bool,
     /// Browsers that have signed in.
     pub(crate) sessions: Arc<Sessions>,
 }
@@ -45,10 +47,10 @@ impl Guard for HttpGuard {
         wanted: Wanted,
     ) -> BoxFuture<Result<Asker, ApiError>> {
         let (broker, listener, is_open) = (self.broker.clone(), self.listener.clone(), self.is_open);
-        let sessions = self.sessions.clone();
+        let (sessions, is_default) = (self.sessions.clone(), self.has_default_mechanisms);
         Box::pin(async move {
             let Some(caller) = caller else { return Err(unknown("nobody asks")) };
-            let enabled = Enabled::new(broker.http_mechanisms(listener.as_deref()), &caller);
+            let enabled = Enabled::new(broker.http_mechanisms(listener.as_deref()), is_default, &caller);
             let Caller { peer, certified, .. } = caller;
             let Credentials { authorization, session } = credentials;
             // A session stands for a password, and may have begun at another listener.
@@ -107,9 +109,10 @@ impl Guard for HttpGuard {
 
     fn sign_in(&self, caller: Caller, user: String, password: String) -> BoxFuture<Result<String, ApiError>> {
         let (broker, sessions) = (self.broker.clone(), self.sessions.clone());
-        let listener = self.listener.clone();
+        let (listener, is_default) = (self.listener.clone(), self.has_default_mechanisms);
         Box::pin(async move {
-            Enabled::new(broker.http_mechanisms(listener.as_deref()), &caller).check_password()?;
+            Enabled::new(broker.http_mechanisms(listener.as_deref()), is_default, &caller)
+                .check_password()?;
             broker.wait_for_user(&user).await;
             // Before the password is looked at: one that is changed meanwhile must not begin a session that lasts.
             let passwords = broker.passwords_of(&user);
@@ -135,16 +138,17 @@ impl Guard for HttpGuard {
 /// The ways to authenticate that the listener's `sasl.enabled.mechanisms` leaves to one caller.
 struct Enabled<'a> {
     mechanisms: &'a [Mechanism],
-    /// Whether the request came over TLS, or from this machine.
-    is_confidential: bool,
+    /// Whether a SCRAM mechanism also allows the password itself.
+    scram_allows_passwords: bool,
 }
 
 impl<'a> Enabled<'a> {
-    fn new(mechanisms: &'a [Mechanism], caller: &Caller) -> Self {
-        Self {
-            mechanisms,
-            is_confidential: caller.is_over_tls || caller.peer.ip().to_canonical().is_loopback(),
-        }
+    /// Browsers and most HTTP clients have no SCRAM, so they may send the password where the network can't read
+    /// it. They also may if the mechanisms are the default, which says nothing about what the operator wants: TLS
+    /// may end at a proxy.
+    fn new(mechanisms: &'a [Mechanism], is_default: bool, caller: &Caller) -> Self {
+        let is_confidential = caller.is_over_tls || caller.peer.ip().to_canonical().is_loopback();
+        Self { mechanisms, scram_allows_passwords: is_confidential || is_default }
     }
 
     fn check(&self, mechanism: Mechanism) -> Result<(), ApiError> {
@@ -154,10 +158,9 @@ impl<'a> Enabled<'a> {
         Err(self.disabled(&format!("{mechanism} is not enabled"), "use an enabled mechanism"))
     }
 
-    /// Whether the password itself may be sent: as Basic, or in the console's form. Browsers and most HTTP clients
-    /// have no SCRAM, so SCRAM also allows that where the network can't read it.
+    /// Whether the password itself may be sent: as Basic, or in the console's form.
     fn takes_passwords(&self) -> bool {
-        self.mechanisms.contains(&Mechanism::Plain) || self.has_scram() && self.is_confidential
+        self.mechanisms.contains(&Mechanism::Plain) || self.has_scram() && self.scram_allows_passwords
     }
 
     fn has_scram(&self) -> bool {
@@ -336,12 +339,14 @@ mod tests {
             let mechanisms: Vec<Mechanism> = names.iter().map(|name| name.parse().unwrap()).collect();
             let caller =
                 Caller { peer: peer.parse().unwrap(), is_local: false, is_over_tls, certified: None };
-            let error = Enabled::new(&mechanisms, &caller).check_password().err()?;
+            let is_default = names.len() == 2;
+            let error = Enabled::new(&mechanisms, is_default, &caller).check_password().err()?;
             let response = chronik_http::axum::response::IntoResponse::into_response(error);
             Some(response.headers()["www-authenticate"].to_str().unwrap().to_owned())
         };
         let (remote, scram) = ("10.0.0.1:1", ["SCRAM-SHA-512"]);
         assert_eq!(challenge(&["PLAIN"], remote, false), None);
+        assert_eq!(challenge(&["SCRAM-SHA-256", "SCRAM-SHA-512"], remote, false), None);
         assert_eq!(challenge(&scram, remote, true), None);
         assert_eq!(challenge(&scram, "[::ffff:127.0.0.1]:1", false), None);
         assert_eq!(challenge(&scram, remote, false).unwrap(), "SCRAM-SHA-512 realm=\"chronik\"");

@@ -136,6 +136,11 @@ pub(crate) async fn follow(
             ApiError::new(StatusCode::BAD_REQUEST, "bad_event_id", message)
         })?);
     }
+    if let Some((_, partition)) = keys.iter().find(|(_, partition)| !positions.contains_key(partition)) {
+        let message = format!("{topic}-{partition} has no leader, so the stream would lack its records");
+        return Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "leader_not_available", message)
+            .hint("retry; `chronik cluster status` shows why the partition is offline"));
+    }
     let (sender, events) = Events::new(WAITING_MAX, request);
     let options = ReadOptions {
         max_bytes: FETCH_BYTES,

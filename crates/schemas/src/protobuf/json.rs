@@ -6,6 +6,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use prost_reflect::{DynamicMessage, Kind, MapKey, ReflectMessage, SerializeOptions, Value};
 use serde_json::{Map, Number, Value as Json};
 
+use super::cost;
 use crate::{JsonForm, Misfit};
 
 /// Messages within messages, also within `google.protobuf.Any`.
@@ -16,12 +17,14 @@ const VALUE: usize = 64;
 /// The message as JSON. Fields that were not set have their default, unless these are too many for a record
 /// of this size.
 pub(super) fn write(message: &DynamicMessage, size: usize, form: JsonForm) -> Result<Json, Misfit> {
-    let room = size.saturating_mul(256).saturating_add(1 << 20);
-    match (Writer { defaults: true, room, form }).message(message, 0) {
+    let room = size.saturating_mul(256).saturating_add(1 << 20).min(cost::MEMORY_MAX);
+    match (Writer { defaults: true, room, decoding_room: cost::MEMORY_MAX, form }).message(message, 0) {
         Err(Stop::Room) => {}
         other => return other.map_err(Misfit::from),
     }
-    Writer { defaults: false, room, form }.message(message, 0).map_err(Misfit::from)
+    Writer { defaults: false, room, decoding_room: cost::MEMORY_MAX, form }
+        .message(message, 0)
+        .map_err(Misfit::from)
 }
 
 enum Stop {
@@ -45,6 +48,8 @@ impl From<Stop> for Misfit {
 struct Writer {
     defaults: bool,
     room: usize,
+    /// Bytes of memory for decoding the messages in `google.protobuf.Any`.
+    decoding_room: usize,
     form: JsonForm,
 }
 
@@ -107,6 +112,11 @@ impl Writer {
             return Ok(Json::Object(json));
         }
         json.insert("@type".to_owned(), Json::from(name));
+        if let Some(kind) = &kind {
+            // Each stays in memory while the messages in it are decoded.
+            let cost = cost::of_decoding(kind, &bytes);
+            self.decoding_room = self.decoding_room.checked_sub(cost).ok_or(Stop::Room)?;
+        }
         match kind.and_then(|kind| DynamicMessage::decode(kind, bytes.clone()).ok()) {
             None => {
                 json.insert("value".to_owned(), Json::from(BASE64.encode(bytes)));

@@ -1,6 +1,7 @@
 //! Schemas in Protocol Buffers.
 
 mod compare;
+mod cost;
 mod descriptor;
 mod difference;
 mod file;

@@ -9,7 +9,7 @@ use serde_path_to_error::{Path, Segment, Track};
 
 use super::file::{File, Message, Type, messages};
 use super::names::within;
-use super::{ProtobufSchema, json, known};
+use super::{ProtobufSchema, cost, json, known};
 use crate::json_text::short;
 use crate::{JsonForm, Misfit};
 
@@ -21,7 +21,14 @@ const DEEPEST: usize = 100;
 impl ProtobufSchema {
     pub(crate) fn decode_as(&self, form: JsonForm, bytes: &[u8]) -> Result<serde_json::Value, Misfit> {
         let (places, bytes) = places(bytes)?;
-        let message = DynamicMessage::decode(self.message(&places)?, bytes)
+        let kind = self.message(&places)?;
+        if cost::of_decoding(&kind, bytes) > cost::MEMORY_MAX {
+            let most = cost::MEMORY_MAX >> 20;
+            return Err(Misfit(format!(
+                "the message has too many fields: decoding it takes more than {most} MiB"
+            )));
+        }
+        let message = DynamicMessage::decode(kind, bytes)
             .map_err(|error| Misfit(format!("the bytes don't fit the message: {error}")))?;
         json::write(&message, bytes.len(), form)
     }

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
 
-use super::{Consumers, InstancePath, Reading, find, of};
+use super::{Consumers, InstancePath, Reading, find, hold, of};
 use crate::client::client_of;
 use crate::v2::format::{AVRO, BINARY, Format, JSON, JSON_SCHEMA, PROTOBUF};
 use crate::v2::{Shared, Typed, error, refusal};
@@ -28,8 +28,13 @@ const WAIT_MAX: Duration = Duration::from_secs(20);
 /// Bytes of records in one answer, if the request does not say so, and at most.
 const BYTES_MAX: usize = 64 << 20;
 
+/// With many consumer instances, each gets an equal share of this many bytes for a poll, but at least the second.
+const SHARED_BYTES: usize = 128 << 20;
+const SHARE_BYTES_MIN: usize = 256 << 10;
+
 /// Records in one response. Empty records take memory too.
 const RECORDS_MAX: usize = 100_000;
+const RECORD_OVERHEAD_BYTES: usize = 256;
 
 /// How often offsets are committed for those who don't do it themselves.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
@@ -97,15 +102,16 @@ async fn records(
     }
     reading.look_for_topics(&client_of(&asker), instance.commits).await.map_err(refusal)?;
     let timeout = wanted.timeout.and_then(|ms| u64::try_from(ms).ok()).map_or(WAIT, Duration::from_millis);
+    let share = (SHARED_BYTES / hold(&consumers).len().max(1)).clamp(SHARE_BYTES_MIN, BYTES_MAX);
     let bytes_max =
-        wanted.max_bytes.and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(BYTES_MAX).min(BYTES_MAX);
+        wanted.max_bytes.and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(share).min(share);
     let (mut received, mut bytes) = (Vec::new(), 0);
-    let read = reading.consumer.poll(timeout.min(WAIT_MAX), |topic, partition, record| {
+    let read = reading.consumer.poll(timeout.min(WAIT_MAX), share, |topic, partition, record| {
         bytes += record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len);
         let (key, value) = (Part::of(record, RecordPart::Key), Part::of(record, RecordPart::Value));
         bytes += [&key, &value].map(|part| part.header.as_ref().map_or(0, Vec::len)).iter().sum::<usize>();
         received.push(Received { topic: topic.to_owned(), partition, offset: record.offset, key, value });
-        bytes < bytes_max && received.len() < RECORDS_MAX
+        bytes < bytes_max && received.len() < RECORDS_MAX.min(share / RECORD_OVERHEAD_BYTES)
     });
     read.await.map_err(refusal)?;
 
@@ -123,7 +129,7 @@ async fn records(
         bytes += record.key.get().len() + record.value.get().len();
         answered.push(record);
         // What a few bytes say by their schema may be long.
-        if bytes >= BYTES_MAX {
+        if bytes >= share {
             reading.go_back(received.get(at + 1..).unwrap_or_default());
             break;
         }
