@@ -265,7 +265,8 @@ async fn a_token_is_not_refused_before_there_are_keys_to_check_it_with() {
     let request = SaslAuthenticateRequest { auth_bytes: message.into() };
     let mut answer = Box::pin(world.broker.ask_by(&client, 2, &request));
     assert!(tokio::time::timeout(Duration::from_millis(200), answer.as_mut()).await.is_err());
-    bearers.set_keys(r#"{"keys":[{"kty":"RSA","n":"AQAB","e":"AQAB"}]}"#, 0).unwrap();
+    let modulus = "_".repeat(344);
+    bearers.set_keys(&format!(r#"{{"keys":[{{"kty":"RSA","n":"{modulus}","e":"AQAB"}}]}}"#), 0).unwrap();
     assert_eq!(answer.await.auth_bytes, br#"{"status":"invalid_token"}"#[..]);
     world.broker.stop().await;
 }

@@ -135,13 +135,13 @@ fn without_other_replicas_the_scrubber_reports_damage_and_the_rest_is_served() {
     let data = data_dir(&directory);
     let mut node = Node::start(&["--data-dir", &data]);
     for line in ["first\n", "second\n"] {
-        assert!(node.admin_with_input(&["produce", "orders"], line.to_owned()).status.success());
+        assert!(node.admin_with_input(&["produce", "orders"], line).status.success());
     }
     stop_and_flip(&mut node, Path::new(&data), 69);
     let node = Node::start(&["--data-dir", &data, SCRUB_OFTEN]);
     let status = wait_for_status(&node, "damage", |status| status["problems"][0].is_object());
     assert_eq!(status["problems"][0]["what"], "offsets 0 to 0 of orders-0 are damaged on node 1");
     assert!(has_damaged(&node, 1));
-    assert!(node.admin_with_input(&["produce", "orders"], "third\n".to_owned()).status.success());
+    assert!(node.admin_with_input(&["produce", "orders"], "third\n").status.success());
     assert_eq!(ok(&node, &["consume", "orders", "--from", "1"]), "second\nthird\n");
 }
