@@ -123,8 +123,14 @@ impl Client {
             let answer = self.send(To::Broker(leader), &request).await?;
             for partition in answer.topics.iter().flat_map(|topic| &topic.partitions) {
                 let code = partition.error_code;
-                let is_compacted = code == ErrorCode::PolicyViolation.code();
-                let why = is_compacted.then_some("by its cleanup.policy it is only compacted");
+                let why = if code == ErrorCode::KafkaStorageError.code() {
+                    Some(
+                        "the leader could not store the deletion, so a restart may bring the records back; `chronik cluster status` names the cause. If its disk is full, delete a topic or remove other files from it, and try again",
+                    )
+                } else {
+                    (code == ErrorCode::PolicyViolation.code())
+                        .then_some("by its cleanup.policy it is only compacted")
+                };
                 let what = || format!("{name}-{}", partition.partition_index);
                 refusals.extend(ClientError::check(code, why, what).err());
             }

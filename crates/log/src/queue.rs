@@ -364,7 +364,7 @@ impl<P> Queue<P> {
     }
 
     /// Takes nothing new, for this reason, while what waits is still written. Where it is `for_space`, the
-    /// starts of logs may still move up.
+    /// starts of logs may still move up, and logs may be deleted.
     pub(crate) fn refuse_new(&self, reason: Arc<str>, for_space: bool) {
         self.collecting.hold().refusing = Some(Refusal { reason, for_space });
     }
@@ -412,10 +412,10 @@ impl<P> Collecting<P> {
     fn admit_despite_refusal(&mut self, item: &Item<'_>, uses_reserve: bool) -> Result<(), Arc<str>> {
         let Some(refusal) = &self.refusing else { return Ok(()) };
         let payload = match item {
-            Item::LogStart(_) if refusal.for_space => return Ok(()),
+            Item::LogStart(_) | Item::Delete if refusal.for_space => return Ok(()),
             Item::Batch { bytes, .. } if uses_reserve => Some(bytes.len() as u64),
             // The first consumer group creates the offsets topic.
-            Item::Create | Item::Delete => Some(0),
+            Item::Create => Some(0),
             _ => None,
         };
         let cost = payload.filter(|_| refusal.for_space && self.is_reserve_open);

@@ -5,14 +5,17 @@
 //! `OFFSET_OUT_OF_RANGE`. Topics that are only compacted refuse with `POLICY_VIOLATION`, internal ones with
 //! `INVALID_TOPIC_EXCEPTION`. Where a partition is named more than once, the last offset counts. All that is as
 //! in Kafka. Only the leader answers; followers hear of it right after, and are not waited for.
+//!
+//! Success means that the new log start offset is durable on the leader. If the disk can't store it, the answer is
+//! `KAFKA_STORAGE_ERROR`: the records are no longer served, but a restart may bring them back.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::ErrorCode;
-use chronik_log::AppendError;
+use chronik_log::{AppendError, PartitionLog};
 use chronik_protocol::Str;
 use chronik_protocol::messages::delete_records::{
     DeleteRecordsPartition, DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse,
@@ -65,14 +68,41 @@ pub(crate) fn handle(
     let denied: BTreeSet<Str> = denied.cloned().collect();
     let waiting = unflushed(replicas, &request);
     if waiting.is_empty() {
-        return call.ready(&answer(replicas, &request, &denied));
+        let (response, deleted) = answer(replicas, &request, &denied);
+        if deleted.is_empty() {
+            return call.ready(&response);
+        }
+        return call.spawn(once_durable(response, deleted));
     }
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0)).min(FLUSH_WAIT_MAX);
     let replicas = replicas.clone();
     call.spawn(async move {
         replicas.wait_until_flushed(&waiting, timeout).await;
-        answer(&replicas, &request, &denied)
+        let (response, deleted) = answer(&replicas, &request, &denied);
+        once_durable(response, deleted).await
     })
+}
+
+/// Waits until the new log start offsets are durable, and turns the results of those that are not into errors.
+/// `deleted` has the partition of each successful result, in the order of the response.
+async fn once_durable(
+    mut response: DeleteRecordsResponse,
+    deleted: Vec<Arc<Partition>>,
+) -> DeleteRecordsResponse {
+    let keys: Vec<_> = deleted.iter().map(|partition| partition.key()).collect();
+    let logs: Vec<_> = deleted.iter().map(|partition| partition.log.clone()).collect();
+    let flush = tokio::task::spawn_blocking(move || PartitionLog::flush_log_starts(&logs));
+    let (failed, error): (HashSet<_>, _) = match tokio::time::timeout(FLUSH_WAIT_MAX, flush).await {
+        Ok(Ok(failed)) => (failed.into_iter().collect(), ErrorCode::KafkaStorageError),
+        _ => (keys.iter().copied().collect(), ErrorCode::RequestTimedOut),
+    };
+    let results = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+    for (result, key) in results.filter(|result| result.error_code == 0).zip(keys) {
+        if failed.contains(&key) {
+            (result.low_watermark, result.error_code) = (-1, error.code());
+        }
+    }
+    response
 }
 
 /// Each partition once, with its last offset.
@@ -106,11 +136,13 @@ fn unflushed(replicas: &Replicas, request: &DeleteRecordsRequest) -> Vec<(Arc<Pa
     waiting
 }
 
+/// Moves the log start offsets. Also returns the partitions for which that succeeded.
 fn answer(
     replicas: &Replicas,
     request: &DeleteRecordsRequest,
     denied: &BTreeSet<Str>,
-) -> DeleteRecordsResponse {
+) -> (DeleteRecordsResponse, Vec<Arc<Partition>>) {
+    let mut deleted = Vec::new();
     let topics = request.topics.iter().map(|topic| {
         let found = replicas.topics.by_name(&topic.name);
         let partitions = topic.partitions.iter().map(|wanted| {
@@ -122,7 +154,9 @@ fn answer(
                 _ if denied.contains(&topic.name) => Err(ErrorCode::TopicAuthorizationFailed),
                 Err(error) => Err(error),
                 Ok(_) if is_internal(&topic.name) => Err(ErrorCode::InvalidTopicException),
-                Ok(partition) => delete(replicas, partition, wanted),
+                Ok(partition) => {
+                    delete(replicas, partition, wanted).inspect(|_| deleted.push(partition.clone()))
+                }
             };
             DeleteRecordsPartitionResult {
                 partition_index: wanted.partition_index,
@@ -134,7 +168,7 @@ fn answer(
     });
     let topics = topics.collect();
     replicas.write();
-    DeleteRecordsResponse { topics, ..DeleteRecordsResponse::default() }
+    (DeleteRecordsResponse { topics, ..DeleteRecordsResponse::default() }, deleted)
 }
 
 fn delete(

@@ -62,6 +62,8 @@ impl Housekeeping {
         if names.is_empty() || self.shared.disk.sync_dir(&folder).is_err() {
             return false;
         }
+        // Without the deletion in the journal, the next start would take the missing files for damage.
+        self.journal.flush_and_wait();
         names.iter().for_each(|name| self.remove_folder(name));
         true
     }

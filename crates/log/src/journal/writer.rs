@@ -9,7 +9,7 @@ use chronik_base::Capacity;
 use super::Journal;
 use super::spares::{Reused, end_entry};
 use crate::counters::count;
-use crate::disk::{DiskFile, OpenMode, flush, is_full};
+use crate::disk::{DiskFile, OpenMode, are_too_many_open, flush, is_full};
 use crate::entry::{ENTRY_HEADER, FILE_HEADER, JournalPosition, Kind, encode_file_header, encode_header};
 use crate::listener::Progress;
 use crate::options::FlushMode;
@@ -103,7 +103,13 @@ impl Journal {
             self.fail_group(group);
             return;
         }
-        let start = match self.try_write(journal, &group) {
+        let written = loop {
+            match self.try_write(journal, &group) {
+                Err((_, e)) if self.makes_room_for(&group, &e) => {}
+                written => break written,
+            }
+        };
+        let start = match written {
             Ok(start) => start,
             Err((what, e)) if is_full(&e) => {
                 self.shared.queue.release(&group);
@@ -140,6 +146,17 @@ impl Journal {
         let written = group.journal_bytes + group.batch_bytes;
         self.shared.queue.recycle(group);
         self.after_write(written);
+    }
+
+    /// Releases a part of the deletion reserve if `error` is a lack of space and `group` only deletes data. True if
+    /// the write should be repeated.
+    #[cold]
+    fn makes_room_for(&self, group: &AppendGroup<PartitionLog>, error: &io::Error) -> bool {
+        is_full(error)
+            && !are_too_many_open(error)
+            && group.batch_bytes == 0
+            && group.entries.iter().any(|entry| matches!(entry.kind, Kind::LogStart | Kind::Delete))
+            && self.storage.release_for_deletion()
     }
 
     /// A group that came too late.

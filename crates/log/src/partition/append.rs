@@ -176,7 +176,7 @@ impl PartitionLog {
 
     /// Moves the log's start up to `before` (at most the log's end); what is below goes away. Gives the new
     /// start. Also for a follower that hears of its leader's log start offset (KIP-107). Does nothing if the
-    /// log starts there or later.
+    /// log starts there or later. [`PartitionLog::flush_log_starts`] makes the new start durable.
     ///
     /// # Errors
     /// `before` is above the log's end (a follower then begins anew, see [`PartitionLog::reset_to`]), the end
@@ -200,6 +200,35 @@ impl PartitionLog {
             self.publish_unstable(&mut state);
         }
         Ok(self.log_start_offset())
+    }
+
+    /// Blocks until the log start offsets of `logs`, which are of one node, are durable. Returns the partitions for
+    /// which that failed, because the disk has no room or has failed: a restart may bring their deleted records back.
+    pub fn flush_log_starts(logs: &[Arc<Self>]) -> Vec<crate::ids::PartitionKey> {
+        /// An attempt can fail just because it shares a write with records that don't fit.
+        const ATTEMPTS: usize = 3;
+        let unwritten = || {
+            let housekeeper = logs.first()?.shared.housekeeper().ok()?;
+            let mut unwritten = logs.to_vec();
+            for _ in 0..ATTEMPTS {
+                unwritten.iter().for_each(Self::requeue_log_start);
+                if unwritten.is_empty() || !housekeeper.write_and_wait() {
+                    break;
+                }
+                unwritten.retain(|log| log.lock().taken_back);
+            }
+            housekeeper.flush_and_wait().then_some(unwritten)
+        };
+        unwritten().as_deref().unwrap_or(logs).iter().map(|log| log.key).collect()
+    }
+
+    /// Queues the log start offset again if the journal had no room for this log's last entries.
+    fn requeue_log_start(self: &Arc<Self>) {
+        let mut state = self.lock();
+        if state.taken_back && state.usable().is_ok() && state.not_cutting().is_ok() {
+            // If it is refused, `taken_back` stays set.
+            let _ = self.queue(&mut state, &Item::LogStart(self.log_start_offset()));
+        }
     }
 
     /// Puts an entry of this partition into the queue.

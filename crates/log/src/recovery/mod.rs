@@ -105,7 +105,7 @@ fn recover(
         // A shortage is reported after the recovery.
         let _ = house.storage.claim_reserve();
     } else {
-        house.storage.release_reserve();
+        house.storage.release_all_reserves();
     }
     let has_old_files = !lost && files.first().is_some_and(|first| *first < loaded.replay_from);
     let mut partitions = FoundLogs::new();

@@ -2,6 +2,9 @@
 //!
 //! Deleting data needs a little space: for the metadata record, the journal entry, the next journal file. A free
 //! space threshold can't guarantee it, because quotas are not reported and other processes share the disk.
+//!
+//! Those processes can also take the released reserve. So a few more files, the deletion reserve, are kept even then.
+//! One is released at the moment when the journal has no room for a deletion.
 
 use std::io::{self, IoSlice};
 use std::ops::Range;
@@ -12,6 +15,8 @@ use crate::disk::{OpenMode, is_full};
 
 /// Number of files in the reserve.
 pub(crate) const RESERVE_FILES: u64 = 16;
+/// The files of the deletion reserve. They are numbered after those of the reserve and of [`NodeStorage::probe`].
+const DELETION_FILES: Range<u64> = 2 * RESERVE_FILES..2 * RESERVE_FILES + 8;
 
 impl NodeStorage {
     /// Bytes in the complete reserve: from 256 KiB on the smallest disks to 4 MiB. 0 if none is kept.
@@ -19,17 +24,31 @@ impl NodeStorage {
         if self.keeps_reserve { (self.min_free_bytes() / 16).max(256 << 10) } else { 0 }
     }
 
-    /// Creates the missing files of the reserve, as far as the disk has room.
+    /// Creates the missing files of the deletion reserve and then of the reserve, as far as the disk has room.
     ///
     /// # Errors
     /// The disk has no room for all of them.
     pub(crate) fn claim_reserve(&self) -> io::Result<()> {
+        self.create_files(DELETION_FILES)?;
         self.create_files(0..RESERVE_FILES)
     }
 
     /// Gives the space of the reserve to whoever writes next.
     pub(crate) fn release_reserve(&self) {
         self.remove_files(0..2 * RESERVE_FILES);
+    }
+
+    /// Releases one file of the deletion reserve. False if none is left.
+    pub(crate) fn release_for_deletion(&self) -> bool {
+        DELETION_FILES.rev().filter(|_| self.keeps_reserve).any(|number| {
+            let path = self.reserve_dir().join(number.to_string());
+            self.disk.exists(&path).unwrap_or(false) && self.disk.remove(&path).is_ok()
+        })
+    }
+
+    /// Releases the deletion reserve too, for a start that has no room otherwise.
+    pub(crate) fn release_all_reserves(&self) {
+        self.remove_files(0..DELETION_FILES.end);
     }
 
     /// Checks that `count` more files fit beside the reserve, [`RESERVE_FILES`] at most. Only a write finds a quota.

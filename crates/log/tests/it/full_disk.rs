@@ -5,15 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::common::*;
+use chronik_log::disk::Disk;
 use chronik_log::{LogManager, LogOptions, PartitionLog, PartitionOptions, Shortage, StorageState};
 use chronik_simulated_disk::{Crash, SimulatedDisk};
 
 const SHORTAGES: [Shortage; 3] = [Shortage::Bytes, Shortage::Inodes, Shortage::Quota];
 /// Partitions that are on the disk, and those that are only in the journal, when it fills up.
-const STORED: std::ops::Range<i32> = 0..80;
-const PENDING: std::ops::Range<i32> = 80..90;
+const STORED: std::ops::Range<i32> = 0..110;
+const PENDING: std::ops::Range<i32> = 110..120;
 /// The partition that may use the reserve.
-const OFFSETS: i32 = 99;
+const OFFSETS: i32 = 199;
 
 fn forever() -> Arc<PartitionOptions> {
     topic(PartitionOptions { retention_ms: -1, ..PartitionOptions::default() })
@@ -166,6 +167,111 @@ fn shorter_retention_frees_the_disk_without_waiting_for_its_interval() {
         STORED.for_each(|n| manager.partition(&key(n)).unwrap().set_options(short.clone()));
         is_writable_again(manager);
     });
+}
+
+/// The number of a file in the reserve. Those from 32 on are kept for deletions.
+fn reserve_number(path: &Path) -> Option<u32> {
+    path.strip_prefix("/data/reserve").ok()?.to_str()?.parse().ok()
+}
+
+/// Somebody else also takes the released reserve.
+fn take_the_rest(disk: &SimulatedDisk, shortage: Shortage) {
+    let used = std::cell::Cell::new(0);
+    until("the reserve is released", || {
+        // One listing, because under a quota the node claims the reserve again and again.
+        let files = disk.files();
+        used.set(files.iter().map(|file| file.1).sum());
+        files.iter().filter_map(|file| reserve_number(&file.0)).all(|number| number >= 32)
+    });
+    let used = used.get();
+    match shortage {
+        Shortage::Inodes => disk.limit_inodes(Some(0)),
+        Shortage::Quota => disk.set_quota(used),
+        _ => disk.set_capacity(Some(used)),
+    }
+}
+
+/// Nothing at all is free, in the run that filled the disk or after a restart.
+fn without_any_room(test: impl Fn(&SimulatedDisk, &LogManager) + Sync) {
+    sum_of_seeds(0..6, |n| {
+        let shortage = SHORTAGES[n as usize % 3];
+        let (mut disk, mut manager) = full(shortage);
+        take_the_rest(&disk, shortage);
+        if n >= 3 {
+            let _ = manager.close();
+            drop(manager);
+            disk = disk.crash(Crash::Kill);
+            manager = open(&disk);
+        }
+        test(&disk, &manager);
+        0
+    });
+}
+
+#[test]
+fn without_any_room_deleted_records_stay_deleted() {
+    without_any_room(|disk, manager| {
+        // This frees no file.
+        let log = manager.partition(&key(PENDING.start)).unwrap();
+        log.delete_records(2).unwrap();
+        assert_eq!(PartitionLog::flush_log_starts(&[log]), []);
+        let manager = open(&disk.crash(Crash::PowerLoss));
+        assert_eq!(manager.partition(&key(PENDING.start)).unwrap().log_start_offset(), 2);
+    });
+}
+
+#[test]
+fn without_any_room_deleting_records_frees_the_disk() {
+    without_any_room(|_, manager| {
+        for n in STORED {
+            let log = manager.partition(&key(n)).unwrap();
+            log.delete_records(1).unwrap();
+            assert_eq!(PartitionLog::flush_log_starts(&[log]), []);
+        }
+        is_writable_again(manager);
+    });
+}
+
+#[test]
+fn without_any_room_shorter_retention_frees_the_disk() {
+    without_any_room(|_, manager| {
+        let short = topic(PartitionOptions { retention_ms: 1, ..PartitionOptions::default() });
+        STORED.for_each(|n| manager.partition(&key(n)).unwrap().set_options(short.clone()));
+        is_writable_again(manager);
+    });
+}
+
+#[test]
+fn without_any_room_a_deleted_partition_does_not_come_back_offline() {
+    without_any_room(|disk, manager| {
+        let (deleted, folder) = (key(STORED.start), key(STORED.start).to_string());
+        assert!(manager.delete_partition(&deleted).unwrap());
+        until("removed", || disk.files().iter().all(|file| !file.0.to_string_lossy().contains(&folder)));
+        assert!(open(&disk.crash(Crash::PowerLoss)).partition(&deleted).is_none());
+    });
+}
+
+#[test]
+fn a_deletion_that_cannot_be_stored_fails_until_a_partition_is_deleted() {
+    for shortage in [Shortage::Bytes, Shortage::Inodes] {
+        let (disk, manager) = full(shortage);
+        take_the_rest(&disk, shortage);
+        for (path, _) in disk.files().iter().filter(|file| reserve_number(&file.0).is_some()) {
+            disk.remove(path).unwrap();
+        }
+        take_the_rest(&disk, shortage);
+        let logs = [manager.partition(&key(PENDING.start)).unwrap()];
+        for _ in 0..2 {
+            logs[0].delete_records(2).unwrap();
+            assert_eq!(PartitionLog::flush_log_starts(&logs), [key(PENDING.start)]);
+        }
+        assert!(manager.delete_partition(&key(STORED.start)).unwrap());
+        until("stored", || PartitionLog::flush_log_starts(&logs).is_empty());
+        // The deletion of the partition may not have been stored.
+        let options = LogOptions { keeps_reserve: true, ..small_options() };
+        let (manager, ..) = open_on(Arc::new(disk.crash(Crash::PowerLoss)), Path::new("/data"), options);
+        assert_eq!(manager.partition(&key(PENDING.start)).unwrap().log_start_offset(), 2);
+    }
 }
 
 #[test]
