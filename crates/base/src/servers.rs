@@ -70,7 +70,8 @@ fn without_scheme(text: &str) -> Result<&str, String> {
     match scheme.to_ascii_uppercase().as_str() {
         "PLAINTEXT" | "HTTP" | "TCP" | "KAFKA" => Ok(rest),
         "SSL" | "SASL_SSL" | "SASL_PLAINTEXT" | "HTTPS" => Err(format!(
-            "{scheme} stands for TLS or a login, which are not there yet: name a listener for PLAINTEXT"
+            "\"{scheme}://\" does not turn on TLS or SASL: write {rest}, and set security.protocol in the file of \
+             --command-config, or use --ca and --user"
         )),
         _ => Err(format!("leave out \"{scheme}://\", and write {rest}")),
     }
@@ -98,7 +99,7 @@ mod tests {
             (":9092", "the host is missing"),
             ("::1", "in brackets, such as [::1]:9092"),
             ("[::1", "isn't closed"),
-            ("SASL_SSL://host:9093", "TLS or a login"),
+            ("SASL_SSL://host:9093", "write host:9093, and set security.protocol"),
             ("INTERNAL://host:9092", "leave out \"INTERNAL://\", and write host:9092"),
             ("1@host:9092", "leave out \"1@\", and write host:9092"),
             ("a:9092;b:9092", "a comma between"),

@@ -98,6 +98,7 @@ impl ConnectArgs {
             (None, Ok(None)) => (DEFAULT_SERVERS, "the default".to_owned()),
             (None, Err(reason)) => return Err(flags.invalid(reason).into()),
         };
+        let servers = &properties.without_protocol(servers);
         let text = |name: &str| properties.get(name).map(str::to_owned);
         let millis = |name: &str| {
             let parse = |value: &str| {

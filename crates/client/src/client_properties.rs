@@ -107,14 +107,29 @@ impl ClientProperties {
     /// The file tries to name a cluster in another way. A default address would then be the wrong cluster.
     pub fn bootstrap_servers(&self) -> Result<Option<&str>, PropertiesError> {
         let servers = self.get("bootstrap.servers").or_else(|| self.get("metadata.broker.list"));
-        let names_cluster = |name: &&String| {
+        let names_cluster = |(name, property): &(&String, &Property)| {
             let name = name.to_ascii_lowercase();
-            name.contains("bootstrap") || name.ends_with("broker.list")
+            let has_port =
+                property.value.rsplit_once(':').is_some_and(|(_, port)| port.trim().parse::<u16>().is_ok());
+            // A typo leaves one of these words intact.
+            let is_misspelt =
+                has_port && ["boot", "strap", "server", "broker"].iter().any(|word| name.contains(word));
+            name.contains("bootstrap") || name.ends_with("broker.list") || is_misspelt
         };
-        match self.0.keys().find(names_cluster) {
-            Some(name) if servers.is_none() => Err(PropertiesError::NoServers(name.clone())),
+        match self.0.iter().find(names_cluster) {
+            Some((name, _)) if servers.is_none() => Err(PropertiesError::NoServers(name.clone())),
             _ => Ok(servers),
         }
+    }
+
+    /// `servers` without the scheme that repeats `security.protocol`, as in `SASL_SSL://host:9093`.
+    pub fn without_protocol(&self, servers: &str) -> String {
+        let protocol = self.get("security.protocol").unwrap_or("PLAINTEXT");
+        let addresses = servers.split(',').map(|server| match server.trim().split_once("://") {
+            Some((scheme, address)) if scheme.eq_ignore_ascii_case(protocol) => address,
+            _ => server,
+        });
+        addresses.collect::<Vec<_>>().join(",")
     }
 
     /// The security settings. `user` (with its password) and `ca` come from flags: they enable SASL and TLS, and
@@ -435,15 +450,26 @@ mod tests {
         };
         assert_eq!(servers("bootstrap.servers=a:1"), Some(Some("a:1".to_owned())));
         assert_eq!(servers("metadata.broker.list=b:2"), Some(Some("b:2".to_owned())));
-        assert_eq!(servers("acks=all"), Some(None));
+        assert_eq!(servers("acks=all\nsasl.server.max.receive.size=1024"), Some(None));
         for text in [
             "bootstrap.servers=",
             "bootstrap.server=a:1",
+            "boostrap.servers=a:1",
+            "bootsrap.severs=a:1,b:2",
             "bootstrap.controllers=a:1",
             "BOOTSTRAP_SERVERS=a:1",
         ] {
             assert_eq!(servers(text), None, "{text}");
         }
+    }
+
+    #[test]
+    fn only_the_scheme_of_the_security_protocol_is_removed() {
+        let properties = ClientProperties::parse("security.protocol=sasl_ssl").unwrap();
+        assert_eq!(
+            properties.without_protocol("SASL_SSL://a:1, SASL_SSL://b:2,SSL://c:3"),
+            "a:1,b:2,SSL://c:3"
+        );
     }
 
     #[test]

@@ -267,7 +267,7 @@ impl ClusterStatus {
         }
         let problem = |(id, number): (NodeId, u64)| {
             let cause = self.followers.iter().filter(|f| f.id == id).find_map(|f| f.cause.as_ref());
-            let action = if cause.is_some_and(|cause| cause.contains("disk")) {
+            let action = if cause.is_some_and(|cause| cause.contains("disk takes no writes")) {
                 format!("it catches up once the disk of node {id} accepts writes")
             } else {
                 "it catches up by itself; `chronik cluster lag --watch` shows how fast, and why not"

@@ -52,7 +52,7 @@ pub(super) fn open(source: &Source, purpose: Purpose<'_>) -> Result<Contents, Tl
     } else if X509Certificate::from_der(&bytes).is_ok() {
         let certificate = CertificateDer::from(bytes.to_vec());
         Ok(Contents { chain: vec![certificate.clone()], key: None, trusted: vec![certificate] })
-    } else if pkcs8::PrivateKeyInfoRef::try_from(bytes.as_slice()).is_ok() {
+    } else if PrivateKeyDer::try_from(bytes.as_slice()).is_ok() {
         Err("is a private key in DER format. Convert it to PEM: openssl pkey -inform DER -in OLD -out NEW"
             .to_owned())
     } else if pkcs12::is_pkcs12(&bytes) {

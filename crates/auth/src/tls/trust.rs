@@ -30,7 +30,9 @@ pub(super) fn load(store: &TrustStore, now_ms: Timestamp) -> Result<(Trusted, Ve
     if added == 0 {
         let problem = match ignored {
             0 => "has no certificate. Put those of the authorities that you trust into it".to_owned(),
-            _ => format!("none of its {ignored} certificates can be read. Export them again"),
+            _ => format!(
+                "none of its {ignored} certificates can be read. Convert each: openssl x509 -in OLD -out NEW"
+            ),
         };
         return Err(TlsError::new(source, problem));
     }

@@ -164,7 +164,7 @@ fn nodes_and_probes_connect_while_a_client_holds_every_slot() {
     nodes[2] = start_of_three(&directory, first, 2, &limit);
     let is_in_sync = || {
         let status = nodes[2].send("GET", "/v1/cluster/status", "", "").json();
-        is_well(&status)
+        status["totals"]["partitions"] == 3 && status["totals"]["under_replicated"] == 0
     };
     wait_until("the restarted node in sync", is_in_sync);
     // Longer than a connection may stay without a slot.
@@ -195,7 +195,7 @@ fn probes_are_served_while_a_node_waits_to_join() {
     let [own, seed] = [first, first + 1].map(|port| format!("127.0.0.1:{port}"));
     make_certificates(&folder.path().join("certs"));
     let mut command = chronik();
-    command.args(["raft-cluster", "--join", &seed]);
+    command.args(["raft-cluster", "--node-id", "2", "--join", &seed]);
     command.arg("--tls-certificate").arg(folder.path().join("certs/node.pem"));
     command.arg("--tls-key").arg(folder.path().join("certs/node.key"));
     let mut node = chronik_launch::Node::new(&command, &own, folder.path()).unwrap();
