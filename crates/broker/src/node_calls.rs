@@ -22,5 +22,7 @@ pub(crate) const APPEND_SHARED: u8 = 55;
 /// Asks a group's coordinator how far the group was behind in the last hour; the request is the group's name,
 /// and `groups/lag_history.rs` has the answer's bytes.
 pub(crate) const ASK_LAGS: u8 = 57;
+/// Reads batches of a replica, to repair the caller's; `replicas/wire.rs` has the request.
+pub(crate) const READ_FOR_REPAIR: u8 = 58;
 /// What a node has beside its broker: search.
 pub const BESIDE_BROKER: u8 = 64;

@@ -11,7 +11,7 @@ use crate::api::{p02_list_offsets, p24_add_partitions_to_txn, p27_write_txn_mark
 use crate::audit_topic;
 use crate::node_calls::{
     APPEND_AUDIT, APPEND_SHARED, ASK_ENDS, ASK_LAGS, ASK_ON_BEHALF, ASK_QUORUM, BESIDE_BROKER,
-    JOIN_TRANSACTION, READ_SHARED, WRITE_MARKERS,
+    JOIN_TRANSACTION, READ_FOR_REPAIR, READ_SHARED, WRITE_MARKERS,
 };
 use crate::on_behalf;
 use crate::parts::Parts;
@@ -60,6 +60,7 @@ impl Handler for PeerEar {
             ASK_ON_BEHALF => on_behalf::answer_node(&parts, payload),
             READ_SHARED => Box::pin(shared_topic::read_for_node(parts.replicas.clone(), payload)),
             APPEND_SHARED => Box::pin(shared_topic::append_for_node(parts.replicas.clone(), payload)),
+            READ_FOR_REPAIR => Box::pin(parts.replicas.clone().read_for_repair(payload)),
             BESIDE_BROKER => match self.beside.get() {
                 Some(answers) => answers(payload),
                 None => at_once(Err("the node is starting".to_owned())),

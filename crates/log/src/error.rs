@@ -72,6 +72,9 @@ pub enum LogError {
     /// The partition was deleted.
     #[error("the partition was deleted")]
     Deleted,
+    /// Batches can't be read for the repair of another replica, or are not those that a repair needs.
+    #[error("{0}")]
+    Repair(String),
     /// No space on the disk, or an earlier failure.
     #[error("the node's storage takes no writes: {0}")]
     Refused(String),

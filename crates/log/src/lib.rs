@@ -47,7 +47,9 @@ pub use layout::{DataDir, LayoutError};
 pub use listener::{LogListener, Progress};
 pub use manager::LogManager;
 pub use options::{CleanupPolicy, FlushMode, LogOptions, PartitionOptions, TimestampType};
-pub use partition::{AbortedTransaction, Appended, DamagedRange, PartitionLog, ReadPlan, TimestampAndOffset};
+pub use partition::{
+    AbortedTransaction, Appended, DamagedRange, PartitionLog, Patch, ReadPlan, TimestampAndOffset,
+};
 pub use producers::guards::VerificationGuard;
 pub use producers::state::{Noted, ProducerState};
 pub use producers::transactions::TransactionError;

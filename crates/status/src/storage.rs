@@ -36,7 +36,7 @@ pub struct DamagedLog {
     pub next_offset: Option<i64>,
     /// The partition's replication factor.
     pub replicas: u64,
-    /// True if the node is replacing its log with a copy from another replica.
+    /// True if the node is copying the damaged offsets, or the whole offline log, from another replica.
     pub is_repairing: bool,
 }
 
@@ -70,8 +70,12 @@ impl DamagedLog {
             None => format!("{name} is offline on node {node}, because its log is damaged"),
         };
         let action = match range {
-            _ if self.is_repairing => "check the node's disk; the log is being copied from another replica".to_owned(),
-            _ if self.replicas > 1 => {
+            Some(_) if self.is_repairing => "check the node's disk; these offsets are being copied from another replica".to_owned(),
+            None if self.is_repairing => "check the node's disk; the log is copied from another replica, at the latest after the next write".to_owned(),
+            Some((_, next)) if self.replicas > 1 => format!(
+                "the repair from other replicas failed and is retried; the node's log says why, and all other records can be read. Start replicas that are down. If they have compacted these offsets and report no damage, move the partition off node {node} (`chronik topic reassign`). If they are damaged there too, restore the file from a backup, or move consumers to offset {next} (`chronik group reset-offsets`)"
+            ),
+            None if self.replicas > 1 => {
                 "the repair needs more in-sync replicas than min.insync.replicas: start the missing ones, or lower that setting meanwhile".to_owned()
             }
             Some((_, next)) => format!(

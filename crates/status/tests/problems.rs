@@ -223,7 +223,7 @@ fn damage_names_its_offsets_and_what_repairs_it() {
     assert_eq!(problems[0].2, "offsets 40 to 49 of orders-0 are damaged on node 1");
     let expected = [
         (Severity::Failing, "to offset 50"),
-        (Severity::Failing, "min.insync.replicas"),
+        (Severity::Failing, "Start replicas that are down"),
         (Severity::AtRisk, "being copied"),
     ];
     for (problem, (severity, advice)) in problems.iter().zip(expected) {

@@ -59,7 +59,7 @@ impl Replicas {
     /// Whether the log is damaged and has to be copied from the leader again. Not while this node may be
     /// elected: it counts as one that has these records.
     fn is_to_be_restored(&self, partition: &Partition) -> bool {
-        self.repair_of(partition).is_some_and(|repair| repair.can_copy)
+        partition.log.offline().is_some() && !self.is_eligible(partition, self.node.id)
     }
 
     /// Whether `node` may be elected leader as the metadata stand. True also if they don't know the
@@ -254,14 +254,6 @@ impl Partition {
             }
             _ => false,
         }
-    }
-
-    /// Stops following. Returns the leader and the stream, if there was one.
-    pub(super) fn end_stream(&self) -> Option<(NodeId, StreamId)> {
-        let ReplicaRole::Follower(follower) = &mut self.role.hold().role else { return None };
-        let ended = (follower.leader(), follower.stream()?);
-        follower.on_disconnected();
-        Some(ended)
     }
 
     /// Deletes what the leader has deleted, on a follower that has no stream because its disk is full. Nothing below

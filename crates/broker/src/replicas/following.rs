@@ -113,10 +113,7 @@ impl Following {
         // If a leader took this replica for in sync, its producers would wait for a disk that takes no
         // writes.
         let takes_writes = replicas.storage.takes_writes();
-        let is_unable = |partition: Arc<Partition>| {
-            let leaves_isr = replicas.repair_of(&partition).is_some_and(|repair| repair.can_leave_isr);
-            leaves_isr || !(takes_writes || partition.log.is_using_reserve())
-        };
+        let is_unable = |partition: Arc<Partition>| !(takes_writes || partition.log.is_using_reserve());
         let (mut later, wanted): (Vec<_>, Vec<_>) =
             wanted.into_iter().partition(|key| replicas.hosted(*key).is_some_and(is_unable));
         if !later.is_empty() {

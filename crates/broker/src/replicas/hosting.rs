@@ -183,7 +183,7 @@ impl Replicas {
             RoleChange::None => {}
             RoleChange::Leads => {
                 self.counters.leader_elections.inc();
-                if partition.log.is_damaged() {
+                if partition.log.offline().is_some() {
                     self.yield_damaged(partition.key());
                 }
                 let is_connected = |node| self.peers.inbound_link(node).is_some();

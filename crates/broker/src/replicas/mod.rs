@@ -23,6 +23,7 @@ mod partition;
 #[cfg(test)]
 mod partition_tests;
 mod produce_wait;
+mod repair;
 mod role;
 mod stages;
 mod storage;
@@ -56,6 +57,7 @@ use feed::Feed;
 use following::Following;
 use isr::IsrChanges;
 use marks::Marks;
+use repair::Repairs;
 use storage::Storage;
 use throttle::Throttle;
 use waits::Waits;
@@ -89,6 +91,7 @@ pub struct Replicas {
     throttle: Throttle,
     marks: Marks,
     waits: Waits,
+    repairs: Repairs,
     /// Held while leaderships are given up for a damaged log, and for a pause after that.
     yielding: Arc<tokio::sync::Mutex<()>>,
     /// Connections of followers, by number.
@@ -169,6 +172,7 @@ impl Replicas {
             isr: IsrChanges::default(),
             marks: Marks::default(),
             waits: Waits::default(),
+            repairs: Repairs::default(),
             yielding: Arc::default(),
             feeds: RwLock::default(),
             watchers: RwLock::default(),
@@ -184,6 +188,7 @@ impl Replicas {
         self.runtime.spawn(IsrChanges::run(Arc::downgrade(self)));
         self.runtime.spawn(Marks::run(Arc::downgrade(self)));
         self.runtime.spawn(Waits::run(Arc::downgrade(self)));
+        self.runtime.spawn(Repairs::run(Arc::downgrade(self)));
         // The log reported that before anybody listened.
         if self.storage.is_full() {
             self.yield_while_full();

@@ -142,7 +142,7 @@ impl LogListener for Storage {
     fn on_damage(&self, partition: PartitionKey) {
         if let Some(replicas) = self.replicas() {
             replicas.yield_damaged(partition);
-            replicas.unfollow_damaged(partition);
+            replicas.repairs.want(partition);
         }
     }
 

@@ -5,10 +5,14 @@
 //! that belongs to the stream carries that name, so that what is left of an earlier connection or epoch is
 //! never taken for news.
 
+use std::ops::Range;
+
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use chronik_base::{Capacity, Uuid};
 use chronik_log::PartitionKey;
 use chronik_replica::{Answer, StreamId, Subscription, SubscriptionRefusal};
+
+use crate::node_calls::READ_FOR_REPAIR;
 
 /// Follower to leader: which partitions it wants to follow, from where.
 pub(super) const SUBSCRIBE: u8 = 32;
@@ -112,11 +116,16 @@ impl Fields {
         Ok(self.bytes.get_i64())
     }
 
-    fn place(&mut self) -> Result<(PartitionKey, StreamId), BadFrame> {
-        self.need(PLACE_BYTES)?;
+    fn key(&mut self) -> Result<PartitionKey, BadFrame> {
+        self.need(KEY_BYTES)?;
         let mut id = [0; 16];
         self.bytes.copy_to_slice(&mut id);
-        let key = PartitionKey { topic_id: Uuid(id), partition: self.bytes.get_i32() };
+        Ok(PartitionKey { topic_id: Uuid(id), partition: self.bytes.get_i32() })
+    }
+
+    fn place(&mut self) -> Result<(PartitionKey, StreamId), BadFrame> {
+        self.need(PLACE_BYTES)?;
+        let key = self.key()?;
         Ok((key, StreamId { broker_epoch: self.bytes.get_i64(), number: self.bytes.get_u64() }))
     }
 
@@ -291,6 +300,21 @@ pub(super) fn encode_places(all: &[(PartitionKey, StreamId)]) -> Bytes {
 
 pub(super) fn decode_places(kind: u8, bytes: Bytes) -> Result<Vec<(PartitionKey, StreamId)>, BadFrame> {
     Fields { bytes, kind }.entries(PLACE_BYTES, Fields::place)
+}
+
+/// The request of a [`READ_FOR_REPAIR`].
+pub(super) fn encode_repair_read(key: PartitionKey, offsets: Range<i64>) -> Bytes {
+    let mut to = BytesMut::with_capacity(KEY_BYTES + 8 + 8);
+    to.put_slice(&key.topic_id.0);
+    to.put_i32(key.partition);
+    to.put_i64(offsets.start);
+    to.put_i64(offsets.end);
+    to.freeze()
+}
+
+pub(super) fn decode_repair_read(bytes: Bytes) -> Result<(PartitionKey, Range<i64>), BadFrame> {
+    let mut fields = Fields { bytes, kind: READ_FOR_REPAIR };
+    Ok((fields.key()?, fields.i64()?..fields.i64()?))
 }
 
 #[cfg(test)]

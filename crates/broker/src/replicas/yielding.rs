@@ -14,23 +14,17 @@ const YIELD_AFTER: Duration = Duration::from_millis(500);
 /// How often a node with a full disk or a damaged log looks whether it leads again.
 const YIELD_AGAIN: Duration = Duration::from_secs(5);
 
-/// Whether a damaged log can be replaced by a copy of another replica.
+/// How the repair of a damaged log stands.
 #[derive(Clone, Copy)]
 pub(crate) struct Repair {
     /// The partition's replication factor.
     pub(crate) replicas: usize,
+    /// False while no other replica can supply the damaged ranges, or the partition depends on the offline replica.
+    pub(crate) is_possible: bool,
     is_leader: bool,
-    /// This replica is in the ISR, and the ISR is large enough without it. It has to leave before its log is replaced.
-    pub(super) can_leave_isr: bool,
-    /// It can't be elected, so its log may be replaced now.
-    pub(super) can_copy: bool,
-}
-
-impl Repair {
-    /// False while the partition depends on the damaged replica.
-    pub(crate) fn is_possible(self) -> bool {
-        self.can_leave_isr || self.can_copy
-    }
+    /// This replica is in the ISR, and the ISR is large enough without it. It has to leave before an offline log is
+    /// replaced.
+    can_leave_isr: bool,
 }
 
 impl Replicas {
@@ -43,32 +37,17 @@ impl Replicas {
         let topic = image.topic_by_id(&key.topic_id)?;
         let state = topic.partitions.get(key.partition)?;
         let is_in_isr = state.isr.contains(&id);
+        let can_leave_isr = is_in_isr && state.isr.len() > state.needed_in_sync(image.min_in_sync(topic));
+        let is_possible = match partition.log.offline() {
+            Some(_) => can_leave_isr || !(is_in_isr || state.eligible_leaders.contains(&id)),
+            None => state.replicas.len() > 1 && !self.repairs.has_failed(key),
+        };
         Some(Repair {
             replicas: state.replicas.len(),
+            is_possible,
             is_leader: state.leader == id,
-            can_leave_isr: is_in_isr && state.isr.len() > state.needed_in_sync(image.min_in_sync(topic)),
-            can_copy: !is_in_isr && !state.eligible_leaders.contains(&id),
+            can_leave_isr,
         })
-    }
-
-    /// Ends the replication stream of a damaged log as soon as a repair is possible. The next subscription carries it
-    /// out. An idle follower would otherwise stay in the ISR with its damage.
-    pub(super) fn unfollow_damaged(self: &Arc<Self>, key: PartitionKey) {
-        let weak = Arc::downgrade(self);
-        self.runtime.spawn(async move {
-            while let Some(replicas) = weak.upgrade() {
-                let Some(partition) = replicas.hosted(key) else { return };
-                let Some(repair) = replicas.repair_of(&partition) else { return };
-                if repair.is_possible()
-                    && let Some((leader, stream)) = partition.end_stream()
-                {
-                    replicas.following.unable(&replicas, leader, &[(key, stream)]);
-                    replicas.want_later(vec![key]);
-                }
-                drop((replicas, partition));
-                tokio::time::sleep(YIELD_AGAIN).await;
-            }
-        });
     }
 
     /// Hands all leaderships to other nodes, because this one can't write any more.
@@ -130,9 +109,11 @@ impl Replicas {
     }
 
     /// Whether this node would leave the ISR of a damaged partition by yielding. If it stayed, it could be elected
-    /// again. `None` unless it leads the partition, with a damaged log and other replicas.
+    /// again. `None` unless it leads the partition, with an offline log and other replicas.
     fn can_leave_damaged(&self, key: PartitionKey) -> Option<bool> {
-        let repair = self.repair_of(&*self.hosted(key)?)?;
+        let partition = self.hosted(key)?;
+        partition.log.offline()?;
+        let repair = self.repair_of(&partition)?;
         (repair.is_leader && repair.replicas > 1).then_some(repair.can_leave_isr)
     }
 

@@ -72,7 +72,7 @@ impl Status {
                 topic: partition.topic.to_string(),
                 partition: partition.index,
                 replicas: repair.replicas as u64,
-                is_repairing: repair.is_possible(),
+                is_repairing: repair.is_possible,
                 ..DamagedLog::default()
             };
             let ranges = match partition.log.offline() {

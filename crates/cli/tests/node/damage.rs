@@ -129,6 +129,61 @@ fn the_scrubber_repairs_a_follower_and_a_leader() {
     }
 }
 
+/// Each replica has the only intact copy of a record, and the ISR can spare neither.
+#[test]
+fn two_replicas_that_are_damaged_at_different_offsets_repair_each_other() {
+    let directory = TempDir::new().unwrap();
+    let first = free_ports(3).unwrap();
+    let start_all = |flags: &[String]| {
+        let nodes: Vec<Node> = (0..3).map(|at| start_of_three(&directory, first, at, flags)).collect();
+        wait_for_status(&nodes[0], "three nodes and nothing wrong", is_well);
+        nodes
+    };
+    let mut nodes = start_all(&[]);
+    let topics = [("orders", "min.insync.replicas=1"), ("payments", "min.insync.replicas=2")];
+    let values = ["first-value\n", "second-value\n", "third-value\n"];
+    for (topic, setting) in topics {
+        ok(&nodes[0], &["topic", "create", topic, "-p", "1", "-r", "2", "-c", setting]);
+        for value in values {
+            assert!(nodes[0].admin_with_input(&["produce", topic], value).status.success());
+        }
+    }
+    // A clean stop moves the records to their segments.
+    for node in &mut nodes {
+        node.signal(Signal::TERM);
+        assert_eq!(node.wait(), Some(0));
+    }
+    let folders =
+        (0..3).flat_map(|at| std::fs::read_dir(directory.path().join(format!("data-{at}/partitions"))));
+    let mut segments: Vec<_> = folders
+        .flatten()
+        .map(|folder| folder.unwrap().path().join(format!("{:020}.log", 0)))
+        .filter_map(|path| Some((std::fs::read(&path).ok()?, path)))
+        .collect();
+    assert_eq!(segments.len(), 4);
+    segments.sort_by_key(|(_, path)| path.parent().unwrap().file_name().unwrap().to_owned());
+    for ((intact, path), value) in segments.iter().zip([b"first", b"third"].iter().cycle()) {
+        let mut bytes = intact.clone();
+        bytes[intact.windows(5).position(|window| window == *value).unwrap()] ^= 1;
+        std::fs::write(path, bytes).unwrap();
+    }
+
+    let nodes =
+        start_all(&["--leader-imbalance-check-interval-seconds=1".to_owned(), SCRUB_OFTEN.to_owned()]);
+    wait_until("all segments are intact", || {
+        segments.iter().all(|(intact, path)| std::fs::read(path).is_ok_and(|bytes| bytes == *intact))
+    });
+    for node in &nodes {
+        wait_until("no damage is reported", || has_damaged(node, 0));
+        wait_for_status(node, "nothing wrong after the repair", is_well);
+    }
+    for (topic, _) in topics {
+        wait_until("all records", || {
+            stdout(&nodes[0].admin(&["consume", topic, "--timeout", "2"])) == values.concat()
+        });
+    }
+}
+
 #[test]
 fn without_other_replicas_the_scrubber_reports_damage_and_the_rest_is_served() {
     let directory = TempDir::new().unwrap();

@@ -45,6 +45,15 @@ impl KnownDamage {
         self.generation += 1;
     }
 
+    /// Forgets a range that was repaired. The generation stays, so that the scan of another segment still counts.
+    pub(crate) fn on_repair(&mut self, repaired: &DamagedRange) {
+        self.ranges.retain(|range| range != repaired);
+    }
+
+    pub(crate) fn contains(&self, range: &DamagedRange) -> bool {
+        self.ranges.contains(range)
+    }
+
     /// Forgets the ranges in segments before `segment`, which were removed.
     pub(crate) fn forget_before(&mut self, segment: i64) {
         self.ranges.retain(|range| range.segment >= segment);

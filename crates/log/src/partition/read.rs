@@ -32,7 +32,7 @@ const SMALL: Capacity = Capacity::new(2 << 10, 100);
 pub(crate) const ATTEMPTS: usize = 4;
 
 /// Where a read goes.
-enum Source {
+pub(super) enum Source {
     Memory(Vec<TailBatch>),
     Stored(StoredSegment, Option<u64>),
     Nothing,
@@ -151,7 +151,7 @@ impl PartitionLog {
     }
 
     /// Where a read from `offset` on goes.
-    fn source(
+    pub(super) fn source(
         &self,
         offset: i64,
         max_bytes: usize,

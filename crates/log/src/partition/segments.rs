@@ -206,7 +206,7 @@ impl PartitionLog {
         Err(LogError::Io { action: "use", path, source })
     }
 
-    fn try_index<T>(
+    pub(super) fn try_index<T>(
         &self,
         segment: &StoredSegment,
         ask: impl Fn(&Index<'_>) -> Result<T, IndexFault>,

@@ -6,8 +6,10 @@ use std::time::{Duration, Instant};
 
 use crate::common::*;
 use chronik_base::ErrorCode;
-use chronik_log::disk::Disk;
-use chronik_log::{CleanupPolicy, LogManager, PartitionLog, PartitionOptions, ScrubberOptions};
+use chronik_log::disk::{Disk, OpenMode};
+use chronik_log::{
+    CleanupPolicy, LogError, LogManager, PartitionLog, PartitionOptions, Patch, ScrubberOptions,
+};
 use chronik_records::Batch;
 use chronik_simulated_disk::SimulatedDisk;
 
@@ -22,6 +24,10 @@ struct Stored {
 }
 
 fn stored(value_size: usize) -> Stored {
+    stored_in_epoch(value_size, 0)
+}
+
+fn stored_in_epoch(value_size: usize, epoch: i32) -> Stored {
     let disk = SimulatedDisk::new(1);
     let open = || open_on(Arc::new(disk.clone()), Path::new("/data"), small_options()).0;
     let batch_size = batch(2, value_size, 0).len();
@@ -33,7 +39,8 @@ fn stored(value_size: usize) -> Stored {
     });
     let manager = open();
     let log = manager.create_partition(key(0), options.clone()).unwrap();
-    (0..BATCHES).for_each(|tag| assert!(log.append_leader(batch(2, value_size, tag as u64), 0, 0).is_ok()));
+    (0..BATCHES)
+        .for_each(|tag| assert!(log.append_leader(batch(2, value_size, tag as u64), epoch, 0).is_ok()));
     // Afterwards nothing is in memory.
     manager.close().unwrap();
     let manager = open();
@@ -53,6 +60,23 @@ impl Stored {
 
     fn damage(&self) -> Vec<(i64, i64)> {
         self.log.damaged_ranges().iter().map(|range| (range.first_offset, range.next_offset)).collect()
+    }
+
+    /// Repairs each damaged range from `other`, up to the first error.
+    fn repair_from(&self, other: &Stored) -> Result<(), LogError> {
+        for mut patch in self.log.damaged_ranges().into_iter().map(Patch::new) {
+            while let Some(offsets) = patch.wanted() {
+                self.log.apply_patch(&mut patch, &other.log.read_for_repair(offsets)?)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn bytes(&self, batch: i64) -> Vec<u8> {
+        let file = self.disk.open(&self.segment(batch), OpenMode::Read).unwrap();
+        let mut bytes = vec![0; file.len().unwrap() as usize];
+        file.read_at(&mut bytes, 0).unwrap();
+        bytes
     }
 
     /// Reads from every offset. Returns those that fail, and checks what the others return.
@@ -121,6 +145,62 @@ fn large_batches_several_ranges_and_a_missing_file() {
     (0..2).for_each(|_| stored.manager.scrub());
     assert_eq!(stored.damage(), [(4, 6), (10, 14), (20, 40)]);
     assert_eq!(stored.manager.stats().scrub_damaged_ranges, 3);
+}
+
+#[test]
+fn replicas_repair_each_other_in_place() {
+    // With the larger batches, a segment takes more than one piece.
+    for value_size in [20, 250_000] {
+        let (one, other, intact) = (stored(value_size), stored(value_size), stored(value_size));
+        [0, 5, 6, 29].into_iter().for_each(|batch| one.flip(batch, 16, 0));
+        // A file that is missing before the segments are listed passes for a gap.
+        one.manager.scrub();
+        one.disk.remove(&one.segment(10)).unwrap();
+        [3, 25].into_iter().for_each(|batch| other.flip(batch, 70, 0));
+        [&one, &other].into_iter().for_each(|stored| stored.manager.scrub());
+        for (damaged, from) in [(&one, &other), (&other, &one)] {
+            damaged.repair_from(from).unwrap();
+            assert!(!damaged.log.is_damaged());
+            assert!([0, 10, 20].into_iter().all(|batch| damaged.bytes(batch) == intact.bytes(batch)));
+            assert!(value_size > 20 || damaged.unreadable().is_empty());
+        }
+    }
+}
+
+#[test]
+fn a_repair_writes_nothing_but_the_same_intact_batches() {
+    let damaged = stored(20);
+    [3, 4].into_iter().for_each(|batch| damaged.flip(batch, 70, 0));
+    damaged.manager.scrub();
+    let before = damaged.bytes(0);
+    // Damage that the other replica has not found yet: in a value, the magic byte, the offset and the epoch.
+    let flipped = [(4, 71), (3, 16), (4, 16), (4, 7), (4, 15)].map(|(batch, byte)| {
+        let other = stored(20);
+        other.flip(batch, byte, 0);
+        other
+    });
+    let short = stored(20);
+    short.log.truncate_to(8).unwrap();
+    for (case, other) in
+        flipped.into_iter().chain([stored(19), stored(21), stored_in_epoch(20, 1), short]).enumerate()
+    {
+        assert!(damaged.repair_from(&other).is_err(), "{case}");
+        assert!(damaged.bytes(0) == before && damaged.damage() == [(6, 10)], "{case}");
+        assert_eq!(other.log.offline(), None, "{case}");
+    }
+}
+
+#[test]
+fn a_range_that_is_truncated_during_its_repair_is_not_written() {
+    let (damaged, other) = (stored(20), stored(20));
+    damaged.flip(3, 70, 0);
+    damaged.manager.scrub();
+    let mut patch = Patch::new(damaged.log.damaged_ranges().remove(0));
+    let bytes = other.log.read_for_repair(6..8).unwrap();
+    damaged.log.apply_patch(&mut patch, &bytes).unwrap();
+    damaged.log.truncate_to(4).unwrap();
+    assert!(damaged.log.apply_patch(&mut patch, &bytes).is_err());
+    assert_eq!(damaged.bytes(0).len(), 2 * damaged.batch_size);
 }
 
 #[test]

@@ -130,6 +130,8 @@ impl Scrubber {
             if log.record_scrub(segment.base, generation, &scan.found) && !scan.found.is_empty() {
                 let mut new = log.damaged_ranges();
                 new.retain(|range| !known.contains(range));
+                // Also for known ranges: a repair may have cleared them during the scan.
+                self.listener.on_damage(log.key());
                 let Some(first) = new.first() else { continue };
                 count(&self.shared.counters.scrub_damaged_ranges, new.len() as u64);
                 tracing::error!(
@@ -142,7 +144,6 @@ impl Scrubber {
                     cause = scan.cause.as_deref(),
                     "the scrubber found damaged records; `chronik cluster status` shows what to do"
                 );
-                self.listener.on_damage(log.key());
             }
         }
         Ok(true)

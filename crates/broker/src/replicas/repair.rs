@@ -1,0 +1,147 @@
+//! Repairs what the scrubber has found, with the same batches from another replica. The replica keeps its role and
+//! its place in the ISR, and nothing is discarded: it may have the only intact copy of other records.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use chronik_base::{CallError, NodeId, Transport};
+use chronik_log::{DamagedRange, PartitionKey, Patch};
+use tokio::sync::Notify;
+use tokio::task::spawn_blocking;
+
+use super::partition::Partition;
+use super::{Replicas, wire};
+use crate::ground::sync::Hold;
+use crate::node_calls::READ_FOR_REPAIR;
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// The pause before failed repairs are tried again is ten times what the attempts took, within these bounds.
+const RETRY_MIN: Duration = Duration::from_secs(5);
+const RETRY_MAX: Duration = Duration::from_secs(600);
+
+/// The partitions with damaged ranges. One task repairs them, a range at a time.
+#[derive(Default)]
+pub(super) struct Repairs {
+    /// For each, whether the last attempt left damage.
+    has_failed: Mutex<HashMap<PartitionKey, bool>>,
+    wake: Arc<Notify>,
+}
+
+/// Why a replica did not repair a range.
+enum Failure {
+    /// It is not asked for the partition's other ranges in this attempt.
+    Unreachable(CallError),
+    Other(String),
+}
+
+impl Repairs {
+    /// The scrubber has found damage in this partition.
+    pub(super) fn want(&self, key: PartitionKey) {
+        self.has_failed.hold().entry(key).or_default();
+        self.wake.notify_one();
+    }
+
+    /// Whether the last attempt left damage in this partition.
+    pub(super) fn has_failed(&self, key: PartitionKey) -> bool {
+        self.has_failed.hold().get(&key) == Some(&true)
+    }
+
+    /// Runs as long as the replicas exist.
+    pub(super) async fn run(replicas: Weak<Replicas>) {
+        while let Some(strong) = replicas.upgrade() {
+            let (began, repairs) = (Instant::now(), &strong.repairs);
+            let keys: Vec<PartitionKey> = repairs.has_failed.hold().keys().copied().collect();
+            for key in keys {
+                let partition = strong.hosted(key);
+                if let Some(partition) = &partition {
+                    strong.repair(partition).await;
+                }
+                // Under the lock, so that a finding from this moment is not forgotten.
+                let mut has_failed = repairs.has_failed.hold();
+                if partition.is_some_and(|partition| !repairable(&partition).is_empty()) {
+                    has_failed.insert(key, true);
+                } else {
+                    has_failed.remove(&key);
+                }
+            }
+            let wake = repairs.wake.clone();
+            drop(strong);
+            let pause = began.elapsed().saturating_mul(10).clamp(RETRY_MIN, RETRY_MAX);
+            let _ = tokio::time::timeout(pause, wake.notified()).await;
+        }
+    }
+}
+
+/// The damaged ranges of a log that is not offline.
+fn repairable(partition: &Partition) -> Vec<DamagedRange> {
+    if partition.log.offline().is_some() { Vec::new() } else { partition.log.damaged_ranges() }
+}
+
+impl Replicas {
+    /// Tries each other replica for each damaged range.
+    async fn repair(&self, partition: &Arc<Partition>) {
+        let key = partition.key();
+        let mut others: Vec<NodeId> = {
+            let image = self.metadata.image();
+            let state =
+                image.topic_by_id(&key.topic_id).and_then(|topic| topic.partitions.get(key.partition));
+            state.iter().flat_map(|state| &state.replicas).copied().filter(|id| *id != self.node.id).collect()
+        };
+        let mut is_logged = self.repairs.has_failed(key);
+        for range in repairable(partition) {
+            let (topic, first_offset, last_offset) =
+                (&partition.topic, range.first_offset, range.next_offset - 1);
+            let mut causes = Vec::new();
+            for from in others.clone() {
+                match self.repair_from(from, partition, range.clone()).await {
+                    Ok(()) => {
+                        tracing::info!(%topic, partition = partition.index, first_offset, last_offset, from, "repaired damaged records from another replica");
+                        causes.clear();
+                        break;
+                    }
+                    Err(Failure::Unreachable(error)) => {
+                        others.retain(|id| *id != from);
+                        causes.push(format!("node {from}: {error}"));
+                    }
+                    Err(Failure::Other(cause)) => causes.push(format!("node {from}: {cause}")),
+                }
+            }
+            if !causes.is_empty() && !std::mem::replace(&mut is_logged, true) {
+                tracing::warn!(%topic, partition = partition.index, first_offset, last_offset, cause = causes.join("; "), "failed to repair damaged records; will retry");
+            }
+        }
+    }
+
+    async fn repair_from(
+        &self,
+        from: NodeId,
+        partition: &Arc<Partition>,
+        range: DamagedRange,
+    ) -> Result<(), Failure> {
+        let mut patch = Patch::new(range);
+        while let Some(offsets) = patch.wanted() {
+            let request = wire::encode_repair_read(partition.key(), offsets);
+            let bytes = match self.peers.call(from, READ_FOR_REPAIR, request, CALL_TIMEOUT).await {
+                Ok(bytes) => bytes,
+                Err(error @ CallError::Refused { .. }) => return Err(Failure::Other(error.to_string())),
+                Err(error) => return Err(Failure::Unreachable(error)),
+            };
+            let partition = partition.clone();
+            let applied =
+                spawn_blocking(move || partition.log.apply_patch(&mut patch, &bytes).map(|()| patch));
+            let applied = applied.await.map_err(|error| Failure::Other(error.to_string()))?;
+            patch = applied.map_err(|error| Failure::Other(error.to_string()))?;
+        }
+        Ok(())
+    }
+
+    /// Responds to another node's [`READ_FOR_REPAIR`].
+    pub(crate) async fn read_for_repair(self: Arc<Self>, payload: Bytes) -> Result<Bytes, String> {
+        let (key, offsets) = wire::decode_repair_read(payload).map_err(|error| error.to_string())?;
+        let partition = self.hosted(key).ok_or("the node has no replica of the partition")?;
+        let read = spawn_blocking(move || partition.log.read_for_repair(offsets));
+        read.await.map_err(|error| error.to_string())?.map(Bytes::from).map_err(|error| error.to_string())
+    }
+}

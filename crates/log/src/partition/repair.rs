@@ -1,0 +1,251 @@
+//! Repair in place: a [`DamagedRange`] is overwritten with the same batches from another replica. No byte outside
+//! of the range changes.
+
+use std::io::{self, IoSlice};
+use std::ops::Range;
+use std::sync::Arc;
+
+use chronik_base::Capacity;
+use chronik_records::Batches;
+
+use super::read::Source;
+use super::{DamagedRange, PartitionLog, StoredSegment};
+use crate::disk::{DiskFile, OpenMode};
+use crate::error::LogError;
+use crate::files::FileKind;
+use crate::index::{self, Index};
+use crate::segment::{ScanFault, Scanner};
+
+/// Bytes that are read at a time, unless one batch is larger.
+const PIECE: Capacity = Capacity::new(4 << 20, 150);
+/// The largest batch that is read for a repair. A damaged length field can claim the rest of the segment.
+const BATCH_MAX: u64 = 127 << 20;
+
+/// The repair of one damaged range from one replica.
+///
+/// The replica's batches are read twice: first to check that they fill the range exactly, then to write them. The
+/// range may hold intact records, which an attempt that fails halfway must not overwrite with others.
+pub struct Patch {
+    range: DamagedRange,
+    /// Offset and byte at which the next piece begins.
+    offset: i64,
+    position: u64,
+    /// Length and checksum of the pieces that were checked and are not written yet. Reversed while writing.
+    pieces: Vec<(usize, u32)>,
+    is_writing: bool,
+}
+
+impl Patch {
+    /// Begins a repair.
+    pub fn new(range: DamagedRange) -> Self {
+        let (offset, position) = (range.first_offset, range.bytes.start);
+        Self { range, offset, position, pieces: Vec::new(), is_writing: false }
+    }
+
+    /// The offsets to pass to [`PartitionLog::read_for_repair`] on the other replica next. `None` once the range is
+    /// repaired.
+    pub fn wanted(&self) -> Option<Range<i64>> {
+        (!self.is_writing || !self.pieces.is_empty()).then_some(self.offset..self.range.next_offset)
+    }
+}
+
+fn refused(why: impl ToString) -> LogError {
+    LogError::Repair(why.to_string())
+}
+
+impl PartitionLog {
+    /// The first few MiB of the batches with these offsets, unchecked; empty if compaction has left none.
+    ///
+    /// Unlike [`PartitionLog::read`], this never takes the log offline. An offline log is replaced as a whole, and
+    /// this one may have the only intact copy of other records.
+    ///
+    /// # Errors
+    /// The log ends before these offsets, or can't be read there.
+    pub fn read_for_repair(&self, offsets: Range<i64>) -> Result<Vec<u8>, LogError> {
+        if offsets.end > self.written_offset() {
+            return Err(refused(format!("the log ends before offset {}", offsets.end)));
+        }
+        let (mut from, mut bytes) = (offsets.start, Vec::new());
+        while from < offsets.end && bytes.is_empty() {
+            match self.source(from, PIECE.get(), offsets.end, true)?.0 {
+                Source::Nothing => break,
+                Source::Memory(batches) => {
+                    for batch in batches {
+                        if batch.bytes.is_empty() {
+                            self.read_bytes(batch.segment, batch.position..batch.end_position(), &mut bytes)?;
+                        }
+                        bytes.extend_from_slice(&batch.bytes);
+                    }
+                }
+                Source::Stored(segment, _) => {
+                    let (segment, begin) = self.lock().damage.intact_part(segment, from)?;
+                    let piece = self.find_piece(&segment, begin, from..offsets.end)?;
+                    self.read_bytes(segment.base, piece, &mut bytes)?;
+                    from = segment.end.max(from + 1);
+                }
+            }
+        }
+        Ok(bytes)
+    }
+
+    /// The bytes of the first batches with these offsets in a segment, from byte `begin` on.
+    fn find_piece(
+        &self,
+        segment: &StoredSegment,
+        begin: u64,
+        offsets: Range<i64>,
+    ) -> Result<Range<u64>, LogError> {
+        let path = self.segment_path(segment.base);
+        let file = self.segment_file(segment.base, OpenMode::Read).map_err(LogError::io("open", &path))?;
+        // A bad index is not rebuilt: that takes the log offline if it meets damage.
+        let entry =
+            self.try_index(segment, |index: &Index<'_>| index.by_offset(offsets.start)).ok().flatten();
+        let entry = entry.filter(|e| e.position < segment.size && index::confirm(&*file, e).is_ok());
+        let start = entry.map_or(begin, |entry| entry.position.max(begin));
+        let mut scanner = Scanner::new(&*file, start, segment.size);
+        let mut piece = start..start;
+        loop {
+            let (position, header) = match scanner.next_header() {
+                Ok(Some(next)) => next,
+                Err(ScanFault::Io(error)) => return Err(LogError::io("read", path)(error)),
+                Err(ScanFault::Bad { position, what }) if piece.is_empty() => {
+                    return Err(refused(format!("{} is damaged at byte {position}: {what}", path.display())));
+                }
+                Ok(None) | Err(_) => return Ok(piece),
+            };
+            let end = position + header.total_size() as u64;
+            let most = if piece.is_empty() { BATCH_MAX } else { PIECE.get() as u64 };
+            if piece.is_empty() && header.last_offset() < offsets.start {
+                piece = end..end;
+            } else if header.base_offset >= offsets.end || end - piece.start > most {
+                return Ok(piece);
+            } else {
+                piece.end = end;
+            }
+        }
+    }
+
+    fn read_bytes(&self, segment: i64, range: Range<u64>, to: &mut Vec<u8>) -> Result<(), LogError> {
+        let start = to.len();
+        to.resize(start + (range.end - range.start) as usize, 0);
+        let read = self
+            .segment_file(segment, OpenMode::Read)
+            .and_then(|file| file.read_at(to.get_mut(start..).unwrap_or_default(), range.start))
+            .map_err(LogError::io("read", self.segment_path(segment)))?;
+        to.truncate(start + read);
+        Ok(())
+    }
+
+    /// Takes what another replica has read for [`Patch::wanted`]. After the last piece the range is flushed, and is no
+    /// longer among the [damaged ranges](PartitionLog::damaged_ranges). Waits for the disk.
+    ///
+    /// # Errors
+    /// The batches are damaged too or are not those of the range, the range is gone, or it can't be written. The patch
+    /// is of no further use then.
+    pub fn apply_patch(&self, patch: &mut Patch, bytes: &[u8]) -> Result<(), LogError> {
+        let (range, piece) = (&patch.range, (bytes.len(), crc32c::crc32c(bytes)));
+        let offset = self.check_piece(bytes, patch.offset..range.next_offset)?;
+        let end = patch.position + bytes.len() as u64;
+        if patch.is_writing {
+            if patch.pieces.pop() != Some(piece) {
+                return Err(refused("the replica's batches changed during the repair"));
+            }
+            self.write_piece(range, patch.position, bytes)?;
+            if patch.pieces.is_empty() {
+                let _io = self.lock_io();
+                let mut state = self.lock();
+                state.damage.on_repair(range);
+                state.forget_hints();
+            }
+        } else {
+            // Also when the range is full: a replica that has compacted less has further batches.
+            let is_last = bytes.is_empty() || offset == range.next_offset;
+            if end > range.bytes.end || (is_last && end != range.bytes.end) {
+                return Err(refused(
+                    "the replica's batches differ in size: it has compacted or deleted others",
+                ));
+            }
+            patch.pieces.extend((!bytes.is_empty()).then_some(piece));
+            if is_last {
+                patch.pieces.reverse();
+                (patch.offset, patch.position, patch.is_writing) =
+                    (range.first_offset, range.bytes.start, true);
+                return Ok(());
+            }
+        }
+        (patch.offset, patch.position) = (offset, end);
+        Ok(())
+    }
+
+    /// Checks that `bytes` are intact batches of this log, in order within `offsets`. Returns the offset after them.
+    fn check_piece(&self, bytes: &[u8], mut offsets: Range<i64>) -> Result<i64, LogError> {
+        for batch in Batches::new(bytes) {
+            let batch = batch.map_err(refused)?;
+            batch.verify_crc().map_err(refused)?;
+            let (header, first) = (batch.header(), batch.header().base_offset);
+            if !offsets.contains(&first) || !(first..offsets.end).contains(&header.last_offset()) {
+                return Err(refused(format!("the replica's batch at offset {first} is not in {offsets:?}")));
+            }
+            // An offset and a leader epoch identify a record (KIP-101), so a diverged replica's batch is rejected.
+            // The epochs below the log start offset are forgotten.
+            let state = self.lock();
+            let epochs = state.epochs.entries();
+            let after = epochs.partition_point(|(_, start)| *start <= header.last_offset());
+            let epoch = after.checked_sub(1).and_then(|at| epochs.get(at)).map_or(-1, |(epoch, _)| *epoch);
+            let found = header.partition_leader_epoch;
+            if found != epoch && header.last_offset() >= self.log_start_offset() {
+                return Err(refused(format!(
+                    "the replica's batch at offset {first} has leader epoch {found}, not {epoch}"
+                )));
+            }
+            offsets.start = header.next_offset();
+        }
+        Ok(offsets.start)
+    }
+
+    /// Writes a part of a damaged range, flushes it, and reads it back.
+    fn write_piece(&self, range: &DamagedRange, position: u64, bytes: &[u8]) -> Result<(), LogError> {
+        let failed = |action| LogError::io(action, &range.path);
+        let file = {
+            let _io = self.lock_io();
+            let is_sealed = {
+                let state = self.lock();
+                state.usable()?;
+                if state.cutting.is_some() || !state.damage.contains(range) {
+                    return Err(refused("the segment changed during the repair"));
+                }
+                range.segment < state.stored.segment
+            };
+            let file = self.open_for_repair(range, is_sealed).map_err(failed("open"))?;
+            file.write_at(&mut [IoSlice::new(bytes)], position).map_err(failed("write"))?;
+            file
+        };
+        if let Err(error) = file.sync_data().map_err(failed("flush")) {
+            // The flush covered recent appends too, and a later one would not report the error again.
+            if !error.is_full() {
+                self.shared.housekeeper()?.storage_failed(&error.to_string());
+            }
+            return Err(error);
+        }
+        let mut written = vec![0; bytes.len()];
+        let read = file.read_at(&mut written, position).map_err(failed("read"))?;
+        if read != bytes.len() || written != bytes {
+            return Err(failed("verify")(io::Error::other("the file does not hold what was written")));
+        }
+        Ok(())
+    }
+
+    /// Opens the file that the scrubber has read: a cached handle may be that of a removed file.
+    fn open_for_repair(&self, range: &DamagedRange, is_sealed: bool) -> io::Result<Arc<dyn DiskFile>> {
+        let disk = &*self.shared.disk;
+        // A missing active segment is created once it is sealed: until then appends may go to the cached handle.
+        let file = disk.open(&range.path, if is_sealed { OpenMode::Create } else { OpenMode::Write })?;
+        if is_sealed && file.len()? < range.bytes.end {
+            // After a crash, a short segment would pass for a compacted one.
+            file.set_len(range.bytes.end)?;
+            self.shared.files.forget(self.file_key(range.segment, FileKind::Log));
+            disk.sync_dir(&self.dir())?;
+        }
+        Ok(file)
+    }
+}
