@@ -47,7 +47,7 @@ impl Status {
         match self.replicas.storage.state() {
             None | Some(StorageState::Writable) => self.metadata.quorum().not_ready(),
             Some(StorageState::Full) => Some(format!(
-                "the disk is full ({}): writes are refused, reads go on",
+                "the disk is full ({}): writes are refused, reads go on; consumer groups can start, rebalance and commit only until the remaining space is used up",
                 self.replicas.shortage()
             )),
             Some(StorageState::Poisoned(error)) => Some(format!("storage failed: {error}")),
