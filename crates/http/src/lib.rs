@@ -84,8 +84,8 @@ struct Index {
 /// What the node tells of its routes: the document and the index.
 struct Description {
     tags: Vec<Tag>,
-    /// Large, and rarely asked for.
-    document: OnceLock<Document>,
+    /// The OpenAPI document as JSON. It is large and needs no authentication, so all responses share it.
+    document: OnceLock<bytes::Bytes>,
     /// Where people are sent.
     console: Option<&'static str>,
 }
@@ -131,8 +131,8 @@ impl Description {
         Index { name: "chronik", version: env!("CARGO_PKG_VERSION"), routes }
     }
 
-    fn document(&self) -> &Document {
-        self.document.get_or_init(|| Document(document::render(&self.tags)))
+    fn document(&self) -> bytes::Bytes {
+        self.document.get_or_init(|| document::render(&self.tags).to_string().into()).clone()
     }
 }
 
@@ -164,8 +164,8 @@ async fn index(State(description): State<Arc<Description>>, headers: HeaderMap) 
     response
 }
 
-async fn openapi(State(description): State<Arc<Description>>) -> Json<serde_json::Value> {
-    Json(description.document().0.clone())
+async fn openapi(State(description): State<Arc<Description>>) -> Response {
+    ([(header::CONTENT_TYPE, operation::JSON)], description.document()).into_response()
 }
 
 async fn not_found(uri: Uri) -> ApiError {

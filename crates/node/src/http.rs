@@ -1,7 +1,7 @@
 //! HTTP on a connection whose first bytes have been read.
 
 use std::convert::Infallible;
-use std::io;
+use std::io::{self, IoSlice};
 use std::net::IpAddr;
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,13 +10,13 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_broker::{Broker, Listener};
+use chronik_broker::{Broker, CloseReason, Listener};
 use chronik_config::{
     HttpWrites, Listener as ListenerSettings, NodeConfig, Protocol, Security, Settings, Source,
 };
 use chronik_http::{ApiError, Caller, Hosts, OnAuthenticated, Options, Origins, Router, Writes};
 use chronik_peer::ReadAhead;
-use hyper::body::Incoming;
+use hyper::body::{Body, Incoming};
 use hyper::header::{self, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
@@ -27,6 +27,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::control::{Control, Phase};
 use crate::http_guard::HttpGuard;
+use crate::http_memory::{ChargedBody, HttpMemory};
 use crate::owner::Owner;
 use crate::registry::RegisteredConnection;
 use crate::sessions::Sessions;
@@ -90,6 +91,7 @@ pub(crate) fn options(
 pub(crate) struct HttpConnection {
     pub(crate) control: Arc<Control>,
     pub(crate) registered: Arc<RegisteredConnection>,
+    pub(crate) memory: Arc<HttpMemory>,
     pub(crate) caller: Caller,
     /// Whether it may carry more than one request.
     pub(crate) keep_alive: bool,
@@ -97,7 +99,11 @@ pub(crate) struct HttpConnection {
 
 /// Charges the connection to the principal of its latest request, and refuses a request that gets no slot. Routes
 /// that need no authentication, such as the health probes, don't come here.
-fn on_authenticated(registered: Arc<RegisteredConnection>, address: IpAddr) -> OnAuthenticated {
+fn on_authenticated(
+    registered: Arc<RegisteredConnection>,
+    memory: Arc<HttpMemory>,
+    address: IpAddr,
+) -> OnAuthenticated {
     let current = Mutex::new(None);
     OnAuthenticated(Arc::new(move |principal| {
         let owner = Owner::new(principal.clone(), address);
@@ -107,6 +113,7 @@ fn on_authenticated(registered: Arc<RegisteredConnection>, address: IpAddr) -> O
                 ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "too_many_connections", limit.to_string())
                     .hint("close connections that are not needed, or raise the limit")
             })?;
+            memory.set_owner(owner.clone());
             *current = Some(owner);
         }
         Ok(())
@@ -122,26 +129,39 @@ pub(crate) async fn serve_once(stream: impl Socket, routes: Router) {
 }
 
 /// Serves `routes` on `stream`. `read` has already been read from it.
-pub(crate) async fn serve(stream: impl Socket, read: Bytes, routes: Router, connection: HttpConnection) {
-    let HttpConnection { control, registered, caller, keep_alive } = connection;
-    let on_authenticated = on_authenticated(registered.clone(), caller.peer.ip());
+///
+/// # Errors
+/// The connection was stalled, and held memory that others need.
+pub(crate) async fn serve(
+    stream: impl Socket,
+    read: Bytes,
+    routes: Router,
+    connection: HttpConnection,
+) -> Result<(), CloseReason> {
+    let HttpConnection { control, registered, memory, caller, keep_alive } = connection;
+    let on_authenticated = on_authenticated(registered.clone(), memory.clone(), caller.peer.ip());
     let began_without_slot = registered.lacks_slot();
-    let stream = Watched { stream: ReadAhead::new(read, stream), control: control.clone() };
+    let stream =
+        Watched { stream: ReadAhead::new(read, stream), control: control.clone(), memory: memory.clone() };
     let service = TowerToHyperService::new(routes);
     // An answer without an end does not keep the node from stopping: whoever follows something asks again.
     let is_endless = Arc::new(AtomicBool::new(false));
-    let (began_endless, asked) = (is_endless.clone(), control.clone());
+    let (began_endless, asked, charged) = (is_endless.clone(), control.clone(), memory.clone());
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(caller.clone());
         request.extensions_mut().insert(on_authenticated.clone());
         asked.set_phase(Phase::HttpWaiting);
-        let registered = registered.clone();
+        let (registered, memory) = (registered.clone(), charged.clone());
+        let request = request.map(|body| ChargedBody { body, memory: memory.clone() });
         let (work, began_endless, asked) = (service.call(request), began_endless.clone(), asked.clone());
         async move {
+            // Other connections get their turn between pipelined requests.
+            tokio::task::yield_now().await;
             let response = work.await;
             asked.touch();
             asked.set_phase(Phase::Http);
             let mut response = response?;
+            memory.responded(response.body().size_hint().lower());
             // After 401 the client may still authenticate, and get a slot with that.
             if began_without_slot && registered.lacks_slot() && response.status() != StatusCode::UNAUTHORIZED
             {
@@ -160,7 +180,7 @@ pub(crate) async fn serve(stream: impl Socket, read: Bytes, routes: Router, conn
         .serve_connection(TokioIo::new(stream), service);
     let mut connection = pin!(connection);
     let mut is_draining = false;
-    let ended = std::future::poll_fn(|cx| {
+    std::future::poll_fn(|cx| {
         // Draining wakes this task.
         if !is_draining && control.is_draining() {
             is_draining = true;
@@ -169,18 +189,36 @@ pub(crate) async fn serve(stream: impl Socket, read: Bytes, routes: Router, conn
         if is_draining && is_endless.load(Ordering::Relaxed) {
             return Poll::Ready(Ok(()));
         }
-        connection.as_mut().poll(cx)
+        if let Poll::Ready(ended) = connection.as_mut().poll(cx) {
+            if let Err(error) = ended {
+                tracing::debug!("the HTTP connection of {} failed: {error}", control.peer());
+            }
+            return Poll::Ready(Ok(()));
+        }
+        control.wake_at(memory.report(control.now_ms())?);
+        Poll::Pending
     })
-    .await;
-    if let Err(error) = ended {
-        tracing::debug!("the HTTP connection of {} failed: {error}", control.peer());
-    }
+    .await
 }
 
 /// A socket that reports each activity to the node.
 struct Watched<S> {
     stream: S,
     control: Arc<Control>,
+    memory: Arc<HttpMemory>,
+}
+
+impl<S> Watched<S> {
+    fn note_write(&self, poll: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+        match poll {
+            Poll::Ready(Ok(bytes)) => {
+                self.control.touch();
+                self.memory.wrote(Some(bytes));
+            }
+            _ => self.memory.wrote(None),
+        }
+        poll
+    }
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for Watched<S> {
@@ -200,10 +238,21 @@ impl<S: AsyncRead + Unpin> AsyncRead for Watched<S> {
 impl<S: AsyncWrite + Unpin> AsyncWrite for Watched<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let poll = Pin::new(&mut self.stream).poll_write(cx, bytes);
-        if poll.is_ready() {
-            self.control.touch();
-        }
-        poll
+        self.note_write(poll)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let poll = Pin::new(&mut self.stream).poll_write_vectored(cx, slices);
+        self.note_write(poll)
+    }
+
+    // Without this, hyper copies each response into a buffer of its own.
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -245,7 +294,8 @@ mod tests {
         let routes = Router::new().route("/", get(slow));
         let (mut client, server) = tokio::io::duplex(4096);
         let caller = Caller { peer, is_local: true, is_over_tls: false, certified: None };
-        let connection = HttpConnection { control, registered, caller, keep_alive: true };
+        let memory = HttpMemory::new(crate::RequestMemory::new(1 << 20, 1 << 20, 1 << 20, 0).http, peer.ip());
+        let connection = HttpConnection { control, registered, memory, caller, keep_alive: true };
         tokio::spawn(serve(server, Bytes::new(), routes, connection));
         client.write_all(b"GET / HTTP/1.1\r\nhost: localhost\r\n\r\n").await.unwrap();
         begun.notified().await;

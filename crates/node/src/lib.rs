@@ -14,6 +14,7 @@ mod descriptors;
 mod entrance;
 mod http;
 mod http_guard;
+mod http_memory;
 mod join;
 mod listener;
 mod listeners;

@@ -9,6 +9,7 @@ use chronik_broker::ConnectionContext;
 use chronik_search::Search;
 use rustix::io::Errno;
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
 use crate::connection::ConnectionLimits;
@@ -36,6 +37,8 @@ pub(crate) struct Shared {
     pub(crate) clock: Arc<CoarseClock>,
     pub(crate) log_limit: LogLimit,
     pub(crate) timeouts: ConnectionTimeouts,
+    /// One permit for each large request that may be decoded and handled at a time.
+    pub(crate) large_requests: Arc<Semaphore>,
 }
 
 impl Shared {
@@ -56,7 +59,9 @@ impl Shared {
             config.queued_max_request_bytes,
             config.socket_request_max_bytes,
             config.sasl_server_max_receive_size,
+            config.http_request_max_bytes,
         ));
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let status = Arc::new(Status {
             broker: broker.clone(),
             registry: registry.clone(),
@@ -78,6 +83,7 @@ impl Shared {
             },
             clock: Arc::new(CoarseClock::default()),
             log_limit: LogLimit::default(),
+            large_requests: Arc::new(Semaphore::new(cores.div_ceil(2))),
             timeouts: ConnectionTimeouts {
                 idle_ms: config.connections_max_idle_ms,
                 authentication_ms: config.authentication_timeout_ms,

@@ -15,6 +15,7 @@ use crate::connection::{Connection, Ending};
 use crate::control::{Control, Phase};
 use crate::entrance::Entrance;
 use crate::http;
+use crate::http_memory::HttpMemory;
 use crate::registry::RegisteredConnection;
 use crate::service::BrokerService;
 use crate::sniff;
@@ -105,7 +106,12 @@ impl Served {
     async fn serve<T: Socket>(&self, socket: T, context: Arc<ConnectionContext>) -> Option<(T, Opened)> {
         let (control, entrance, peer) = (&self.control, &self.entrance, self.control.peer());
         let shared = &entrance.shared;
-        let service = BrokerService::new(shared.broker.clone(), context.clone(), self.registered.clone());
+        let service = BrokerService::new(
+            shared.broker.clone(),
+            context.clone(),
+            self.registered.clone(),
+            shared.large_requests.clone(),
+        );
         let mut limits = shared.limits;
         limits.tls_required = entrance.tls_required && !context.is_over_tls();
         let mut connection = Connection::new(socket, service, control.clone(), shared.memory.clone(), limits);
@@ -119,11 +125,16 @@ impl Served {
                 let connection = http::HttpConnection {
                     control: control.clone(),
                     registered: self.registered.clone(),
+                    memory: HttpMemory::new(shared.memory.http.clone(), peer.ip()),
                     caller,
                     keep_alive: !self.is_probe_only,
                 };
                 // Boxed, so that the tasks of Kafka connections don't need the memory for it.
-                Box::pin(http::serve(socket, read, entrance.routes.clone(), connection)).await;
+                if let Err(reason) =
+                    Box::pin(http::serve(socket, read, entrance.routes.clone(), connection)).await
+                {
+                    self.refused(&reason);
+                }
             }
             Ending::Refused(reason) => self.refused(&reason),
             Ending::Tls(read) => return Some((connection.into_socket(), Opened::Tls(read))),

@@ -2,10 +2,11 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 
 use bytes::Bytes;
 use chronik_broker::{Broker, CloseReason, ConnectionContext, Outcome};
+use tokio::sync::Semaphore;
 
 use crate::owner::Owner;
 use crate::registry::RegisteredConnection;
@@ -35,28 +36,68 @@ pub trait Service: Send + Unpin + 'static {
 /// A connection whose read brought so many bytes sends in bulk, and gives way while the log has a backlog: 32 KiB.
 const BULK_BYTES: usize = 32 << 10;
 
+/// A request of this size may have enough elements to occupy a thread for tens of milliseconds: 256 KiB. That does
+/// not apply to Produce, whose size is mostly records.
+const LARGE_REQUEST_BYTES: usize = 256 << 10;
+
+/// The first bytes of a Produce request: its API key.
+const PRODUCE: [u8; 2] = [0, 0];
+
 /// The broker, from the side of one connection.
 pub struct BrokerService {
     broker: Arc<Broker>,
     context: Arc<ConnectionContext>,
     registered: Arc<RegisteredConnection>,
+    large_requests: Arc<Semaphore>,
     /// Ends when storage has caught up. Only present while it is behind.
     relief: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
 }
 
 impl BrokerService {
-    /// Passes requests of the connection `context` to `broker`.
+    /// Passes requests of the connection `context` to `broker`. Each large request takes a permit of
+    /// `large_requests` while it is handled.
     pub fn new(
         broker: Arc<Broker>,
         context: Arc<ConnectionContext>,
         registered: Arc<RegisteredConnection>,
+        large_requests: Arc<Semaphore>,
     ) -> Self {
-        Self { broker, context, registered, relief: None }
+        Self { broker, context, registered, large_requests, relief: None }
+    }
+
+    /// Handles a request on a blocking thread, so that the workers go on serving other connections.
+    #[cold]
+    fn handle_large(&self, frame: Bytes) -> Outcome {
+        let (broker, context, permits) =
+            (self.broker.clone(), self.context.clone(), self.large_requests.clone());
+        Outcome::Later(Box::pin(async move {
+            let permit = permits.acquire_owned().await;
+            let handled = tokio::task::spawn_blocking(move || {
+                let _permit = permit;
+                let outcome = broker.handle(&context, frame);
+                broker.end_of_read();
+                // Many handlers build their response when they are first polled.
+                let mut cx = Context::from_waker(Waker::noop());
+                match outcome {
+                    Outcome::Pending(mut work) => match work.as_mut().poll(&mut cx) {
+                        Poll::Ready(response) => Outcome::Ready(response),
+                        Poll::Pending => Outcome::Pending(work),
+                    },
+                    outcome => outcome,
+                }
+            });
+            handled.await.unwrap_or_else(|error| {
+                Outcome::Close(CloseReason { kind: "request handler failed", detail: error.to_string() })
+            })
+        }))
     }
 }
 
 impl Service for BrokerService {
     fn handle(&self, frame: Bytes) -> Outcome {
+        if frame.len() >= LARGE_REQUEST_BYTES && !frame.starts_with(&PRODUCE) && self.serves_client() {
+            return self.handle_large(frame);
+        }
         self.broker.handle(&self.context, frame)
     }
 

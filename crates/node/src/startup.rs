@@ -4,6 +4,7 @@
 //! unread, and passed on if the node has started within [`HOLD_TIME`]. After that, HTTP gets 503 and the other
 //! protocols are disconnected, on which clients and nodes retry.
 
+use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,8 +17,8 @@ use chronik_http::{ApiError, Json, Router};
 use chronik_protocol::{FirstBytes, first_bytes};
 use serde_json::json;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, watch};
-use tokio::task::JoinSet;
+use tokio::sync::watch;
+use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
 use crate::entrance::{Certificates, Entrance};
@@ -32,9 +33,8 @@ const QUICK_START: Duration = Duration::from_millis(200);
 /// How long a connection is kept for the started node, and how long its request may take: 5 s.
 const HOLD_TIME: Duration = Duration::from_secs(5);
 
-/// Connections at once, and how many of them are kept for the started node. The others are left to probes.
+/// Connections at once on each socket. A further one displaces the oldest, so that probes never wait.
 const CONNECTIONS_MAX: usize = 128;
-const HELD_MAX: usize = 96;
 
 #[derive(Clone)]
 enum Progress {
@@ -56,8 +56,6 @@ struct StartupListener {
     tls: Option<Arc<Tls>>,
     tls_required: bool,
     progress: watch::Receiver<Progress>,
-    connections: Arc<Semaphore>,
-    held: Arc<Semaphore>,
 }
 
 impl StartupServer {
@@ -67,7 +65,6 @@ impl StartupServer {
         certificates: &Certificates,
     ) -> Self {
         let progress = watch::Sender::new(Progress::Starting("the node is starting".to_owned()));
-        let [connections, held] = [CONNECTIONS_MAX, HELD_MAX].map(|count| Arc::new(Semaphore::new(count)));
         let mut accept = JoinSet::new();
         for (index, open) in listeners.iter().enumerate() {
             let by_protocol = open.settings.protocol.map(Protocol::is_over_tls);
@@ -79,8 +76,6 @@ impl StartupServer {
                     tls: certificates.of_listener(index),
                     tls_required,
                     progress: progress.subscribe(),
-                    connections: connections.clone(),
-                    held: held.clone(),
                 });
                 accept.spawn(listener.accept(socket.clone()));
             }
@@ -102,16 +97,21 @@ impl StartupServer {
 impl StartupListener {
     async fn accept(self: Arc<Self>, socket: Arc<TcpListener>) {
         sleep(QUICK_START).await;
-        while let Ok(permit) = self.connections.clone().acquire_owned().await {
+        let mut connections: VecDeque<JoinHandle<()>> = VecDeque::new();
+        loop {
             let Ok((stream, peer)) = socket.accept().await else {
                 sleep(QUICK_START).await;
                 continue;
             };
             let listener = self.clone();
-            tokio::spawn(async move {
-                listener.serve(stream, peer).await;
-                drop(permit);
-            });
+            connections.retain(|task| !task.is_finished());
+            if connections.len() >= CONNECTIONS_MAX
+                && let Some(oldest) = connections.pop_front()
+            {
+                oldest.abort();
+                tokio::task::yield_now().await;
+            }
+            connections.push_back(tokio::spawn(async move { listener.serve(stream, peer).await }));
         }
     }
 
@@ -122,7 +122,6 @@ impl StartupListener {
         // Only the handshake shows whether a TLS connection is a probe, and it can't be passed on after that.
         let hold_time = if is_tls { QUICK_START } else { HOLD_TIME };
         if !sniff::is_health_probe(&first)
-            && let Ok(_held) = self.held.try_acquire()
             && let Ok(Some(entrance)) = timeout(hold_time, self.started()).await
         {
             listener::admit(stream, peer, &entrance, self.is_local);

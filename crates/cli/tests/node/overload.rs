@@ -128,6 +128,47 @@ fn stalled_requests_are_closed_when_others_need_their_memory() {
 }
 
 #[test]
+fn http_bodies_and_responses_are_charged() {
+    let mut node = Node::start(&["--ephemeral", "--queued-max-request-bytes", "1MiB"]);
+    ok(&node, &["topic", "create", "t", "--config", "max.message.bytes=9000000"]);
+    let head = "POST /v1/topics/t/records HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n";
+    let mut stalled = node.connect();
+    write!(stalled, "{head}Content-Length: 8000000\r\n\r\n{}", " ".repeat(3 << 20)).unwrap();
+    wait_until("the stalled body", || metric(&node, "chronik_queued_request_bytes") > 1 << 20);
+    let body = format!(r#"{{"records":[{{"value":"{}"}}]}}"#, "x".repeat(7_000_000));
+    let written = node.send("POST", "/v1/topics/t/records", "Content-Type: application/json\r\n", &body);
+    assert_eq!(written.status, 200, "{}", written.body);
+    assert!(is_closed(&mut stalled));
+    node.expect_log("sends its request too slowly");
+    wait_until("free memory", || metric(&node, "chronik_queued_request_bytes") == 0);
+
+    let before = node.descriptors();
+    let mut unread: Vec<_> = (0..4).map(|_| node.connect()).collect();
+    let read = "GET /v1/topics/t/partitions/0/records?offset=0 HTTP/1.1\r\nHost: localhost\r\n\r\n";
+    for stream in &mut unread {
+        // More than the sockets' buffers take.
+        stream.write_all(read.repeat(3).as_bytes()).unwrap();
+        stream.read_exact(&mut [0; 12]).unwrap();
+    }
+    wait_until("closed connections", || node.descriptors() < before + unread.len());
+}
+
+#[test]
+fn a_large_request_keeps_its_place_in_the_order() {
+    let node = Node::start(&["--ephemeral", "--auto-create-topics-enable=false"]);
+    // Metadata v1 with correlation id 9, no client id, and 30,000 topics.
+    let mut metadata = [&[0, 3, 0, 1, 0, 0, 0, 9, 0, 0][..], &30_000u32.to_be_bytes()].concat();
+    (0..30_000).for_each(|n| metadata.extend([&[0, 8], format!("t{n:07}").as_bytes()].concat()));
+    let mut stream = node.connect();
+    for request in [api_versions_request(), metadata, api_versions_request()] {
+        send_frame(&mut stream, &request);
+    }
+    let responses = [(); 3].map(|()| receive_frame(&mut stream));
+    assert_eq!(responses.each_ref().map(|response| response[3]), [7, 9, 7]);
+    assert!(responses[1].len() > 30_000 * 17);
+}
+
+#[test]
 fn a_batch_that_cannot_be_replicated_is_refused() {
     let (directory, first) = (TempDir::new().unwrap(), free_ports(3).unwrap());
     let limit = ["--socket-request-max-bytes".to_owned(), "200MiB".to_owned()];
@@ -201,6 +242,7 @@ fn probes_are_served_while_a_node_waits_to_join() {
     let mut node = chronik_launch::Node::new(&command, &own, folder.path()).unwrap();
     node.spawn().unwrap();
     node.wait_for_log("can't join the cluster").unwrap();
+    let _silent: Vec<_> = (0..300).map(|_| TcpStream::connect(&own).unwrap()).collect();
     let get = |path| chronik_launch::get(&own, path, Duration::from_secs(30)).unwrap();
     assert_eq!(get("/health/live"), (200, r#"{"status":"live"}"#.to_owned()));
     let (status, body) = get("/health/ready");

@@ -135,7 +135,7 @@ fn start_as(is_kafka: bool, pipe_bytes: usize, limits: ConnectionLimits) -> Fixt
     let (client, server) = tokio::io::duplex(pipe_bytes);
     let seen = Arc::new(Seen::default());
     let memory =
-        Arc::new(RequestMemory::new(1_000_000, limits.request_bytes_max, limits.first_request_bytes_max));
+        Arc::new(RequestMemory::new(1_000_000, limits.request_bytes_max, limits.first_request_bytes_max, 0));
     let control = Arc::new(Control::new(([127, 0, 0, 1], 1).into(), Arc::new(CoarseClock::default())));
     let mut connection = Connection::new(server, Echo(seen.clone()), control.clone(), memory.clone(), limits);
     connection.is_kafka = is_kafka;

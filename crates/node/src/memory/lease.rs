@@ -13,6 +13,10 @@ use super::{ALLOWANCE_BYTES, Account};
 /// A connection has made progress when it has received or sent this many bytes: 64 KiB.
 const PROGRESS_BYTES: usize = 64 << 10;
 
+/// While a request arrives, progress is also at least this fraction of the memory that it holds and has reserved. So
+/// it completes within the 30 s after which clients give up by default, and a trickle can't keep a reserve.
+const PROGRESS_STEPS: usize = 10;
+
 /// How long a client may make no progress while others need its memory: 3 s.
 const CLIENT_STALL_MS: u64 = 3_000;
 
@@ -133,6 +137,12 @@ impl Lease {
         }
     }
 
+    /// Releases all requests, also an incomplete one.
+    pub(crate) fn release(&mut self) {
+        self.charge(0);
+        self.set_reservation(Reservation::None);
+    }
+
     /// Leaves the queue for a reservation, because the connection will not read for a while.
     pub(crate) fn leave_queue(&mut self) {
         if matches!(self.reservation, Reservation::Queued(_)) {
@@ -161,10 +171,16 @@ impl Lease {
             return Ok(None);
         }
         self.moved_bytes += usage.moved_bytes;
+        let reserved_bytes = match &self.reservation {
+            Reservation::Granted { permit, received } => permit.num_permits().saturating_sub(*received),
+            _ => 0,
+        };
+        let is_arriving = usage.waits_for == WaitsFor::Client && unsent_bytes == 0;
+        let step_bytes =
+            if is_arriving { (usage.request_bytes + reserved_bytes) / PROGRESS_STEPS } else { 0 };
+        let has_progressed = self.moved_bytes >= PROGRESS_BYTES.max(step_bytes);
         let since_ms = match self.stall {
-            Some((cause, since_ms)) if cause == usage.waits_for && self.moved_bytes < PROGRESS_BYTES => {
-                since_ms
-            }
+            Some((cause, since_ms)) if cause == usage.waits_for && !has_progressed => since_ms,
             _ => {
                 self.moved_bytes = 0;
                 self.stall = Some((usage.waits_for, now_ms));
@@ -175,7 +191,7 @@ impl Lease {
             WaitsFor::Client if unsent_bytes > 0 => {
                 (CLIENT_STALL_MS, "the client does not read its responses")
             }
-            WaitsFor::Client => (CLIENT_STALL_MS, "the client does not send the rest of its request"),
+            WaitsFor::Client => (CLIENT_STALL_MS, "the client sends its request too slowly"),
             WaitsFor::Broker => (BROKER_STALL_MS, "its requests wait in the broker"),
         };
         let pool = &self.account.pool;
@@ -228,8 +244,7 @@ impl Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        self.charge(0);
-        self.set_reservation(Reservation::None);
+        self.release();
         update(&[&self.account.pool.unsent_bytes], &mut self.unsent_bytes, 0);
     }
 }

@@ -11,7 +11,7 @@
 //!    Partly received requests can therefore not block each other.
 //!
 //! A connection that keeps memory without making progress while others wait for it is closed: see [`Lease`].
-//! Connections that have not authenticated use a second, small pool with the same rules.
+//! Connections that have not authenticated use a second, small pool with the same rules, and HTTP a third.
 
 mod lease;
 #[cfg(test)]
@@ -32,6 +32,9 @@ pub(crate) const ALLOWANCE_BYTES: usize = 8 << 10;
 /// The size of the pool for connections that have not authenticated: 8 MiB.
 const UNAUTHENTICATED_BYTES: usize = 8 << 20;
 
+/// No HTTP route with a limit of its own accepts a larger body: 8 MiB.
+const ROUTE_BODY_BYTES_MAX: usize = 8 << 20;
+
 /// The largest reservations of the small and the medium size class: 64 KiB and 2 MiB.
 const CLASS_BYTES_MAX: [usize; 2] = [64 << 10, 2 << 20];
 
@@ -40,15 +43,23 @@ const CLASS_BYTES_MAX: [usize; 2] = [64 << 10, 2 << 20];
 pub struct RequestMemory {
     pub(crate) clients: Arc<MemoryPool>,
     pub(crate) unauthenticated: Arc<MemoryPool>,
+    pub(crate) http: Arc<MemoryPool>,
 }
 
 impl RequestMemory {
     /// Pools for `limit` bytes of requests. A request has up to `request_bytes_max` bytes, and up to
-    /// `unauthenticated_bytes_max` before its client has authenticated.
-    pub fn new(limit: usize, request_bytes_max: usize, unauthenticated_bytes_max: usize) -> Self {
+    /// `unauthenticated_bytes_max` before its client has authenticated. `http_body_bytes_max` is
+    /// `http.request.max.bytes`.
+    pub fn new(
+        limit: usize,
+        request_bytes_max: usize,
+        unauthenticated_bytes_max: usize,
+        http_body_bytes_max: usize,
+    ) -> Self {
         Self {
             clients: MemoryPool::new(limit, request_bytes_max),
             unauthenticated: MemoryPool::new(UNAUTHENTICATED_BYTES, unauthenticated_bytes_max),
+            http: MemoryPool::new(limit, http_body_bytes_max.max(ROUTE_BODY_BYTES_MAX)),
         }
     }
 
@@ -57,9 +68,9 @@ impl RequestMemory {
         self.clients.limit
     }
 
-    /// Bytes of requests in both pools and their reserves.
+    /// Bytes of requests in all pools and their reserves.
     pub fn held(&self) -> usize {
-        self.clients.held() + self.unauthenticated.held()
+        self.clients.held() + self.unauthenticated.held() + self.http.held()
     }
 }
 
@@ -67,6 +78,7 @@ impl RequestMemory {
 #[derive(Debug)]
 pub(crate) struct MemoryPool {
     limit: usize,
+    request_bytes_max: usize,
     /// Bytes of requests that are charged to the owners' shares.
     shared_bytes: AtomicUsize,
     /// Bytes of requests that were received under reservations.
@@ -86,6 +98,7 @@ impl MemoryPool {
         let sizes = [small.max(limit / 16), medium.max(limit / 4), request_bytes_max];
         Arc::new(Self {
             limit,
+            request_bytes_max,
             shared_bytes: AtomicUsize::new(0),
             reserved_bytes: AtomicUsize::new(0),
             unsent_bytes: AtomicUsize::new(0),
@@ -93,6 +106,11 @@ impl MemoryPool {
             reserves: sizes.map(|bytes| Arc::new(Semaphore::new(bytes.min(Semaphore::MAX_PERMITS)))),
             accounts: Mutex::default(),
         })
+    }
+
+    /// The largest request that is certain to complete.
+    pub(crate) fn request_bytes_max(&self) -> usize {
+        self.request_bytes_max
     }
 
     fn held(&self) -> usize {

@@ -106,6 +106,22 @@ fn a_stalled_client_is_closed_only_when_others_wait() {
 }
 
 #[test]
+fn a_trickle_does_not_keep_a_reserve() {
+    for (bytes_per_second, is_closed) in [(40_000, true), (MIB, false)] {
+        let pool = MemoryPool::new(MIB, 10 * MIB);
+        let mut slow = Client::new(&pool, 1, 10 * MIB, MIB).read_all();
+        let _waiting = Client::new(&pool, 2, 10 * MIB, 10 * MIB).read_all();
+        let usage = Usage {
+            request_bytes: MIB,
+            response_bytes: 0,
+            moved_bytes: bytes_per_second,
+            waits_for: WaitsFor::Client,
+        };
+        assert_eq!((0..6).any(|second| slow.lease.report(usage, second * 1_000).is_err()), is_closed);
+    }
+}
+
+#[test]
 fn a_client_that_stopped_sending_reserves_nothing() {
     let pool = MemoryPool::new(MIB, 10 * MIB);
     let _share = Client::new(&pool, 1, MIB / 2, MIB / 2).read_all();

@@ -1,0 +1,125 @@
+//! Charges the request bodies and unsent responses of an HTTP connection to the memory pool for HTTP, by the rules
+//! of [`crate::memory`].
+
+use std::net::IpAddr;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use chronik_broker::CloseReason;
+use hyper::body::{Body, Frame, Incoming, SizeHint};
+
+use crate::memory::{Lease, MemoryPool, Usage, WaitsFor};
+use crate::owner::Owner;
+
+/// The memory of one HTTP connection. Handlers may read a body in another task.
+pub(crate) struct HttpMemory {
+    pool: Arc<MemoryPool>,
+    state: Mutex<State>,
+}
+
+struct State {
+    lease: Lease,
+    /// Received bytes of the current request's body.
+    body_bytes: usize,
+    is_body_arriving: bool,
+    /// Bytes of the latest response that are not sent yet, where its length is known.
+    response_bytes: usize,
+    is_socket_full: bool,
+    moved_bytes: usize,
+}
+
+impl HttpMemory {
+    /// The memory of a connection from `address`, which is its owner until [`HttpMemory::set_owner`].
+    pub(crate) fn new(pool: Arc<MemoryPool>, address: IpAddr) -> Arc<Self> {
+        let state = State {
+            lease: Lease::new(pool.account(Owner::Address(address))),
+            body_bytes: 0,
+            is_body_arriving: false,
+            response_bytes: 0,
+            is_socket_full: false,
+            moved_bytes: 0,
+        };
+        Arc::new(Self { pool, state: Mutex::new(state) })
+    }
+
+    /// A request has authenticated. Its body is not read before that.
+    pub(crate) fn set_owner(&self, owner: Owner) {
+        self.state().lease = Lease::new(self.pool.account(owner));
+    }
+
+    /// The current request has a response of `bytes` bytes, so its body is no longer held.
+    pub(crate) fn responded(&self, bytes: u64) {
+        let mut state = self.state();
+        (state.body_bytes, state.is_body_arriving) = (0, false);
+        state.response_bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
+        state.lease.release();
+    }
+
+    /// The socket took `bytes`, or with `None` is full.
+    pub(crate) fn wrote(&self, bytes: Option<usize>) {
+        let mut state = self.state();
+        state.is_socket_full = bytes.is_none();
+        state.response_bytes = state.response_bytes.saturating_sub(bytes.unwrap_or(0));
+        state.moved_bytes += bytes.unwrap_or(0);
+    }
+
+    /// See [`Lease::report`].
+    pub(crate) fn report(&self, now_ms: u64) -> Result<Option<u64>, CloseReason> {
+        let mut state = self.state();
+        let waits_for_client = state.is_body_arriving || state.is_socket_full;
+        let usage = Usage {
+            request_bytes: state.body_bytes,
+            response_bytes: if state.is_socket_full { state.response_bytes } else { 0 },
+            moved_bytes: std::mem::take(&mut state.moved_bytes),
+            waits_for: if waits_for_client { WaitsFor::Client } else { WaitsFor::Broker },
+        };
+        state.lease.report(usage, now_ms)
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A request body that is read only as the memory pool allows.
+pub(crate) struct ChargedBody {
+    pub(crate) body: Incoming,
+    pub(crate) memory: Arc<HttpMemory>,
+}
+
+impl Body for ChargedBody {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
+        let Self { body, memory } = &mut *self;
+        let mut state = memory.state();
+        // A body of unknown length may be as long as any. A longer one is about to be rejected by its route.
+        let (held, most) = (state.body_bytes, memory.pool.request_bytes_max());
+        let length = body.size_hint().exact().and_then(|bytes| usize::try_from(bytes).ok());
+        let missing = length.unwrap_or(usize::MAX).min(most.saturating_sub(held));
+        if missing > 0 {
+            ready!(state.lease.poll_room(held, missing, cx));
+        }
+        let frame = ready!(Pin::new(&mut *body).poll_frame(cx));
+        let bytes = frame.as_ref().and_then(|frame| frame.as_ref().ok()?.data_ref()).map_or(0, Bytes::len);
+        state.body_bytes += bytes;
+        state.moved_bytes += bytes;
+        state.is_body_arriving = frame.is_some() && !body.is_end_stream();
+        state.lease.received(bytes);
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
