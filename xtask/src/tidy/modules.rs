@@ -248,7 +248,7 @@ const BROKER: Arrows = &[
     ("producers", &["metadata"]),
     ("quotas", &["call", "ground", "metric_families", "node", "outcome", "refusal"]),
     ("refusal", &[]),
-    ("replicas", &["ground", "metadata", "metric_families", "node", "settings", "topic_names"]),
+    ("replicas", &["ground", "metadata", "metric_families", "node", "node_calls", "settings", "topic_names"]),
     ("requests", &["access", "call", "ground", "metric_families", "node", "replicas"]),
     ("schemas", &[]),
     ("settings", &["ground", "schemas"]),
