@@ -286,6 +286,7 @@ impl<T> Leader<T> {
 
     /// Lets `who` wait until the high watermark reaches `end_offset` (`acks=all`). Gives `who` back if it
     /// already has.
+    #[inline]
     pub fn wait_for_commit(&mut self, end_offset: i64, now_ms: u64, deadline_ms: u64, who: T) -> Option<T> {
         self.on_appended(end_offset, now_ms);
         if end_offset <= self.high_watermark {
@@ -303,6 +304,7 @@ impl<T> Leader<T> {
     }
 
     /// The leader's own log is flushed up to `end_offset`.
+    #[inline]
     pub fn on_flushed(&mut self, end_offset: i64, mut to: impl FnMut(T)) -> Progress {
         self.flushed = self.flushed.max(end_offset);
         self.on_written(end_offset, &mut to);
@@ -339,6 +341,7 @@ impl<T> Leader<T> {
     /// # Errors
     /// [`LeaderError::Fenced`], [`LeaderError::NotReplica`], [`LeaderError::StaleStream`]. Nothing changes
     /// then.
+    #[inline]
     pub fn on_follower_flushed(
         &mut self,
         follower: NodeId,
