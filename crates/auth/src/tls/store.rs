@@ -42,6 +42,12 @@ impl<'a> Purpose<'a> {
     }
 }
 
+/// Whether `bytes` are a key in PKCS#8, PKCS#1 or SEC1. rustls would take a PKCS#12 store for PKCS#8.
+fn is_der_key(bytes: &[u8]) -> bool {
+    pkcs8::PrivateKeyInfoRef::try_from(bytes).is_ok()
+        || matches!(PrivateKeyDer::try_from(bytes), Ok(PrivateKeyDer::Pkcs1(_) | PrivateKeyDer::Sec1(_)))
+}
+
 /// Reads a file, and recognises its form by its content.
 pub(super) fn open(source: &Source, purpose: Purpose<'_>) -> Result<Contents, TlsError> {
     let bytes = source.read()?;
@@ -52,7 +58,7 @@ pub(super) fn open(source: &Source, purpose: Purpose<'_>) -> Result<Contents, Tl
     } else if X509Certificate::from_der(&bytes).is_ok() {
         let certificate = CertificateDer::from(bytes.to_vec());
         Ok(Contents { chain: vec![certificate.clone()], key: None, trusted: vec![certificate] })
-    } else if PrivateKeyDer::try_from(bytes.as_slice()).is_ok() {
+    } else if is_der_key(&bytes) {
         Err("is a private key in DER format. Convert it to PEM: openssl pkey -inform DER -in OLD -out NEW"
             .to_owned())
     } else if pkcs12::is_pkcs12(&bytes) {
@@ -61,4 +67,21 @@ pub(super) fn open(source: &Source, purpose: Purpose<'_>) -> Result<Contents, Tl
         Err("is neither PEM, PKCS#12 nor JKS. Is it the right file?".to_owned())
     };
     contents.map_err(|problem| TlsError::new(source, problem))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn der_keys_are_told_apart_from_pkcs12_stores() {
+        for text in
+            [include_str!("../../tests/stores/rsa-pkcs1.key"), include_str!("../../tests/stores/ec-sec1.key")]
+        {
+            let blocks = ::pem::parse_many(text).unwrap();
+            let key = blocks.iter().find(|block| block.tag().ends_with("PRIVATE KEY")).unwrap();
+            assert!(is_der_key(key.contents()), "{}", key.tag());
+        }
+        assert!(!is_der_key(include_bytes!("../../tests/stores/openssl.p12")));
+    }
 }
