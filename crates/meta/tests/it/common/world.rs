@@ -283,11 +283,16 @@ impl World {
         }
         let proposal = self.proposals.swap_remove(draw(r, self.proposals.len()));
         let (key, leader) = ((proposal.topic.0[0], proposal.partition), proposal.leader);
+        let epochs = (proposal.leader_epoch, proposal.partition_epoch);
         if self.run(Command::AlterPartition(proposal)) {
             self.seen.accepted += 1;
         } else {
             self.seen.refused += 1;
-            self.pending.remove(&(key, leader));
+            // The refusal of an earlier proposal says nothing about the one that is pending now.
+            let known = self.views.get(&leader).and_then(|view| find(view, key));
+            if known.is_none_or(|known| (known.leader_epoch, known.partition_epoch) == epochs) {
+                self.pending.remove(&(key, leader));
+            }
         }
     }
 
