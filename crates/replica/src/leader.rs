@@ -533,6 +533,7 @@ impl<T> Leader<T> {
         self.followers.iter_mut().find(|member| member.node == node).ok_or(LeaderError::NotReplica(node))
     }
 
+    #[inline]
     fn settle(&mut self, to: impl FnMut(T)) -> Progress {
         let advanced = self.advance();
         self.on_commit.acknowledge(self.high_watermark, to);
