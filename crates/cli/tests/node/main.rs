@@ -21,6 +21,7 @@ mod rest;
 mod rest_proxy;
 mod rest_proxy_v3;
 mod rest_schemas;
+mod runbook;
 mod schema_checks;
 mod schema_values;
 mod schemas;
