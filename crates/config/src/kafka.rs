@@ -324,7 +324,6 @@ pub(crate) static WITHOUT_EFFECT: &[WithoutEffect] = &[
     WithoutEffect {
         why: "There is one data directory, and a journal in front of it.",
         running: &[
-            ("cordoned.log.dirs", Kind::List(&[]), Some("")),
             ("log.cleaner.io.buffer.load.factor", Kind::Double { min: f64::MIN, max: f64::MAX }, Some("0.9")),
             ("log.cleaner.io.buffer.size", Kind::int_from(0), Some("524288")),
         ],

@@ -110,6 +110,12 @@ node_settings! {
     auto_leader_rebalance_enable: bool = "auto.leader.rebalance.enable", Kind::Bool, None, Some("true"), Running, Cluster;
     /// How often the metadata leader looks for partitions to give back.
     leader_imbalance_check_interval_seconds: u64 = "leader.imbalance.check.interval.seconds", Kind::long_from(1), Seconds, Some("300"), AtStart, Cluster;
+    /// Cordons a node, so that it gets no new replicas (KIP-1066): `*`, or its data directory. It takes effect only
+    /// as a dynamic setting of one broker, which `chronik cluster cordon` sets.
+    cordoned_log_dirs: Vec<String> = "cordoned.log.dirs", Kind::List(&[]), None, Some(""), Running, Cluster;
+    /// Keeps partition leadership away from a node, also across its restarts. Its replicas stay. It takes effect only
+    /// as a dynamic setting of one broker, which `chronik cluster maintenance` sets.
+    maintenance_mode: bool = "maintenance.mode", Kind::Bool, None, Some("false"), Running, Cluster;
     /// When the cluster uses what a later version of Chronik brings: `automatic` as soon as all nodes can,
     /// `manual` when an operator says so with `kafka-features.sh`. Until then nodes of the earlier
     /// version can join. The metadata leader's setting counts, so set it alike on all nodes.

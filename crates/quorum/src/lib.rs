@@ -42,6 +42,7 @@ pub use join::{Invitation, InviteAnswer, Invited, JoinRequest, Joined, decide_in
 pub use lost_identity::{Started, lost_identity};
 pub use message::{QuorumRole, kind};
 pub use options::{Mode, OnChange, OnRestart, PeerEvent, QuorumOptions, Registration, Restart, Timing};
+pub use plan::{is_cordoned, is_in_maintenance};
 pub use quorum::{Quorum, QuorumError};
 pub use status::{ObserverStatus, QuorumCounters, QuorumStatus, RaftNumbers, VoterStatus};
 pub use wire::WireError;

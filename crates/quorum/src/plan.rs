@@ -8,6 +8,22 @@ use chronik_meta::{Command, Image, Partition, Topic};
 /// The most partitions that one submission changes. More would delay the submissions behind it.
 pub(crate) const PARTITIONS_MAX: usize = 200;
 
+/// Whether a broker must get no new replicas (`cordoned.log.dirs`, KIP-1066). A node has one data directory, so any
+/// entry cordons all of it.
+pub fn is_cordoned(image: &Image, node: NodeId) -> bool {
+    broker_setting(image, node, "cordoned.log.dirs").split(',').any(|entry| !entry.trim().is_empty())
+}
+
+/// Whether a broker must not lead partitions that another replica can lead (`maintenance.mode`).
+pub fn is_in_maintenance(image: &Image, node: NodeId) -> bool {
+    broker_setting(image, node, "maintenance.mode") == "true"
+}
+
+/// A broker's own dynamic setting; empty if it is not set.
+fn broker_setting<'a>(image: &'a Image, node: NodeId, name: &str) -> &'a str {
+    image.broker_configs(node).and_then(|configs| configs.get(name)).map_or("", String::as_str)
+}
+
 /// The next leaderships to give back, [`PARTITIONS_MAX`] at most.
 pub(crate) fn preferred_leaders(image: &Image) -> Vec<Command> {
     let each = |topic: &Topic, index: i32, partition: &Partition| {
@@ -29,14 +45,15 @@ pub(crate) fn prefers_another(image: &Image, partition: &Partition) -> bool {
             && !partition.is_reassigned()
             && partition.isr.contains(preferred)
             && image.broker(*preferred).is_some_and(|broker| broker.may_lead())
+            && !is_in_maintenance(image, *preferred)
     })
 }
 
 /// The next partitions to extend to brokers that lack them, [`PARTITIONS_MAX`] at most. A broker counts only
-/// after it was alive once, so a partition never waits for one that doesn't come.
+/// after it was alive once, so a partition never waits for one that doesn't come. Cordoned brokers get none.
 pub(crate) fn missing_replicas(image: &Image) -> Vec<Command> {
-    let brokers: Vec<NodeId> =
-        image.brokers().filter(|broker| broker.may_lead()).map(|broker| broker.id).collect();
+    let usable = image.brokers().filter(|broker| broker.may_lead() && !is_cordoned(image, broker.id));
+    let brokers: Vec<NodeId> = usable.map(|broker| broker.id).collect();
     let each = |topic: &Topic, index: i32, partition: &Partition| {
         let mut target: Vec<NodeId> = partition.target().collect();
         let held = target.len();
@@ -71,6 +88,11 @@ mod tests {
     fn apply(image: &mut Image, command: Command) {
         image.check(&command).unwrap();
         image.apply(&command);
+    }
+
+    fn set(image: &mut Image, node: NodeId, name: &str, value: &str) {
+        let changes = vec![(name.to_owned(), Some(value.to_owned()))];
+        apply(image, Command::AlterBrokerConfigs { broker: Some(node), changes });
     }
 
     fn epoch(image: &Image, node: NodeId) -> i64 {
@@ -120,6 +142,10 @@ mod tests {
         apply(&mut image, Command::AlterPartition(alter));
         let elect = Command::ElectLeader { topic: TOPIC, partition: 0, unclean: false };
         assert_eq!(preferred_leaders(&image), std::slice::from_ref(&elect));
+        set(&mut image, 1, "maintenance.mode", "true");
+        assert_eq!(preferred_leaders(&image), [], "it is in maintenance");
+        set(&mut image, 1, "maintenance.mode", "false");
+        assert_eq!(preferred_leaders(&image), std::slice::from_ref(&elect));
         apply(&mut image, elect);
         assert_eq!(preferred_leaders(&image), []);
     }
@@ -139,6 +165,15 @@ mod tests {
         assert_eq!(missing_replicas(&image), [], "while they are being added they are not asked for again");
         apply(&mut image, Command::UnfenceBroker { id: 3, epoch: third });
         assert_eq!(missing_replicas(&image), [reassign(&[1, 2, 3])]);
+    }
+
+    #[test]
+    fn a_cordoned_follower_gets_no_replicas() {
+        let mut image = with_topic(&[1, 2], vec![vec![1]]);
+        set(&mut image, 2, "cordoned.log.dirs", "*");
+        assert_eq!(missing_replicas(&image), []);
+        set(&mut image, 2, "cordoned.log.dirs", "");
+        assert_eq!(missing_replicas(&image).len(), 1);
     }
 
     #[test]
