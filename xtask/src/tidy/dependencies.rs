@@ -21,7 +21,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("chronik-status", &["chronik-base"]),
     ("chronik-metrics", &[]),
     ("chronik-otlp", &["chronik-metrics"]),
-    ("chronik-peer", &["chronik-access", "chronik-auth", "chronik-base"]),
+    ("chronik-identity", &["chronik-base"]),
+    ("chronik-peer", &["chronik-access", "chronik-auth", "chronik-base", "chronik-identity"]),
     ("chronik-raft", &["chronik-base", "chronik-files", "chronik-meta"]),
     ("chronik-quorum", &["chronik-base", "chronik-files", "chronik-meta", "chronik-raft"]),
     (
@@ -125,6 +126,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "chronik-client",
             "chronik-console",
             "chronik-http",
+            "chronik-identity",
             "chronik-meta",
             "chronik-metrics",
             "chronik-otlp",

@@ -25,7 +25,7 @@ const NO_PANIC: &[&str] = &["protocol", "log", "auth", "broker", "node"];
 const PANICS: &[&str] = &[".unwrap()", ".expect(", "todo!(", "unimplemented!("];
 
 /// The pure crates; of meta everything except what keeps the image on disk.
-const PURE: &[&str] = &["protocol", "records", "replica", "coordinator", "config", "meta"];
+const PURE: &[&str] = &["protocol", "records", "replica", "coordinator", "config", "meta", "identity"];
 const PURE_EXCEPT: &[&str] =
     &["crates/meta/src/store", "crates/meta/src/writer.rs", "crates/meta/src/identity.rs"];
 
