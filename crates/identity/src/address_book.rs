@@ -88,9 +88,12 @@ impl AddressBook {
         }
         // `peers` may be outdated for nodes that have moved one at a time. Then only this node's entry is new.
         let others = || peers.iter().filter(|(node, _)| *node != me);
-        let is_edited = previous.is_empty()
-            || others().any(|(node, now)| previous.get(node).is_some_and(|before| before != now))
-            || others().next().is_none() && previous.get(me) != Some(address);
+        let is_edited = if others().next().is_none() {
+            previous.get(me) != Some(address)
+        } else {
+            previous.keys().all(|node| node == me)
+                || others().any(|(node, now)| previous.get(node).is_some_and(|before| before != now))
+        };
         // A sole voter may have registered its new address before the first image is seen here.
         let is_shared =
             peers.iter().any(|(node, now)| stored(node) == Some(now) && !(node == me && is_registered));
@@ -275,6 +278,10 @@ mod tests {
         assert!(book.update(&[], &[]).is_none());
         book.update(&image("2@a2#2"), &[]);
         assert_eq!(routes(&book), "2@b2");
+        // It was a standalone leader.
+        let mut book = voter(NEW, record("1@a1"));
+        book.update(&image(STORED), &[]);
+        assert_eq!(routes(&book), "2@b2 3@b3 4@");
         let mut book = voter("1@b1", record(OLD));
         book.update(&image(STORED), &[]);
         assert_eq!(routes(&book), "2@ 3@ 4@");

@@ -8,11 +8,13 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use chronik_auth::{Binding, LinkTls};
 use chronik_base::NodeId;
+use chronik_identity::{Gate, Mismatch};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::time::{timeout, timeout_at};
 
+use crate::admission::NotAdmitted;
 use crate::dial::write_frame;
 use crate::error::LinkEnd;
 use crate::frame::{FrameError, FrameType, GREETING_BYTES_MAX, PAYLOAD_BYTES_MAX, PROTOCOL_VERSION};
@@ -68,6 +70,17 @@ pub(crate) async fn serve(
         return turn_away(&peers, socket, address, turned_away).await;
     }
     let shared = peers.new_link(greeting.hello.clone(), address, socket.is_encrypted());
+    // The node id on a passing connection is provisional, so the gate does not see it.
+    let _ticket = match greeting.expected {
+        None => None,
+        Some(_) => match peers.admit(&shared).await {
+            Ok(ticket) => Some(ticket),
+            Err(NotAdmitted { conflict, problem }) => {
+                let code = conflict.map_or(RefusalCode::Superseded, RefusalCode::IdInUse);
+                return turn_away(&peers, socket, address, TurnAway::saying(code, problem)).await;
+            }
+        },
+    };
     let link = InboundLink::new(shared, greeting.expected.is_some());
     let mut registered = match Registered::register(&peers, link.clone(), greeting.dial).await {
         Ok(registered) => registered,
@@ -287,38 +300,39 @@ async fn payload(
     Ok(frame.payload)
 }
 
-/// Judges who greets.
+/// Checks the greeting against this node's identity.
 fn judge(me: &Hello, greeting: &Greeting) -> Result<(), TurnAway> {
     let Greeting { hello, expected, .. } = greeting;
     let node = hello.node_id;
-    if hello.incarnation == me.incarnation {
-        let problem = "this node dialled itself: one of the addresses of other nodes is its own".to_owned();
-        return Err(TurnAway::saying(RefusalCode::Myself, problem));
-    }
-    if let Some(expected) = expected
-        && *expected != me.node_id
-    {
-        let problem = format!("node {node} looks for node {expected} here, but this is node {}", me.node_id);
-        return Err(TurnAway::saying(RefusalCode::WrongNode, problem));
-    }
-    if me.is_of_another_cluster(hello) {
-        let problem = format!(
-            "node {node} belongs to cluster {}, this node to {}: a node can't be in two clusters",
-            hello.cluster_id, me.cluster_id
-        );
-        return Err(TurnAway::saying(RefusalCode::OtherCluster, problem));
-    }
-    // If only the address was known, one of the ids may still change.
-    if expected.is_some() && node == me.node_id {
-        let problem = format!("another node has the id {node}, too: give one of the two another id");
-        return Err(TurnAway::saying(RefusalCode::SameNodeId, problem));
-    }
-    Ok(())
+    Gate::check(&hello.process(), &me.process(), *expected).map_err(|mismatch| match mismatch {
+        Mismatch::Myself => TurnAway::saying(
+            RefusalCode::Myself,
+            "this node dialled itself: one of the addresses of other nodes is its own".to_owned(),
+        ),
+        Mismatch::WrongNode { expected } => TurnAway::saying(
+            RefusalCode::WrongNode,
+            format!("node {node} looks for node {expected} here, but this is node {}", me.node_id),
+        ),
+        Mismatch::OtherCluster => TurnAway::saying(
+            RefusalCode::OtherCluster,
+            format!(
+                "node {node} belongs to cluster {}, this node to {}: a node can't be in two clusters",
+                hello.cluster_id, me.cluster_id
+            ),
+        ),
+        Mismatch::SameNodeId => TurnAway::saying(
+            RefusalCode::SameNodeId,
+            format!("another node has the id {node}, too: give one of the two another id"),
+        ),
+    })
 }
 
 async fn turn_away(peers: &PeersShared, mut socket: LinkSocket, address: SocketAddr, turned_away: TurnAway) {
     let TurnAway { problem, refusal } = turned_away;
-    peers.turned_away(address, &problem);
+    // The admission has reported a conflict itself.
+    if !matches!(refusal, Some(RefusalCode::IdInUse(_))) {
+        peers.turned_away(address, &problem);
+    }
     let Some(code) = refusal else { return };
     let hello = match code {
         RefusalCode::Unproven | RefusalCode::Unencrypted | RefusalCode::Protocol | RefusalCode::Version

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_auth::{Binding, LinkTls};
+use chronik_identity::{Gate, Mismatch};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
@@ -19,6 +20,7 @@ use crate::proof;
 use crate::reader::{FrameReader, ReadError};
 use crate::secret::{ClusterSecret, Dialler};
 use crate::socket_options;
+use crate::status::Rejection;
 
 /// Bytes of a foreign answer that are shown.
 const SHOWN_BYTES: usize = 16;
@@ -206,18 +208,14 @@ async fn prove(mut dialler: Dialler, challenges: Vec<Vec<u8>>) -> (Option<Dialle
 fn check(address: &str, me: &Greeting, found: &Hello) -> Result<(), DialError> {
     let address = address.to_owned();
     let ours = &me.hello;
-    if found.incarnation == ours.incarnation {
-        return Err(DialError::Myself { address });
-    }
-    if let Some(expected) = me.expected
-        && expected != found.node_id
-    {
-        return Err(DialError::WrongNode { address, expected, found: found.node_id });
-    }
-    if ours.is_of_another_cluster(found) {
-        return Err(DialError::OtherCluster { address, theirs: found.cluster_id, ours: ours.cluster_id });
-    }
-    Ok(())
+    Gate::check(&ours.process(), &found.process(), me.expected).map_err(|mismatch| match mismatch {
+        Mismatch::Myself => DialError::Myself { address },
+        Mismatch::WrongNode { expected } => DialError::WrongNode { address, expected, found: found.node_id },
+        Mismatch::OtherCluster => {
+            DialError::OtherCluster { address, theirs: found.cluster_id, ours: ours.cluster_id }
+        }
+        Mismatch::SameNodeId => DialError::SameNodeId { address, node: found.node_id },
+    })
 }
 
 /// The error for the other node's refusal.
@@ -233,6 +231,9 @@ fn refused(address: &str, me: &Greeting, refusal: Refusal) -> DialError {
         }
         (RefusalCode::Myself, _) => DialError::Myself { address },
         (RefusalCode::SameNodeId, _) => DialError::SameNodeId { address, node: hello.node_id },
+        (RefusalCode::IdInUse(conflict), _) => {
+            DialError::Rejected(Rejection { address, conflict, problem: text })
+        }
         _ => DialError::Declined { address, problem: text },
     }
 }

@@ -3,6 +3,7 @@
 use chronik_base::{CallError, NodeId, Uuid};
 
 use crate::frame::{FrameError, PAYLOAD_BYTES_MAX, PROTOCOL_VERSION};
+use crate::status::Rejection;
 
 /// Why a node can't be reached at an address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -119,6 +120,22 @@ pub enum DialError {
         /// The address.
         address: String,
     },
+    /// The other node is connected to a different process with this node's id.
+    #[error("the node at {} rejected this process: {}", .0.address, .0.problem)]
+    Rejected(Rejection),
+    /// The process that answered is not admitted, because a different one has its node id.
+    #[error("the process at {address} is not admitted: {problem}")]
+    NotAdmitted {
+        /// The address.
+        address: String,
+        /// The cause.
+        problem: String,
+    },
+    /// The only known address of the node is from before the cluster was copied or moved.
+    #[error(
+        "its stored address is from before the cluster was copied or moved, and is not dialled: start it with an address of this cluster in peers or join, or add its address to peers or join here"
+    )]
+    FormerAddress,
     /// The other node refused this connection.
     #[error("the node at {address} declined: {problem}")]
     Declined {

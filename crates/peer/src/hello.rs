@@ -2,6 +2,7 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use chronik_base::{NodeId, Uuid};
+use chronik_identity::{Conflict, ConflictKind, Process};
 
 use crate::proof::Claim;
 
@@ -57,6 +58,7 @@ pub(crate) enum RefusalCode {
     Protocol,
     Unproven,
     Unencrypted,
+    IdInUse(Conflict),
 }
 
 /// The payload of a frame that ends a connection.
@@ -85,6 +87,11 @@ impl Hello {
             has_metadata: false,
             keeps_id: None,
         }
+    }
+
+    pub(crate) fn process(&self) -> Process {
+        let Self { cluster_id, node_id, directory, incarnation, .. } = *self;
+        Process { cluster_id, node_id, directory, incarnation }
     }
 
     /// Whether both nodes are in clusters, and in different ones.
@@ -164,10 +171,12 @@ impl RefusalCode {
             RefusalCode::Protocol => 8,
             RefusalCode::Unproven => 9,
             RefusalCode::Unencrypted => 10,
+            RefusalCode::IdInUse(_) => 11,
         }
     }
 
-    fn from_code(code: u8) -> Self {
+    /// `rest` follows the text of the refusal.
+    fn from_code(code: u8, rest: &mut Bytes) -> Self {
         match code {
             1 => RefusalCode::Version,
             2 => RefusalCode::WrongNode,
@@ -178,6 +187,7 @@ impl RefusalCode {
             7 => RefusalCode::Stopping,
             9 => RefusalCode::Unproven,
             10 => RefusalCode::Unencrypted,
+            11 => take_conflict(rest).map_or(RefusalCode::Protocol, RefusalCode::IdInUse),
             // A later version may have more reasons. The text names them.
             _ => RefusalCode::Protocol,
         }
@@ -192,19 +202,38 @@ impl Refusal {
         let text = cut(&self.text, TEXT_BYTES_MAX);
         out.put_u16(u16::try_from(text.len()).unwrap_or(0));
         out.put_slice(text.as_bytes());
+        if let RefusalCode::IdInUse(Conflict { kind, epoch }) = self.code {
+            out.put_u8(match kind {
+                ConflictKind::DuplicateOfRegistered => 1,
+                ConflictKind::DuplicateOfUnregistered => 2,
+                ConflictKind::Stale => 3,
+            });
+            out.put_i64(epoch.unwrap_or(-1));
+        }
         out.freeze()
     }
 
     pub(crate) fn decode(mut bytes: Bytes) -> Result<Self, Unreadable> {
-        let code = RefusalCode::from_code(bytes.try_get_u8().map_err(|_| Unreadable("reason"))?);
+        let code = bytes.try_get_u8().map_err(|_| Unreadable("reason"))?;
         let hello = Hello::take(&mut bytes)?;
         let length = usize::from(bytes.try_get_u16().map_err(|_| Unreadable("text"))?);
         if length > TEXT_BYTES_MAX || length > bytes.len() {
             return Err(Unreadable("text"));
         }
         let text = String::from_utf8_lossy(&bytes.split_to(length)).into_owned();
-        Ok(Self { code, hello, text })
+        Ok(Self { code: RefusalCode::from_code(code, &mut bytes), hello, text })
     }
+}
+
+fn take_conflict(input: &mut Bytes) -> Option<Conflict> {
+    let kind = match input.try_get_u8().ok()? {
+        1 => ConflictKind::DuplicateOfRegistered,
+        2 => ConflictKind::DuplicateOfUnregistered,
+        3 => ConflictKind::Stale,
+        _ => return None,
+    };
+    let epoch = input.try_get_i64().ok()?;
+    Some(Conflict { kind, epoch: (epoch >= 0).then_some(epoch) })
 }
 
 fn take_uuid(input: &mut Bytes, what: &'static str) -> Result<Uuid, Unreadable> {

@@ -17,6 +17,7 @@
 //! greets. Nothing else is taken from a node before that. If both can, they encrypt the connection first.
 
 mod accept;
+mod admission;
 mod by_address;
 mod dial;
 mod error;
@@ -36,12 +37,14 @@ mod peers;
 mod proof;
 mod read_ahead;
 mod reader;
+mod routes;
 mod secret;
 mod send_queue;
 mod socket_options;
 mod status;
 mod target;
 
+pub use chronik_identity::Registration;
 pub use error::{AddressCallError, DialError, LinkEnd, SendError};
 pub use file_copier::FileCopier;
 pub use file_sender::FileSender;
@@ -56,6 +59,7 @@ pub use out_frame::OutFrame;
 pub use peers::{PeerSettings, Peers, PeersOptions};
 pub use read_ahead::ReadAhead;
 pub use reader::count_frames;
+pub use routes::PersistAddresses;
 pub use secret::{ClusterSecret, UnusableSecret};
 pub use send_queue::SendQueue;
-pub use status::{InboundStatus, PeerState, PeerStatus, TurnedAway};
+pub use status::{InboundStatus, PeerState, PeerStatus, Rejection, TurnedAway};

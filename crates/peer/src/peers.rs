@@ -8,14 +8,16 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use chronik_base::{BoxFuture, CallError, Chunk, NodeId, Transport, Uuid};
+use chronik_identity::{AddressBook, Registration};
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, Semaphore, watch};
 
 use crate::accept;
+use crate::admission::{Admission, NotAdmitted, Ticket};
 use crate::by_address::Addresses;
-use crate::dial::DialTimes;
-use crate::error::{AddressCallError, SendError};
+use crate::dial::{DialTimes, dial};
+use crate::error::{AddressCallError, DialError, SendError};
 use crate::handler::{Handler, PeerInfo};
 use crate::hello::{Greeting, Hello, RefusalCode};
 use crate::inbound::InboundLink;
@@ -24,8 +26,9 @@ use crate::link_shared::LinkShared;
 use crate::log_limit::LogLimit;
 use crate::out_frame::OutFrame;
 use crate::proof::Claim;
+use crate::routes::{PersistAddresses, Routes};
 use crate::secret::ClusterSecret;
-use crate::status::{InboundStatus, PeerStatus, TurnedAway};
+use crate::status::{InboundStatus, PeerStatus, Rejection, TurnedAway};
 use crate::target::Target;
 
 /// How many handshakes of TLS are computed at the same time. Few nodes connect, but anybody may try.
@@ -111,6 +114,8 @@ pub(crate) struct PeersShared {
     pub(crate) inbound_changed: Notify,
     /// One for each handshake of TLS that may be computed at the same time.
     pub(crate) turns: Semaphore,
+    pub(crate) admission: Admission,
+    pub(crate) routes: Routes,
     me: Mutex<Hello>,
     secret: Mutex<Arc<ClusterSecret>>,
     targets: Mutex<HashMap<NodeId, Arc<Target>>>,
@@ -143,6 +148,8 @@ impl Peers {
                 log: LogLimit::default(),
                 inbound_changed: Notify::new(),
                 turns: Semaphore::new(HANDSHAKES_MAX),
+                admission: Admission::new(settings.silence_max),
+                routes: Routes::default(),
                 me: Mutex::new(me),
                 secret: Mutex::new(Arc::new(secret)),
                 targets: Mutex::default(),
@@ -158,31 +165,55 @@ impl Peers {
     }
 
     /// Sets which nodes to dial, and where (`HOST:PORT`; the host is resolved at each try). Nodes that are no
-    /// longer in the list, or have another address, are disconnected. This node's own id is ignored.
+    /// longer in the list, or have another address, are disconnected. This node's own id is ignored. A node
+    /// with an empty address is looked for only at the second addresses.
     pub fn set_addresses(&self, addresses: Vec<(NodeId, String)>) {
+        self.shared.set_addresses(addresses);
+    }
+
+    /// Sets the address book for [`Peers::set_registrations`]. Without one, no address is former.
+    pub fn set_address_book(&self, book: AddressBook, persist: PersistAddresses) {
+        self.shared.routes.set_book(book, persist);
+    }
+
+    /// Takes all broker registrations of a new metadata image. They decide which process of each node is admitted,
+    /// and replace the addresses to dial. `known` are the addresses of nodes that may not be registered. This
+    /// blocks if the address book has to be persisted.
+    pub fn set_registrations(&self, registrations: Vec<Registration>, known: &[(NodeId, String)]) {
+        self.shared.admission.on_image(&registrations);
+        self.shared.routes.on_image(&self.shared, registrations, known);
+    }
+
+    /// The brokers that are registered at a former address: one from before the cluster was copied or moved.
+    /// Clients must not be sent there.
+    pub fn at_former_addresses(&self) -> Vec<NodeId> {
+        self.shared.routes.hidden()
+    }
+
+    /// Whether this stored inter-broker address of `node` is a former one.
+    pub fn is_former_address(&self, node: NodeId, address: &str) -> bool {
+        self.shared.routes.is_former(node, address)
+    }
+
+    /// The last processes that this node rejected because their node id is in use, the latest first.
+    pub fn id_conflicts(&self) -> Vec<TurnedAway> {
+        self.shared.admission.conflicts()
+    }
+
+    /// The last rejection of this process because its node id is in use. It is sent again at each failed dial.
+    pub fn rejections(&self) -> watch::Receiver<Option<Rejection>> {
+        self.shared.admission.rejection.subscribe()
+    }
+
+    /// Checks whether the node at `address` would admit this process under its node id, and disconnects again.
+    ///
+    /// # Errors
+    /// [`DialError::Rejected`] or [`DialError::SameNodeId`] if the id is in use. Others decide nothing.
+    pub async fn check_node_id(&self, address: &str) -> Result<(), DialError> {
         let shared = &self.shared;
-        let me = shared.hello().node_id;
-        let wanted: HashMap<NodeId, String> = addresses.into_iter().filter(|(node, _)| *node != me).collect();
-        let mut targets = lock(&shared.targets);
-        let mut turns = HashMap::new();
-        targets.retain(|node, target| {
-            let stays = wanted.get(node).is_some_and(|address| address == target.address());
-            if !stays {
-                target.stop("its address was taken away or changed");
-                turns.insert(*node, target.turn());
-            }
-            stays
-        });
-        if shared.is_closed() {
-            return;
-        }
-        for (node, address) in wanted {
-            targets.entry(node).or_insert_with(|| {
-                let target = Target::new(node, address, turns.remove(&node).unwrap_or_default());
-                shared.runtime.spawn(target.clone().run(shared.clone()));
-                target
-            });
-        }
+        let (secret, times) = (shared.secret(), shared.settings.dial_times());
+        let node = dial(address, &shared.greeting(None), &secret, times).await?.hello.node_id;
+        dial(address, &shared.greeting(Some(node)), &secret, times).await.map(drop)
     }
 
     /// Sets where to look for nodes that don't answer at their addresses. Where no id is given, whoever
@@ -193,7 +224,8 @@ impl Peers {
 
     /// The address at which the node is dialled, if it is.
     pub fn address_of(&self, node: NodeId) -> Option<String> {
-        lock(&self.shared.targets).get(&node).map(|target| target.address().to_owned())
+        let address = lock(&self.shared.targets).get(&node).map(|target| target.address().to_owned());
+        address.filter(|address| !address.is_empty())
     }
 
     /// Sets the cluster of this node, for all greetings from now on. See [`Peers::update_hello`].
@@ -421,6 +453,39 @@ impl Transport for Peers {
 }
 
 impl PeersShared {
+    /// See [`Peers::set_addresses`].
+    pub(crate) fn set_addresses(self: &Arc<Self>, addresses: Vec<(NodeId, String)>) {
+        let me = self.hello().node_id;
+        let wanted: HashMap<NodeId, String> = addresses.into_iter().filter(|(node, _)| *node != me).collect();
+        let mut targets = lock(&self.targets);
+        let mut turns = HashMap::new();
+        targets.retain(|node, target| {
+            let stays = wanted.get(node).is_some_and(|address| address == target.address());
+            if !stays {
+                target.stop("its address was taken away or changed");
+                turns.insert(*node, target.turn());
+            }
+            stays
+        });
+        if self.is_closed() {
+            return;
+        }
+        for (node, address) in wanted {
+            targets.entry(node).or_insert_with(|| {
+                let target = Target::new(node, address, turns.remove(&node).unwrap_or_default());
+                self.runtime.spawn(target.clone().run(self.clone()));
+                target
+            });
+        }
+    }
+
+    /// Waits until the gate admits the process at the other end of `link`.
+    pub(crate) async fn admit(self: &Arc<Self>, link: &Arc<LinkShared>) -> Result<Ticket<'_>, NotAdmitted> {
+        let ticket = self.admission.admit(link).await?;
+        self.routes.on_admitted(self);
+        Ok(ticket)
+    }
+
     pub(crate) fn hello(&self) -> Hello {
         lock(&self.me).clone()
     }
@@ -549,6 +614,6 @@ fn inbound_status(link: &InboundLink) -> InboundStatus {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use chronik_base::NodeId;
+use chronik_identity::Conflict;
 
 use crate::error::DialError;
 use crate::hello::Hello;
@@ -24,7 +25,7 @@ pub enum PeerState {
 pub struct PeerStatus {
     /// The node.
     pub node: NodeId,
-    /// Where it is dialled.
+    /// Where it is dialled; empty if only a former address is known.
     pub address: String,
     /// The state of that link.
     pub state: PeerState,
@@ -72,4 +73,15 @@ pub struct TurnedAway {
     pub problem: String,
     /// How long ago.
     pub ago: Duration,
+}
+
+/// Another node has rejected this process, because a different one has its node id.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rejection {
+    /// The address of the rejecting node.
+    pub address: String,
+    /// What that node knows of the node id.
+    pub conflict: Conflict,
+    /// The cause and the remedy, in one line.
+    pub problem: String,
 }

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use chronik_base::{CallError, NodeId};
 use tokio::sync::{Notify, watch};
 
+use crate::admission::{NotAdmitted, Ticket};
 use crate::dial::{Dialled, dial};
 use crate::error::{DialError, LinkEnd, SendError};
 use crate::handler::PeerEvent;
@@ -192,9 +193,8 @@ impl Target {
                 state.dial_began = Instant::now();
             });
             let greeting = peers.greeting(Some(self.node));
-            let secret = peers.secret();
             let dialled = tokio::select! {
-                dialled = dial(&self.address, &greeting, &secret, settings.dial_times()) => dialled,
+                dialled = connect(&self.address, &greeting, &peers) => dialled,
                 () = self.stopped() => break,
             };
             let dialled = match dialled {
@@ -230,21 +230,18 @@ impl Target {
 
     /// Connects to the node where it may be as well. If all nodes have moved, none can tell the others where
     /// it is now.
-    async fn dial_elsewhere(
+    async fn dial_elsewhere<'a>(
         &self,
         greeting: &Greeting,
-        peers: &Arc<PeersShared>,
-    ) -> Option<(Dialled, String)> {
+        peers: &'a Arc<PeersShared>,
+    ) -> Option<(Connection<'a>, String)> {
         let address = peers.second_address(self.node, &self.address).await?;
-        let secret = peers.secret();
-        let dialled = dial(&address, greeting, &secret, peers.settings.dial_times()).await;
-        Some((dialled.ok()?, address))
+        Some((connect(&address, greeting, peers).await.ok()?, address))
     }
 
     /// Serves a connection to its end. The node was dialled `at` this address.
-    async fn serve(&self, dialled: Dialled, at: &str, me: Hello, peers: &Arc<PeersShared>) {
-        let Dialled { socket, reader, address, hello } = dialled;
-        let link = peers.new_link(hello.clone(), address, socket.is_encrypted());
+    async fn serve(&self, connection: Connection<'_>, at: &str, me: Hello, peers: &Arc<PeersShared>) {
+        let Connection { dialled: Dialled { socket, reader, hello, .. }, link, ticket } = connection;
         let future = Link::new(
             (socket, reader),
             link.clone(),
@@ -285,6 +282,7 @@ impl Target {
             peers.log.warn(&format!("lost node {} at {at}", self.node), &end.to_string());
         }
         peers.handler.event(self.node, PeerEvent::Disconnected);
+        drop(ticket);
     }
 
     /// The subject of log lines about dials that fail.
@@ -303,6 +301,36 @@ impl Target {
         });
         if is_refused {
             peers.handler.event(self.node, PeerEvent::Refused);
+        }
+    }
+}
+
+/// A connection that both sides have admitted.
+struct Connection<'a> {
+    dialled: Dialled,
+    link: Arc<LinkShared>,
+    ticket: Ticket<'a>,
+}
+
+/// Dials `address`, and waits until the gate admits the process there.
+async fn connect<'a>(
+    address: &str,
+    greeting: &Greeting,
+    peers: &'a Arc<PeersShared>,
+) -> Result<Connection<'a>, DialError> {
+    if address.is_empty() {
+        return Err(DialError::FormerAddress);
+    }
+    let dialled = dial(address, greeting, &peers.secret(), peers.settings.dial_times()).await;
+    if let Err(DialError::Rejected(rejection)) = &dialled {
+        peers.admission.rejection.send_replace(Some(rejection.clone()));
+    }
+    let dialled = dialled?;
+    let link = peers.new_link(dialled.hello.clone(), dialled.address, dialled.socket.is_encrypted());
+    match peers.admit(&link).await {
+        Ok(ticket) => Ok(Connection { dialled, link, ticket }),
+        Err(NotAdmitted { problem, .. }) => {
+            Err(DialError::NotAdmitted { address: address.to_owned(), problem })
         }
     }
 }

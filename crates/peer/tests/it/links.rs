@@ -202,7 +202,7 @@ async fn a_later_connection_replaces_an_earlier_one_and_never_the_other_way() {
         }
     };
     assert_eq!((told.0, told.3[0]), (REFUSED, 6));
-    // So does any of another run of the process, whatever its number.
+    // So does any of another run of the process, whatever its number, once the earlier run has gone silent.
     let restarted = hello(2);
     let _fourth = raw_peer(&a, &restarted, 1).await;
     until("the link", || a.peers.inbound_link(2).is_some_and(|link| link.peer().hello == restarted)).await;

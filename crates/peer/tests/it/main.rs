@@ -7,6 +7,7 @@ mod certificates;
 mod common;
 mod encryption;
 mod hostile;
+mod identity;
 mod links;
 mod messages;
 mod refusals;

@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 /// The error that `node` has for `peer`, once it has one.
-async fn dial_error(node: &Node, peer: NodeId) -> DialError {
+pub async fn dial_error(node: &Node, peer: NodeId) -> DialError {
     let find = || node.peers.status().into_iter().find(|status| status.node == peer);
     until("a dial that fails", || find().is_some_and(|status| status.failed_dials > 1)).await;
     let status = find().unwrap();

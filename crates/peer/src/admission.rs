@@ -1,0 +1,217 @@
+//! Carries out the decisions of the [`Gate`]: at most one process of each node is connected.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use chronik_base::NodeId;
+use chronik_identity::{Conflict, ConnectionId, Decision, Gate, Registration};
+use tokio::sync::{Notify, watch};
+
+use crate::error::LinkEnd;
+use crate::handler::PeerInfo;
+use crate::link_shared::LinkShared;
+use crate::log_limit::LogLimit;
+use crate::status::{Rejection, TurnedAway};
+
+/// How often a waiting connection checks whether the incumbent was heard. Polling the byte counters keeps the
+/// gate off the read path.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The number of rejected processes that are remembered for the status.
+const CONFLICTS_MAX: usize = 16;
+
+/// The gate, with the connections that it has admitted.
+pub(crate) struct Admission {
+    state: Mutex<State>,
+    /// Notified when a connection ends or the registrations change.
+    changed: Notify,
+    started: Instant,
+    wait_max: Duration,
+    log: LogLimit,
+    /// The last rejection of this process by another node.
+    pub(crate) rejection: watch::Sender<Option<Rejection>>,
+}
+
+struct State {
+    gate: Gate,
+    links: BTreeMap<ConnectionId, Admitted>,
+    conflicts: VecDeque<(PeerInfo, String, Instant)>,
+}
+
+struct Admitted {
+    link: Arc<LinkShared>,
+    /// Its received bytes at `sampled_ms`.
+    received_bytes: u64,
+    sampled_ms: u64,
+}
+
+/// Why a connection is not admitted.
+pub(crate) struct NotAdmitted {
+    /// `None` if the wait ended without a decision, so that a retry may succeed.
+    pub(crate) conflict: Option<Conflict>,
+    pub(crate) problem: String,
+}
+
+/// Keeps a connection admitted until it is dropped.
+pub(crate) struct Ticket<'a> {
+    admission: &'a Admission,
+    node: NodeId,
+    connection: ConnectionId,
+}
+
+impl Admission {
+    /// `silence_max` is the time after which the connections of a dead process end at the latest.
+    pub(crate) fn new(silence_max: Duration) -> Self {
+        let gate = Gate::new(millis(silence_max));
+        Self {
+            state: Mutex::new(State { gate, links: BTreeMap::new(), conflicts: VecDeque::new() }),
+            changed: Notify::new(),
+            started: Instant::now(),
+            wait_max: silence_max.saturating_mul(2),
+            log: LogLimit::default(),
+            rejection: watch::Sender::new(None),
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits for the gate's decision on `link`, whose task has not started yet.
+    pub(crate) async fn admit(&self, link: &Arc<LinkShared>) -> Result<Ticket<'_>, NotAdmitted> {
+        let (node, arrived) = (link.node(), self.started.elapsed());
+        let mut was_rejected = false;
+        loop {
+            let changed = self.changed.notified();
+            let decision = self.lock().decide(link, millis(arrived), millis(self.started.elapsed()));
+            match decision {
+                Decision::Admit { .. } => {
+                    return Ok(Ticket { admission: self, node, connection: link.peer.link });
+                }
+                // A rejection ends a process. If this one was stalled, the incumbent's last bytes may have been
+                // read only now, with the end of its connection right behind them. So decide once more.
+                Decision::Reject { incumbent: Some(_), .. } if !was_rejected => {
+                    was_rejected = true;
+                    tokio::time::sleep(POLL_INTERVAL).await;
+                }
+                Decision::Reject { conflict, incumbent } => {
+                    let problem = self.report(&link.peer, incumbent);
+                    return Err(NotAdmitted { conflict: Some(conflict), problem });
+                }
+                Decision::Wait if self.started.elapsed().saturating_sub(arrived) >= self.wait_max => {
+                    let problem = format!("an earlier process of node {node} is still connected");
+                    return Err(NotAdmitted { conflict: None, problem });
+                }
+                Decision::Wait => drop(tokio::time::timeout(POLL_INTERVAL, changed).await),
+            }
+        }
+    }
+
+    /// Logs and remembers a rejection. Returns its description.
+    fn report(&self, peer: &PeerInfo, incumbent: Option<ConnectionId>) -> String {
+        let mut state = self.lock();
+        let node = peer.node();
+        let registered = state.gate.registration(node);
+        let incumbent = incumbent.and_then(|connection| state.links.get(&connection));
+        let incumbent = incumbent.map(|admitted| &admitted.link.peer);
+        let holder = match (incumbent, registered) {
+            (Some(other), _)
+                if registered.is_none_or(|known| known.incarnation != other.hello.incarnation) =>
+            {
+                format!(
+                    "a running process on {} with directory id {}",
+                    other.address.ip(),
+                    other.hello.directory
+                )
+            }
+            (_, Some(Registration { address, directory, .. })) => format!(
+                "a {} process at {} with directory id {directory}",
+                if incumbent.is_some() { "running" } else { "more recently registered" },
+                address.as_deref().unwrap_or("an unknown address"),
+            ),
+            (_, None) => "another process".to_owned(),
+        };
+        let problem = format!(
+            "node id {node} is in use by {holder}, so the process on {} with directory id {} is rejected: leave the \
+             rejected process stopped, or start it with another node.id and an empty data directory",
+            peer.address.ip(),
+            peer.hello.directory
+        );
+        state.conflicts.retain(|(other, ..)| other.hello.incarnation != peer.hello.incarnation);
+        if state.conflicts.len() >= CONFLICTS_MAX {
+            state.conflicts.pop_front();
+        }
+        state.conflicts.push_back((peer.clone(), problem.clone(), Instant::now()));
+        drop(state);
+        if self.log.admit(&node.to_string(), &problem, Instant::now()).is_some() {
+            tracing::warn!(node, cause = %problem, "rejected a second process with the same node id");
+        }
+        problem
+    }
+
+    /// Passes the registrations of a new image to the gate, and closes the connections of stale processes.
+    pub(crate) fn on_image(&self, registrations: &[Registration]) {
+        let mut state = self.lock();
+        let stale = state.gate.on_image(registrations);
+        state.evict(&stale);
+        drop(state);
+        self.changed.notify_waiters();
+    }
+
+    /// See [`Gate::connected_as_registered`].
+    pub(crate) fn connected_as_registered(&self) -> Vec<NodeId> {
+        self.lock().gate.connected_as_registered()
+    }
+
+    /// The last rejected processes, the latest first.
+    pub(crate) fn conflicts(&self) -> Vec<TurnedAway> {
+        let state = self.lock();
+        let describe = |(peer, problem, at): &(PeerInfo, String, Instant)| TurnedAway {
+            address: peer.address,
+            problem: problem.clone(),
+            ago: at.elapsed(),
+        };
+        state.conflicts.iter().rev().map(describe).collect()
+    }
+}
+
+impl State {
+    fn decide(&mut self, link: &Arc<LinkShared>, arrived_ms: u64, now_ms: u64) -> Decision {
+        let node = link.node();
+        for (connection, admitted) in self.links.iter_mut().filter(|(_, other)| other.link.node() == node) {
+            let (received_bytes, _) = admitted.link.counted();
+            if received_bytes != admitted.received_bytes {
+                self.gate.on_heard(node, *connection, admitted.sampled_ms);
+            }
+            (admitted.received_bytes, admitted.sampled_ms) = (received_bytes, now_ms);
+        }
+        let decision = self.gate.admit(link.peer.link, &link.peer.hello.process(), arrived_ms);
+        if let Decision::Admit { evict } = &decision {
+            self.evict(evict);
+            let admitted = Admitted { link: link.clone(), received_bytes: 0, sampled_ms: now_ms };
+            self.links.insert(link.peer.link, admitted);
+        }
+        decision
+    }
+
+    fn evict(&mut self, connections: &[ConnectionId]) {
+        for admitted in connections.iter().filter_map(|connection| self.links.remove(connection)) {
+            admitted.link.close(LinkEnd::Ours("another process is registered with that node id"));
+        }
+    }
+}
+
+impl Drop for Ticket<'_> {
+    fn drop(&mut self) {
+        let mut state = self.admission.lock();
+        state.links.remove(&self.connection);
+        state.gate.on_closed(self.node, self.connection);
+        drop(state);
+        self.admission.changed.notify_waiters();
+    }
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}

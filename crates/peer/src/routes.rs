@@ -1,0 +1,91 @@
+//! Carries out the decisions of the [`AddressBook`]: where each node is dialled.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+
+use chronik_base::NodeId;
+use chronik_identity::{AddressBook, AddressRecord, Registration};
+
+use crate::peers::{PeersShared, lock};
+
+/// Writes the address book's record to disk. It is called rarely, and may block.
+pub type PersistAddresses = Box<dyn Fn(&AddressRecord) + Send>;
+
+/// The address book with its inputs.
+#[derive(Default)]
+pub(crate) struct Routes {
+    /// Locked while a changed record is written, so that no route is used before its record is on disk.
+    state: Mutex<State>,
+    /// [`AddressBook::hidden`], for requests of clients.
+    hidden: Mutex<Vec<NodeId>>,
+    is_relocated: AtomicBool,
+}
+
+#[derive(Default)]
+struct State {
+    book: AddressBook,
+    persist: Option<PersistAddresses>,
+    registrations: Vec<Registration>,
+    known: Vec<(NodeId, String)>,
+}
+
+impl Routes {
+    pub(crate) fn set_book(&self, book: AddressBook, persist: PersistAddresses) {
+        let mut state = lock(&self.state);
+        (state.book, state.persist) = (book, Some(persist));
+    }
+
+    pub(crate) fn on_image(
+        &self,
+        peers: &Arc<PeersShared>,
+        registrations: Vec<Registration>,
+        known: &[(NodeId, String)],
+    ) {
+        let mut state = lock(&self.state);
+        (state.registrations, state.known) = (registrations, known.to_vec());
+        self.update(&mut state, peers);
+    }
+
+    /// A process was admitted. That may confirm its address.
+    pub(crate) fn on_admitted(&self, peers: &Arc<PeersShared>) {
+        if self.is_relocated.load(Ordering::Acquire) {
+            let peers = peers.clone();
+            peers.runtime.clone().spawn_blocking(move || {
+                peers.routes.update(&mut lock(&peers.routes.state), &peers);
+            });
+        }
+    }
+
+    fn update(&self, state: &mut State, peers: &Arc<PeersShared>) {
+        // After the close, the data directory may belong to a restarted node.
+        if peers.is_closed() {
+            return;
+        }
+        let State { book, persist, registrations, known } = state;
+        let changed = book.update(registrations, &peers.admission.connected_as_registered());
+        if let (Some(record), Some(persist)) = (changed, persist) {
+            persist(record);
+        }
+        let hidden = book.hidden();
+        let mut published = lock(&self.hidden);
+        if published.is_empty() && !hidden.is_empty() {
+            tracing::info!(
+                nodes = ?hidden,
+                "the cluster was copied or moved: ignoring the stored addresses of these nodes until they register again"
+            );
+        }
+        *published = hidden;
+        drop(published);
+        self.is_relocated.store(book.is_relocated(), Ordering::Release);
+        let routes = book.routes(known).into_iter();
+        peers.set_addresses(routes.map(|(node, address)| (node, address.unwrap_or_default())).collect());
+    }
+
+    pub(crate) fn hidden(&self) -> Vec<NodeId> {
+        if self.is_relocated.load(Ordering::Acquire) { lock(&self.hidden).clone() } else { Vec::new() }
+    }
+
+    pub(crate) fn is_former(&self, node: NodeId, address: &str) -> bool {
+        self.is_relocated.load(Ordering::Acquire) && lock(&self.state).book.is_former(node, address)
+    }
+}
