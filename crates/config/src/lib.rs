@@ -57,6 +57,6 @@ pub use settings::{IgnoredVariable, Layer, Settings, Source, Sources, validate_d
 pub use suggest::nearest;
 pub use topic::{NodeDefault, TopicConfig, TopicSetting, topic_setting, topic_settings, validate_topic};
 pub use value::{
-    CleanupPolicy, CompressionType, FeaturesUpgrade, Flush, HIDDEN, HttpWrites, LogFormat, Password,
-    ReplicaSelector, Style, SubjectNameStrategy, TimestampType, Value, normalized,
+    BalancerMode, CleanupPolicy, CompressionType, FeaturesUpgrade, Flush, HIDDEN, HttpWrites, LogFormat,
+    Password, ReplicaSelector, Style, SubjectNameStrategy, TimestampType, Value, normalized,
 };

@@ -10,7 +10,9 @@ use crate::security::{Authorizer, ClusterEncryption, Principals, Security};
 use crate::setting::{Change, Chapter, Kind, Setting, Unit};
 use crate::settings::Settings;
 use crate::topic;
-use crate::value::{FeaturesUpgrade, Flush, FromValue, HttpWrites, LogFormat, Password, ReplicaSelector};
+use crate::value::{
+    BalancerMode, FeaturesUpgrade, Flush, FromValue, HttpWrites, LogFormat, Password, ReplicaSelector,
+};
 
 macro_rules! node_settings {
     ($($(#[doc = $doc:literal])+ $field:ident: $ty:ty = $name:literal, $kind:expr, $unit:ident, $default:expr, $change:ident, $chapter:ident;)*) => {
@@ -120,6 +122,30 @@ node_settings! {
     /// `manual` when an operator says so with `kafka-features.sh`. Until then nodes of the earlier
     /// version can join. The metadata leader's setting counts, so set it alike on all nodes.
     features_upgrade: FeaturesUpgrade = "features.upgrade", Kind::Choice(FeaturesUpgrade::WORDS), None, Some("automatic"), AtStart, Cluster;
+    /// The background balancer of a raft cluster: `off`, `dry-run` (it only plans) or `on`. It runs on the
+    /// metadata leader, so set the `balancer.*` settings for all brokers. See `docs/balancing.md`.
+    balancer_mode: BalancerMode = "balancer.mode", Kind::Choice(BalancerMode::WORDS), None, Some("off"), Running, Cluster;
+    /// What the balancer evens out: `disk` moves replicas by disk use, `leaders` moves leaders by load. With
+    /// neither, it only re-replicates from dead nodes.
+    balancer_goals: Vec<String> = "balancer.goals", Kind::List(&["disk", "leaders"]), None, Some("disk,leaders"), Running, Cluster;
+    /// The balancer re-creates a node's replicas elsewhere once the node has been down for this long. Without
+    /// it, they stay.
+    balancer_dead_node_timeout_ms: Option<u64> = "balancer.dead.node.timeout.ms", Kind::long_from(1_000), Millis, None, Running, Cluster;
+    /// How often the balancer collects disk use and load, and plans. Load is averaged over ten intervals.
+    balancer_interval_ms: u64 = "balancer.interval.ms", Kind::Long { min: 100, max: 86_400_000 }, Millis, Some("1m"), Running, Cluster;
+    /// Partitions that the balancer copies at a time, and leaders that it changes in one round.
+    balancer_max_concurrent_moves: usize = "balancer.max.concurrent.moves", Kind::Int { min: 1, max: 1_000 }, None, Some("4"), Running, Cluster;
+    /// Bytes per second that each node sends at most for the balancer's moves; 0 is no limit.
+    /// `replication.throttle.bytes.per.sec` applies as well.
+    balancer_throttle_bytes_per_sec: u64 = "balancer.throttle.bytes.per.sec", Kind::long_from(0), Bytes, Some("50MiB"), Running, Cluster;
+    /// The balancer starts no copy that would fill the target's file system beyond this percentage.
+    balancer_disk_max_percent: u64 = "balancer.disk.max.percent", Kind::Int { min: 1, max: 100 }, None, Some("80"), Running, Cluster;
+    /// Two nodes are balanced if their disk use or load differs by at most this percentage of the average.
+    balancer_tolerance_percent: u64 = "balancer.tolerance.percent", Kind::Int { min: 1, max: 1_000 }, None, Some("10"), Running, Cluster;
+    /// The balancer ignores a smaller difference in disk use between two nodes.
+    balancer_min_disk_gap_bytes: u64 = "balancer.min.disk.gap.bytes", Kind::long_from(1), Bytes, Some("1GiB"), Running, Cluster;
+    /// The balancer ignores a smaller difference in load between two nodes.
+    balancer_min_load_gap_bytes_per_sec: u64 = "balancer.min.load.gap.bytes.per.sec", Kind::long_from(1), Bytes, Some("1MiB"), Running, Cluster;
 
     /// How long `acks=all` waits for the in-sync replicas at most, whatever the request asks for.
     replication_timeout_ms: u64 = "replication.timeout.ms", Kind::Long { min: 1, max: 3_600_000 }, Millis, Some("30s"), AtStart, Replication;

@@ -318,6 +318,18 @@ pub enum HttpWrites {
     Off,
 }
 
+/// What the background balancer does (`balancer.mode`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub enum BalancerMode {
+    /// Nothing.
+    #[default]
+    Off,
+    /// It plans, and changes nothing.
+    DryRun,
+    /// It executes its plans.
+    On,
+}
+
 /// When the cluster uses what a later version of Chronik brings (`features.upgrade`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum FeaturesUpgrade {
@@ -398,6 +410,7 @@ macro_rules! from_choice {
 }
 
 from_choice!(HttpWrites { "local" => Local, "on" => On, "off" => Off });
+from_choice!(BalancerMode { "off" => Off, "dry-run" => DryRun, "on" => On });
 from_choice!(FeaturesUpgrade { "automatic" => Automatic, "manual" => Manual });
 from_choice!(LogFormat { "text" => Text, "json" => Json });
 from_choice!(Flush { "disk" => Disk, "os" => Os });
