@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use crate::message::{self, Alive, kind};
 use crate::options::PeerEvent;
-use crate::shared::{Matter, QuorumShared, address_of, lock};
+use crate::shared::{Matter, QuorumShared, Store, address_of, lock};
 
 /// The pause after a heartbeat that reached no leader.
 const RETRY: Duration = Duration::from_millis(50);
@@ -142,7 +142,10 @@ impl QuorumShared {
         };
         match answer {
             Ok(Alive::Known { may_shut_down, .. }) => {
-                self.duties.answered_ms.store(self.now(), Ordering::Release);
+                // The only voter sends no further heartbeats, and is never cut off.
+                let is_only_voter = leader == self.me() && matches!(self.store, Store::Local(_));
+                let answered_ms = if is_only_voter { u64::MAX } else { self.now() };
+                self.duties.answered_ms.store(answered_ms, Ordering::Release);
                 if may_shut_down {
                     self.duties.may_shut_down.send_replace(true);
                 }

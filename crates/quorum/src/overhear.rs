@@ -70,7 +70,10 @@ impl QuorumShared {
             };
             match self.ask_for_news(source, &view, WAIT).await {
                 Ok((after, fetched)) => {
-                    self.duties.overheard_ms.store(self.now(), Ordering::Release);
+                    // A voter that knows no leader may be on the minority side of a partition as well.
+                    if fetched.view.leader.is_some_and(|leader| leader != self.me()) {
+                        self.duties.overheard_ms.store(self.now(), Ordering::Release);
+                    }
                     view = fetched.view.clone();
                     lock(&self.known).overheard_leader = view.leader.filter(|leader| *leader != self.me());
                     if self.is_left_out(&fetched) {
@@ -141,7 +144,6 @@ impl QuorumShared {
     /// Whether this node has heard of no other voter for a session, so that the others may have decided
     /// without it.
     pub(crate) fn is_cut_off(&self, now_ms: u64) -> bool {
-        let Store::Raft(_) = &self.store else { return false };
         let heard_ms = self.duties.answered_ms.load(Ordering::Acquire);
         let heard_ms = heard_ms.max(self.duties.overheard_ms.load(Ordering::Acquire));
         if now_ms.saturating_sub(heard_ms) < u64::from(millis(self.timing.session)) {

@@ -255,6 +255,18 @@ impl<T> Leader<T> {
         self.followers.iter().any(|member| member.counts() && !member.is_present(now_ms))
     }
 
+    /// Whether the high watermark can't advance: it waits for an absent follower, or the ISR is smaller than
+    /// `min.insync.replicas`. In both cases a replica that is not following this leader is eligible to replace it.
+    pub fn is_stalled(&self, now_ms: u64) -> bool {
+        self.lacks_follower(now_ms) || self.is_below_min()
+    }
+
+    /// Whether a member of the ISR is unreachable. Until the quorum has removed it from the ISR, this leader
+    /// can't tell which of the two is isolated.
+    pub fn has_unreachable_follower(&self, now_ms: u64) -> bool {
+        self.followers.iter().any(|member| member.counts() && member.is_unreachable(now_ms))
+    }
+
     /// The quorum may have replaced this leader without its knowledge. Ends all waits for `acks=all` if an
     /// in-sync follower is missing. Waits for `acks=1` go on: the leader's own write ends them in a moment.
     pub fn on_cut_off(&mut self, now_ms: u64, to: impl FnMut(T)) {

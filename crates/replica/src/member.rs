@@ -118,6 +118,12 @@ impl Member {
         self.absent_at().is_none_or(|at| now_ms < at)
     }
 
+    /// Whether the follower is absent for an unknown reason: it may be running on the other side of a network
+    /// partition.
+    pub(crate) fn is_unreachable(&self, now_ms: u64) -> bool {
+        matches!(self.link, Link::Never | Link::Down) && !self.is_present(now_ms)
+    }
+
     /// When the follower stops being present unless it connects; `None` while it is connected.
     pub(crate) fn absent_at(&self) -> Option<u64> {
         match self.link {

@@ -5,7 +5,8 @@
 //! error then closes the connection, as Kafka does. With `NOT_LEADER_OR_FOLLOWER` go the leader and its
 //! address from version 10 on (KIP-951). Fewer replicas in sync than `min.insync.replicas` refuse `acks=all`
 //! at once with `NOT_ENOUGH_REPLICAS`; where they become fewer while it waits it is
-//! `NOT_ENOUGH_REPLICAS_AFTER_APPEND`. Sequences of idempotent producers are checked as Kafka does, with two
+//! `NOT_ENOUGH_REPLICAS_AFTER_APPEND`. A leader that may have been replaced responds with
+//! `NOT_LEADER_OR_FOLLOWER` instead. Sequences of idempotent producers are checked as Kafka does, with two
 //! departures that keep clients from sending twice what is in the log: what follows a batch that was refused
 //! for a reason that passes is refused with the same error, not as out of order; and in the first two minutes
 //! of a leadership that came from another node, what that node may still hold is waited for
@@ -242,7 +243,7 @@ impl Producing<'_> {
         if wait.opened() {
             tell_opened(&mut response, opened);
             settle_errors(&mut response, &wait, version);
-            name_leaders(self.cluster, self.connection, &mut response, version);
+            redirect(self.cluster, self.replicas, self.connection, &mut response, version);
             return Outcome::Ready(answerer.frame(&response));
         }
         let connection = self.connection.clone();
@@ -262,7 +263,7 @@ impl Producing<'_> {
                 let waited_us = u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX);
                 node.replicas.counters.ack_wait.observe_us(waited_us);
             }
-            name_leaders(&node.cluster, &connection, &mut response, version);
+            redirect(&node.cluster, &node.replicas, &connection, &mut response, version);
             let answer = answerer.frame(&response);
             node.requests.produced(answerer, arrived, &connection, wait.stages());
             answer
@@ -493,6 +494,47 @@ fn settle_errors(response: &mut ProduceResponse, wait: &ProduceWait, version: i1
             *partition = refused(partition.index, error, None);
         }
         partition.error_code = code_in(ApiKey::Produce, version, partition.error_code);
+    }
+}
+
+/// Points the producer to other leaders, for the partitions that failed here.
+#[inline]
+fn redirect(
+    cluster: &Cluster,
+    replicas: &Replicas,
+    connection: &ConnectionContext,
+    response: &mut ProduceResponse,
+    version: i16,
+) {
+    let mut all = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+    if all.any(|partition| partition.error_code != 0) {
+        disclaim_leadership(cluster, replicas, response, version);
+        name_leaders(cluster, connection, response, version);
+    }
+}
+
+/// Clients don't refresh their metadata on `NOT_ENOUGH_REPLICAS`, so only a leader that is sure of its leadership
+/// may respond with it. Followers become unreachable up to a session before this node counts as cut off.
+#[cold]
+fn disclaim_leadership(cluster: &Cluster, replicas: &Replicas, response: &mut ProduceResponse, version: i16) {
+    const SHORTAGES: [ErrorCode; 2] = [ErrorCode::NotEnoughReplicas, ErrorCode::NotEnoughReplicasAfterAppend];
+    let is_shortage = |code: i16| SHORTAGES.iter().any(|shortage| shortage.code() == code);
+    let mut all = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+    if !all.any(|partition| is_shortage(partition.error_code)) || !cluster.can_be_outvoted() {
+        return;
+    }
+    let (is_cut_off, now_ms) = (cluster.is_cut_off(), cluster.now_ms());
+    for topic in &mut response.responses {
+        let known = match version >= BY_ID_FROM {
+            true => replicas.topics.by_id(topic.topic_id),
+            false => replicas.topics.by_name(&topic.name),
+        };
+        for failed in topic.partition_responses.iter_mut().filter(|one| is_shortage(one.error_code)) {
+            let hosted = known.as_ref().and_then(|topic| topic.hosted(failed.index));
+            if is_cut_off || hosted.is_none_or(|partition| partition.has_rival(now_ms)) {
+                *failed = refused(failed.index, ErrorCode::NotLeaderOrFollower, None);
+            }
+        }
     }
 }
 

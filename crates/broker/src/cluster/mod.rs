@@ -163,6 +163,11 @@ impl Cluster {
         led.iter().filter(still).copied().collect()
     }
 
+    /// The monotonic clock, in milliseconds.
+    pub(crate) fn now_ms(&self) -> u64 {
+        self.node.now_ms()
+    }
+
     /// This node.
     pub(crate) fn own_id(&self) -> NodeId {
         self.node.id
@@ -186,6 +191,12 @@ impl Cluster {
     /// Whether this node has heard of no other voter for so long that the others may have gone on without it.
     pub(crate) fn is_cut_off(&self) -> bool {
         self.metadata.quorum().is_cut_off(self.node.now_ms())
+    }
+
+    /// Whether the other voters could elect partition leaders without this node: silence of any length would
+    /// leave it cut off.
+    pub(crate) fn can_be_outvoted(&self) -> bool {
+        self.metadata.quorum().is_cut_off(u64::MAX)
     }
 
     /// The broker that clients of `listener` take for the controller: the metadata leader if it is known,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronik_base::BoxFuture;
+use chronik_base::{BoxFuture, ErrorCode};
 use tokio::sync::oneshot;
 
 use super::{Coordinators, Kind};
@@ -38,9 +38,15 @@ impl<K: Kind> Coordinators<K> {
         self.kind.apply_settings(&self.settings.now().config);
         let shards: Option<Vec<_>> = requests.iter().map(|(name, _)| self.shard_of(name).ok()).collect();
         if let Some(shards) = shards {
-            let requests = requests.into_iter().map(|(_, request)| request);
-            let asked = shards.iter().zip(requests);
-            let asked = asked.map(|(shard, request)| Asked::new(shard.submit_in_turn(self, request)));
+            let is_cut_off = self.is_cut_off();
+            let asked = shards.iter().zip(requests).map(|(shard, (name, request))| {
+                // Heartbeats would succeed, and a transaction would be "still ending", for as long as the network
+                // partition lasts: the client would never look for the new coordinator.
+                if is_cut_off && !K::is_query(&request) && self.may_be_elsewhere(&name) {
+                    return Asked::Answered(K::refusal(ErrorCode::NotCoordinator, &request));
+                }
+                Asked::new(shard.submit_in_turn(self, request))
+            });
             return answers(asked.collect());
         }
         let coordinators = self.clone();

@@ -85,6 +85,8 @@ pub(crate) trait Kind: Send + Sync + Sized + 'static {
     fn next_deadline(machine: &Self::Machine) -> Option<u64>;
 
     fn refusal(error: ErrorCode, request: &Self::Request) -> Self::Response;
+    /// Whether the request only reads, so that a coordinator that may have been replaced still serves it.
+    fn is_query(request: &Self::Request) -> bool;
     /// Whether a coordinator that is still loading may be asked this.
     fn is_for_loading(_request: &Self::Request) -> bool {
         false

@@ -229,9 +229,13 @@ impl<K: Kind> Coordinators<K> {
 
     /// Whether another node may coordinate this name by now, and this one has not heard of it.
     pub(crate) fn may_be_elsewhere(&self, name: &str) -> bool {
-        let now_ms = self.node.now_ms();
-        self.metadata.quorum().is_cut_off(now_ms)
-            && self.shard_of(name).is_ok_and(|shard| shard.partition.lacks_follower(now_ms))
+        self.is_cut_off()
+            && self.shard_of(name).is_ok_and(|shard| shard.partition.is_stalled(self.node.now_ms()))
+    }
+
+    /// Whether this node has lost contact with the metadata quorum.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.metadata.quorum().is_cut_off(self.node.now_ms())
     }
 
     /// Whether this node coordinates these names by the latest metadata.

@@ -71,12 +71,14 @@ struct Found {
     more: bool,
     /// Nobody knows yet what the answer is: see [`Fetch::make_sure`].
     is_open: bool,
+    /// The consumer has read all that is committed here.
+    is_drained: bool,
 }
 
 impl From<PartitionData> for Found {
     /// An answer without records.
     fn from(data: PartitionData) -> Self {
-        Self { data, bytes: 0, more: false, is_open: false }
+        Self { data, bytes: 0, more: false, is_open: false, is_drained: false }
     }
 }
 
@@ -86,6 +88,7 @@ struct Part {
     data: PartitionData,
     bytes: usize,
     unchanged: bool,
+    is_drained: bool,
 }
 
 impl Fetch {
@@ -160,7 +163,7 @@ impl Fetch {
         for known in session.partitions() {
             let room = self.limits.max_bytes.saturating_sub(bytes);
             let found = self.read(&known.partition, &known.wanted, room, bytes == 0);
-            let (data, size) = (found.data, found.bytes);
+            let (data, size, is_drained) = (found.data, found.bytes, found.is_drained);
             bytes += size;
             more |= found.more;
             is_open |= found.is_open;
@@ -173,13 +176,16 @@ impl Fetch {
                 && data.diverging_epoch.epoch < 0
                 && !elsewhere
                 && known.told == Some(now);
-            parts.push(Part { reference: known.partition.clone(), data, bytes: size, unchanged });
+            parts.push(Part { reference: known.partition.clone(), data, bytes: size, unchanged, is_drained });
         }
         if is_open {
             return None;
         }
         if !finally && !failed && !more && bytes < self.limits.min_bytes && !parts.is_empty() {
             return None;
+        }
+        if parts.iter().any(|part| part.is_drained) && self.shared.cluster.is_cut_off() {
+            self.disclaim_leadership(&mut parts);
         }
         session.answered(parts.iter().map(|part| (part.reference.clone(), told(&part.data), part.bytes > 0)));
         drop(session);
@@ -189,6 +195,19 @@ impl Fetch {
         }
         self.shared.replicas.counters.fetched_bytes.inc_by(bytes as u64);
         Some(self.respond(parts))
+    }
+
+    /// This node is cut off from the quorum. A consumer that has read everything would wait here while a new
+    /// leader receives the records, so it is told to refresh its metadata.
+    #[cold]
+    fn disclaim_leadership(&self, parts: &mut [Part]) {
+        let now_ms = self.shared.node.now_ms();
+        for part in parts.iter_mut().filter(|part| part.is_drained) {
+            if self.find(&part.reference).is_ok_and(|found| found.is_leader() && found.is_stalled(now_ms)) {
+                part.data = failed(part.reference.partition, ErrorCode::NotLeaderOrFollower);
+                part.unchanged = false;
+            }
+        }
     }
 
     fn respond(&self, mut parts: Vec<Part>) -> FetchResponse {
@@ -357,7 +376,7 @@ impl Fetch {
             return failed(index, ErrorCode::OffsetNotAvailable).into();
         }
         if wanted.fetch_offset >= bound || (room == 0 && !first) {
-            return data.into();
+            return Found { is_drained: wanted.fetch_offset >= bound, ..data.into() };
         }
         let most = usize::try_from(wanted.max_bytes).unwrap_or(0).min(room);
         let read = match self.limits.read_committed {
@@ -381,7 +400,7 @@ impl Fetch {
                 } else if !aborted.is_empty() {
                     data.aborted_transactions = Some(aborted.into_iter().map(named).collect());
                 }
-                Found { data, bytes, more, is_open: false }
+                Found { data, bytes, more, is_open: false, is_drained: false }
             }
             Err(error) => {
                 if let ReadError::Log(error) = &error

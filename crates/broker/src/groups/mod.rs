@@ -147,6 +147,10 @@ impl Kind for ConsumerGroups {
         Response::refusal(error, request)
     }
 
+    fn is_query(request: &Request) -> bool {
+        matches!(request, Request::OffsetFetch(_) | Request::DescribeGroups(_) | Request::ListGroups(_))
+    }
+
     /// A member whose heartbeat takes long may give up its session.
     fn is_for_loading(request: &Request) -> bool {
         matches!(request, Request::Heartbeat(_))

@@ -217,11 +217,19 @@ impl Partition {
         })
     }
 
-    /// Whether the high watermark waits for a follower that is not there. Where this node hears nothing of the
-    /// metadata either, another one may lead the partition by now.
-    pub(crate) fn lacks_follower(&self, now_ms: u64) -> bool {
+    /// Whether this node can't advance the high watermark for lack of followers. If it is cut off from the quorum
+    /// as well, another node may lead the partition by now.
+    pub(crate) fn is_stalled(&self, now_ms: u64) -> bool {
         match &self.role.hold().role {
-            ReplicaRole::Leader(leader) => leader.lacks_follower(now_ms),
+            ReplicaRole::Leader(leader) => leader.is_stalled(now_ms),
+            _ => true,
+        }
+    }
+
+    /// Whether this node is not the leader, or can't reach a follower that could be elected in its place.
+    pub(crate) fn has_rival(&self, now_ms: u64) -> bool {
+        match &self.role.hold().role {
+            ReplicaRole::Leader(leader) => leader.has_unreachable_follower(now_ms),
             _ => true,
         }
     }
@@ -242,13 +250,15 @@ impl Partition {
         let mut state = self.role.hold();
         let led = match &mut state.role {
             ReplicaRole::Leader(leader) if epoch.is_none_or(|epoch| epoch == leader.epoch()) => {
-                let checked = if acks == Acks::All { leader.check_in_sync(time.now_ms) } else { Ok(()) };
-                match checked {
-                    Ok(()) if acks == Acks::All && time.is_cut_off && leader.lacks_follower(time.now_ms) => {
-                        Err(PartitionAppendError::NotLeader)
-                    }
-                    Ok(()) => Ok(leader),
-                    Err(error) => Err(error.into()),
+                // Also with `acks=1`: the record would be truncated when this node learns of its successor.
+                if time.is_cut_off && leader.is_stalled(time.now_ms) {
+                    Err(PartitionAppendError::NotLeader)
+                } else if acks == Acks::All
+                    && let Err(error) = leader.check_in_sync(time.now_ms)
+                {
+                    Err(error.into())
+                } else {
+                    Ok(leader)
                 }
             }
             _ => Err(PartitionAppendError::NotLeader),

@@ -208,6 +208,10 @@ impl Kind for TransactionalIds {
         TransactionResponse::refusal(request, error)
     }
 
+    fn is_query(request: &TransactionRequest) -> bool {
+        matches!(request, TransactionRequest::Describe(_) | TransactionRequest::List(_))
+    }
+
     fn encode(record: &TransactionRecord) -> (Bytes, Option<Bytes>) {
         codec::encode(record)
     }

@@ -101,6 +101,10 @@ fn tell(opened: &Opened, append: impl FnOnce() -> Result<Appended, PartitionAppe
 impl Transactions {
     /// Appends a batch of a transaction, at once or when the coordinator has said that it may.
     pub(crate) fn open(self: &Arc<Self>, opening: Opening) {
+        // Don't wait for a coordinator that can't be reached.
+        if opening.time.is_cut_off && opening.partition.is_stalled(opening.time.now_ms) {
+            return opening.append(self, None);
+        }
         let sequence = chronik_records::BatchHeader::parse(&opening.batch).map_or(-1, |h| h.base_sequence);
         let producer = opening.producer;
         let version = if opening.joins { 2 } else { 0 };
@@ -174,6 +178,7 @@ impl Transactions {
                 matches!(joined, Err(ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable))
                     && self.has_topic()
                     && !self.node.is_closing()
+                    && !self.is_cut_off()
                     && began.elapsed() < CALL_TIMEOUT;
             match pauses.next() {
                 Some(pause) if is_moving => tokio::time::sleep(Duration::from_millis(pause)).await,

@@ -8,6 +8,7 @@ use chronik_launch::Signal;
 use chronik_protocol::Str;
 use chronik_protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use chronik_protocol::messages::find_coordinator::FindCoordinatorRequest;
+use chronik_protocol::messages::heartbeat::HeartbeatRequest;
 use chronik_protocol::messages::metadata::MetadataResponse;
 use chronik_protocol::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -101,6 +102,13 @@ async fn consumers_of_transactions_leave_a_coordinator_that_may_be_replaced() {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     assert_eq!(offset(&client, coordinator, false).await, Ok(5), "others don't mind an old one");
+    // A member that commits nothing learns of the new coordinator only by its heartbeats.
+    let heartbeat = HeartbeatRequest { group_id: Str::from(GROUP), ..HeartbeatRequest::default() };
+    let to = To::Broker(coordinator);
+    while client.send(to, &heartbeat).await.unwrap().error_code != ErrorCode::NotCoordinator.code() {
+        assert!(stopped_at.elapsed() < Duration::from_secs(60), "heartbeats still reach the group");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
 
     // It sends clients away, also those that know no other node yet.
     let request = FindCoordinatorRequest {

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test's helpers fail the test")]
 
 mod clients;
+mod isolated;
 #[path = "../../src/keyed.rs"]
 mod keyed;
 mod nodes;

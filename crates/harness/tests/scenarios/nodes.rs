@@ -12,7 +12,7 @@ use tempfile::TempDir;
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A command of the binary under test.
-fn command() -> std::process::Command {
+pub fn command() -> std::process::Command {
     static BINARY: LazyLock<std::path::PathBuf> = LazyLock::new(|| beside_this_test().unwrap());
     chronik_launch::chronik(&*BINARY)
 }

@@ -114,6 +114,18 @@ fn a_replica_that_is_being_added_does_not_raise_the_minimum() {
 }
 
 #[test]
+fn only_a_follower_that_may_still_run_is_unreachable() {
+    let mut leader = leader(&[1, 2]);
+    subscribe(&mut leader, 2, 0, 0);
+    leader.on_follower_disconnected(2, stream(1), 5_000);
+    let later = 5_000 + DISCONNECT_GRACE_MS;
+    assert!(!leader.has_unreachable_follower(later - 1) && !leader.is_stalled(later - 1));
+    assert!(leader.has_unreachable_follower(later) && leader.is_stalled(later));
+    leader.on_follower_refused(2, later);
+    assert!(!leader.has_unreachable_follower(later) && leader.is_stalled(later));
+}
+
+#[test]
 fn a_leader_that_is_cut_off_sends_away_only_who_waits_for_a_missing_follower() {
     let mut leader = leader(&[1, 2]);
     subscribe(&mut leader, 2, 0, 0);
