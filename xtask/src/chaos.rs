@@ -39,6 +39,10 @@ pub struct Args {
     /// Records a second, over all producers.
     #[arg(long, default_value_t = 1000)]
     rate: u32,
+    /// Clients get short timeouts and backoffs instead of their defaults, to measure the cluster's own share of
+    /// a failover.
+    #[arg(long)]
+    tuned_clients: bool,
     /// A gap that is longer than its goal counts as a finding; only on a machine that has nothing else to do.
     #[arg(long)]
     hold_goals: bool,
@@ -72,6 +76,7 @@ pub fn run(args: &Args) -> Result<()> {
     for (flag, given) in [
         ("--secured", args.secured),
         ("--without-transactions", is_without("transactions")),
+        ("--tuned-clients", args.tuned_clients),
         ("--hold-goals", args.hold_goals),
         ("--json", args.json),
     ] {

@@ -83,6 +83,10 @@ pub struct Args {
     /// Nobody uses transactions.
     #[arg(long)]
     without_transactions: bool,
+    /// Clients get short timeouts and backoffs instead of their defaults, to measure the cluster's own share of
+    /// a failover.
+    #[arg(long)]
+    tuned_clients: bool,
     /// A gap that is longer than its goal counts as a finding; only on a machine that has nothing else to do.
     #[arg(long)]
     hold_goals: bool,
@@ -127,7 +131,8 @@ pub fn run(args: &Args) -> Result<bool> {
             Network::Loopback { first_port: free_ports(args.nodes.into())? }
         }
     };
-    let mut summary = Summary::new(seed, args.hold_goals && args.mode == Mode::Raft && args.nodes >= 3);
+    let mut summary =
+        Summary::new(seed, args.hold_goals && args.mode == Mode::Raft && args.nodes >= 3, args.tuned_clients);
     let outcome = Run::new(args, network, seed, home.path()).and_then(|run| run.finish(&mut summary));
     if let Err(error) = &outcome {
         summary.finding(format!("{error:#}"));
@@ -166,7 +171,8 @@ impl<'a> Run<'a> {
         let binary = args.broker.canonicalize();
         let binary = binary.with_context(|| format!("looking for {} (--broker)", args.broker.display()))?;
         let count = usize::from(args.nodes);
-        let mut cluster = Cluster::new(&binary, home, network, (args.mode, count), args.secured)?;
+        let mut cluster =
+            Cluster::new(&binary, home, network, (args.mode, count), args.secured, args.tuned_clients)?;
         let wants_disks = args.faults.is_empty() || args.faults.contains(&Kind::FullDisk);
         if wants_disks && let Err(error) = cluster.mount_disks(home) {
             eprintln!("chaos: no file system for each node: {error:#}");
@@ -321,7 +327,7 @@ impl<'a> Run<'a> {
             // A little longer, so that a gap that is open now has its end.
             std::thread::sleep(Duration::from_millis(300));
             let longest = self.acknowledgements.longest(from, to + Duration::from_secs(1));
-            if let Some(goal) = fault.kind.goal() {
+            if let Some(goal) = fault.kind.goal(self.args.tuned_clients) {
                 tell_late(&longest, goal);
             }
             summary.gaps(fault.kind, &longest);

@@ -195,9 +195,8 @@ impl Tools {
     fn steady(&self, row: &Row, server: &dyn Server, seconds: u64) -> Result<Child> {
         let mut command = self.command("produce", row, server);
         command.args(["--topic", &row.name, "--use-existing", "--acks", "all"]);
-        // By default librdkafka doubles its pause up to 1 s before it asks again who leads: that would be
-        // measured.
-        command.args(["-X", "retry.backoff.max.ms=100", "-X", "topic.metadata.refresh.fast.interval.ms=50"]);
+        // librdkafka's defaults, which chronik-bench otherwise shortens.
+        command.args(["-X", "reconnect.backoff.ms=100", "-X", "reconnect.backoff.max.ms=10000"]);
         command.args(["--rate", &STEADY_RATE.to_string(), "--warmup", "1s"]);
         command.args(["--duration", &format!("{seconds}s")]);
         command.stdout(Stdio::piped()).spawn().context("starting chronik-bench produce")

@@ -146,8 +146,13 @@ public class Clients {
         settings.put("enable.idempotence", "true");
         settings.put("linger.ms", "2");
         settings.put("compression.type", "snappy");
-        settings.put("request.timeout.ms", "1500");
-        settings.put("metadata.max.age.ms", "500");
+        if (Boolean.getBoolean("chaos.tuned")) {
+            settings.put("request.timeout.ms", "1500");
+            settings.put("socket.connection.setup.timeout.ms", "1500");
+            settings.put("metadata.max.age.ms", "500");
+            settings.put("reconnect.backoff.max.ms", "200");
+            settings.put("retry.backoff.max.ms", "200");
+        }
         // Longer than any fault: an idempotent producer has no reason to give up.
         settings.put("delivery.timeout.ms", "600000");
         settings.put("max.block.ms", "600000");
@@ -161,12 +166,6 @@ public class Clients {
         settings.put("auto.offset.reset", "earliest");
         settings.put(
                 "partition.assignment.strategy", "org.apache.kafka.clients.consumer.CooperativeStickyAssignor");
-        settings.put("session.timeout.ms", "6000");
-        settings.put("heartbeat.interval.ms", "500");
-        settings.put("request.timeout.ms", "2000");
-        settings.put("default.api.timeout.ms", "10000");
-        settings.put("metadata.max.age.ms", "1000");
-        settings.put("fetch.max.wait.ms", "200");
         return settings;
     }
 
@@ -174,9 +173,6 @@ public class Clients {
         Properties settings = new Properties();
         settings.putAll(SECURITY);
         settings.put("bootstrap.servers", bootstrap);
-        settings.put("socket.connection.setup.timeout.ms", "1500");
-        settings.put("reconnect.backoff.max.ms", "200");
-        settings.put("retry.backoff.max.ms", "200");
         return settings;
     }
 

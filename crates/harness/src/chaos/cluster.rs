@@ -37,6 +37,8 @@ pub struct Console {
     pub bootstrap: String,
     /// How it signs in, where it must.
     pub secured: Option<Arc<Secured>>,
+    /// Whether clients have short timeouts instead of their defaults (`--tuned-clients`).
+    pub has_tuned_clients: bool,
 }
 
 impl Console {
@@ -57,6 +59,7 @@ impl Cluster {
         network: Network,
         (mode, count): (Mode, usize),
         is_secured: bool,
+        has_tuned_clients: bool,
     ) -> Result<Self> {
         let addresses: Vec<String> = (1..=count).map(|number| network.address(number)).collect();
         let secured = is_secured.then(|| Secured::new(binary, home, &addresses)).transpose()?.map(Arc::new);
@@ -67,7 +70,8 @@ impl Cluster {
             Node::new(&command, address, &home_of(home, number))
         };
         let nodes = (1..).zip(&addresses).map(node).collect::<Result<_>>()?;
-        let console = Console { binary: binary.to_owned(), bootstrap: addresses.join(","), secured };
+        let console =
+            Console { binary: binary.to_owned(), bootstrap: addresses.join(","), secured, has_tuned_clients };
         Ok(Self { nodes, disks: Vec::new(), network, mode, console })
     }
 
@@ -84,9 +88,18 @@ impl Cluster {
         self.nodes.iter_mut().try_for_each(Node::wait_ready)
     }
 
-    /// The settings of every client.
+    /// The settings of every client: librdkafka's defaults, unless clients are tuned.
     pub fn clients(&self) -> ClientConfig {
-        let mut config = admin::client_config(&self.console.bootstrap);
+        let mut config = ClientConfig::new();
+        config.set("bootstrap.servers", &self.console.bootstrap);
+        if self.console.has_tuned_clients {
+            config = admin::client_config(&self.console.bootstrap);
+            // A paused node sends nothing: only the client's own timeouts end the wait for it.
+            config
+                .set("socket.timeout.ms", "1500")
+                .set("socket.connection.setup.timeout.ms", "1500")
+                .set("topic.metadata.refresh.interval.ms", "500");
+        }
         self.console.secured.iter().for_each(|secured| secured.sign_in(&mut config));
         config
     }

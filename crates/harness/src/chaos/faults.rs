@@ -78,9 +78,12 @@ impl Kind {
     }
 
     /// The longest time without an acknowledgement that is promised, for three voters with default settings.
-    pub fn goal(self) -> Option<Duration> {
+    pub fn goal(self, has_tuned_clients: bool) -> Option<Duration> {
         match self {
             Self::Kill => Some(Duration::from_secs(1)),
+            // By default clients wait 30 s or more for a silent node, and 100 ms or more before a retry.
+            Self::Pause | Self::Term | Self::Rolling if !has_tuned_clients => None,
+            Self::CutOneWay | Self::Cut | Self::Isolate if !has_tuned_clients => Some(Duration::from_secs(3)),
             Self::Pause | Self::CutOneWay | Self::Cut | Self::Isolate => Some(Duration::from_millis(2500)),
             Self::Term | Self::Rolling => Some(Duration::from_millis(100)),
             Self::Slow | Self::FullDisk | Self::Wipe | Self::Reassign | Self::Elect | Self::Coordinators => {

@@ -73,6 +73,7 @@ impl Java {
         let errors = home.join("java.log");
         let errors = File::create(&errors).with_context(|| format!("making {}", errors.display()))?;
         let mut command = command(home);
+        command.arg(format!("-Dchaos.tuned={}", console.has_tuned_clients));
         command
             .args(["--class-path", class_path])
             .arg(&source)

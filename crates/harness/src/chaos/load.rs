@@ -184,11 +184,6 @@ pub fn patient(clients: &ClientConfig) -> ClientConfig {
     let mut config = clients.clone();
     config
         .set("queue.buffering.max.messages", "50000")
-        // A paused node answers nothing: only the client's own patience ends the wait for it.
-        .set("request.timeout.ms", "1500")
-        .set("socket.timeout.ms", "1500")
-        .set("socket.connection.setup.timeout.ms", "1500")
-        .set("topic.metadata.refresh.interval.ms", "500")
         // Longer than any fault: an idempotent producer has no reason to give up.
         .set("message.timeout.ms", "600000");
     config

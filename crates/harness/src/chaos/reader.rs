@@ -50,12 +50,6 @@ impl Readers {
                 .set("group.id", GROUP)
                 .set("enable.auto.commit", "false")
                 .set("auto.offset.reset", "earliest")
-                .set("session.timeout.ms", "6000")
-                .set("heartbeat.interval.ms", "500")
-                .set("socket.timeout.ms", "2000")
-                .set("socket.connection.setup.timeout.ms", "1500")
-                .set("topic.metadata.refresh.interval.ms", "1000")
-                .set("fetch.wait.max.ms", "200")
                 .set("check.crcs", "true");
             let consumer: BaseConsumer<Member> =
                 config.create_with_context(Member::default()).context("making a member of the group")?;

@@ -21,6 +21,7 @@ const FINDINGS_SHOWN: usize = 40;
 pub struct Summary {
     seed: u64,
     hold_goals: bool,
+    has_tuned_clients: bool,
     pub seconds: f64,
     pub acknowledged: u64,
     /// Records of the producer that doesn't repeat, which got an error.
@@ -61,6 +62,7 @@ struct Secured {
 /// One line of the table.
 struct Row {
     kind: Kind,
+    goal: Option<Duration>,
     faults: usize,
     gaps: Vec<Duration>,
     whole: Vec<Duration>,
@@ -72,13 +74,13 @@ impl Row {
     }
 
     fn misses(&self) -> bool {
-        self.kind.goal().is_some_and(|goal| !self.gaps.is_empty() && self.p99() > goal)
+        self.goal.is_some_and(|goal| !self.gaps.is_empty() && self.p99() > goal)
     }
 }
 
 impl Summary {
-    pub fn new(seed: u64, hold_goals: bool) -> Self {
-        Self { seed, hold_goals, ..Self::default() }
+    pub fn new(seed: u64, hold_goals: bool, has_tuned_clients: bool) -> Self {
+        Self { seed, hold_goals, has_tuned_clients, ..Self::default() }
     }
 
     /// Something that should not be.
@@ -130,6 +132,7 @@ impl Summary {
         };
         let row = |kind: Kind| Row {
             kind,
+            goal: kind.goal(self.has_tuned_clients),
             faults: self.events.iter().filter(|event| event.fault.kind == kind).count(),
             gaps: sorted(self.gaps.get(&kind)),
             whole: sorted(self.whole.get(&kind)),
@@ -157,7 +160,7 @@ impl Summary {
                 json!({
                     "kind": row.kind.name(), "faults": row.faults, "gaps": row.gaps.len(),
                     "gap_ms_p50": ms(percentile(&row.gaps, 50)), "gap_ms_p99": ms(row.p99()),
-                    "gap_ms_max": ms(percentile(&row.gaps, 100)), "goal_ms": row.kind.goal().map(ms),
+                    "gap_ms_max": ms(percentile(&row.gaps, 100)), "goal_ms": row.goal.map(ms),
                     "in_sync_after_ms_max": ms(percentile(&row.whole, 100)),
                 })
             })
@@ -206,7 +209,7 @@ impl Summary {
             "", "faults", "p50", "p99", "max", "goal"
         );
         for row in self.rows() {
-            let goal = row.kind.goal().map_or_else(|| "-".to_owned(), |goal| ms(goal).to_string());
+            let goal = row.goal.map_or_else(|| "-".to_owned(), |goal| ms(goal).to_string());
             println!(
                 "  {:16}{:>7}{:>9}{:>9}{:>9}{goal:>9}  {} ms at most{}",
                 row.kind.name(),

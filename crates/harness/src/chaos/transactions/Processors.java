@@ -128,7 +128,6 @@ public class Processors {
         settings.put(StreamsConfig.STATE_DIR_CONFIG, folder);
         settings.put(StreamsConfig.DEFAULT_KEY_SERDE_CLASS_CONFIG, Serdes.StringSerde.class);
         settings.put(StreamsConfig.DEFAULT_VALUE_SERDE_CLASS_CONFIG, Serdes.StringSerde.class);
-        settings.put("request.timeout.ms", "1500");
         settings.put(StreamsConfig.consumerPrefix("session.timeout.ms"), "6000");
         settings.put(StreamsConfig.consumerPrefix("heartbeat.interval.ms"), "500");
         settings.put(StreamsConfig.producerPrefix("delivery.timeout.ms"), "60000");
@@ -144,7 +143,6 @@ public class Processors {
         Properties settings = commonSettings();
         settings.put("transactional.id", GROUP + "-" + member);
         settings.put("compression.type", "lz4");
-        settings.put("request.timeout.ms", "1500");
         settings.put("delivery.timeout.ms", "60000");
         settings.put("max.block.ms", "60000");
         return settings;
@@ -158,8 +156,6 @@ public class Processors {
         settings.put("isolation.level", "read_committed");
         settings.put("session.timeout.ms", "6000");
         settings.put("heartbeat.interval.ms", "500");
-        settings.put("request.timeout.ms", "2000");
-        settings.put("fetch.max.wait.ms", "200");
         return settings;
     }
 
@@ -167,9 +163,6 @@ public class Processors {
         Properties settings = new Properties();
         settings.putAll(SECURITY);
         settings.put("bootstrap.servers", bootstrap);
-        settings.put("metadata.max.age.ms", "1000");
-        settings.put("reconnect.backoff.max.ms", "200");
-        settings.put("retry.backoff.max.ms", "200");
         return settings;
     }
 }

@@ -189,10 +189,6 @@ fn reader(clients: &ClientConfig, topics: &[Topic]) -> Result<BaseConsumer> {
         .set("isolation.level", "read_committed")
         .set("auto.offset.reset", "error")
         .set("enable.partition.eof", "true")
-        .set("socket.timeout.ms", "2000")
-        .set("socket.connection.setup.timeout.ms", "1500")
-        .set("topic.metadata.refresh.interval.ms", "1000")
-        .set("fetch.wait.max.ms", "200")
         .set("check.crcs", "true");
     let consumer: BaseConsumer = config.create().context("making a reader of transactions")?;
     let mut all = TopicPartitionList::new();

@@ -116,12 +116,9 @@ impl Member {
             .set("enable.auto.commit", "false")
             .set("auto.offset.reset", "earliest")
             .set("isolation.level", "read_committed")
+            // Members come and go every few seconds; one that could not leave must not hold up the next ones.
             .set("session.timeout.ms", "6000")
-            .set("heartbeat.interval.ms", "500")
-            .set("socket.timeout.ms", "2000")
-            .set("socket.connection.setup.timeout.ms", "1500")
-            .set("topic.metadata.refresh.interval.ms", "1000")
-            .set("fetch.wait.max.ms", "200");
+            .set("heartbeat.interval.ms", "500");
         let consumer: BaseConsumer<Rebalances> =
             config.create_with_context(Rebalances::default()).context("making a member of the group")?;
         consumer.subscribe(&[BANK.0]).context("subscribing")?;
