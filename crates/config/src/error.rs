@@ -72,12 +72,6 @@ impl ConfigError {
         Self(format!("{path}:{line}: {problem}"))
     }
 
-    pub(crate) fn properties_file(path: &str) -> Self {
-        Self(format!(
-            "{path} is a file of properties, as Kafka has them; Chronik reads TOML. These lines are to change, the others may stay:"
-        ))
-    }
-
     pub(crate) fn unknown_topic_setting(name: &str) -> Self {
         let near = nearest(name, topic::topic_settings().iter().map(|setting| setting.name));
         Self(format!("Unknown topic config name: {name}{}", suggestion(near.map(str::to_owned))))

@@ -1,5 +1,5 @@
 //! The configuration file. It is TOML, and a setting's name may be written with dots, in quotes, or as nested
-//! tables.
+//! tables. Or it is a Java properties file, such as Kafka's `server.properties`.
 
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
@@ -18,8 +18,16 @@ pub(crate) struct Entry {
     pub(crate) line: usize,
 }
 
-/// Reads the file's keys and values; whether they name settings is not looked at.
-pub(crate) fn read(path: &str, text: &str) -> Result<Vec<Entry>, Vec<ConfigError>> {
+/// Reads the file's keys and values; whether they name settings is not looked at. The flag says that it is a
+/// properties file.
+pub(crate) fn read(path: &str, text: &str) -> Result<(Vec<Entry>, bool), Vec<ConfigError>> {
+    read_toml(path, text).map(|entries| (entries, properties::has_extension(path))).or_else(|errors| {
+        let entries = properties::read(text);
+        if properties::is_properties(path, &entries) { Ok((entries, true)) } else { Err(errors) }
+    })
+}
+
+fn read_toml(path: &str, text: &str) -> Result<Vec<Entry>, Vec<ConfigError>> {
     let original = text;
     let text = quote_dotted_keys(text);
     let table = DeTable::parse(&text).map_err(|error| {
@@ -100,7 +108,7 @@ mod tests {
     use super::*;
 
     fn pairs(text: &str) -> Vec<(String, String, usize)> {
-        let entries = read("f", text).unwrap();
+        let entries = read_toml("f", text).unwrap();
         entries.into_iter().map(|entry| (entry.name, entry.text.unwrap(), entry.line)).collect()
     }
 

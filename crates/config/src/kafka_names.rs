@@ -24,14 +24,14 @@ pub(crate) static RENAMED: &[Renamed] = &[
     Renamed {
         kafka: "controller.quorum.voters",
         here: "peers",
-        note: "With the port that nodes connect to; for `chronik raft-cluster`. A lone node has none.",
-        value: str::to_owned,
+        note: "With the port of the inter-broker listener, not the controller's; for `chronik raft-cluster`. A lone node has none.",
+        value: |_| "ID@HOST:PORT,…".to_owned(),
     },
     Renamed {
         kafka: "controller.quorum.bootstrap.servers",
         here: "join",
-        note: "For a node without a vote.",
-        value: str::to_owned,
+        note: "For a node without a vote: the inter-broker listener of another node. Voters have `peers` instead, and a lone node has neither.",
+        value: |_| "HOST:PORT".to_owned(),
     },
 ];
 

@@ -20,8 +20,10 @@ mod alter;
 mod describe;
 mod error;
 mod file;
+mod ip_range;
 mod kafka;
 mod kafka_names;
+mod kraft;
 mod listener_settings;
 mod listener_text;
 mod listeners;
@@ -43,6 +45,7 @@ pub use describe::{
     ConfigSource, Described, Synonym, describe_cluster_defaults, describe_node, describe_topic,
 };
 pub use error::{ConfigError, ConfigErrors};
+pub use ip_range::IpRange;
 pub use kafka_names::departs_from_kafka;
 pub use listeners::{Listener, Protocol};
 pub use markdown::render_markdown;

@@ -10,8 +10,9 @@ use crate::settings::{Layer, Settings};
 const PREFIX: &str = "listener.name.";
 
 /// The settings that a listener can have for itself.
-pub(crate) const SETTINGS: [&str; 16] = [
+pub(crate) const SETTINGS: [&str; 17] = [
     "connections.max.reauth.ms",
+    "proxy.protocol.trusted.addresses",
     "sasl.enabled.mechanisms",
     "ssl.cipher.suites",
     "ssl.client.auth",

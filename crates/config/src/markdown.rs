@@ -150,10 +150,16 @@ An empty variable counts as not set.
 const KAFKA: &str = "
 ## Coming from Kafka
 
-Settings that Kafka also has keep their name and their meaning. Kafka's `server.properties` itself can't be used. But if you pass it with `--config`, Chronik says for
-each line that has to change what to write instead.
+Settings that Kafka also has keep their name and their meaning. `--config` also accepts Kafka's `server.properties`: a file that is named `*.properties` or sets
+`process.roles`, and has no quoted values, is read as Java properties.
 
-These settings have another name here:
+| the file is of | result |
+|---|---|
+| a single KRaft node | `chronik standalone --config server.properties` runs it. `log.dirs` must not hold Kafka's data. Controller listeners are not opened |
+| a node of a KRaft cluster | the start is refused with the `peers` line to add. With that line, `chronik raft-cluster` runs it |
+| a dedicated controller | the start is refused: the brokers are the voters here |
+
+In TOML, flags and variables, these settings have another name:
 
 | Kafka | here | |
 |---|---|---|

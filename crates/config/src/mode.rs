@@ -133,7 +133,7 @@ impl Settings {
     /// each.
     pub fn warnings(&self) -> Vec<String> {
         let config = NodeConfig::from_settings(self);
-        let mut warnings = Vec::new();
+        let mut warnings = self.file_warnings.clone();
         if !self.ignored_variables().is_empty() {
             let names: Vec<String> = self.ignored_variables().iter().map(ToString::to_string).collect();
             warnings.push(format!(

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::sync::OnceLock;
 
 use crate::address::{HostPort, Peer};
+use crate::ip_range::IpRange;
 use crate::kafka::{WITHOUT_EFFECT, WithoutEffect};
 use crate::security::{Authorizer, ClusterEncryption, Principals, Security};
 use crate::setting::{Change, Chapter, Kind, Setting, Unit};
@@ -244,6 +245,11 @@ node_settings! {
     /// Listeners that Kafka keeps for its controllers. They are not opened: nodes use the one of
     /// `inter.broker.listener.name` for everything.
     controller_listener_names: Vec<String> = "controller.listener.names", Kind::List(&[]), None, Some(""), AtStart, Listeners;
+    /// IP addresses and CIDR ranges of load balancers that begin each connection with a PROXY protocol header
+    /// (version 1 or 2), which names the client. From these addresses, only health probes and other nodes may
+    /// omit the header. From any other address a header is rejected. For one listener:
+    /// `listener.name.NAME.proxy.protocol.trusted.addresses`.
+    proxy_protocol_trusted_addresses: Vec<IpRange> = "proxy.protocol.trusted.addresses", Kind::List(&[]), None, Some(""), AtStart, Listeners;
 
     /// Who is served. `open`: everybody, and nobody is asked who they are. `mixed`: everybody, and who signs
     /// in is held to the access control lists; for moving an open cluster over. `required`: only who signed

@@ -1,67 +1,98 @@
-//! Recognises a file of Java properties, such as Kafka's `server.properties`, where TOML is expected, and
-//! translates its lines to TOML.
+//! Java properties files, such as Kafka's `server.properties`.
 
 use toml::de::DeTable;
 
 use crate::error::ConfigError;
+use crate::file::Entry;
 use crate::kafka_names;
 use crate::node;
 use crate::setting::Kind;
 
-/// One line that sets something.
-struct Property<'a> {
-    /// From 1.
-    line: usize,
-    name: &'a str,
-    value: &'a str,
+/// Whether a file that is not valid TOML is meant as a properties file. Quoted values show that it is TOML with a
+/// mistake, whatever its name: read as properties, the quotes would become part of the values.
+pub(crate) fn is_properties(path: &str, entries: &[Entry]) -> bool {
+    let has_quotes = |entry: &Entry| entry.text.as_ref().is_ok_and(|text| text.starts_with(['"', '\'']));
+    (has_extension(path) || entries.iter().any(|entry| entry.name == "process.roles"))
+        && !entries.iter().any(has_quotes)
 }
 
-impl Property<'_> {
-    /// True if TOML accepts the value as it is, or if quotes would not help.
-    fn is_toml(&self) -> bool {
-        DeTable::parse(&format!("x = {}", self.value)).is_ok() || self.value.contains(['=', '"', '\''])
-    }
+/// Whether the file is named like a properties file.
+pub(crate) fn has_extension(path: &str) -> bool {
+    path.ends_with(".properties")
+}
 
-    /// What to write instead of the line, if it has to change.
-    fn instead(&self) -> Option<String> {
-        if let Some(instead) = kafka_names::instead(self.name, self.value) {
-            return Some(instead);
+/// Reads the format of `java.util.Properties`. Of several lines with one key the last one counts.
+pub(crate) fn read(text: &str) -> Vec<Entry> {
+    let mut entries = std::collections::BTreeMap::new();
+    let mut lines = text.trim_start_matches('\u{feff}').lines().map(str::trim_start).zip(1..);
+    while let Some((first, line)) = lines.next() {
+        if first.is_empty() || first.starts_with(['#', '!']) {
+            continue;
         }
-        let text = || match node::setting(self.name) {
-            Some(setting) if setting.inert => format!("leave out {}: it has no effect here", self.name),
-            Some(setting) if setting.kind != Kind::Secret => {
-                format!("text stands in quotes: write {} = {:?}", self.name, self.value)
+        let (mut whole, mut last) = (first.to_owned(), first);
+        while last.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1 {
+            whole.pop();
+            last = lines.next().map_or("", |(next, _)| next);
+            whole.push_str(last);
+        }
+        let key_end = whole.find(|c: char| matches!(c, '=' | ':') || c.is_whitespace());
+        let (name, rest) = whole.split_at(key_end.unwrap_or(whole.len()));
+        let rest = rest.trim_start();
+        // Kafka trims values.
+        let text = Ok(unescape(rest.strip_prefix(['=', ':']).unwrap_or(rest)).trim().to_owned());
+        entries.insert(name.to_owned(), Entry { name: name.to_owned(), text, line });
+    }
+    let mut entries: Vec<Entry> = entries.into_values().collect();
+    entries.sort_by_key(|entry| entry.line);
+    entries
+}
+
+fn unescape(text: &str) -> String {
+    let (mut result, mut chars) = (String::with_capacity(text.len()), text.chars());
+    while let Some(c) = chars.next() {
+        if c != '\\' {
+            result.push(c);
+            continue;
+        }
+        result.extend(chars.next().map(|escaped| match escaped {
+            'n' => '\n',
+            'r' => '\r',
+            't' => '\t',
+            'f' => '\u{c}',
+            'u' => {
+                let digits: String = chars.by_ref().take(4).collect();
+                let code = u32::from_str_radix(&digits, 16).ok();
+                code.and_then(char::from_u32).unwrap_or(char::REPLACEMENT_CHARACTER)
             }
-            // It may be a password, and errors end up in logs.
-            _ => format!("text stands in quotes: write {} = \"…\"", self.name),
-        };
-        (!self.is_toml()).then(text)
+            other => other,
+        }));
     }
+    result
 }
 
-/// What to write instead of each line that TOML reads in another way. `None` if that is not the problem of
-/// the file.
-pub(crate) fn advice(path: &str, text: &str) -> Option<Vec<ConfigError>> {
-    let properties = read(text)?;
-    let advice = properties.iter().filter_map(|property| Some((property.line, property.instead()?)));
-    let mut errors: Vec<_> = advice.map(|(line, what)| ConfigError::file_line(path, line, &what)).collect();
-    if errors.is_empty() {
-        return None;
+/// What to write in a TOML file instead of `name = value`, if it has to change.
+fn instead(name: &str, value: &str) -> Option<String> {
+    if let Some(instead) = kafka_names::instead(name, value) {
+        return Some(instead);
     }
-    let is_kafkas = |property: &Property<'_>| {
-        node::setting(property.name).is_none_or(|setting| setting.inert)
-            && (node::setting(property.name).is_some() || kafka_names::instead(property.name, "").is_some())
+    let text = || match node::setting(name) {
+        Some(setting) if setting.inert => format!("leave out {name}: it has no effect here"),
+        Some(setting) if setting.kind != Kind::Secret => {
+            format!("text stands in quotes: write {name} = {value:?}")
+        }
+        // It may be a password, and errors end up in logs.
+        _ => format!("text stands in quotes: write {name} = \"…\""),
     };
-    if path.ends_with(".properties") || properties.iter().any(is_kafkas) {
-        errors.insert(0, ConfigError::properties_file(path));
-    }
-    Some(errors)
+    // TOML accepts the value as it is, or quotes would not help.
+    let is_toml = DeTable::parse(&format!("x = {value}")).is_ok() || value.contains(['=', '"', '\'']);
+    (!is_toml).then(text)
 }
 
-/// The lines that set something; `None` if one does something else.
-fn read(text: &str) -> Option<Vec<Property<'_>>> {
-    let mut properties = Vec::new();
-    for (at, line) in text.lines().map(str::trim).enumerate() {
+/// For a TOML file with lines in the style of properties: what to write instead of each. `None` if that is not
+/// the problem of the file.
+pub(crate) fn advice(path: &str, text: &str) -> Option<Vec<ConfigError>> {
+    let mut errors = Vec::new();
+    for (line, number) in text.lines().map(str::trim).zip(1..) {
         if line.is_empty() || line.starts_with(['#', '!']) {
             continue;
         }
@@ -71,9 +102,9 @@ fn read(text: &str) -> Option<Vec<Property<'_>>> {
         if name.is_empty() || !name.chars().all(is_name) {
             return None;
         }
-        properties.push(Property { line: at + 1, name, value });
+        errors.extend(instead(name, value).map(|what| ConfigError::file_line(path, number, &what)));
     }
-    Some(properties)
+    (!errors.is_empty()).then_some(errors)
 }
 
 #[cfg(test)]
@@ -85,20 +116,24 @@ mod tests {
     }
 
     #[test]
-    fn a_file_of_kafkas_is_named_and_its_lines_are_translated() {
-        let text = "# the node\nbroker.id=3\nlisteners=PLAINTEXT://:9092\nnum.io.threads=8\nlog.dirs=/tmp/kafka-logs\nlog.cleanup.policy=compact\ncontroller.listener.names=C\n";
-        let found = lines("server.properties", text);
-        assert_eq!(found.len(), 6, "{found:#?}");
-        assert!(
-            found[0].starts_with("server.properties is a file of properties, as Kafka has them"),
-            "{}",
-            found[0]
-        );
-        assert!(found[1].starts_with("server.properties:2: ") && found[1].ends_with("write node.id = 3"));
-        assert!(found[2].ends_with("write listeners = \"PLAINTEXT://:9092\""));
-        assert!(found[3].contains("write data.dir = \"/tmp/kafka-logs\". One directory, and an empty one"));
-        assert!(found[5].ends_with("write controller.listener.names = \"C\""));
-        assert!(found[4].ends_with("write log.cleanup.policy = \"compact\""));
+    fn the_syntax_is_javas() {
+        let text =
+            "\u{feff}# a \\\na=0\r\n  ! b\nb : x\\:y \nc  one,\\\n    two\\\\\nd\na = \\u00e4\\n=#\ne=\\";
+        let read: Vec<_> =
+            read(text).into_iter().map(|one| (one.line, one.name, one.text.unwrap())).collect();
+        let expected =
+            [(4, "b", "x:y"), (5, "c", "one,two\\"), (7, "d", ""), (8, "a", "ä\n=#"), (9, "e", "")];
+        assert_eq!(read, expected.map(|(line, name, value)| (line, name.to_owned(), value.to_owned())));
+    }
+
+    #[test]
+    fn kafkas_lines_in_a_toml_file_are_translated() {
+        let text = "# the node\nbroker.id=3\nnum.io.threads=8\nlog.dirs=/tmp/kafka-logs\ncontroller.quorum.bootstrap.servers=localhost:9093\n";
+        let found = lines("chronik.toml", text);
+        assert_eq!(found.len(), 3, "{found:#?}");
+        assert!(found[0].starts_with("chronik.toml:2: ") && found[0].ends_with("write node.id = 3"));
+        assert!(found[1].contains("write data.dir = \"/tmp/kafka-logs\". One directory, and an empty one"));
+        assert!(!found[2].contains("9093"), "nothing listens on a controller's port: {}", found[2]);
     }
 
     #[test]

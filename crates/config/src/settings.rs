@@ -6,6 +6,8 @@ use std::fmt;
 use crate::address::{read_addresses, read_advertised, read_hosts, read_listened, read_origins, read_peers};
 use crate::error::{ConfigError, ConfigErrors, variable_near};
 use crate::file;
+use crate::ip_range::IpRange;
+use crate::kraft;
 use crate::listener_settings::{self, OwnSetting};
 use crate::listener_text::{read_advertised_listeners, read_listeners, read_protocols};
 use crate::listeners::{self, Listener};
@@ -98,6 +100,8 @@ pub struct Settings {
     /// In the order of [`settings`]; of each, the layers by precedence.
     layers: Vec<Vec<Layer>>,
     ignored_variables: Vec<IgnoredVariable>,
+    /// What was dropped of a properties file.
+    pub(crate) file_warnings: Vec<String>,
     pub(crate) mode: Option<Mode>,
     pub(crate) listeners: Vec<Listener>,
     pub(crate) of_listeners: Vec<OwnSetting>,
@@ -118,6 +122,7 @@ impl Settings {
         let mut defaults = Self {
             layers,
             ignored_variables: Vec::new(),
+            file_warnings: Vec::new(),
             mode: None,
             listeners: Vec::new(),
             of_listeners: Vec::new(),
@@ -161,16 +166,25 @@ impl Settings {
                 },
             }
         }
+        let mut quorum = None;
         if let Some((path, text)) = &sources.file {
             match file::read(path, text) {
-                Ok(entries) => loaded.read_file(path, entries, &mut errors),
+                Ok((mut entries, is_properties)) => {
+                    quorum = is_properties
+                        .then(|| kraft::translate(path, &mut entries, &mut loaded.file_warnings));
+                    loaded.read_file(path, entries, &mut errors);
+                }
                 Err(problems) => errors.extend(problems),
             }
         }
+        errors.extend(quorum.as_ref().and_then(kraft::KraftQuorum::check_role));
         errors.extend(loaded.at_odds());
         // A list that can't be read counts as empty: that it can't be is said already.
         if errors.is_empty() {
             errors.extend(listeners::settle(&mut loaded));
+        }
+        if errors.is_empty() {
+            errors.extend(quorum.and_then(|quorum| quorum.check(&loaded)));
         }
         if errors.is_empty()
             && let Some(mode) = sources.mode
@@ -405,6 +419,9 @@ fn read_value(setting: &Setting, text: &str, style: Style) -> Result<Value, Stri
         }
         ("join" | "replication.followers", Value::List(parts)) => {
             return read_addresses(parts).map(Value::List);
+        }
+        ("proxy.protocol.trusted.addresses", Value::List(parts)) => {
+            parts.iter().try_for_each(|part| IpRange::parse(part).map(drop))?;
         }
         ("audit.topic", Value::Text(name)) => return read_topic(name).map(Value::Text),
         ("super.users" | "cluster.principals", Value::Text(text)) => {

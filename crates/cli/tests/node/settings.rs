@@ -103,21 +103,14 @@ fn a_file_of_kafkas_leads_to_the_names_here() {
         "broker.id=0\nlisteners=PLAINTEXT://:9092\nlog.dirs=/tmp/kafka-logs\nnum.partitions=1\n",
     )
     .unwrap();
-    let output = run(&["standalone", "--config", file.to_str().unwrap()]);
-    let text = stderr(&output);
-    assert_eq!((output.status.code(), text.lines().count()), (Some(2), 4), "{text}");
-    for part in [
-        "a file of properties, as Kafka has them",
-        "node.id = 0",
-        "listeners = \"PLAINTEXT://:9092\"",
-        "data.dir = \"/tmp/kafka-logs\"",
-    ] {
-        assert!(text.contains(part), "{part} is not in {text}");
-    }
+    let shown = config(&[], &["--config", file.to_str().unwrap()]);
+    assert_eq!(value(&shown, "node.id"), "0");
+    assert_eq!(value(&shown, "data.dir"), "/tmp/kafka-logs");
     assert_eq!(value(&config(&[], &["--broker-id", "5"]), "node.id"), "5");
-    // A short one may be TOML by chance.
+    // TOML has the names of here.
+    let file = dir.path().join("chronik.toml");
     std::fs::write(&file, "broker.id=3\n").unwrap();
-    fails(&["config", "--config", file.to_str().unwrap()], 2, &["server.properties:1", "write node.id = 3"]);
+    fails(&["config", "--config", file.to_str().unwrap()], 2, &["chronik.toml:1", "write node.id = 3"]);
 }
 
 #[test]
