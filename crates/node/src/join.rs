@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::Uuid;
+use chronik_base::{CallError, Uuid};
 use chronik_broker::Broker;
 use chronik_meta::{Endpoint, feature_endpoints};
-use chronik_peer::Peers;
+use chronik_peer::{AddressCallError, DialError, Peers};
 use chronik_quorum::{Invitation, InviteAnswer, JoinRequest, Joined, kind};
 
 use crate::membership::{Place, UNASKED_ID, reachable};
+use crate::start_error::StartError;
 
 /// The time limit for another node's answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -24,6 +25,9 @@ const RESTART_TIME: Duration = Duration::from_millis(500);
 const CARE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Asks the nodes at `addresses` for a place in their cluster, in turn, until one of them gives it.
+///
+/// # Errors
+/// A running process has the node id that this one wants.
 pub(crate) async fn join(
     peers: &Peers,
     addresses: &[String],
@@ -32,7 +36,7 @@ pub(crate) async fn join(
     rack: Option<String>,
     endpoints: Vec<Endpoint>,
     incarnation: Uuid,
-) -> Joined {
+) -> Result<Joined, StartError> {
     let request = JoinRequest {
         cluster_id: place.identity.cluster_id.unwrap_or(Uuid::ZERO),
         directory: place.identity.directory,
@@ -55,10 +59,19 @@ pub(crate) async fn join(
                             joined.node_id,
                             joined.cluster_id
                         );
-                        return joined;
+                        return Ok(joined);
                     }
                     Err(error) => error.to_string(),
                 },
+                Err(error @ AddressCallError::Call(CallError::Refused { .. })) if wanted.is_some() => {
+                    // A node whose disk was replaced is refused too, until its predecessor is fenced.
+                    if let Err(error @ (DialError::Rejected(_) | DialError::SameNodeId { .. })) =
+                        peers.check_node_id(address).await
+                    {
+                        return Err(StartError::NodeIdInUse(error.to_string()));
+                    }
+                    error.to_string()
+                }
                 Err(error) => error.to_string(),
             };
             // One line for each problem, not for each try.
@@ -153,6 +166,7 @@ async fn invite(
     InviteAnswer::decode(answer).map_err(|error| error.to_string())
 }
 
-fn bracketed(host: &str) -> String {
+/// The host as it is written before a port.
+pub(crate) fn bracketed(host: &str) -> String {
     if host.contains(':') { format!("[{host}]") } else { host.to_owned() }
 }

@@ -4,6 +4,7 @@
 //! [`chronik_broker::Broker::handle`] and back, in one task for each connection. [`RequestMemory`] limits the memory
 //! for requests over all connections. The registry limits the number of connections, and ends silent ones.
 
+mod addresses;
 mod bearers;
 mod clock;
 mod cluster_secret;
@@ -42,6 +43,7 @@ mod stop_signal;
 mod tls;
 mod tls_records;
 
+pub use addresses::mark_addresses_former;
 pub use clock::SystemClock;
 pub use connection::{Connection, ConnectionLimits, Ending, REQUEST_OVERHEAD_BYTES};
 pub use control::{CoarseClock, Control, Phase};

@@ -214,7 +214,7 @@ fn write(
 }
 
 /// The last known addresses of the nodes. Unreadable lines are skipped: the metadata have the addresses too.
-fn read_peers(data_dir: &Path) -> Result<Vec<(NodeId, String)>, StartError> {
+pub(crate) fn read_peers(data_dir: &Path) -> Result<Vec<(NodeId, String)>, StartError> {
     let path = data_dir.join(PEERS_FILE);
     let text = chronik_files::read(&path)?.unwrap_or_default();
     let text = String::from_utf8_lossy(&text);

@@ -10,13 +10,14 @@ use chronik_broker::{Broker, BrokerOptions, Membership, PeerEar};
 use chronik_config::{Flush, NodeConfig, Protocol, Security, Settings, Source};
 use chronik_log::{DataDir, RecoverySummary};
 use chronik_meta::Identity;
-use chronik_peer::{Hello, PeerSettings, Peers, PeersOptions};
+use chronik_peer::{Hello, PeerSettings, Peers, PeersOptions, Rejection};
 use chronik_quorum::{Mode, Registration, Restart};
 use chronik_search::Search;
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
+use crate::addresses;
 use crate::bearers::BearerKeys;
 use crate::clock::SystemClock;
 use crate::cluster_secret;
@@ -126,6 +127,7 @@ impl Node {
         if place.is_bound() && secret.is_nobody() {
             return Err(cluster_secret::missing());
         }
+        let address_record = addresses::load(&path, &place)?;
         let ear = Arc::new(PeerEar::default());
         let incarnation = random_uuid();
         let peers = Peers::start(PeersOptions {
@@ -164,7 +166,7 @@ impl Node {
             let own = endpoints(place.identity.node_id);
             let rack = config.broker_rack.clone();
             let joined = tokio::select! {
-                joined = join::join(&peers, &addresses, &place, wanted, rack, own, incarnation) => joined,
+                joined = join::join(&peers, &addresses, &place, wanted, rack, own, incarnation) => joined?,
                 never = &mut changes_of_secret => match never {},
             };
             place.joined(joined);
@@ -173,6 +175,8 @@ impl Node {
             peers.set_cluster_id(place.identity.cluster_id.unwrap_or(Uuid::ZERO));
         }
         place.save(&path, durable)?;
+        let own_endpoints = endpoints(place.identity.node_id);
+        addresses::install(&peers, address_record, &config, &place, &own_endpoints, &path);
         let (restarts, restart) = mpsc::unbounded_channel();
         let followers: Vec<String> = config.replication_followers.iter().map(ToString::to_string).collect();
         let (broker, recovery) = Broker::start(BrokerOptions {
@@ -188,7 +192,7 @@ impl Node {
                     node_id: place.identity.node_id,
                     keeps_id: place.keeps_id,
                     rack: config.broker_rack.clone(),
-                    endpoints: endpoints(place.identity.node_id),
+                    endpoints: own_endpoints,
                     incarnation,
                     directory: place.identity.directory,
                 },
@@ -285,9 +289,13 @@ impl RunningNode {
     /// on disk by then.
     ///
     /// # Errors
-    /// It could not be written to disk.
+    /// It could not be written to disk. Or another process has this node's id, and this one must exit.
     pub async fn restart_wanted(&mut self) -> Result<(), StartError> {
-        match self.restart.recv().await {
+        let how = tokio::select! {
+            how = self.restart.recv() => how,
+            error = id_in_use(&self.broker, self.address) => return Err(error),
+        };
+        match how {
             Some(how) => {
                 tracing::info!("starting anew: {}", in_words(&how));
                 let (identity, cluster_id) =
@@ -342,6 +350,26 @@ impl RunningNode {
             tracing::error!("search was not stopped: {error}");
         }
         self.broker.shutdown().await;
+    }
+}
+
+/// Ends when the cluster has rejected this process for good, because another one has its node id.
+async fn id_in_use(broker: &Broker, listener: SocketAddr) -> StartError {
+    let mut rejections = broker.peers().rejections();
+    loop {
+        let rejection = rejections.borrow_and_update().clone();
+        if let Some(Rejection { address, conflict, problem }) = rejection {
+            let quorum = broker.quorum();
+            let is_sole_voter = quorum.is_leader() && quorum.status().voters.len() <= 1;
+            if conflict.is_fatal(quorum.broker_epoch(), is_sole_voter) {
+                return StartError::NodeIdInUse(format!(
+                    "the node at {address} rejected this process, which listens on {listener}: {problem}"
+                ));
+            }
+        }
+        if rejections.changed().await.is_err() {
+            return std::future::pending().await;
+        }
     }
 }
 

@@ -15,6 +15,9 @@ pub enum StartError {
     /// A setting can't be used.
     #[error("{0}")]
     Config(String),
+    /// Another running process has this node's id.
+    #[error("{0}")]
+    NodeIdInUse(String),
     /// Another process listens there.
     #[error("address {address} is in use by {owner}; stop it, or choose another with {setting}")]
     AddressInUse {
@@ -93,7 +96,7 @@ impl StartError {
     pub fn exit_code(&self) -> u8 {
         match self {
             StartError::System(_) => 1,
-            StartError::Config(_) => 2,
+            StartError::Config(_) | StartError::NodeIdInUse(_) => 2,
             StartError::AddressInUse { .. } => 10,
             StartError::Listen { .. } => 11,
             StartError::DirectoryInUse(_) => 12,

@@ -58,12 +58,14 @@ pub(crate) fn handle(
         });
     }
     let leader = metadata.quorum().leader().filter(|leader| *leader != node.id);
-    let Some(leader) = leader else { return call.ready(&answer(node, metadata, &request)) };
+    let Some(leader) = leader else {
+        return call.ready(&without_former(answer(node, metadata, &request), peers));
+    };
     let (node, metadata, peers, version) = (node.clone(), metadata.clone(), peers.clone(), call.version);
     call.spawn(async move {
         let payload = encode_payload(&request, version);
         let asked = peers.call(leader, ASK_QUORUM, payload, LEADER_WAIT).await;
-        match asked.map(decode_payload::<DescribeQuorumResponse>) {
+        let response = match asked.map(decode_payload::<DescribeQuorumResponse>) {
             Ok(Ok((_, response))) => response,
             Ok(Err(error)) => {
                 tracing::warn!(leader, "its answer about the quorum can't be read: {error}");
@@ -73,8 +75,23 @@ pub(crate) fn handle(
                 tracing::debug!(leader, "not asked about the quorum: {error}");
                 answer(&node, &metadata, &request)
             }
-        }
+        };
+        without_former(response, &peers)
     })
+}
+
+/// Omits the voters whose address is from before the cluster was copied or moved.
+fn without_former(mut response: DescribeQuorumResponse, peers: &Peers) -> DescribeQuorumResponse {
+    response.nodes.retain(|voter| {
+        let is_former = |Listener { host, port, .. }: &Listener| {
+            let host: &str = host;
+            let address =
+                if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+            peers.is_former_address(voter.node_id, &address)
+        };
+        !voter.listeners.iter().any(is_former)
+    });
+    response
 }
 
 /// Answers another node's [`ASK_QUORUM`].

@@ -1,0 +1,120 @@
+//! The node's address book: its settings, and its record in the data directory.
+
+use std::path::Path;
+
+use chronik_base::NodeId;
+use chronik_broker::INTERNAL_LISTENER;
+use chronik_config::NodeConfig;
+use chronik_identity::{AddressBook, AddressRecord, Configured};
+use chronik_meta::{Endpoint, MetaStore, StoreOptions};
+use chronik_peer::Peers;
+use chronik_quorum::Mode;
+
+use crate::join::bracketed;
+use crate::membership::{Place, read_peers};
+use crate::start_error::StartError;
+
+/// The file of the [`AddressRecord`].
+const FILE: &str = "addresses.txt";
+
+/// Marks every address that is stored in a data directory as former: from its next start on, the node neither
+/// dials it nor names it to clients, unless the settings name it. The node must not be running.
+///
+/// # Errors
+/// The data directory can't be read or written.
+pub fn mark_addresses_former(data_dir: &Path) -> Result<(), StartError> {
+    let mut record = match read(data_dir)? {
+        Some(record) => record,
+        None => AddressRecord::initial(read_peers(data_dir)?),
+    };
+    record.mark_relocated();
+    Ok(chronik_files::replace(&data_dir.join(FILE), record.to_string().as_bytes(), true)?)
+}
+
+fn read(data_dir: &Path) -> Result<Option<AddressRecord>, StartError> {
+    let path = data_dir.join(FILE);
+    let Some(bytes) = chronik_files::read(&path)? else { return Ok(None) };
+    let text = String::from_utf8_lossy(&bytes);
+    AddressRecord::parse(&text).map(Some).map_err(|line| {
+        StartError::Unusable(format!(
+            "{} has the invalid line {line:?}: restore the file, or delete it if this node is not part of a copy of a cluster",
+            path.display()
+        ))
+    })
+}
+
+/// Reads the record, or derives the first one. Call it before [`Place::save`] overwrites `peers.txt`.
+pub(crate) fn load(data_dir: &Path, place: &Place) -> Result<AddressRecord, StartError> {
+    if let Some(record) = read(data_dir)? {
+        return Ok(record);
+    }
+    Ok(match place.mode {
+        Mode::Single if place.identity.cluster_id.is_some() => {
+            let mut known = read_peers(data_dir)?;
+            known.extend(registered_address(data_dir, place.identity.node_id));
+            AddressRecord::initial(known)
+        }
+        _ => AddressRecord::initial(read_peers(data_dir)?),
+    })
+}
+
+/// The address that a standalone node registered in its previous run. The start reports unreadable metadata.
+fn registered_address(data_dir: &Path, node: NodeId) -> Option<(NodeId, String)> {
+    let options = StoreOptions { existing: true, ..StoreOptions::default() };
+    let directory = Some(data_dir.join("meta")).filter(|directory| directory.exists())?;
+    let (store, _) = MetaStore::open(&directory, options).ok()?;
+    Some((node, internal_address(&store.image().broker(node)?.endpoints)?))
+}
+
+fn internal_address(endpoints: &[Endpoint]) -> Option<String> {
+    let endpoint = endpoints.iter().find(|endpoint| endpoint.listener == INTERNAL_LISTENER)?;
+    Some(format!("{}:{}", bracketed(&endpoint.host), endpoint.port))
+}
+
+/// Gives `peers` the address book. `endpoints` are those that this process registers.
+pub(crate) fn install(
+    peers: &Peers,
+    record: AddressRecord,
+    config: &NodeConfig,
+    place: &Place,
+    endpoints: &[Endpoint],
+    data_dir: &Path,
+) {
+    let configured = Configured {
+        node_id: place.identity.node_id,
+        incarnation: peers.hello().incarnation,
+        address: internal_address(endpoints).unwrap_or_default(),
+        peers: config.peers.iter().map(|peer| (peer.id, peer.address.to_string())).collect(),
+        seeds: config.join.iter().chain(&config.replication_followers).map(ToString::to_string).collect(),
+        is_standalone: place.mode == Mode::Single,
+    };
+    let (path, durable) = (data_dir.join(FILE), !config.ephemeral);
+    let persist = move |record: &AddressRecord| {
+        if let Err(error) = chronik_files::replace(&path, record.to_string().as_bytes(), durable) {
+            tracing::error!(%error, "failed to persist the address book");
+        }
+    };
+    peers.set_address_book(AddressBook::new(configured, record), Box::new(persist));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_offline_mark_is_persisted_with_the_previous_peers() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("peers.txt"), "2@a:1\n").unwrap();
+        mark_addresses_former(dir.path()).unwrap();
+        let record = read(dir.path()).unwrap().unwrap();
+        assert_eq!(record.to_string(), "configured 2@a:1\nrelocated pending\n");
+        assert!(AddressBook::new(Configured::default(), record).is_former(2, "a:1"));
+    }
+
+    #[test]
+    fn a_damaged_record_stops_the_start() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join(FILE), "reloc").unwrap();
+        assert_eq!(read(dir.path()).unwrap_err().exit_code(), 17);
+    }
+}
