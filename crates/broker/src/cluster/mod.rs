@@ -12,7 +12,7 @@ use std::time::Duration;
 use chronik_base::NodeId;
 use chronik_log::PartitionKey;
 use chronik_meta::{Broker as RegisteredBroker, Endpoint, Image, TopicChange};
-use chronik_peer::Peers;
+use chronik_peer::{Peers, Registration};
 use chronik_protocol::Str;
 
 use crate::access::{ConnectionContext, Listener, endpoint_by, is_reached_by};
@@ -95,18 +95,26 @@ impl Cluster {
         }
     }
 
-    /// Tells the connections which nodes there are, and where.
+    /// Passes the registrations to the peer connections, which admit and dial nodes by them.
     fn dial(&self, image: &Image) {
-        let mut addresses = self.first_peers.clone();
-        for broker in image.brokers() {
-            if let Some(Endpoint { host, port, .. }) = broker.endpoint(INTERNAL_LISTENER) {
-                addresses.retain(|(id, _)| *id != broker.id);
-                let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
-                addresses.push((broker.id, format!("{host}:{port}")));
-            }
-        }
-        addresses.retain(|(id, _)| *id != self.node.id);
-        self.peers.set_addresses(addresses);
+        let registrations = image.brokers().map(|broker| Registration {
+            node_id: broker.id,
+            incarnation: broker.incarnation,
+            directory: broker.directory,
+            epoch: broker.epoch,
+            address: broker.endpoint(INTERNAL_LISTENER).map(|Endpoint { host, port, .. }| {
+                if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+            }),
+        });
+        self.peers.set_registrations(registrations.collect(), &self.first_peers);
+    }
+
+    /// The other brokers whose registered address is from before the cluster was copied or moved. A client that
+    /// is sent there would reach the original cluster.
+    fn at_former_addresses(&self) -> Vec<NodeId> {
+        let mut nodes = self.peers.at_former_addresses();
+        nodes.retain(|node| *node != self.node.id);
+        nodes
     }
 
     /// The metadata as they are now.
@@ -130,9 +138,12 @@ impl Cluster {
         image.brokers().filter(move |other| !other.fenced || self.gone.is_newly_fenced(other.id, now_ms))
     }
 
-    /// Nodes whose process has ended a moment ago.
+    /// Nodes that must not be named as leaders: their process has ended a moment ago, or they are registered at a
+    /// former address.
     pub(crate) fn gone_nodes(&self, image: &Image) -> Vec<NodeId> {
-        self.gone.nodes(image, self.node.now_ms())
+        let mut nodes = self.gone.nodes(image, self.node.now_ms());
+        nodes.append(&mut self.at_former_addresses());
+        nodes
     }
 
     /// Whether a client learns only from other nodes who leads a partition. This one still has itself for the
@@ -207,17 +218,18 @@ impl Cluster {
         let (own, leader) = (self.node.id, self.metadata.controller());
         let first = if self.is_cut_off() { leader } else { own };
         let others = image.brokers().map(|other| other.id).filter(|id| *id != own);
+        let former = self.at_former_addresses();
         [leader, first]
             .into_iter()
             .chain(others)
             .chain([own])
-            .find(|id| is_shown(image, *id, listener))
+            .find(|id| is_shown(image, *id, listener) && !former.contains(id))
             .unwrap_or(-1)
     }
 
     /// Where clients of `connection` reach `other`. For this node, that is what it advertises or else the
     /// address that they used; for others, what they registered for the same listener. `None` if `other` has
-    /// no such listener.
+    /// no such listener, or is registered at a former address.
     pub(crate) fn address_of(
         &self,
         other: &RegisteredBroker,
@@ -228,6 +240,8 @@ impl Cluster {
             let advertised = listener.map_or(&self.advertised, |listener| &listener.advertised);
             let local = || (connection.local.ip().to_canonical().to_string(), connection.local.port());
             advertised.clone().unwrap_or_else(local)
+        } else if self.peers.at_former_addresses().contains(&other.id) {
+            return None;
         } else {
             let endpoint = endpoint_by(listener, other);
             if endpoint.is_none() && !is_reached_by(listener, other) {
