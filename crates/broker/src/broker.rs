@@ -15,7 +15,9 @@ use chronik_meta::Image;
 use chronik_metrics::Page;
 use chronik_peer::Peers;
 use chronik_quorum::{Quorum, QuorumError, RaftTiming, Timing};
-use chronik_status::{ClusterStatus, LagReport, PromoteAnswer, PromoteRequest, Refusal, TopicSummary};
+use chronik_status::{
+    ClusterStatus, LagReport, PromoteAnswer, PromoteRequest, Refusal, StopCheck, TopicSummary,
+};
 
 use crate::access::{
     Access, Administrator, Admitted, ConnectionContext, HttpAsker, Listener, Passwords, Proofs, Unwelcome,
@@ -366,6 +368,16 @@ impl Broker {
         self.parts.status.not_ready()
     }
 
+    /// Why this node's replicas or metadata are not in sync; `None` when they are.
+    pub async fn not_in_sync(&self) -> Option<String> {
+        self.parts.status.not_in_sync().await
+    }
+
+    /// Whether a node, by default this one, is safe to stop.
+    pub async fn check_stop(&self, node: Option<NodeId>) -> StopCheck {
+        self.parts.status.check_stop(node).await
+    }
+
     /// What this node knows of its cluster.
     pub fn cluster_status(&self) -> ClusterStatus {
         self.parts.status.cluster()
@@ -472,6 +484,7 @@ impl Parts {
             self.replicas.on_settings(after, &earlier);
             let rebalances = self.settings.now().config.auto_leader_rebalance_enable;
             self.metadata.quorum().set_rebalance_leaders(rebalances);
+            self.replicas.follow_cordon_and_maintenance(before, after);
         }
         self.quotas.follow(before, after);
         let changes = Image::changed_partitions(before, after);

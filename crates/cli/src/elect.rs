@@ -37,16 +37,7 @@ pub async fn run(connect: &ConnectArgs, client: &Client, args: &ElectArgs) -> an
     if args.unclean {
         return elect(connect, client, true, Some(&names)).await;
     }
-    preferred(connect, client, (!names.is_empty()).then_some(&names[..])).await
-}
-
-/// Gives partitions of these topics (or all) back to their preferred leaders.
-pub async fn preferred(
-    connect: &ConnectArgs,
-    client: &Client,
-    topics: Option<&[&str]>,
-) -> anyhow::Result<ExitCode> {
-    elect(connect, client, false, topics).await
+    elect(connect, client, false, (!names.is_empty()).then_some(&names[..])).await
 }
 
 async fn elect(
@@ -72,7 +63,7 @@ async fn elect(
             Some(partitions)
         }
     };
-    let chronik_placement::Elected { elected, not_needed, refusals: refused } =
+    let chronik_placement::Elected { elected, not_needed, refusals: refused, .. } =
         chronik_placement::elect(client, unclean, topic_partitions).await?;
     let mut refusals = Refusals::default();
     refused.iter().for_each(|refusal| refusals.note(refusal));

@@ -199,6 +199,7 @@ mod tests {
                 partition: 0,
                 replicas: vec![1, 2],
             }],
+            ..Cluster::default()
         };
         let args = |replicas: Vec<(i32, Vec<NodeId>)>, to_nodes: Vec<NodeId>| ReassignArgs {
             topic: Some("t".to_owned()),

@@ -7,7 +7,7 @@ use chronik_http::axum::extract::RawQuery;
 use chronik_http::axum::response::Response;
 use chronik_http::{ApiError, Asker, Routes};
 use chronik_placement::{
-    Cluster, Move, Ongoing, alter, elect_preferred, listed, ongoing, rebalance, summary,
+    Cluster, Move, Ongoing, alter, elect_preferred, listed, ongoing, set_cordoned, summary,
 };
 use chronik_rest::client_of;
 use maud::{Markup, html};
@@ -112,7 +112,7 @@ impl Plan {
         // With many partitions it takes a while, and nobody else may wait for it.
         let planned = tokio::task::spawn_blocking(move || match plan {
             Self::Drain(node) => cluster.drain(node),
-            Self::Rebalance => Ok(rebalance(&cluster.placements, &cluster.nodes)),
+            Self::Rebalance => Ok(cluster.rebalance()),
             Self::Topic { onto, replicas, .. } => cluster.onto(&onto, replicas),
         });
         match planned.await {
@@ -207,6 +207,9 @@ async fn carry_out(asker: Asker, form: Form) -> Result<Response, Failure> {
     let client = client_of(&asker);
     let plan = Plan::of(&form)?.ok_or_else(|| bad("plan is missing".to_owned()))?;
     let moves = plan.moves(&client).await?;
+    if let Plan::Drain(node) = plan {
+        set_cordoned(&client, node, true).await?;
+    }
     let targets = moves.iter().map(|one| (one.topic.as_str(), one.partition, Some(&one.to[..])));
     first(alter(&client, targets).await?)
 }

@@ -10,9 +10,11 @@
 //! |---|---|
 //! | `GET /health/live` | 200 while the process runs |
 //! | `GET /health/ready` | 200 while every request can be served, else 503 with the reason |
+//! | `GET /health/in-sync` | 200 while the node is ready and its replicas and metadata are in sync, else 503 |
 //! | `GET /metrics` | every metric, as OpenMetrics or Prometheus text |
 //! | `GET /v1/cluster/status` | the node's view of the cluster, and the problems in it |
 //! | `GET /v1/cluster/lag` | the followers' lag; `topic=NAME`, `all=true`, `limit=N` |
+//! | `GET /v1/cluster/safe-to-stop` | 200 if the node, or `node=ID`, is safe to stop, else 409 with the reasons |
 //! | `POST /v1/cluster/promote` | makes the node the only voter, or shows the effect; 409 if it can't |
 //! | `GET /v1/openapi.json` | all routes, as an OpenAPI document |
 //! | `GET /` | the same in short |

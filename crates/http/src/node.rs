@@ -6,8 +6,10 @@ use axum::Extension;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use chronik_base::BoxFuture;
-use chronik_status::{ClusterStatus, LagReport, PARTITIONS_DEFAULT, PromoteAnswer, PromoteRequest, Refusal};
+use chronik_base::{BoxFuture, NodeId};
+use chronik_status::{
+    ClusterStatus, LagReport, PARTITIONS_DEFAULT, PromoteAnswer, PromoteRequest, Refusal, StopCheck,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -26,6 +28,12 @@ const LIMIT_MAX: usize = 100_000;
 pub trait NodeStatus: Send + Sync + 'static {
     /// Why the node doesn't serve everything; `None` when it does.
     fn not_ready(&self) -> Option<String>;
+
+    /// Why the node's replicas or metadata are not in sync; `None` when they are.
+    fn not_in_sync(&self) -> BoxFuture<Option<String>>;
+
+    /// Whether a node, by default this one, is safe to stop.
+    fn check_stop(&self, node: Option<NodeId>) -> BoxFuture<StopCheck>;
 
     /// Every metric, as OpenMetrics text.
     fn metrics(&self) -> String;
@@ -46,7 +54,7 @@ pub(crate) type Node = Arc<dyn NodeStatus>;
 
 #[derive(Serialize, JsonSchema)]
 struct Health {
-    /// `live`, `ready` or `not ready`.
+    /// `live`, `ready`, `not ready`, `in sync` or `not in sync`.
     status: &'static str,
     /// Why the node doesn't serve everything.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -61,6 +69,12 @@ struct LagQuery {
     #[serde(default)]
     all: bool,
     limit: Option<usize>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct StopQuery {
+    node: Option<NodeId>,
 }
 
 /// Health and metrics.
@@ -78,6 +92,17 @@ pub(crate) fn observability(node: Node) -> Routes {
                 .answers::<Health>("It serves everything")
                 .answers_with::<Health>(503, JSON, "It doesn't, and says why"),
             ready,
+        )
+        .add(
+            Operation::get(
+                "/health/in-sync",
+                "health_in_sync",
+                "Whether the node's replicas and metadata are in sync",
+            )
+            .for_everybody()
+            .answers::<Health>("It is ready and in sync")
+            .answers_with::<Health>(503, JSON, "It is not, and says why"),
+            in_sync,
         )
         .add(
             Operation::get("/metrics", "metrics", "Every metric")
@@ -107,6 +132,13 @@ pub(crate) fn cluster(node: Node) -> Routes {
             .query::<u64>("limit", "Partitions at most: 1,000 by default, 100,000 whatever is asked for")
             .answers::<LagReport>("The lag of each follower, and of each partition"),
             lag,
+        )
+        .add(
+            Operation::get("/v1/cluster/safe-to-stop", "cluster_safe_to_stop", "Whether a node is safe to stop")
+                .query::<NodeId>("node", "The node's id; by default the node that responds")
+                .answers::<StopCheck>("Every partition and the metadata quorum stay available without it")
+                .refuses(409, "It is not safe, or that can't be determined"),
+            safe_to_stop,
         )
         .add(
             Operation::post(
@@ -143,6 +175,26 @@ async fn ready(State(node): State<Node>) -> Response {
             (StatusCode::SERVICE_UNAVAILABLE, Json(health)).into_response()
         }
     }
+}
+
+async fn in_sync(State(node): State<Node>) -> (StatusCode, Json<Health>) {
+    match node.not_in_sync().await {
+        None => (StatusCode::OK, Json(Health { status: "in sync", reason: None })),
+        reason => (StatusCode::SERVICE_UNAVAILABLE, Json(Health { status: "not in sync", reason })),
+    }
+}
+
+async fn safe_to_stop(
+    State(node): State<Node>,
+    Query(query): Query<StopQuery>,
+) -> Result<Json<StopCheck>, ApiError> {
+    let check = node.check_stop(query.node).await;
+    if check.safe {
+        return Ok(Json(check));
+    }
+    let hint = "start the nodes that are down, and wait for their replicas; a partition with no replica to spare \
+                needs a higher replication factor";
+    Err(ApiError::new(StatusCode::CONFLICT, "not_safe_to_stop", check.reasons.join("; ")).hint(hint))
 }
 
 async fn status(State(node): State<Node>) -> Result<Json<ClusterStatus>, ApiError> {

@@ -3,7 +3,7 @@
 use axum::body::{Body, to_bytes};
 use axum::http::Request;
 use chronik_base::BoxFuture;
-use chronik_status::{ClusterStatus, LagReport, PromoteAnswer, PromoteRequest, Refusal};
+use chronik_status::{ClusterStatus, LagReport, PromoteAnswer, PromoteRequest, Refusal, StopCheck};
 use tower_service::Service;
 
 use super::*;
@@ -16,6 +16,19 @@ struct Fake {
 impl NodeStatus for Fake {
     fn not_ready(&self) -> Option<String> {
         self.not_ready.map(str::to_owned)
+    }
+
+    fn not_in_sync(&self) -> BoxFuture<Option<String>> {
+        Box::pin(std::future::ready(self.not_ready()))
+    }
+
+    fn check_stop(&self, node: Option<i32>) -> BoxFuture<StopCheck> {
+        let reasons = Vec::from_iter(self.not_ready());
+        Box::pin(std::future::ready(StopCheck {
+            node_id: node.unwrap_or(7),
+            safe: reasons.is_empty(),
+            reasons,
+        }))
     }
 
     fn metrics(&self) -> String {

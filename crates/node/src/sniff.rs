@@ -52,7 +52,7 @@ pub(crate) async fn peek(stream: &TcpStream, limit: Duration) -> Vec<u8> {
     bytes
 }
 
-/// Whether a connection's first bytes are a request for `/health/live` or `/health/ready`.
+/// Whether a connection's first bytes are a request for a probe under `/health/`.
 pub(crate) fn is_health_probe(bytes: &[u8]) -> bool {
     bytes.starts_with(b"GET /health/") || bytes.starts_with(b"HEAD /health/")
 }

@@ -1,6 +1,6 @@
 //! The listeners while the node starts: recovery or joining a cluster may take long, and probes must be served.
 //!
-//! `/health/live` responds with 200, and `/health/ready` with 503 and the reason. Any other connection is kept
+//! `/health/live` responds with 200, and the other probes with 503 and the reason. Any other connection is kept
 //! unread, and passed on if the node has started within [`HOLD_TIME`]. After that, HTTP gets 503 and the other
 //! protocols are disconnected, on which clients and nodes retry.
 
@@ -154,6 +154,7 @@ impl StartupListener {
             Progress::Started(_) => "the node is starting".to_owned(),
         };
         let not_ready = json!({ "status": "not ready", "reason": reason });
+        let not_in_sync = json!({ "status": "not in sync", "reason": reason });
         let starting = move || async move {
             let error = ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "starting", reason)
                 .hint("retry when /health/ready responds with 200; the node's log shows its progress");
@@ -162,6 +163,7 @@ impl StartupListener {
         Router::new()
             .route("/health/live", get(|| async { Json(json!({ "status": "live" })) }))
             .route("/health/ready", get(|| async { (StatusCode::SERVICE_UNAVAILABLE, Json(not_ready)) }))
+            .route("/health/in-sync", get(|| async { (StatusCode::SERVICE_UNAVAILABLE, Json(not_in_sync)) }))
             .fallback(starting)
     }
 }

@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
-use chronik_base::BoxFuture;
+use chronik_base::{BoxFuture, NodeId};
 use chronik_broker::Broker;
 use chronik_http::NodeStatus;
 use chronik_metrics::Page;
 use chronik_search::Search;
-use chronik_status::{ClusterStatus, LagReport, PromoteAnswer, PromoteRequest, Refusal};
+use chronik_status::{ClusterStatus, LagReport, PromoteAnswer, PromoteRequest, Refusal, StopCheck};
 
 use crate::memory::RequestMemory;
 use crate::metrics::NodeFigures;
@@ -27,6 +27,16 @@ pub(crate) struct Status {
 impl NodeStatus for Status {
     fn not_ready(&self) -> Option<String> {
         self.broker.not_ready()
+    }
+
+    fn not_in_sync(&self) -> BoxFuture<Option<String>> {
+        let broker = self.broker.clone();
+        Box::pin(async move { broker.not_in_sync().await })
+    }
+
+    fn check_stop(&self, node: Option<NodeId>) -> BoxFuture<StopCheck> {
+        let broker = self.broker.clone();
+        Box::pin(async move { broker.check_stop(node).await })
     }
 
     fn metrics(&self) -> String {

@@ -3,26 +3,31 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_base::{ErrorCode, NodeId};
-use chronik_client::{Client, ClientError, To};
+use chronik_client::{Client, ClientError, ConfigOwner, To};
 use chronik_protocol::Str;
 use chronik_protocol::messages::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ReassignablePartition,
     ReassignableTopic,
 };
 use chronik_protocol::messages::describe_cluster::DescribeClusterRequest;
+use chronik_protocol::messages::describe_log_dirs::DescribeLogDirsRequest;
 use chronik_protocol::messages::list_partition_reassignments::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsTopics, OngoingPartitionReassignment,
 };
 
-use crate::{Move, Node, Placement, PlanError, evacuate};
+use crate::{Move, Node, Placement, PlanError, evacuate, rebalance};
 
 /// What a plan is made from.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Cluster {
     /// All nodes, also those that are down.
     pub nodes: Vec<Node>,
     /// Where the replicas are, or are going.
     pub placements: Vec<Placement>,
+    /// The nodes that are fenced.
+    pub down: Vec<NodeId>,
+    /// The partitions without a leader.
+    pub offline: BTreeSet<(String, i32)>,
 }
 
 /// Partitions that are moving, by topic and index.
@@ -48,14 +53,21 @@ impl Cluster {
             })
             .collect();
         nodes.sort_by_key(|node| node.id);
+        let down = nodes.iter().filter(|node| !node.takes_replicas).map(|node| node.id).collect();
+        for node in nodes.iter_mut().filter(|node| node.takes_replicas) {
+            node.takes_replicas = !is_cordoned(client, node.id).await;
+        }
         let wanted: Option<Vec<&str>> = topic.map(|name| vec![name]);
         let answer = client.metadata(wanted.as_deref(), false).await?;
         let moving = ongoing(client, None).await?;
-        let mut placements = Vec::new();
+        let (mut placements, mut offline) = (Vec::new(), BTreeSet::new());
         for topic in &answer.topics {
             let name = topic.name.as_deref().unwrap_or_default();
             ClientError::check(topic.error_code, None, || format!("topic {name}"))?;
             for partition in &topic.partitions {
+                if partition.leader_id < 0 {
+                    offline.insert((name.to_owned(), partition.partition_index));
+                }
                 let leaving = moving.get(&(name.to_owned(), partition.partition_index));
                 let leaving = leaving.map_or(&[][..], |ongoing| &ongoing.removing_replicas);
                 let stays = |id: &&NodeId| !leaving.contains(id);
@@ -67,7 +79,7 @@ impl Cluster {
             }
         }
         placements.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
-        Ok(Self { nodes, placements })
+        Ok(Self { nodes, placements, down, offline })
     }
 
     /// The nodes' ids.
@@ -85,12 +97,26 @@ impl Cluster {
     /// back.
     ///
     /// # Errors
-    /// [`PlanError::TooFewNodes`].
+    /// [`PlanError::TooFewNodes`], or [`PlanError::NoLeader`] if there is nothing to copy from.
     pub fn drain(&mut self, node: NodeId) -> Result<Vec<Move>, PlanError> {
         for leaving in self.nodes.iter_mut().filter(|other| other.id == node) {
             leaving.takes_replicas = false;
         }
-        evacuate(&self.placements, &self.nodes, |id| id == node, None)
+        let moves = evacuate(&self.placements, &self.nodes, |id| id == node, None)?;
+        for one in moves.iter().filter(|one| self.offline.contains(&(one.topic.clone(), one.partition))) {
+            if let Some(&node) = one.from.iter().find(|id| self.down.contains(id)) {
+                return Err(PlanError::NoLeader { topic: one.topic.clone(), partition: one.partition, node });
+            }
+        }
+        Ok(moves)
+    }
+
+    /// Spreads replicas and leaders evenly. Partitions with a replica on a node that is down stay as they are: a
+    /// reassignment completes only when all its replicas are in sync.
+    pub fn rebalance(&self) -> Vec<Move> {
+        let mut moves = rebalance(&self.placements, &self.nodes);
+        moves.retain(|one| !one.to.iter().any(|id| self.down.contains(id)));
+        moves
     }
 
     /// Moves all replicas onto these nodes.
@@ -106,6 +132,27 @@ impl Cluster {
             node.takes_replicas = nodes.contains(&node.id);
         }
         evacuate(&self.placements, &self.nodes, |id| !nodes.contains(&id), replication_factor)
+    }
+}
+
+/// A broker that doesn't respond counts as uncordoned. If it is cordoned, the cluster rejects the reassignment.
+async fn is_cordoned(client: &Client, node: NodeId) -> bool {
+    let response = client.send(To::Broker(node), &DescribeLogDirsRequest { topics: Some(Vec::new()) }).await;
+    response.is_ok_and(|response| {
+        !response.results.is_empty() && response.results.iter().all(|dir| dir.is_cordoned)
+    })
+}
+
+/// Cordons or uncordons a node (KIP-1066).
+///
+/// # Errors
+/// The cluster rejected the change.
+pub async fn set_cordoned(client: &Client, node: NodeId, is_cordoned: bool) -> Result<(), ClientError> {
+    let (owner, name) = (ConfigOwner::Broker(node), "cordoned.log.dirs".to_owned());
+    if is_cordoned {
+        client.alter_configs(owner, &[(name, "*".to_owned())], &[], false).await
+    } else {
+        client.alter_configs(owner, &[], &[name], false).await
     }
 }
 

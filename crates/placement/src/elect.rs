@@ -15,16 +15,22 @@ pub struct Elected {
     pub elected: u64,
     /// Partitions that had the right one.
     pub not_needed: u64,
+    /// Partitions that [`elect_preferred`] skipped, because their preferred leader is not available.
+    pub unavailable: u64,
     /// What was refused.
     pub refusals: Vec<ClientError>,
 }
 
-/// Gives all partitions back to their preferred leaders.
+/// Gives all partitions back to their preferred leaders, where those are available.
 ///
 /// # Errors
 /// Why there is no election.
 pub async fn elect_preferred(client: &Client) -> Result<Elected, ClientError> {
-    elect(client, false, None).await
+    let mut done = elect(client, false, None).await?;
+    let refused = done.refusals.len();
+    done.refusals.retain(|refusal| refusal.code() != Some(ErrorCode::PreferredLeaderNotAvailable));
+    done.unavailable = (refused - done.refusals.len()) as u64;
+    Ok(done)
 }
 
 /// Elects leaders for these partitions, or all: the preferred ones, or where there is none, replicas that

@@ -16,7 +16,7 @@ mod tests;
 use chronik_base::NodeId;
 use chronik_status::count;
 
-pub use cluster::{Cluster, Ongoing, alter, ongoing};
+pub use cluster::{Cluster, Ongoing, alter, ongoing, set_cordoned};
 pub use elect::{Elected, elect, elect_preferred};
 pub use evacuate::{evacuate, summary};
 pub use rebalance::rebalance;
@@ -28,7 +28,7 @@ pub struct Node {
     pub id: NodeId,
     /// Its rack, if it is in one.
     pub rack: Option<String>,
-    /// True if replicas may be put there: it is up, and not about to be emptied.
+    /// True if replicas may be put there: it is up, not cordoned, and not about to be emptied.
     pub takes_replicas: bool,
 }
 
@@ -79,6 +79,18 @@ pub enum PlanError {
         nodes: usize,
         /// Which.
         available: Vec<NodeId>,
+    },
+    /// A reassignment that can't complete until a node is back.
+    #[error(
+        "{topic}-{partition} can't be reassigned while node {node} is down: start it, or if it is gone for good, start a replacement with the same settings and an empty data directory (docs/runbooks/replace-a-node.md)"
+    )]
+    NoLeader {
+        /// The topic.
+        topic: String,
+        /// The partition's index.
+        partition: i32,
+        /// The replica that is down.
+        node: NodeId,
     },
 }
 

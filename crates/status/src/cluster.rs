@@ -157,6 +157,12 @@ pub struct BrokerStatus {
     pub leaders: u64,
     /// Partitions of which it has a replica.
     pub replicas: u64,
+    /// The highest replication factor among those partitions; `None` without any, or if unknown.
+    pub replication_factor_max: Option<u64>,
+    /// True if it gets no new replicas (`cordoned.log.dirs`).
+    pub cordoned: bool,
+    /// True if leadership is kept away from it (`maintenance.mode`).
+    pub in_maintenance: bool,
 }
 
 /// Another node as one node reaches it.
@@ -210,6 +216,8 @@ pub struct Totals {
     pub reassigning: u64,
     /// Partitions led by another replica than their first.
     pub not_led_by_preferred: u64,
+    /// Those of them whose preferred leader could be elected now; `None` without partitions, or if unknown.
+    pub preferred_leader_electable: Option<u64>,
 }
 
 /// A partition as the metadata has it.

@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_base::NodeId;
 
-use crate::problem::{Kind, Problem, Severity};
+use crate::problem::{Advice, Kind, Problem, Severity};
 use crate::text::{advice, bytes, count, duration, names, nodes};
-use crate::{BrokerStatus, ClusterStatus, PartitionStatus, PeerState};
+use crate::{BrokerStatus, ClusterStatus, Mode, PartitionStatus, PeerState};
 
 /// A follower that is in sync and this far behind is told of.
 const FOLLOWER_LAG_MS: u64 = 5_000;
@@ -18,6 +18,11 @@ const VOTER_LAG: u64 = 1_000;
 
 /// A voter that was not heard of for this long is told of.
 const VOTER_SILENT_MS: u64 = 5_000;
+
+/// The most topics that one command of an advice names.
+const TOPICS_MAX: usize = 10;
+
+const REPLACE_RUNBOOK: &str = "docs/runbooks/replace-a-node.md";
 
 impl ClusterStatus {
     /// What is wrong, the worst first. Empty for a healthy cluster.
@@ -30,12 +35,12 @@ impl ClusterStatus {
             severity: if self.storage.remedy.is_some() { Severity::Failing } else { Severity::AtRisk },
             kind: Kind::NotReady,
             what: format!("node {} doesn't serve everything: {reason}", self.node_id),
-            action: self.storage.remedy.clone().unwrap_or_else(|| {
-                format!("wait if it has just started; else see the log of node {}", self.node_id)
-            }),
+            action: self.storage.remedy.clone().unwrap_or_else(|| wait_for(self.node_id)),
+            advice: if self.storage.remedy.is_some() { Advice::RepairDisk } else { Advice::Wait },
         }));
         problems.extend(self.storage.damage(self.node_id));
         problems.extend(self.brokers.iter().filter_map(|broker| self.fenced(broker)));
+        problems.extend(self.unregistered_voters());
         problems.extend(self.unreachable());
         problems.extend(self.out_of_sync());
         problems.extend(self.lagging_followers());
@@ -45,9 +50,14 @@ impl ClusterStatus {
         problems
     }
 
+    /// Without a quorum, no advice may include a command that changes the metadata.
+    fn has_quorum(&self) -> bool {
+        self.metadata.leader.is_some() && self.metadata.problem.is_none()
+    }
+
     fn no_quorum(&self) -> Option<Problem> {
         let metadata = &self.metadata;
-        if metadata.leader.is_some() && metadata.problem.is_none() {
+        if self.has_quorum() {
             return None;
         }
         let needed = metadata.voters.len() / 2 + 1;
@@ -58,10 +68,26 @@ impl ClusterStatus {
             .filter(|voter| voter.id != self.node_id && self.is_unreached(voter.id))
             .map(|voter| format!("node {} at {}", voter.id, voter.address))
             .collect();
-        let action = if missing.is_empty() {
-            "see the logs of the voters: they reach each other and don't agree on a leader".to_owned()
-        } else {
-            format!("start {}", missing.join(", "))
+        let start = format!("start {}", missing.join(", "));
+        let own = self.broker(self.node_id).filter(|_| self.mode == Mode::Standalone);
+        let (advice, action) = match own {
+            _ if missing.is_empty() => (
+                Advice::Inspect,
+                "wait if the nodes have just started; else see the logs of the voters".to_owned(),
+            ),
+            Some(own) if metadata.voters.len() == 1 => (
+                Advice::StartOrPromote,
+                format!(
+                    "{start}; if it is gone for good, run `chronik cluster promote --bootstrap-server {}` to see what promoting node {} would do, and then the same with --voters-are-gone",
+                    own.address, own.id
+                ),
+            ),
+            _ => (
+                Advice::StartVoters,
+                format!(
+                    "{start}; if a majority of the voters lost their disks, follow docs/runbooks/disaster-recovery.md"
+                ),
+            ),
         };
         Some(Problem {
             severity: Severity::Failing,
@@ -71,6 +97,7 @@ impl ClusterStatus {
                 count(metadata.voters.len() as u64, "voter", "voters")
             ),
             action,
+            advice,
         })
     }
 
@@ -93,13 +120,35 @@ impl ClusterStatus {
         let holders: BTreeSet<NodeId> =
             offline.iter().flat_map(|p| p.isr.iter().chain(&p.eligible_leaders)).copied().collect();
         let down: Vec<NodeId> = holders.iter().copied().filter(|id| self.is_down(*id)).collect();
-        let action = if down.is_empty() {
-            format!("see the log of {}", nodes(&Vec::from_iter(holders)))
-        } else {
-            format!(
-                "start {}: what was acknowledged is there. If that disk is lost, `chronik topic elect TOPIC --unclean` takes another replica, without what only the lost one had",
-                nodes(&down)
-            )
+        // An unclean election needs a live replica, and the command covers all partitions of a topic.
+        let mut topics: BTreeMap<&str, bool> = BTreeMap::new();
+        for partition in &offline {
+            *topics.entry(&partition.topic).or_insert(self.has_quorum()) &=
+                partition.replicas.iter().any(|id| !self.is_down(*id));
+        }
+        let electable = topics.into_iter().filter(|(_, is_electable)| *is_electable).take(TOPICS_MAX);
+        let electable: Vec<&str> = electable.map(|(topic, _)| topic).collect();
+        let elect = format!(
+            "`chronik topic elect {} --unclean` elects an out-of-sync replica, and loses the records that it lacks",
+            electable.join(" ")
+        );
+        let start = |ids: &[NodeId]| format!("start {}: what was acknowledged is there.", nodes(ids));
+        let replicas: BTreeSet<NodeId> = offline.iter().flat_map(|p| &p.replicas).copied().collect();
+        let (advice, action) = match (down.is_empty(), electable.is_empty()) {
+            (false, false) => {
+                (Advice::StartOrElectUnclean, format!("{} If that disk is lost, {elect}", start(&down)))
+            }
+            (false, true) => (
+                Advice::StartNodes,
+                format!("{} If that disk is lost, follow {REPLACE_RUNBOOK}", start(&down)),
+            ),
+            (true, false) if holders.is_empty() => {
+                (Advice::ElectUnclean, format!("every in-sync replica lost its disk: {elect}"))
+            }
+            (true, _) if replicas.iter().all(|id| self.is_down(*id)) => {
+                (Advice::StartNodes, format!("start {}", nodes(&Vec::from_iter(replicas))))
+            }
+            (true, _) => (Advice::Inspect, format!("see the log of {}", nodes(&Vec::from_iter(replicas)))),
         };
         Some(Problem {
             severity: Severity::Failing,
@@ -110,6 +159,7 @@ impl ClusterStatus {
                 self.list(&offline, self.totals.offline)
             ),
             action,
+            advice,
         })
     }
 
@@ -122,12 +172,10 @@ impl ClusterStatus {
         let missing: BTreeSet<NodeId> =
             under.iter().flat_map(|p| p.replicas.iter().filter(|id| !p.isr.contains(id))).copied().collect();
         let (down, behind): (Vec<NodeId>, Vec<NodeId>) = missing.iter().partition(|id| self.is_down(**id));
-        let action = match (down.is_empty(), behind.is_empty()) {
-            (false, _) => format!("start {}", nodes(&down)),
-            (true, false) => format!("`chronik cluster lag` shows what holds up {}", nodes(&behind)),
-            (true, true) => {
-                "min.insync.replicas is above the number of replicas: lower it, or add replicas (`chronik topic reassign`)".to_owned()
-            }
+        let (advice, action) = if down.is_empty() {
+            (Advice::WaitForReplicas, wait_for_replicas(&behind))
+        } else {
+            (Advice::StartNodes, format!("start {}", nodes(&down)))
         };
         let total = self.totals.under_min_isr.saturating_sub(self.totals.offline).max(under.len() as u64);
         Some(Problem {
@@ -139,6 +187,7 @@ impl ClusterStatus {
                 self.list(&under, total)
             ),
             action,
+            advice,
         })
     }
 
@@ -155,6 +204,7 @@ impl ClusterStatus {
                 kind: Kind::ShuttingDown,
                 what: format!("node {} at {} is ending", broker.id, broker.address),
                 action: "nothing: its leaderships move first".to_owned(),
+                advice: Advice::Wait,
             });
         }
         if !broker.fenced {
@@ -169,7 +219,8 @@ impl ClusterStatus {
                     "node {} at {} is up and takes no part yet: its copy of the metadata isn't current",
                     broker.id, broker.address
                 ),
-                action: format!("wait if it has just started; else see the log of node {}", broker.id),
+                action: wait_for(broker.id),
+                advice: Advice::Wait,
             });
         }
         let (cause, advised) = match peers().find_map(|peer| peer.problem.as_deref()) {
@@ -187,19 +238,55 @@ impl ClusterStatus {
             what.push_str(&format!("; {} there", count(broker.replicas, "replica is", "replicas are")));
         }
         let first = advised.filter(|advised| !advised.starts_with("start")).unwrap_or("start it");
-        let unvote = if self.metadata.voters.iter().any(|voter| voter.id == broker.id) {
-            format!("`chronik cluster remove-voter {}`, then ", broker.id)
-        } else {
-            String::new()
-        };
+        let (advice, if_gone) = self.if_gone(broker);
         Some(Problem {
             severity: Severity::AtRisk,
             kind: Kind::FencedBroker,
             what,
-            action: format!(
-                "{first}; if it is gone for good, {unvote}`chronik cluster drain {} --unregister`",
-                broker.id
-            ),
+            action: format!("{first}{if_gone}"),
+            advice,
+        })
+    }
+
+    /// What to do if a broker that is down never comes back.
+    fn if_gone(&self, broker: &BrokerStatus) -> (Advice, String) {
+        if !self.has_quorum() {
+            return (Advice::StartNodes, String::new());
+        }
+        let (id, voters) = (broker.id, &self.metadata.voters);
+        let is_voter = voters.iter().any(|voter| voter.id == id);
+        // A reassignment needs a leader to copy from, a spare broker, and all remaining replicas in sync.
+        let others = || self.brokers.iter().filter(|other| other.id != id);
+        let usable = others().filter(|other| !self.is_down(other.id) && !other.cordoned).count() as u64;
+        let can_drain = broker.replicas == 0
+            || broker.replication_factor_max.is_some_and(|factor| factor <= usable)
+                && self.totals.offline == 0
+                && others().all(|other| other.replicas == 0 || !self.is_down(other.id));
+        let drain = format!("`chronik cluster drain {id} --unregister`");
+        // Fewer than three voters survive no failure.
+        let (advice, remedy) = if !can_drain || is_voter && voters.len() <= 3 {
+            let replace = format!(
+                "start a replacement with the same settings and an empty data directory ({REPLACE_RUNBOOK})"
+            );
+            (Advice::StartOrReplace, replace)
+        } else if is_voter {
+            (Advice::StartOrRemoveVoter, format!("`chronik cluster remove-voter {id}`, then {drain}"))
+        } else {
+            (Advice::StartOrDecommission, drain)
+        };
+        (advice, format!("; if it is gone for good, {remedy}"))
+    }
+
+    /// Voters that have not joined yet. One that can't be reached is reported as such.
+    fn unregistered_voters(&self) -> impl Iterator<Item = Problem> {
+        let is_missing =
+            |id: NodeId| self.has_quorum() && self.broker(id).is_none() && !self.is_unreached(id);
+        self.metadata.voters.iter().filter(move |voter| is_missing(voter.id)).map(|voter| Problem {
+            severity: Severity::AtRisk,
+            kind: Kind::FencedBroker,
+            what: format!("voter {} at {} has not registered as a broker yet", voter.id, voter.address),
+            action: wait_for(voter.id),
+            advice: Advice::Wait,
         })
     }
 
@@ -231,7 +318,8 @@ impl ClusterStatus {
                         "node {id} at {address} takes no part any more, and is still looked for by {}",
                         nodes(&from)
                     ),
-                    action: "take it out of peers where those are started".to_owned(),
+                    action: "remove it from peers on those nodes, and restart them one at a time".to_owned(),
+                    advice: Advice::RemoveFromPeers,
                 };
             }
             let (cause, advised) = advice(problem);
@@ -250,6 +338,7 @@ impl ClusterStatus {
                     "{} ({where_named})",
                     advised.unwrap_or("start the node there, or correct the address")
                 ),
+                advice: Advice::StartOrCorrectAddress,
             }
         };
         by_peer.into_iter().map(problem).collect()
@@ -267,11 +356,10 @@ impl ClusterStatus {
         }
         let problem = |(id, number): (NodeId, u64)| {
             let cause = self.followers.iter().filter(|f| f.id == id).find_map(|f| f.cause.as_ref());
-            let action = if cause.is_some_and(|cause| cause.contains("disk takes no writes")) {
-                format!("it catches up once the disk of node {id} accepts writes")
+            let (advice, action) = if cause.is_some_and(|cause| cause.contains("disk takes no writes")) {
+                (Advice::RepairDisk, format!("it catches up once the disk of node {id} accepts writes"))
             } else {
-                "it catches up by itself; `chronik cluster lag --watch` shows how fast, and why not"
-                    .to_owned()
+                (Advice::WaitForReplicas, wait_for_replicas(&[id]))
             };
             let cause = cause.map(|cause| format!(" ({cause})")).unwrap_or_default();
             Problem {
@@ -282,6 +370,7 @@ impl ClusterStatus {
                     count(number, "partition", "partitions")
                 ),
                 action,
+                advice,
             }
         };
         by_node.into_iter().map(problem).collect()
@@ -304,6 +393,7 @@ impl ClusterStatus {
                 follower.cause.as_ref().map(|cause| format!(": {cause}")).unwrap_or_default()
             ),
             action: "acks=all waits for it until replica.lag.time.max.ms: look at its disk, its processor, and the network between them".to_owned(),
+            advice: Advice::Inspect,
         }
         };
         self.followers.iter().filter(is_late).map(problem).collect()
@@ -331,6 +421,7 @@ impl ClusterStatus {
                 kind: Kind::LaggingVoter,
                 what: format!("voter {} at {} {how}", voter.id, voter.address),
                 action: format!("look at the disk and the log of node {}", voter.id),
+                advice: Advice::Inspect,
             });
         }
         problems
@@ -338,26 +429,45 @@ impl ClusterStatus {
 
     fn notices(&self) -> Vec<Problem> {
         let mut notices = Vec::new();
-        let mut notice = |number: u64, kind, what: &str, action: &str| {
+        let mut notice = |number: u64, kind, what: &str, advice, action: &str| {
             if number > 0 {
                 let what = format!("{} {what}", count(number, "partition is", "partitions are"));
-                notices.push(Problem { severity: Severity::Notice, kind, what, action: action.to_owned() });
+                let action = action.to_owned();
+                notices.push(Problem { severity: Severity::Notice, kind, what, action, advice });
             }
         };
+        if !self.has_quorum() {
+            return Vec::new();
+        }
         notice(
             self.totals.reassigning,
             Kind::Reassigning,
             "moving to other replicas",
-            "`chronik topic reassign --watch` shows how far; `--cancel` stops it",
+            Advice::WatchReassignment,
+            "`chronik topic reassign --watch` shows how far; `chronik topic reassign --cancel` stops it",
         );
+        // Nodes of earlier versions don't report which preferred leaders are available.
+        let estimate = if self.totals.under_replicated == 0 { self.totals.not_led_by_preferred } else { 0 };
         notice(
-            self.totals.not_led_by_preferred,
+            self.totals.preferred_leader_electable.unwrap_or(estimate),
             Kind::NotLedByPreferred,
             "led by another replica than the first",
-            "auto.leader.rebalance.enable gives them back; `chronik cluster rebalance` does it now",
+            Advice::ElectPreferred,
+            "auto.leader.rebalance.enable gives them back; `chronik cluster rebalance --leaders-only` does it now",
         );
         notices
     }
+}
+
+fn wait_for(id: NodeId) -> String {
+    format!("if it has just started, run `chronik cluster status --wait`; else see the log of node {id}")
+}
+
+fn wait_for_replicas(ids: &[NodeId]) -> String {
+    format!(
+        "wait for {} to catch up: `chronik cluster lag` shows the progress and what holds it up, and `chronik cluster status --wait` waits",
+        nodes(ids)
+    )
 }
 
 /// `node 3 at HOST:PORT`, without the address where the rest of the line has it.

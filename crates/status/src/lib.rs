@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `GET /v1/cluster/status` | [`ClusterStatus`] |
 //! | `GET /v1/cluster/lag` with `topic=NAME`, `all=true`, `limit=N` | [`LagReport`] |
+//! | `GET /v1/cluster/safe-to-stop` with `node=ID` | [`StopCheck`]; 409 if it is not safe |
 //! | `POST /v1/cluster/promote` with a [`PromoteRequest`] | [`PromoteAnswer`]; 409: a [`Refusal`] |
 //!
 //! Nodes fill these in, `chronik cluster` shows them, and other programs may read them. So fields are only
@@ -15,6 +16,7 @@ mod find;
 mod lag;
 mod problem;
 mod promote;
+mod stop;
 mod storage;
 mod text;
 mod topic;
@@ -24,8 +26,9 @@ pub use cluster::{
     PartitionStatus, PeerState, PeerStatus, Totals, VoterStatus,
 };
 pub use lag::{FollowerLag, FollowerTotal, LagReport, PARTITIONS_DEFAULT, PartitionLag};
-pub use problem::{Kind, Problem, Severity};
+pub use problem::{Advice, Kind, Problem, Severity};
 pub use promote::{PromoteAnswer, PromoteRequest, Refusal};
+pub use stop::StopCheck;
 pub use storage::{DAMAGED_MAX, DamagedLog, StorageStatus};
 pub use text::{bytes, count, duration, names};
 pub use topic::TopicSummary;

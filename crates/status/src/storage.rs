@@ -4,7 +4,7 @@ use chronik_base::NodeId;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::problem::{Kind, Problem, Severity};
+use crate::problem::{Advice, Kind, Problem, Severity};
 use crate::text::count;
 
 /// The most entries that [`StorageStatus::damaged`] lists.
@@ -53,6 +53,7 @@ impl StorageStatus {
                     count(self.damaged_left_out, "more place", "more places")
                 ),
                 action: format!("see the log of node {node}, and replace its disk"),
+                advice: Advice::Inspect,
             });
         }
         problems
@@ -79,11 +80,20 @@ impl DamagedLog {
                 "the repair needs more in-sync replicas than min.insync.replicas: start the missing ones, or lower that setting meanwhile".to_owned()
             }
             Some((_, next)) => format!(
-                "there is no other replica; all other records can be read. Restore the file that the node's log names from a backup, or move consumers to offset {next} (`chronik group reset-offsets`)"
+                "there is no other replica; all other records can be read. Stop the node, restore the file that its log names from a backup, and start it; or move consumers to offset {next} (`chronik group reset-offsets`)"
             ),
-            None => "there is no other replica: restore the file that the node's log names from a backup, or delete the topic".to_owned(),
+            None => format!(
+                "there is no other replica: stop node {node}, restore the file that its log names from a backup, remove the file checkpoint from its data directory, and start it; or run `chronik topic delete {}`",
+                self.topic
+            ),
         };
         let severity = if self.is_repairing { Severity::AtRisk } else { Severity::Failing };
-        Problem { severity, kind: Kind::NotReady, what, action }
+        let advice = match range {
+            _ if self.is_repairing => Advice::Inspect,
+            _ if self.replicas > 1 => Advice::EnableRepair,
+            Some(_) => Advice::RestoreOrSkip,
+            None => Advice::RestoreOrDelete,
+        };
+        Problem { severity, kind: Kind::NotReady, what, action, advice }
     }
 }

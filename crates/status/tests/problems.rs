@@ -93,7 +93,7 @@ fn one_node_down_is_told_once() {
             Severity::AtRisk,
             Kind::FencedBroker,
             "node 3 is down: nobody listens at 127.0.0.1:9094 (connection refused); it was last heard of 12 s ago; 3 replicas are there".to_owned(),
-            "start it; if it is gone for good, `chronik cluster remove-voter 3`, then `chronik cluster drain 3 --unregister`".to_owned()
+            "start it; if it is gone for good, start a replacement with the same settings and an empty data directory (docs/runbooks/replace-a-node.md)".to_owned()
         )]
     );
 }
@@ -117,7 +117,9 @@ fn two_of_three_nodes_down() {
         "the metadata has no leader (1 of 3 voters is reached): 2 of 3 voters are needed. Topics, settings and leaders can't change; \
          partitions whose replicas are up go on"
     );
-    assert_eq!(problems[0].3, "start node 2 at 127.0.0.1:9093, node 3 at 127.0.0.1:9094");
+    assert!(
+        problems[0].3.starts_with("start node 2 at 127.0.0.1:9093, node 3 at 127.0.0.1:9094; if a majority")
+    );
     assert_eq!(problems[1].1, Kind::UnderMinIsr);
     assert!(problems[1].2.ends_with("so acks=all is refused: orders-0"), "{}", problems[1].2);
     assert_eq!(

@@ -2,6 +2,7 @@
 
 use chronik_base::{ErrorCode, NodeId};
 use chronik_meta::{Assignments, Image, TooFewBrokers, place};
+use chronik_quorum::is_cordoned;
 
 use crate::ground::random;
 use crate::refusal::Refusal;
@@ -13,9 +14,42 @@ const MAX_PARTITIONS: usize = 1_000_000;
 /// How many partitions a request may name beside those that there are.
 const NAMED_BESIDE: usize = 10_000;
 
-/// `count` partitions from index `first` on, with `replicas` replicas each.
+/// Places the partitions of an internal topic. Groups and transactions depend on those, so cordoned brokers are used
+/// if there are too few others.
 pub(crate) fn automatic(
     image: &Image,
+    first: usize,
+    count: usize,
+    replicas: usize,
+) -> Result<Assignments, Refusal> {
+    automatic_uncordoned(image, first, count, replicas)
+        .or_else(|_| place_without(image, &[], first, count, replicas))
+}
+
+/// `count` partitions from index `first` on, with `replicas` replicas each, on brokers that are not cordoned.
+pub(crate) fn automatic_uncordoned(
+    image: &Image,
+    first: usize,
+    count: usize,
+    replicas: usize,
+) -> Result<Assignments, Refusal> {
+    let cordoned: Vec<NodeId> =
+        image.brokers().map(|broker| broker.id).filter(|id| is_cordoned(image, *id)).collect();
+    place_without(image, &cordoned, first, count, replicas).map_err(|refusal| {
+        if cordoned.is_empty() || refusal.code != ErrorCode::InvalidReplicationFactor {
+            return refusal;
+        }
+        let message = format!(
+            "{} Brokers {cordoned:?} are cordoned and don't count: see `chronik cluster uncordon`.",
+            refusal.message
+        );
+        Refusal::new(refusal.code, message)
+    })
+}
+
+fn place_without(
+    image: &Image,
+    excluded: &[NodeId],
     first: usize,
     count: usize,
     replicas: usize,
@@ -26,11 +60,12 @@ pub(crate) fn automatic(
         return Err(Refusal::new(ErrorCode::InvalidPartitions, message));
     }
     let refused = |error: TooFewBrokers| Refusal::new(ErrorCode::InvalidReplicationFactor, error.to_string());
-    let there = image.candidates();
+    let mut there = image.candidates();
+    there.retain(|candidate| !excluded.contains(&candidate.id));
     // Brokers that are down hold replicas, too, where there are too few others; they catch up when they are
     // back.
-    let down: Vec<NodeId> =
-        image.brokers().map(|broker| broker.id).filter(|id| !there.iter().any(|up| up.id == *id)).collect();
+    let down = image.brokers().filter(|broker| !broker.may_lead() && !excluded.contains(&broker.id));
+    let down: Vec<NodeId> = down.map(|broker| broker.id).collect();
     if replicas > there.len() + down.len() || there.is_empty() {
         return Err(refused(TooFewBrokers { replicas, brokers: there.len() + down.len() }));
     }
@@ -75,6 +110,19 @@ pub(crate) fn check_manual(
         }
     }
     Ok(())
+}
+
+/// Rejects new replicas on cordoned brokers (KIP-1066).
+pub(crate) fn check_cordons<'a>(
+    image: &Image,
+    mut new_replicas: impl Iterator<Item = &'a NodeId>,
+) -> Result<(), Refusal> {
+    let Some(id) = new_replicas.find(|id| is_cordoned(image, **id)) else { return Ok(()) };
+    let message = format!(
+        "The manual partition assignment includes broker {id}, but all its log directories are cordoned. \
+         Choose another broker, or run `chronik cluster uncordon {id}`."
+    );
+    Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message))
 }
 
 /// Whether the cluster may have `more` partitions. The limit is `max.partitions.per.node`.
@@ -131,6 +179,25 @@ mod tests {
         assert!(message(&[vec![7]]).contains("broker 7, but no such"));
         assert!(message(&[vec![1], vec![1, 2]]).contains("with 2 replica(s)"));
         assert!(check_manual(&image(), &[vec![1]], Some(2)).is_err());
+    }
+
+    #[test]
+    fn a_cordoned_broker_gets_only_the_internal_replicas_that_need_it() {
+        let mut image = image();
+        let changes = vec![("cordoned.log.dirs".to_owned(), Some("*".to_owned()))];
+        image.apply(&Command::AlterBrokerConfigs { broker: Some(2), changes });
+        assert_eq!(automatic_uncordoned(&image, 0, 4, 1).unwrap(), vec![vec![1]; 4]);
+        assert_eq!(automatic(&image, 0, 4, 1).unwrap(), vec![vec![1]; 4]);
+        assert_eq!(automatic(&image, 0, 1, 2).unwrap()[0].len(), 2);
+        assert_eq!(
+            check_cordons(&image, [1, 2].iter()).unwrap_err().code,
+            ErrorCode::InvalidReplicaAssignment
+        );
+        // A broker that is down is otherwise used as a last resort.
+        image.apply(&Command::FenceBroker { id: 2, epoch: 3 });
+        let refusal = automatic_uncordoned(&image, 0, 1, 2).unwrap_err();
+        assert_eq!(refusal.code, ErrorCode::InvalidReplicationFactor);
+        assert!(refusal.message.contains("Brokers [2] are cordoned"), "{}", refusal.message);
     }
 
     #[test]

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use chronik_base::{ErrorCode, NodeId, TopicId};
 use chronik_config::{ConfigChange, ConfigError, Scope, changed, kept, validate_dynamic, validate_topic};
 use chronik_meta::{Command, Configs, Image, topic_name_problem};
+use chronik_quorum::is_in_maintenance;
 
 use super::Administration;
 use crate::refusal::Refusal;
@@ -94,6 +95,50 @@ impl Resource {
         Refusal::new(code, error.to_string())
     }
 
+    /// Validates changes of `cordoned.log.dirs` and `maintenance.mode`.
+    fn check_per_broker(
+        self,
+        administration: &Administration,
+        image: &Image,
+        changes: &[ConfigChange],
+    ) -> Result<(), String> {
+        for (name, value) in changes {
+            match (name.as_str(), value.as_deref(), self) {
+                ("cordoned.log.dirs" | "maintenance.mode", Some(_), Resource::AllNodes) => {
+                    return Err(format!(
+                        "Cannot update {name} at default cluster level, broker id must be specified."
+                    ));
+                }
+                ("cordoned.log.dirs", Some(value), Resource::Node(id)) if value.trim() != "*" => {
+                    // Only the broker itself knows its directory. Kafka's clients send the request there.
+                    let node = &administration.node;
+                    let own = std::path::absolute(&node.data_path).ok().filter(|_| id == node.id);
+                    let is_own = |entry: &str| own.is_some() && std::path::absolute(entry).ok() == own;
+                    if !value.split(',').map(str::trim).all(|entry| entry.is_empty() || is_own(entry)) {
+                        let directory = own.map(|own| format!(", or its data directory {}", own.display()));
+                        return Err(format!(
+                            "cordoned.log.dirs of broker {id} must be *{}.",
+                            directory
+                                .unwrap_or_else(|| ", unless the request is sent to that broker".to_owned())
+                        ));
+                    }
+                }
+                ("maintenance.mode", Some("true"), Resource::Node(id)) => {
+                    // Two such brokers would pass leadership back and forth.
+                    let mut others = image.brokers().map(|broker| broker.id).filter(|other| *other != id);
+                    if let Some(other) = others.find(|other| is_in_maintenance(image, *other)) {
+                        return Err(format!(
+                            "Broker {other} is in maintenance, and only one broker can be: run \
+                             `chronik cluster maintenance disable {other}` first."
+                        ));
+                    }
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
     /// Checks the settings as they would be, and gives the command that makes the changes; none if there is
     /// nothing to change. It is refused if somebody else changes the same settings first.
     pub(crate) fn command(
@@ -132,6 +177,8 @@ impl Resource {
             },
             Resource::Node(_) | Resource::AllNodes => {
                 validate_dynamic(&next).map_err(refuse)?;
+                self.check_per_broker(administration, image, &changes)
+                    .map_err(|message| Refusal::new(ErrorCode::InvalidRequest, message))?;
                 let (cluster, own, node) = match self {
                     Resource::Node(id) => (image.default_broker_configs().clone(), Arc::new(next), Some(id)),
                     _ => {

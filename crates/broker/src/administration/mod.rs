@@ -24,7 +24,9 @@ use crate::refusal::Refusal;
 use crate::settings::{Dynamic, NodeSettings};
 use crate::topic_names::is_reserved;
 
-pub(crate) use assignment::{automatic, check_manual, check_named, check_room};
+pub(crate) use assignment::{
+    automatic, automatic_uncordoned, check_cordons, check_manual, check_named, check_room,
+};
 pub(crate) use config_resource::{BROKER, GROUP, Resource, TOPIC};
 pub(crate) use features::{Direction, Wish, plan as plan_features};
 
@@ -155,7 +157,7 @@ impl Administration {
         let config = &dynamic.config;
         let count = usize::try_from(config.num_partitions).ok()?;
         let replicas = dynamic.settings.default_replication_factor(image.brokers().count());
-        let assignments = automatic(&image, 0, count, replicas)
+        let assignments = automatic_uncordoned(&image, 0, count, replicas)
             .inspect_err(|refusal| {
                 tracing::warn!(
                     topic = name,

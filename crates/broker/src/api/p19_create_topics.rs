@@ -28,7 +28,7 @@ use super::alter_settings::setting_in_words;
 use super::recorded::{Changes, unless_checked_only};
 use crate::access::{Asker, AskerLater};
 use crate::administration::Administration;
-use crate::administration::{automatic, check_manual, check_room};
+use crate::administration::{automatic_uncordoned, check_cordons, check_manual, check_room};
 use crate::audit::Change;
 use crate::call::Call;
 use crate::ground::random;
@@ -193,10 +193,11 @@ fn plan(image: &Image, dynamic: &Dynamic, topic: &CreatableTopic, promised: usiz
             Refusal::new(ErrorCode::InvalidPartitions, message)
         })?;
         check_room(image, promised, count, dynamic.config.max_partitions_per_node)?;
-        automatic(image, 0, count, replicas)?
+        automatic_uncordoned(image, 0, count, replicas)?
     } else {
         let assignments = manual(topic)?;
         check_manual(image, &assignments, None)?;
+        check_cordons(image, assignments.iter().flatten())?;
         check_room(image, promised, assignments.len(), dynamic.config.max_partitions_per_node)?;
         assignments
     };

@@ -3,7 +3,7 @@
 //!
 //! A node has one directory, and tells of the replicas that it holds, whether it leads them or not; others
 //! are left out, as in Kafka. A replica's lag is how far its log ends before the high watermark that it
-//! knows. The directory is never cordoned (KIP-1066), and there are no future replicas.
+//! knows. The directory is cordoned if the node is (KIP-1066). There are no future replicas.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,6 +16,7 @@ use chronik_protocol::messages::describe_log_dirs::{
 };
 
 use crate::call::Call;
+use crate::metadata::Metadata;
 use crate::node::Node;
 use crate::outcome::Outcome;
 use crate::replicas::Partition;
@@ -30,6 +31,7 @@ pub(crate) fn handle(
     call: &Call<'_>,
     request: DescribeLogDirsRequest,
     node: &Arc<Node>,
+    metadata: &Arc<Metadata>,
     replicas: &Arc<Replicas>,
 ) -> Outcome {
     let topics = topics(replicas, &request);
@@ -40,7 +42,7 @@ pub(crate) fn handle(
         topics,
         total_bytes,
         usable_bytes,
-        is_cordoned: false,
+        is_cordoned: chronik_quorum::is_cordoned(&metadata.image(), node.id),
     };
     call.ready(&DescribeLogDirsResponse { results: vec![directory], ..DescribeLogDirsResponse::default() })
 }

@@ -21,7 +21,7 @@ use chronik_protocol::messages::create_partitions::{
 
 use super::recorded::{Changes, unless_checked_only};
 use crate::administration::Administration;
-use crate::administration::{automatic, check_manual, check_room};
+use crate::administration::{automatic_uncordoned, check_cordons, check_manual, check_room};
 use crate::audit::Change;
 use crate::call::Call;
 use crate::outcome::Outcome;
@@ -131,7 +131,7 @@ fn plan(
     // A partition that moves has replicas on the brokers that it leaves as well.
     let replicas = topic.partitions.get(0).map_or(1, |partition| partition.target().count());
     let assignments = match &wanted.assignments {
-        None => automatic(image, current, additional, replicas)?,
+        None => automatic_uncordoned(image, current, additional, replicas)?,
         Some(lists) => {
             let lists: Vec<Vec<i32>> = lists.iter().map(|list| list.broker_ids.clone()).collect();
             if lists.len() != additional {
@@ -144,6 +144,7 @@ fn plan(
                 ));
             }
             check_manual(image, &lists, Some(replicas))?;
+            check_cordons(image, lists.iter().flatten())?;
             lists
         }
     };

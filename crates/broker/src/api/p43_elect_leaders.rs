@@ -1,6 +1,6 @@
 //! ElectLeaders (43), versions 0 to 2: asks that leaders be elected anew (KIP-183, KIP-460).
 //!
-//! The preferred leader is a partition's first replica; it must be in sync
+//! The preferred leader is a partition's first replica; it must be in sync and not in maintenance
 //! (`PREFERRED_LEADER_NOT_AVAILABLE`). An unclean election is for partitions without a leader, and takes any
 //! replica that lives (`ELIGIBLE_LEADERS_NOT_AVAILABLE` if none does). Without a list all partitions are
 //! meant, and, as in Kafka, those that need no election are left out. Any node takes it. What the metadata
@@ -16,6 +16,7 @@ use chronik_protocol::Str;
 use chronik_protocol::messages::elect_leaders::{
     ElectLeadersRequest, ElectLeadersResponse, PartitionResult, ReplicaElectionResult, TopicPartitions,
 };
+use chronik_quorum::is_in_maintenance;
 
 use super::recorded::{CLUSTER, Changes, by_error};
 use crate::administration::{Administration, check_named};
@@ -111,7 +112,15 @@ fn named(image: &Image, wanted: &[TopicPartitions], unclean: bool) -> Planned {
 
 fn plan(image: &Image, name: &str, index: i32, unclean: bool) -> Result<Command, Refusal> {
     let topic = image.topic(name).ok_or_else(Refusal::unknown_topic)?;
-    topic.partitions.get(index).ok_or_else(Refusal::unknown_topic)?;
+    let partition = topic.partitions.get(index).ok_or_else(Refusal::unknown_topic)?;
+    if let Some(&preferred) = partition.replicas.first()
+        && !unclean
+        && ![preferred, -1].contains(&partition.leader)
+        && is_in_maintenance(image, preferred)
+    {
+        let message = format!("The preferred leader, broker {preferred}, is in maintenance.");
+        return Err(Refusal::new(ErrorCode::PreferredLeaderNotAvailable, message));
+    }
     Ok(Command::ElectLeader { topic: topic.id, partition: index, unclean })
 }
 
@@ -121,8 +130,8 @@ fn all(image: &Image, unclean: bool) -> Planned {
     for topic in image.topics() {
         let name = Str::from(&*topic.name);
         for (index, _) in topic.partitions.iter() {
-            let command = Command::ElectLeader { topic: topic.id, partition: index, unclean };
-            match image.check(&command).map(|()| command).map_err(Refusal::from) {
+            let check = |command| image.check(&command).map(|()| command).map_err(Refusal::from);
+            match plan(image, &name, index, unclean).and_then(check) {
                 Err(refusal) if refusal.code == ErrorCode::ElectionNotNeeded => {}
                 plan => planned.push(((name.clone(), index), plan)),
             }

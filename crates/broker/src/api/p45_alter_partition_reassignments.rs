@@ -5,7 +5,8 @@
 //! it. A new list replaces one that is under way, `null` takes it back (`NO_REASSIGNMENT_IN_PROGRESS` if
 //! there is none). From version 1 on the client can insist that the number of replicas stays (KIP-860). Any
 //! node takes it; the timeout is for the decision, not for the move. A request that names far more partitions
-//! than there are is refused with `INVALID_REQUEST`.
+//! than there are is refused with `INVALID_REQUEST`. A cordoned broker may keep a replica, but gets no new one
+//! (`INVALID_REPLICA_ASSIGNMENT`).
 
 use std::sync::Arc;
 
@@ -19,7 +20,7 @@ use chronik_protocol::messages::alter_partition_reassignments::{
 
 use super::recorded::{CLUSTER, Changes, by_error};
 use crate::administration::Administration;
-use crate::administration::{check_manual, check_named};
+use crate::administration::{check_cordons, check_manual, check_named};
 use crate::audit::Change;
 use crate::call::Call;
 use crate::outcome::Outcome;
@@ -112,6 +113,7 @@ fn plan(
     let partition = topic.partitions.get(index).ok_or_else(Refusal::unknown_topic)?;
     if let Some(replicas) = &wanted.replicas {
         check_manual(image, std::slice::from_ref(replicas), None)?;
+        check_cordons(image, replicas.iter().filter(|id| !partition.replicas.contains(id)))?;
         let (before, after) = (size(partition), replicas.len());
         if !may_resize && before != after {
             let message = format!("The replication factor is changed from {before} to {after}");

@@ -1,10 +1,12 @@
-//! Giving up leaderships where this node's storage has failed, is full, or is damaged.
+//! Giving up leaderships where this node's storage has failed, is full, or is damaged, and in maintenance mode.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::NodeId;
 use chronik_log::PartitionKey;
-use chronik_meta::Command;
+use chronik_meta::{Command, Image};
+use chronik_quorum::{is_cordoned, is_in_maintenance};
 
 use super::Replicas;
 use super::partition::Partition;
@@ -13,6 +15,8 @@ use super::partition::Partition;
 const YIELD_AFTER: Duration = Duration::from_millis(500);
 /// How often a node with a full disk or a damaged log looks whether it leads again.
 const YIELD_AGAIN: Duration = Duration::from_secs(5);
+/// How often a node in maintenance checks whether it was elected.
+const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// How the repair of a damaged log stands.
 #[derive(Clone, Copy)]
@@ -86,6 +90,47 @@ impl Replicas {
         });
     }
 
+    /// Acts on a change of this node's `maintenance.mode` or `cordoned.log.dirs`. At the start, `before` is empty.
+    pub(crate) fn follow_cordon_and_maintenance(self: &Arc<Self>, before: &Image, after: &Image) {
+        let id = self.node.id;
+        if is_in_maintenance(after, id) && !is_in_maintenance(before, id) {
+            self.yield_while_in_maintenance(after.offset());
+        }
+        let has_ended = |holds: fn(&Image, NodeId) -> bool| holds(before, id) && !holds(after, id);
+        if has_ended(is_in_maintenance) || has_ended(is_cordoned) {
+            // The metadata leader then looks at preferred leaders and missing replicas.
+            let metadata = self.metadata.clone();
+            self.runtime.spawn(async move { metadata.quorum().offer_to_lead().await });
+        }
+    }
+
+    /// Elections know nothing of maintenance, so the node yields whatever it wins. That also keeps it available as
+    /// the leader of last resort.
+    fn yield_while_in_maintenance(self: &Arc<Self>, since_offset: u64) {
+        let weak = Arc::downgrade(self);
+        self.runtime.spawn(async move {
+            let mut checked_offset = None;
+            while let Some(replicas) = weak.upgrade() {
+                let (id, image) = (replicas.node.id, replicas.metadata.image());
+                let mut pause = MAINTENANCE_INTERVAL;
+                if image.offset() >= since_offset && checked_offset != Some(image.offset()) {
+                    if !is_in_maintenance(&image, id) {
+                        return;
+                    }
+                    if can_yield(&image, id) {
+                        replicas.yield_leaderships("the node is in maintenance").await;
+                        // Bounds the rate of elections if leadership keeps coming back.
+                        pause *= 4;
+                    } else {
+                        checked_offset = Some(image.offset());
+                    }
+                }
+                drop((replicas, image));
+                tokio::time::sleep(pause).await;
+            }
+        });
+    }
+
     /// Has an in-sync replica lead a partition whose log is damaged here. This node copies it from there then.
     /// The metadata know no way to give up one leadership, so it gives up all, and gets them back.
     pub(super) fn yield_damaged(self: &Arc<Self>, key: PartitionKey) {
@@ -137,4 +182,13 @@ impl Replicas {
             _ => tracing::warn!("{why}: other nodes lead what they are in sync with"),
         }
     }
+}
+
+/// Whether `node` leads a partition that an in-sync replica outside maintenance can take over.
+fn can_yield(image: &Image, node: NodeId) -> bool {
+    let is_successor = |id: &NodeId| {
+        image.broker(*id).is_some_and(|broker| broker.may_lead()) && !is_in_maintenance(image, *id)
+    };
+    let mut partitions = image.topics().flat_map(|topic| topic.partitions.iter());
+    partitions.any(|(_, partition)| partition.leader == node && partition.isr.iter().any(is_successor))
 }

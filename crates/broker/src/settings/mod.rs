@@ -31,6 +31,16 @@ impl NodeSettings {
     /// The settings that the node is started with.
     pub(crate) fn new(settings: Settings) -> Self {
         let config = NodeConfig::from_settings(&settings);
+        let dynamic_only = [
+            ("cordoned.log.dirs", !config.cordoned_log_dirs.is_empty()),
+            ("maintenance.mode", config.maintenance_mode),
+        ];
+        for (setting, _) in dynamic_only.into_iter().filter(|(_, is_set)| *is_set) {
+            tracing::warn!(
+                setting,
+                "ignoring a setting that only works dynamically: use `chronik cluster cordon` or `chronik cluster maintenance`"
+            );
+        }
         Self { fixed: config.clone(), now: RwLock::new(Arc::new(Dynamic { settings, config })) }
     }
 

@@ -8,7 +8,7 @@ use chronik_base::NodeId;
 use chronik_log::PartitionLog;
 use chronik_meta::{Image, Partition as Decided, Topic};
 use chronik_peer::PeerState as Link;
-use chronik_quorum::{QuorumRole, QuorumStatus};
+use chronik_quorum::{QuorumRole, QuorumStatus, is_cordoned, is_in_maintenance};
 use chronik_replica::MemberState;
 use chronik_status::{
     BrokerStatus, ClusterStatus, FollowerLag, FollowerTotal, LagReport, MetadataRole, MetadataStatus, Mode,
@@ -28,6 +28,8 @@ struct Survey {
     totals: Totals,
     /// Partitions led and replicas held, by broker.
     held: BTreeMap<NodeId, (u64, u64)>,
+    /// The highest replication factor among each broker's partitions.
+    replication_factor_max: BTreeMap<NodeId, u64>,
     /// Partitions that are not as they should be, the worst first.
     bad: Vec<PartitionStatus>,
     left_out: u64,
@@ -41,7 +43,7 @@ fn survey(image: &Image) -> Survey {
         survey.totals.topics += 1;
         let min_in_sync = image.min_in_sync(topic);
         for (index, partition) in topic.partitions.iter() {
-            survey.count(partition);
+            survey.count(image, partition);
             if is_well(partition, min_in_sync) {
                 continue;
             }
@@ -88,12 +90,24 @@ fn rank(state: &PartitionStatus) -> u8 {
 }
 
 impl Survey {
-    fn count(&mut self, partition: &Decided) {
+    fn count(&mut self, image: &Image, partition: &Decided) {
         self.totals.partitions += 1;
         let preferred = partition.replicas.first().copied();
         self.totals.not_led_by_preferred +=
             u64::from(partition.leader >= 0 && preferred != Some(partition.leader));
+        let can_lead = |id: NodeId| {
+            partition.isr.contains(&id)
+                && image.broker(id).is_some_and(|broker| broker.may_lead())
+                && !is_in_maintenance(image, id)
+        };
+        let is_electable = partition.leader >= 0
+            && !partition.is_reassigned()
+            && preferred.is_some_and(|id| id != partition.leader && can_lead(id));
+        *self.totals.preferred_leader_electable.get_or_insert(0) += u64::from(is_electable);
+        let replication_factor = partition.target().count() as u64;
         for id in partition.replicas.iter() {
+            let highest = self.replication_factor_max.entry(*id).or_default();
+            *highest = replication_factor.max(*highest);
             let (leads, holds) = self.held.entry(*id).or_default();
             *leads += u64::from(partition.leader == *id);
             *holds += 1;
@@ -326,6 +340,9 @@ fn brokers(quorum: &QuorumStatus, image: &Image, survey: &Survey) -> Vec<BrokerS
             last_heartbeat_ms: session.and_then(|session| session.heard_ms_ago),
             leaders,
             replicas,
+            replication_factor_max: survey.replication_factor_max.get(&broker.id).copied(),
+            cordoned: is_cordoned(image, broker.id),
+            in_maintenance: is_in_maintenance(image, broker.id),
         }
     });
     brokers.collect()

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod metrics;
+mod rolling;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

@@ -1,16 +1,22 @@
-//! `chronik cluster drain`: moves every replica off a node, so that it can be switched off.
+//! `chronik cluster drain`: cordons a node and moves every replica off it, so that it can be switched off.
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use chronik_base::NodeId;
 use chronik_client::{Client, ClientError, To};
-use chronik_placement::listed;
+use chronik_placement::{PlanError, listed, set_cordoned};
 use chronik_protocol::messages::unregister_broker::UnregisterBrokerRequest;
 use clap::Args;
 
+use super::status::poll;
+use super::voters::{self, REPLACE};
 use crate::connect::ConnectArgs;
 use crate::moving::{self, MoveArgs};
 use crate::{output, typed};
+
+/// How long a node that was just stopped may take to be fenced.
+const FENCE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Arguments of `chronik cluster drain`.
 #[derive(Args)]
@@ -36,21 +42,52 @@ pub async fn run(connect: &ConnectArgs, args: &DrainArgs) -> anyhow::Result<Exit
         "there is no node {node}: the cluster has {}",
         listed(&cluster.ids())
     );
-    let moves = cluster.drain(node)?;
+    if args.unregister {
+        check_unregister(connect, &client, node).await?;
+        cluster = moving::read(&client, None).await?;
+    }
+    let mut moves = match cluster.drain(node) {
+        Err(error @ PlanError::TooFewNodes { .. }) if cluster.down.contains(&node) => {
+            anyhow::bail!("{error}. If node {node} is gone for good, you can instead {REPLACE}")
+        }
+        moves => moves?,
+    };
+    // Only after planning, so that a drain that is rejected changes nothing.
+    if !args.moves.dry_run && cluster.ids().contains(&node) {
+        set_cordoned(&client, node, true).await?;
+        output::note(&format!("node {node} is cordoned; `chronik cluster uncordon {node}` reverts that"));
+        // Partitions may have been created in the meantime.
+        moves = moving::read(&client, None).await?.drain(node)?;
+    }
     let code = moving::carry_out(connect, &client, &moves, &args.moves).await?;
     if args.unregister && !args.moves.dry_run && code == ExitCode::SUCCESS {
-        let runs =
-            moving::read(&client, None).await?.nodes.iter().any(|one| one.id == node && one.takes_replicas);
         unregister(&client, node).await?;
-        if runs {
-            output::warning(&format!(
-                "node {node} runs, and registers again: stop it, then repeat this command"
-            ));
-        } else if !connect.json {
+        if !connect.json {
             output::line(&format!("node {node} is forgotten"));
         }
     }
     Ok(code)
+}
+
+/// Rejects `--unregister` for a voter or a running node, before anything is moved.
+async fn check_unregister(connect: &ConnectArgs, client: &Client, node: NodeId) -> anyhow::Result<()> {
+    let voters = voters::current(client).await?;
+    let is_voter = voters.contains(&node);
+    let wait = (!is_voter).then(|| FENCE_TIMEOUT.min(connect.timeout()));
+    let is_down = async || anyhow::Ok(voters::down_nodes(client).await?.contains(&node));
+    let is_down = poll(wait, is_down, |is_down| !matches!(is_down, Ok(false))).await?;
+    let stop = format!("run `chronik cluster drain {node}`, stop the node, and repeat this command");
+    let remove = format!("run `chronik cluster remove-voter {node}`");
+    match (is_voter, is_down) {
+        (false, true) => Ok(()),
+        (false, false) => anyhow::bail!("node {node} is running, and would register again: {stop}"),
+        (true, true) if voters.len() <= 3 => anyhow::bail!(
+            "node {node} is one of only {} voters, so the cluster needs it: {REPLACE}",
+            voters.len()
+        ),
+        (true, true) => anyhow::bail!("node {node} is a voter: {remove}, and repeat this command"),
+        (true, false) => anyhow::bail!("node {node} is a running voter: {remove}, {stop}"),
+    }
 }
 
 async fn unregister(client: &Client, node: NodeId) -> anyhow::Result<()> {

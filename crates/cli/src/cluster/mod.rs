@@ -1,10 +1,12 @@
 //! `chronik cluster`: shows a cluster's state, and changes its nodes.
 
+mod cordon;
 mod drain;
 mod lag;
 mod promote;
 mod rebalance;
 mod render;
+mod safe_to_stop;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -24,10 +26,14 @@ use crate::typed;
 const EXAMPLES: &str = "\
 Examples:
   chronik cluster status                      what is wrong, and what to do
+  chronik cluster status --wait 5m            wait until the cluster is healthy
+  chronik cluster safe-to-stop 2              exit with 0 if the cluster stays available without node 2
+  chronik cluster maintenance enable 2        keep leadership off node 2
+  chronik cluster cordon 2                    node 2 gets no new replicas
   chronik cluster lag --watch                 how far followers are behind, and how fast they catch up
   chronik cluster add-voter 4@10.0.0.4:9092   node 4, which runs with --join, gets a vote
   chronik cluster remove-voter 1
-  chronik cluster drain 1                     move everything off node 1
+  chronik cluster drain 1                     cordon node 1, and move everything off it
   chronik cluster drain 1 --unregister        the same for a node that was stopped for good, and forget it
   chronik cluster rebalance --dry-run         what it would take to spread replicas and leaders evenly
   chronik cluster promote --bootstrap-server hostB:9092
@@ -46,7 +52,9 @@ pub struct ClusterArgs {
 #[derive(Subcommand)]
 enum Action {
     /// Show on one screen what is wrong with the cluster, and what to do
-    Status,
+    Status(status::StatusArgs),
+    /// Exit with 0 only if every partition and the metadata quorum stay available without a node
+    SafeToStop(safe_to_stop::SafeToStopArgs),
     /// Show how far followers are behind
     Lag(lag::LagArgs),
     /// Give a node that follows a vote on the metadata
@@ -60,8 +68,25 @@ enum Action {
         /// The node
         #[arg(value_name = "ID", value_parser = typed::node)]
         id: i32,
+        /// Remove one of three voters although it is down. The two that are left survive no failure
+        #[arg(long)]
+        force: bool,
     },
-    /// Move every replica off a node
+    /// Place no new replicas on a node
+    Cordon {
+        /// The node
+        #[arg(value_name = "NODE", value_parser = typed::node)]
+        node: i32,
+    },
+    /// Let a cordoned or drained node get new replicas again
+    Uncordon {
+        /// The node
+        #[arg(value_name = "NODE", value_parser = typed::node)]
+        node: i32,
+    },
+    /// Keep partition leadership off a node, also across its restarts; its replicas stay
+    Maintenance(cordon::MaintenanceArgs),
+    /// Cordon a node, and move every replica off it
     Drain(drain::DrainArgs),
     /// Spread replicas and leaders evenly over the nodes
     Rebalance(rebalance::RebalanceArgs),
@@ -74,10 +99,14 @@ pub fn run(args: &ClusterArgs) -> ExitCode {
     let connect = &args.connect;
     connect::run(async {
         match &args.action {
-            Action::Status => status::run(connect).await,
+            Action::Status(args) => status::run(connect, args).await,
+            Action::SafeToStop(args) => safe_to_stop::run(connect, args).await,
             Action::Lag(args) => lag::run(connect, args).await,
             Action::AddVoter { voter } => voters::add(connect, voter).await,
-            Action::RemoveVoter { id } => voters::remove(connect, *id).await,
+            Action::RemoveVoter { id, force } => voters::remove(connect, *id, *force).await,
+            Action::Cordon { node } => cordon::run(connect, *node, true).await,
+            Action::Uncordon { node } => cordon::run(connect, *node, false).await,
+            Action::Maintenance(args) => cordon::maintenance(connect, args).await,
             Action::Drain(args) => drain::run(connect, args).await,
             Action::Rebalance(args) => rebalance::run(connect, args).await,
             Action::Promote(args) => promote::run(connect, args).await,

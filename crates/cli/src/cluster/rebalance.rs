@@ -2,11 +2,14 @@
 
 use std::process::ExitCode;
 
+use chronik_client::Client;
+use chronik_status::count;
 use clap::Args;
+use serde_json::json;
 
-use crate::connect::ConnectArgs;
-use crate::elect;
+use crate::connect::{ConnectArgs, Refusals};
 use crate::moving::{self, MoveArgs};
+use crate::output;
 
 /// Arguments of `chronik cluster rebalance`.
 #[derive(Args)]
@@ -22,12 +25,32 @@ pub struct RebalanceArgs {
 pub async fn run(connect: &ConnectArgs, args: &RebalanceArgs) -> anyhow::Result<ExitCode> {
     let client = connect.connect_to_change().await?;
     if !args.leaders_only {
-        let cluster = moving::read(&client, None).await?;
-        let moves = chronik_placement::rebalance(&cluster.placements, &cluster.nodes);
+        let moves = moving::read(&client, None).await?.rebalance();
         let code = moving::carry_out(connect, &client, &moves, &args.moves).await?;
         if code != ExitCode::SUCCESS || args.moves.dry_run {
             return Ok(code);
         }
     }
-    elect::preferred(connect, &client, None).await
+    elect_preferred(connect, &client).await
+}
+
+/// Elects every preferred leader that is available.
+pub async fn elect_preferred(connect: &ConnectArgs, client: &Client) -> anyhow::Result<ExitCode> {
+    let done = chronik_placement::elect_preferred(client).await?;
+    let mut refusals = Refusals::default();
+    done.refusals.iter().for_each(|refusal| refusals.note(refusal));
+    if connect.json {
+        output::json(
+            &json!({ "elected": done.elected, "not_needed": done.not_needed, "unavailable": done.unavailable }),
+        );
+        return Ok(refusals.exit_code());
+    }
+    output::line(&format!("{} another leader", count(done.elected, "partition has", "partitions have")));
+    if done.unavailable > 0 {
+        let skipped = count(done.unavailable, "partition", "partitions");
+        output::line(&format!(
+            "skipped {skipped} whose preferred leader is down, out of sync or in maintenance"
+        ));
+    }
+    Ok(refusals.exit_code())
 }

@@ -161,7 +161,7 @@ fn nodes(view: &View) -> String {
 
 fn state(broker: Option<&BrokerStatus>, node: Option<&NodeView>, is_down: bool) -> String {
     let is_silent = node.is_none_or(|node| node.silent.is_some());
-    match (broker, is_silent) {
+    let mut state = match (broker, is_silent) {
         (None, _) => "not registered",
         (Some(_), true) if is_down => "down",
         (Some(broker), false) if broker.fenced => "joining",
@@ -169,7 +169,14 @@ fn state(broker: Option<&BrokerStatus>, node: Option<&NodeView>, is_down: bool) 
         (Some(_), true) => "no answer",
         (Some(_), false) => "up",
     }
-    .to_owned()
+    .to_owned();
+    if broker.is_some_and(|broker| broker.cordoned) {
+        state.push_str(", cordoned");
+    }
+    if broker.is_some_and(|broker| broker.in_maintenance) {
+        state.push_str(", in maintenance");
+    }
+    state
 }
 
 fn role(status: &ClusterStatus, id: NodeId, node: Option<&NodeView>) -> String {

@@ -1,18 +1,60 @@
 //! `chronik cluster status`: what is wrong with the cluster, and what to do.
 
 use std::process::ExitCode;
+use std::time::{Duration, Instant};
 
-use super::{render, view};
+use clap::Args;
+
+use super::render;
+use super::view::{self, View};
 use crate::connect::ConnectArgs;
-use crate::output;
+use crate::{output, typed};
+
+/// The time limit of `--wait` without a value.
+pub const DEFAULT_WAIT: &str = "2m";
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Arguments of `chronik cluster status`.
+#[derive(Args)]
+pub struct StatusArgs {
+    /// Exit with 1 unless the cluster is healthy: nothing is FAILING or AT RISK, and every node responds
+    #[arg(long)]
+    check: bool,
+    /// Wait until the cluster is healthy, for at most TIME [default: 2m]. Implies --check
+    #[arg(long, value_name = "TIME", num_args = 0..=1, default_missing_value = DEFAULT_WAIT, value_parser = typed::wait)]
+    wait: Option<Duration>,
+}
 
 /// Asks every node, and prints one screen.
-pub async fn run(connect: &ConnectArgs) -> anyhow::Result<ExitCode> {
-    let view = view::gather(&connect.security()?, &connect.servers()?, connect.http_limit()).await?;
+pub async fn run(connect: &ConnectArgs, args: &StatusArgs) -> anyhow::Result<ExitCode> {
+    let (security, servers) = (connect.security()?, connect.servers()?);
+    let gather = async || view::gather(&security, &servers, connect.http_limit()).await;
+    let view = poll(args.wait, gather, |view| view.as_ref().is_ok_and(View::is_healthy)).await?;
     if connect.json {
         output::json(&view);
     } else {
         output::print(&render::status(&view));
     }
+    if (args.check || args.wait.is_some()) && !view.is_healthy() {
+        anyhow::bail!("the cluster is not healthy");
+    }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Repeats `attempt` until its result `is_done` or `wait` is over, and returns the last result.
+pub async fn poll<T>(
+    wait: Option<Duration>,
+    attempt: impl AsyncFn() -> T,
+    is_done: impl Fn(&T) -> bool,
+) -> T {
+    let started = Instant::now();
+    loop {
+        let result = attempt().await;
+        let left = wait.unwrap_or_default().saturating_sub(started.elapsed());
+        if is_done(&result) || left.is_zero() {
+            return result;
+        }
+        tokio::time::sleep(POLL_INTERVAL.min(left)).await;
+    }
 }

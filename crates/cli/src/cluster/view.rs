@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chronik_base::NodeId;
 use chronik_client::{HttpError, Security, get_json};
-use chronik_status::{ClusterStatus, Kind, MetadataRole, Problem, Severity};
+use chronik_status::{Advice, ClusterStatus, Kind, MetadataRole, Problem, Severity};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
@@ -19,6 +19,15 @@ pub struct View {
     pub status: ClusterStatus,
     /// Every node, asked or not.
     pub nodes: Vec<NodeView>,
+}
+
+impl View {
+    /// True if nothing is failing or at risk, and every broker responds and is not stopping.
+    pub fn is_healthy(&self) -> bool {
+        let responds = |id: NodeId| self.nodes.iter().any(|node| node.id == id && node.silent.is_none());
+        self.status.problems.iter().all(|problem| problem.severity == Severity::Notice)
+            && self.status.brokers.iter().all(|broker| responds(broker.id) && !broker.shutting_down)
+    }
 }
 
 /// A node and its answer.
@@ -208,5 +217,6 @@ fn unasked(node: &NodeView, status: &ClusterStatus) -> Option<Problem> {
         ),
         action: "if clients can't reach it either, it needs another `advertise`, or its port let through"
             .to_owned(),
+        advice: Advice::CorrectAdvertise,
     })
 }

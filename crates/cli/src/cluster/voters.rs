@@ -8,6 +8,7 @@ use chronik_config::Peer;
 use chronik_placement::listed;
 use chronik_protocol::Str;
 use chronik_protocol::messages::add_raft_voter::{AddRaftVoterRequest, Listener};
+use chronik_protocol::messages::describe_cluster::DescribeClusterRequest;
 use chronik_protocol::messages::describe_quorum::{
     DescribeQuorumRequest, PartitionData, PartitionDataResponse, ReplicaState, TopicData,
 };
@@ -22,6 +23,9 @@ const METADATA_TOPIC: &str = "__cluster_metadata";
 
 /// The listener that nodes reach each other by.
 const INTERNAL_LISTENER: &str = "INTERNAL";
+
+/// The remedy for a dead node that the cluster can't do without.
+pub const REPLACE: &str = "start a replacement with the same settings and an empty data directory (docs/runbooks/replace-a-node.md)";
 
 #[derive(Serialize)]
 struct Changed {
@@ -60,7 +64,7 @@ pub async fn add(connect: &ConnectArgs, voter: &Peer) -> anyhow::Result<ExitCode
 }
 
 /// Takes a node's vote.
-pub async fn remove(connect: &ConnectArgs, id: NodeId) -> anyhow::Result<ExitCode> {
+pub async fn remove(connect: &ConnectArgs, id: NodeId, force: bool) -> anyhow::Result<ExitCode> {
     let client = connect.connect_to_change().await?;
     let before = quorum(&client).await?;
     let voters = ids(&before.current_voters);
@@ -68,6 +72,19 @@ pub async fn remove(connect: &ConnectArgs, id: NodeId) -> anyhow::Result<ExitCod
     anyhow::ensure!(
         voters.len() > 1,
         "node {id} is the only voter: give another node a vote first (`chronik cluster add-voter ID@HOST:PORT`)"
+    );
+    let down = down_nodes(&client).await?;
+    let (left_down, left_up): (Vec<NodeId>, Vec<NodeId>) =
+        voters.iter().filter(|voter| **voter != id).partition(|voter| down.contains(voter));
+    anyhow::ensure!(
+        left_up.len() > left_down.len(),
+        "without node {id} the quorum would have no live majority: first start or replace the voters that are down ({})",
+        listed(&left_down)
+    );
+    anyhow::ensure!(
+        force || voters.len() != 3 || !down.contains(&id),
+        "removing node {id} would leave two voters, which survive no failure: {REPLACE}, or add another voter \
+         first (`chronik cluster add-voter ID@HOST:PORT`). --force removes it anyway"
     );
     let request = RemoveRaftVoterRequest {
         cluster_id: None,
@@ -77,6 +94,20 @@ pub async fn remove(connect: &ConnectArgs, id: NodeId) -> anyhow::Result<ExitCod
     let answer = client.send(To::Controller, &request).await?;
     ClientError::check(answer.error_code, answer.error_message.as_deref(), || format!("voter {id}"))?;
     report(connect, &client, id, "votes no more").await
+}
+
+/// The ids of the voters.
+pub async fn current(client: &Client) -> anyhow::Result<Vec<NodeId>> {
+    Ok(ids(&quorum(client).await?.current_voters))
+}
+
+/// The brokers that are fenced.
+pub async fn down_nodes(client: &Client) -> anyhow::Result<Vec<NodeId>> {
+    let request =
+        DescribeClusterRequest { include_fenced_brokers: true, ..DescribeClusterRequest::default() };
+    let response = client.send(To::Controller, &request).await?;
+    ClientError::check(response.error_code, response.error_message.as_deref(), || "the cluster".to_owned())?;
+    Ok(response.brokers.iter().filter(|broker| broker.is_fenced).map(|broker| broker.broker_id).collect())
 }
 
 fn ids(replicas: &[ReplicaState]) -> Vec<NodeId> {
@@ -117,7 +148,7 @@ async fn report(
     node: NodeId,
     done: &'static str,
 ) -> anyhow::Result<ExitCode> {
-    let voters = ids(&quorum(client).await?.current_voters);
+    let voters = current(client).await?;
     if connect.json {
         output::json(&Changed { node, done, voters });
         return Ok(ExitCode::SUCCESS);

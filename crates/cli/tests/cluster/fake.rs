@@ -23,6 +23,9 @@ use chronik_protocol::messages::describe_quorum::{
 use chronik_protocol::messages::elect_leaders::{
     ElectLeadersRequest, ElectLeadersResponse, PartitionResult, ReplicaElectionResult,
 };
+use chronik_protocol::messages::incremental_alter_configs::{
+    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+};
 use chronik_protocol::messages::list_partition_reassignments::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, OngoingPartitionReassignment,
     OngoingTopicReassignment,
@@ -184,8 +187,19 @@ fn answer(frame: Bytes, state: &mut State) -> Vec<Chunk> {
     let w = &mut body;
     match key {
         ApiKey::ApiVersions => {
-            let served =
-                [(3, 12), (18, 4), (43, 2), (45, 1), (46, 0), (55, 2), (60, 2), (64, 0), (80, 1), (81, 0)];
+            let served = [
+                (3, 12),
+                (18, 4),
+                (43, 2),
+                (44, 1),
+                (45, 1),
+                (46, 0),
+                (55, 2),
+                (60, 2),
+                (64, 0),
+                (80, 1),
+                (81, 0),
+            ];
             let api_keys = served
                 .map(|(api_key, max_version)| ApiVersion { api_key, min_version: 0, max_version })
                 .to_vec();
@@ -238,6 +252,12 @@ fn answer(frame: Bytes, state: &mut State) -> Vec<Chunk> {
                 .push(format!("remove voter {}, directory {}", request.voter_id, request.voter_directory_id));
             state.voters.retain(|id| *id != request.voter_id);
             RemoveRaftVoterResponse::default().encode(w, version);
+        }
+        ApiKey::IncrementalAlterConfigs => {
+            let request = IncrementalAlterConfigsRequest::decode(&mut reader, version).unwrap();
+            let resource = &request.resources[0];
+            state.done.push(format!("alter {} of {}", resource.configs[0].name, resource.resource_name));
+            IncrementalAlterConfigsResponse::default().encode(w, version);
         }
         ApiKey::UnregisterBroker => {
             let request = UnregisterBrokerRequest::decode(&mut reader, version).unwrap();

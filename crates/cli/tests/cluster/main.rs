@@ -38,14 +38,15 @@ fn lines(text: &str) -> Vec<&str> {
 fn a_drain_waits_and_forgets_the_node() {
     let fake = cluster();
     fake.0.lock().unwrap().fenced = vec![1];
+    fake.0.lock().unwrap().voters = vec![2, 3, 4];
     let printed = fake.ok(&["cluster", "drain", "1", "--unregister"]);
     let lines = lines(&printed);
     assert_eq!(lines[0], "3 partitions to change, 3 replicas to copy, onto node 4");
     assert_eq!(lines[1], "0 of 3 partitions moved");
     assert_eq!(lines[lines.len() - 2..], ["3 of 3 partitions moved", "node 1 is forgotten"]);
     let done = fake.done();
-    assert_eq!(done.len(), 4, "{done:?}");
-    assert_eq!(done[3], "unregister 1");
+    assert_eq!(done.len(), 5, "{done:?}");
+    assert_eq!([&done[0], &done[4]], ["alter cordoned.log.dirs of 1", "unregister 1"]);
     for partition in 0..4 {
         let replicas = fake.replicas("orders", partition);
         assert!(replicas.len() == 2 && !replicas.contains(&1), "{replicas:?}");
@@ -55,11 +56,24 @@ fn a_drain_waits_and_forgets_the_node() {
 }
 
 #[test]
-fn who_has_a_node_forgotten_that_runs_hears_that_it_comes_back() {
+fn a_voter_or_a_running_node_is_not_unregistered() {
     let fake = cluster();
-    let output = fake.run(&["cluster", "drain", "4", "--unregister"]);
-    let warning = String::from_utf8(output.stderr).unwrap();
-    assert!(output.status.success() && warning.contains("node 4 runs, and registers again"), "{warning}");
+    let unregister = |node| fake.fails(&["cluster", "drain", node, "--unregister", "--timeout", "2"]);
+    assert!(unregister("4").contains("node 4 is running, and would register again"));
+    assert!(unregister("1").contains("node 1 is a running voter"));
+    fake.0.lock().unwrap().fenced = vec![1];
+    assert!(unregister("1").contains("node 1 is one of only 3 voters"));
+    fake.0.lock().unwrap().voters.push(4);
+    assert!(unregister("1").contains("run `chronik cluster remove-voter 1`"));
+    assert_eq!(fake.done(), Vec::<String>::new());
+}
+
+#[test]
+fn a_rebalance_skips_partitions_that_would_wait_for_a_dead_node() {
+    let fake = cluster();
+    fake.0.lock().unwrap().fenced = vec![1];
+    fake.ok(&["cluster", "rebalance"]);
+    assert_eq!(fake.done(), ["elect 0 of all"]);
 }
 
 #[test]

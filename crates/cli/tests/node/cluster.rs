@@ -203,7 +203,7 @@ fn a_node_dies_and_is_taken_out() {
     assert!(screen.contains("AT RISK  node 3 "), "{screen}");
 
     assert_eq!(
-        ok(&nodes[1], &["cluster", "remove-voter", "3"]).lines().next(),
+        ok(&nodes[1], &["cluster", "remove-voter", "3", "--force"]).lines().next(),
         Some("node 3 votes no more; voters are 1,2")
     );
     let printed = ok(&nodes[1], &["cluster", "drain", "3", "--unregister"]);

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "the helpers are tests too")]
 
 mod administration;
+mod advice;
 mod audit;
 mod cluster;
 mod cluster_secret;
@@ -12,6 +13,7 @@ mod console;
 mod cut_off;
 mod damage;
 mod encryption;
+mod fleet;
 mod http_authentication;
 mod joining;
 mod listeners;
@@ -21,6 +23,7 @@ mod rest;
 mod rest_proxy;
 mod rest_proxy_v3;
 mod rest_schemas;
+mod rolling;
 mod runbook;
 mod schema_checks;
 mod schema_values;

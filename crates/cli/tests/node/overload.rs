@@ -199,6 +199,7 @@ fn nodes_and_probes_connect_while_a_client_holds_every_slot() {
         assert!(!is_served(&mut node.connect()));
         leaked.extend((0..50).map(|_| node.connect()));
         assert!(node.http("GET", "/health/live").starts_with("HTTP/1.1 200"));
+        wait_until("in sync", || node.http("GET", "/health/in-sync").starts_with("HTTP/1.1 200"));
         let refused = node.send("GET", "/v1/cluster/status", "", "");
         assert_eq!((refused.status, refused.json()["code"].as_str()), (503, Some("too_many_connections")));
     }

@@ -148,7 +148,7 @@ impl Runbook {
 
     /// A shell that finds the binary under test as `chronik`. A command without `--bootstrap-server` goes to the
     /// substitute for `localhost:9092`, and fails without one.
-    fn shell(&self, line: &str) -> Command {
+    pub fn shell(&self, line: &str) -> Command {
         let properties = self.directory.path().join("client.properties");
         let servers = self.substitutions.get("localhost:9092").map_or("", String::as_str);
         std::fs::write(&properties, format!("bootstrap.servers={servers}\n")).unwrap();
