@@ -145,6 +145,8 @@ fn log_to_stderr(filter: &str, format: LogFormat) -> Result<(), StartError> {
     })?;
     let is_colored = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
     let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
+    // A failed write would be reported with `eprintln!`, which panics because standard error is what failed.
+    let lines = lines.log_internal_errors(false);
     match format {
         LogFormat::Text => lines.with_ansi(is_colored).with_target(false).init(),
         LogFormat::Json => lines.json().flatten_event(true).with_current_span(false).init(),

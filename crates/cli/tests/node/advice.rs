@@ -295,7 +295,7 @@ fn stopped_with_records() -> Fleet {
     fleet
 }
 
-/// A file size limit makes writes fail.
+/// A file size limit makes writes fail, also those to the file that receives standard error.
 fn restart_after_a_failed_write(advice: Advice) {
     let mut fleet = stopped_with_records();
     let mut command = chronik_launch::without_settings(std::process::Command::new("sh"));
