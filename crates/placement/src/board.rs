@@ -22,18 +22,23 @@ pub struct Board<'a> {
 impl<'a> Board<'a> {
     /// The state as it is, with every node of which the rack is known.
     pub fn new(placements: &[Placement], nodes: &'a [Node]) -> Self {
+        Self::of_replicas(placements.iter().map(|placement| placement.replicas.clone()).collect(), nodes)
+    }
+
+    /// The same from the replicas of each partition.
+    pub fn of_replicas(replicas: Vec<Vec<NodeId>>, nodes: &'a [Node]) -> Self {
         let mut board = Self {
             nodes,
             racks: nodes.iter().filter_map(|node| Some((node.id, node.rack.as_deref()?))).collect(),
-            replicas: placements.iter().map(|placement| placement.replicas.clone()).collect(),
+            replicas,
             holds: HashMap::new(),
             leads: HashMap::new(),
         };
-        for (at, placement) in placements.iter().enumerate() {
-            for id in &placement.replicas {
+        for (at, replicas) in board.replicas.iter().enumerate() {
+            for id in replicas {
                 board.holds.entry(*id).or_default().insert(at);
             }
-            if let Some(first) = placement.replicas.first() {
+            if let Some(first) = replicas.first() {
                 *board.leads.entry(*first).or_default() += 1;
             }
         }

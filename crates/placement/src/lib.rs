@@ -1,10 +1,11 @@
 //! Plans for replicas: for draining a node, for spreading replicas and leaders evenly, and for moving a
-//! topic. For the command line and the console.
+//! topic. For the command line and the console, and in [`balance`] for the background balancer.
 //!
 //! Plans only depend on the present placement, which `cluster.rs` asks for. They move as little as possible,
 //! never put two replicas of a partition on one node, keep the number of replicas unless told otherwise, and
 //! never reduce the number of racks that a partition is in.
 
+pub mod balance;
 mod board;
 mod cluster;
 mod elect;

@@ -5,12 +5,14 @@
 //! | `GET /v1/cluster/status` | [`ClusterStatus`] |
 //! | `GET /v1/cluster/lag` with `topic=NAME`, `all=true`, `limit=N` | [`LagReport`] |
 //! | `GET /v1/cluster/safe-to-stop` with `node=ID` | [`StopCheck`]; 409 if it is not safe |
+//! | `GET /v1/cluster/balance` | [`BalanceReport`] |
 //! | `POST /v1/cluster/promote` with a [`PromoteRequest`] | [`PromoteAnswer`]; 409: a [`Refusal`] |
 //!
 //! Nodes fill these in, `chronik cluster` shows them, and other programs may read them. So fields are only
 //! ever added, and a missing one is read as its default. Times are in milliseconds, sizes in bytes. A missing
 //! node or partition is `null`, never -1.
 
+mod balance;
 mod cluster;
 mod find;
 mod lag;
@@ -21,6 +23,7 @@ mod storage;
 mod text;
 mod topic;
 
+pub use balance::{BalanceKind, BalanceMove, BalanceNode, BalanceReport};
 pub use cluster::{
     BrokerStatus, ClusterStatus, MetadataRole, MetadataStatus, Mode, ObserverStatus, PARTITIONS_MAX,
     PartitionStatus, PeerState, PeerStatus, Totals, VoterStatus,
