@@ -16,7 +16,7 @@ use chronik_metrics::Page;
 use chronik_peer::Peers;
 use chronik_quorum::{Quorum, QuorumError, RaftTiming, Timing};
 use chronik_status::{
-    ClusterStatus, LagReport, PromoteAnswer, PromoteRequest, Refusal, StopCheck, TopicSummary,
+    BalanceReport, ClusterStatus, LagReport, PromoteAnswer, PromoteRequest, Refusal, StopCheck, TopicSummary,
 };
 
 use crate::access::{
@@ -25,6 +25,7 @@ use crate::access::{
 use crate::administration::Administration;
 use crate::audit::{Audit, Change, HttpChange};
 use crate::audit_topic::{AuditTopic, AuditWriter};
+use crate::balancer::{Balancer, BalancerParts};
 use crate::cluster::{Cluster, ClusterOptions};
 use crate::fetches::Fetches;
 use crate::groups::{ConsumerGroups, Groups};
@@ -105,6 +106,7 @@ impl Broker {
             (registration.node_id, registration.incarnation, data_dir.path().to_owned());
         let node = Arc::new(Node::new(id, incarnation, options.address, data_path, clock.clone()));
         let (log, recovery) = OpenLog::open(data_dir, &settings.fixed, clock.clone())?;
+        let is_standalone = membership.replicate_everything;
         let cluster_options = ClusterOptions {
             advertised: options.advertised,
             first_peers: options.first_peers,
@@ -154,6 +156,15 @@ impl Broker {
                 metadata.clone(),
                 replicas.clone(),
             ),
+            balancer: Balancer::new(BalancerParts {
+                node: node.clone(),
+                settings: settings.clone(),
+                metadata: metadata.clone(),
+                replicas: replicas.clone(),
+                peers: peers.clone(),
+                audit: audit.clone(),
+                is_standalone,
+            }),
             groups,
             producers,
             audit,
@@ -188,6 +199,7 @@ impl Broker {
         parts.transactions.start();
         parts.metadata.quorum().set_ready(true);
         tokio::spawn(parts.replicas.clone().remove_strays());
+        tokio::spawn(parts.balancer.clone().run());
         let audit_writer = AuditWriter::start(AuditTopic {
             node: parts.node.clone(),
             settings: parts.settings.clone(),
@@ -360,6 +372,7 @@ impl Broker {
         self.parts.fetches.write_metrics(page);
         self.parts.groups.write_metrics(page);
         self.parts.transactions.write_metrics(page);
+        self.parts.balancer.write_metrics(page);
         self.parts.status.write_metrics(page);
     }
 
@@ -405,6 +418,11 @@ impl Broker {
     /// followers), `limit` of them at the most.
     pub fn lag_report(&self, topic: Option<&str>, all: bool, limit: usize) -> LagReport {
         self.parts.status.lag(topic, all, limit)
+    }
+
+    /// The state and the plan of the background balancer.
+    pub fn balance_report(&self) -> BalanceReport {
+        self.parts.balancer.report()
     }
 
     /// Notes why the node at `address`, which is to follow this one (`replication.followers`), does not;
@@ -484,9 +502,11 @@ impl Parts {
             self.replicas.on_settings(after, &earlier);
             let rebalances = self.settings.now().config.auto_leader_rebalance_enable;
             self.metadata.quorum().set_rebalance_leaders(rebalances);
+            self.balancer.on_settings();
             self.replicas.follow_cordon_and_maintenance(before, after);
         }
         self.quotas.follow(before, after);
+        self.balancer.follow(after);
         let changes = Image::changed_partitions(before, after);
         self.cluster.follow(before, after, &changes);
         self.replicas.follow(after, &changes);

@@ -10,6 +10,7 @@ mod administration;
 mod api;
 mod audit;
 mod audit_topic;
+mod balancer;
 mod broker;
 mod call;
 mod cluster;

@@ -138,6 +138,14 @@ families! {
 }
 
 families! {
+    BALANCER_SECTION, "Balancer", "The balancer runs on the metadata leader.";
+    BALANCER_CHANGES = counter "chronik_balancer_changes" ["kind"], "Changes that the balancer made on this node, by kind: disk, leader, dead_node or cancel";
+    BALANCER_IN_PROGRESS = gauge "chronik_balancer_moves_in_progress" [], "The balancer's reassignments that were in progress after its last round";
+    BALANCER_PLANNED = gauge "chronik_balancer_moves_planned" [], "Changes in the balancer's last plan that have not started";
+    BALANCER_WAITING = gauge "chronik_balancer_waiting" [], "Reasons for which the balancer's last round left something undone; `chronik cluster balance` lists them";
+}
+
+families! {
     QUORUM_SECTION, "Metadata quorum (Raft)", "";
     BROKERS = gauge "chronik_brokers" ["state"], "Registered brokers, by whether they are taken to be alive";
     METADATA_TERM = gauge "chronik_metadata_term" [], "The metadata leader's term";
@@ -168,5 +176,6 @@ pub const METRIC_SECTIONS: &[Section] = &[
     GROUP_SECTION,
     TRANSACTION_SECTION,
     COORDINATOR_SECTION,
+    BALANCER_SECTION,
     QUORUM_SECTION,
 ];

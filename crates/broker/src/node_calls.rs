@@ -24,5 +24,7 @@ pub(crate) const APPEND_SHARED: u8 = 55;
 pub(crate) const ASK_LAGS: u8 = 57;
 /// Reads batches of a replica, to repair the caller's; `replicas/wire.rs` has the request.
 pub(crate) const READ_FOR_REPAIR: u8 = 58;
+/// Announces the balancer's moves and requests a node's usage; `balancer/mod.rs` has the JSON.
+pub(crate) const BALANCE: u8 = 62;
 /// What a node has beside its broker: search.
 pub const BESIDE_BROKER: u8 = 64;

@@ -7,6 +7,7 @@ use chronik_peer::Peers;
 use crate::access::Access;
 use crate::administration::Administration;
 use crate::audit::Audit;
+use crate::balancer::Balancer;
 use crate::cluster::Cluster;
 use crate::fetches::Fetches;
 use crate::groups::Groups;
@@ -56,6 +57,8 @@ pub(crate) struct Parts {
     pub(crate) producers: Arc<Producers>,
     /// Topics, settings, reassignments: what administrators ask for.
     pub(crate) administration: Arc<Administration>,
+    /// Background balancing and re-replication.
+    pub(crate) balancer: Arc<Balancer>,
     /// Delegation tokens.
     pub(crate) tokens: Arc<Tokens>,
     /// What the node tells of itself and of its cluster.

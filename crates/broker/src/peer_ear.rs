@@ -10,7 +10,7 @@ use chronik_peer::{Handler, InboundLink, PeerEvent, PeerInfo};
 use crate::api::{p02_list_offsets, p24_add_partitions_to_txn, p27_write_txn_markers, p55_describe_quorum};
 use crate::audit_topic;
 use crate::node_calls::{
-    APPEND_AUDIT, APPEND_SHARED, ASK_ENDS, ASK_LAGS, ASK_ON_BEHALF, ASK_QUORUM, BESIDE_BROKER,
+    APPEND_AUDIT, APPEND_SHARED, ASK_ENDS, ASK_LAGS, ASK_ON_BEHALF, ASK_QUORUM, BALANCE, BESIDE_BROKER,
     JOIN_TRANSACTION, READ_FOR_REPAIR, READ_SHARED, WRITE_MARKERS,
 };
 use crate::on_behalf;
@@ -61,6 +61,7 @@ impl Handler for PeerEar {
             READ_SHARED => Box::pin(shared_topic::read_for_node(parts.replicas.clone(), payload)),
             APPEND_SHARED => Box::pin(shared_topic::append_for_node(parts.replicas.clone(), payload)),
             READ_FOR_REPAIR => Box::pin(parts.replicas.clone().read_for_repair(payload)),
+            BALANCE => Box::pin(parts.balancer.clone().respond_to_node(payload)),
             BESIDE_BROKER => match self.beside.get() {
                 Some(answers) => answers(payload),
                 None => at_once(Err("the node is starting".to_owned())),

@@ -15,6 +15,7 @@
 //! | `GET /v1/cluster/status` | the node's view of the cluster, and the problems in it |
 //! | `GET /v1/cluster/lag` | the followers' lag; `topic=NAME`, `all=true`, `limit=N` |
 //! | `GET /v1/cluster/safe-to-stop` | 200 if the node, or `node=ID`, is safe to stop, else 409 with the reasons |
+//! | `GET /v1/cluster/balance` | the background balancer's plan, on the metadata leader |
 //! | `POST /v1/cluster/promote` | makes the node the only voter, or shows the effect; 409 if it can't |
 //! | `GET /v1/openapi.json` | all routes, as an OpenAPI document |
 //! | `GET /` | the same in short |

@@ -8,7 +8,8 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use chronik_base::{BoxFuture, NodeId};
 use chronik_status::{
-    ClusterStatus, LagReport, PARTITIONS_DEFAULT, PromoteAnswer, PromoteRequest, Refusal, StopCheck,
+    BalanceReport, ClusterStatus, LagReport, PARTITIONS_DEFAULT, PromoteAnswer, PromoteRequest, Refusal,
+    StopCheck,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -44,6 +45,9 @@ pub trait NodeStatus: Send + Sync + 'static {
     /// How far the followers are behind on the partitions that this node leads, for one topic or for all. Has
     /// the partitions with a lag, or with `all` every one, and at most `limit` of them.
     fn lag(&self, topic: Option<&str>, all: bool, limit: usize) -> LagReport;
+
+    /// The state and the plan of the background balancer.
+    fn balance(&self) -> BalanceReport;
 
     /// Makes the node the only voter, or says what that would do.
     fn promote(&self, request: PromoteRequest) -> BoxFuture<Result<PromoteAnswer, Refusal>>;
@@ -141,6 +145,11 @@ pub(crate) fn cluster(node: Node) -> Routes {
             safe_to_stop,
         )
         .add(
+            Operation::get("/v1/cluster/balance", "cluster_balance", "The state and the plan of the background balancer")
+                .answers::<BalanceReport>("The plan with its reasons, if this node is the metadata leader"),
+            balance,
+        )
+        .add(
             Operation::post(
                 "/v1/cluster/promote",
                 "cluster_promote",
@@ -204,6 +213,10 @@ async fn status(State(node): State<Node>) -> Result<Json<ClusterStatus>, ApiErro
 async fn lag(State(node): State<Node>, Query(query): Query<LagQuery>) -> Result<Json<LagReport>, ApiError> {
     let limit = query.limit.unwrap_or(PARTITIONS_DEFAULT).min(LIMIT_MAX);
     on_own_thread(node, move |node| node.lag(query.topic.as_deref(), query.all, limit)).await.map(Json)
+}
+
+async fn balance(State(node): State<Node>) -> Result<Json<BalanceReport>, ApiError> {
+    on_own_thread(node, |node| node.balance()).await.map(Json)
 }
 
 async fn promote(

@@ -50,6 +50,10 @@ impl NodeStatus for Fake {
         LagReport { node_id: 7, partitions: vec![named], partitions_left_out, ..LagReport::default() }
     }
 
+    fn balance(&self) -> chronik_status::BalanceReport {
+        chronik_status::BalanceReport::default()
+    }
+
     fn promote(&self, request: PromoteRequest) -> BoxFuture<Result<PromoteAnswer, Refusal>> {
         Box::pin(std::future::ready(if request.unclean {
             Err(Refusal { error: "not this one".to_owned(), see: "elsewhere".to_owned() })

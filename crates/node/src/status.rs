@@ -8,7 +8,9 @@ use chronik_broker::Broker;
 use chronik_http::NodeStatus;
 use chronik_metrics::Page;
 use chronik_search::Search;
-use chronik_status::{ClusterStatus, LagReport, PromoteAnswer, PromoteRequest, Refusal, StopCheck};
+use chronik_status::{
+    BalanceReport, ClusterStatus, LagReport, PromoteAnswer, PromoteRequest, Refusal, StopCheck,
+};
 
 use crate::memory::RequestMemory;
 use crate::metrics::NodeFigures;
@@ -61,6 +63,10 @@ impl NodeStatus for Status {
 
     fn lag(&self, topic: Option<&str>, all: bool, limit: usize) -> LagReport {
         self.broker.lag_report(topic, all, limit)
+    }
+
+    fn balance(&self) -> BalanceReport {
+        self.broker.balance_report()
     }
 
     fn promote(&self, request: PromoteRequest) -> BoxFuture<Result<PromoteAnswer, Refusal>> {

@@ -50,6 +50,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "chronik-meta",
             "chronik-coordinator",
             "chronik-peer",
+            "chronik-placement",
             "chronik-quorum",
             "chronik-status",
             "chronik-metrics",

@@ -177,6 +177,10 @@ const BROKER: Arrows = &[
         &["administration", "audit", "ground", "metadata", "node", "node_calls", "replicas", "settings"],
     ),
     (
+        "balancer",
+        &["audit", "ground", "metadata", "metric_families", "node", "node_calls", "replicas", "settings"],
+    ),
+    (
         "broker",
         &[
             "access",
@@ -184,6 +188,7 @@ const BROKER: Arrows = &[
             "api",
             "audit",
             "audit_topic",
+            "balancer",
             "cluster",
             "dispatch",
             "fetches",
@@ -227,6 +232,7 @@ const BROKER: Arrows = &[
             "access",
             "administration",
             "audit",
+            "balancer",
             "cluster",
             "fetches",
             "groups",

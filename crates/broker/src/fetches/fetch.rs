@@ -1,6 +1,7 @@
 //! One fetch: reads its partitions in turn until the answer is full.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
 use chronik_access::{Operation, ResourceKind};
@@ -194,7 +195,20 @@ impl Fetch {
             self.ask_for_flush();
         }
         self.shared.replicas.counters.fetched_bytes.inc_by(bytes as u64);
+        if self.shared.replicas.counts_fetches() {
+            self.count_by_partition(&parts);
+        }
         Some(self.respond(parts))
+    }
+
+    /// Counts the bytes of a response for the balancer.
+    #[inline(never)]
+    fn count_by_partition(&self, parts: &[Part]) {
+        for part in parts.iter().filter(|part| part.bytes > 0) {
+            if let Ok(partition) = self.find(&part.reference) {
+                partition.fetched_bytes.fetch_add(part.bytes as u64, Ordering::Relaxed);
+            }
+        }
     }
 
     /// This node is cut off from the quorum. A consumer that has read everything would wait here while a new

@@ -7,6 +7,7 @@
 //! failed write takes back was never sent.
 
 use std::collections::{HashMap, VecDeque};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 
 use bytes::Bytes;
@@ -34,6 +35,8 @@ pub(super) struct Feed {
     state: Mutex<State>,
     /// A follower that can't be sent a partition subscribes to it again and again.
     problem_lines: RateLimit,
+    /// A timer will wake the connection for the balancer's throttle.
+    has_timer: Arc<AtomicBool>,
 }
 
 #[derive(Default)]
@@ -69,6 +72,15 @@ enum Turn {
     Ended,
 }
 
+/// Which of the partitions that catch up a throttle delays.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Wait {
+    None,
+    /// Only this one, which the balancer moves. There are at most `balancer.max.concurrent.moves` such partitions.
+    This,
+    All,
+}
+
 impl State {
     /// Lets a partition with news wait for its turn. True if the connection has to hear of it.
     fn queue(&mut self, key: PartitionKey, is_awaited: bool) -> bool {
@@ -90,18 +102,15 @@ impl State {
     }
 
     /// Takes out the partition whose turn it is, and says whether producers wait for it. `None` if there is
-    /// none, or `is_held_back` says that those that catch up have to wait.
-    fn begin_turn(&mut self, is_held_back: &impl Fn() -> bool) -> Option<(PartitionKey, Followed, bool)> {
+    /// none, or `wait` says that those that catch up have to wait.
+    fn begin_turn(&mut self, wait: &impl Fn(PartitionKey) -> Wait) -> Option<(PartitionKey, Followed, bool)> {
         loop {
             let (key, is_live) = match self.live.pop_front() {
                 Some(key) => (key, true),
                 None => {
-                    let key = *self.catching_up.front()?;
-                    if is_held_back() {
-                        return None;
-                    }
-                    self.catching_up.pop_front();
-                    (key, false)
+                    let mut waits = self.catching_up.iter().map(|key| wait(*key)).enumerate();
+                    let (at, Wait::None) = waits.find(|(_, wait)| *wait != Wait::This)? else { return None };
+                    (self.catching_up.remove(at)?, false)
                 }
             };
             if let Some(one) = self.followed.get_mut(&key) {
@@ -161,19 +170,19 @@ impl State {
     }
 }
 
-/// The next frame, and whether producers wait for its partition. `read` makes it, and may wait for the disk. The
+/// The next frame, and its partition if no producer waits for it. `read` makes it, and may wait for the disk. The
 /// lock is free meanwhile: the log's writer needs it to tell of new records, and writes nothing more before it has.
 fn next_frame(
     state: &Mutex<State>,
-    is_held_back: impl Fn() -> bool,
+    wait: impl Fn(PartitionKey) -> Wait,
     read: impl Fn(PartitionKey, &mut Followed, bool) -> Turn,
-) -> Option<(OutFrame, bool)> {
+) -> Option<(OutFrame, Option<PartitionKey>)> {
     loop {
-        let (key, mut one, is_live) = state.hold().begin_turn(&is_held_back)?;
+        let (key, mut one, is_live) = state.hold().begin_turn(&wait)?;
         let turn = read(key, &mut one, is_live);
         let frame = state.hold().end_turn(key, &one, is_live, turn);
         if let Some(frame) = frame {
-            return Some((frame, is_live));
+            return Some((frame, (!is_live).then_some(key)));
         }
     }
 }
@@ -186,6 +195,7 @@ impl Feed {
             replicas,
             state: Mutex::default(),
             problem_lines: RateLimit::default(),
+            has_timer: Arc::default(),
         })
     }
 
@@ -375,19 +385,33 @@ impl Source for Feed {
     fn next(&self) -> Option<OutFrame> {
         let replicas = self.replicas.upgrade()?;
         let throttle: &Throttle = &replicas.throttle;
-        let is_held_back = || {
-            let wait = throttle.wait(replicas.node.now_ms());
-            if let Some(wait) = wait {
+        let balancing = &replicas.balancing;
+        let wait = |key| {
+            let now_ms = replicas.node.now_ms();
+            if let Some(wait) = throttle.wait(now_ms) {
                 let link = self.link.clone();
                 replicas.later(wait, move || link.wake());
+                return Wait::All;
             }
-            wait.is_some()
+            let wait = balancing.is_copy(key, self.follower).then(|| balancing.throttle.wait(now_ms));
+            let Some(Some(wait)) = wait else { return Wait::None };
+            if !self.has_timer.swap(true, Ordering::AcqRel) {
+                let (link, has_timer) = (self.link.clone(), self.has_timer.clone());
+                replicas.later(wait, move || {
+                    has_timer.store(false, Ordering::Release);
+                    link.wake();
+                });
+            }
+            Wait::This
         };
         let may_log = || self.problem_lines.allow(replicas.node.now_ms());
         let turn = |key, one: &mut Followed, is_live| Self::turn(self.follower, key, one, is_live, may_log);
-        let (frame, is_live) = next_frame(&self.state, is_held_back, turn)?;
-        if !is_live {
+        let (frame, catching_up) = next_frame(&self.state, wait, turn)?;
+        if let Some(key) = catching_up {
             throttle.spend(frame.payload_bytes());
+            if balancing.is_copy(key, self.follower) {
+                balancing.throttle.spend(frame.payload_bytes());
+            }
         }
         Some(frame)
     }
@@ -418,21 +442,21 @@ mod tests {
         let (key, state) = (world.partition.key(), Mutex::new(State::default()));
         state.hold().followed.insert(key, followed(&world));
         assert!(state.hold().queue(key, false));
-        let is_held_back = || false;
-        let sent = next_frame(&state, is_held_back, |key, one, _| {
+        let wait = |_| Wait::None;
+        let sent = next_frame(&state, wait, |key, one, _| {
             // As the log does when it has written something.
             let mut state = state.try_lock().unwrap();
             assert!(state.queue(key, true), "the connection has to hear of it");
             one.next = 7;
             Turn::Frame { frame: OutFrame::new(wire::APPEND, Vec::new()), more: true }
         });
-        assert!(sent.is_some_and(|(_, is_live)| !is_live));
+        assert!(sent.is_some_and(|(_, catching_up)| catching_up == Some(key)));
         {
             let state = state.hold();
             assert_eq!((state.live.len(), state.catching_up.len()), (1, 0), "it waits once");
             assert_eq!(state.followed.get(&key).map(|one| one.next), Some(7));
         }
-        let sent = next_frame(&state, is_held_back, |key, _, _| {
+        let sent = next_frame(&state, wait, |key, _, _| {
             state.hold().followed.remove(&key);
             Turn::Frame { frame: OutFrame::new(wire::APPEND, Vec::new()), more: true }
         });
@@ -454,6 +478,24 @@ mod tests {
     }
 
     #[test]
+    fn a_throttled_move_of_the_balancer_delays_no_other_replica() {
+        let world = World::new();
+        let moved = world.partition.key();
+        let other = PartitionKey { partition: moved.partition + 1, ..moved };
+        let mut state = State::default();
+        for key in [moved, other] {
+            state.followed.insert(key, followed(&world));
+            state.queue(key, false);
+        }
+        let mut next = |of_moved, of_other| {
+            state.begin_turn(&|key| if key == moved { of_moved } else { of_other }).map(|(key, ..)| key)
+        };
+        assert_eq!(next(Wait::This, Wait::All), None);
+        assert_eq!((next(Wait::This, Wait::None), next(Wait::This, Wait::None)), (Some(other), None));
+        assert_eq!(next(Wait::None, Wait::None), Some(moved));
+    }
+
+    #[test]
     fn a_flush_is_asked_for_only_where_no_frame_has_done_it() {
         let world = World::new();
         let (key, state) = (world.partition.key(), Mutex::new(State::default()));
@@ -470,14 +512,14 @@ mod tests {
                 one.lacks_flush = !flush;
                 Turn::Frame { frame: OutFrame::new(wire::APPEND, Vec::new()), more: false }
             };
-            assert!(next_frame(&state, || false, read).is_some());
+            assert!(next_frame(&state, |_| Wait::None, read).is_some());
         };
         send(true);
         assert!(!asks(), "the frame has asked for it");
         send(false);
         assert!(asks() && !asks());
         state.hold().queue(key, true);
-        assert!(next_frame(&state, || false, |_, _, _| Turn::Nothing).is_none());
+        assert!(next_frame(&state, |_| Wait::None, |_, _, _| Turn::Nothing).is_none());
         assert!(!asks(), "nothing more was sent");
     }
 

@@ -6,6 +6,7 @@
 //! [`Partition`].
 
 mod appends;
+mod balancing;
 mod committed;
 mod counters;
 mod feed;
@@ -53,6 +54,7 @@ use crate::ground::sync::Share;
 use crate::metadata::Metadata;
 use crate::node::Node;
 use crate::settings::{Dynamic, NodeSettings};
+use balancing::Balancing;
 use feed::Feed;
 use following::Following;
 use isr::IsrChanges;
@@ -89,6 +91,7 @@ pub struct Replicas {
     following: Following,
     isr: IsrChanges,
     throttle: Throttle,
+    balancing: Balancing,
     marks: Marks,
     waits: Waits,
     repairs: Repairs,
@@ -162,6 +165,7 @@ impl Replicas {
             topics: Topics::default(),
             counters: Counters::default(),
             storage: opened.storage,
+            balancing: Balancing::new(settings.fixed.balancer_throttle_bytes_per_sec),
             throttle: Throttle::new(throttle_rate(&settings.fixed)),
             node,
             settings,
@@ -208,6 +212,7 @@ impl Replicas {
     /// Takes over altered settings of the cleaner, the scrubber and replication, and the limit on producer ids.
     fn take_settings(&self, before: &Dynamic) {
         let now = self.settings.now();
+        self.balancing.throttle.set_rate(now.config.balancer_throttle_bytes_per_sec);
         self.throttle.set_rate(throttle_rate(&now.config));
         self.log.set_max_producer_ids(now.config.max_producer_ids_per_node);
         if cleaner_options(&now.config) != cleaner_options(&before.config) {

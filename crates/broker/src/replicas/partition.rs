@@ -4,7 +4,7 @@
 //! [`Partition::publish`] alone tells it to those who don't hold the role's lock, so that there is one place
 //! that can be wrong. Lock order: the role, then a feed's state.
 
-use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, RwLock, Weak};
 
 use chronik_base::ErrorCode;
@@ -32,6 +32,8 @@ pub(crate) struct Partition {
     pub(crate) log: Arc<PartitionLog>,
     /// Fetches that wait for the high watermark to move.
     pub(crate) watchers: Watchers,
+    /// Bytes that consumers have fetched from this replica while the balancer was enabled.
+    pub(crate) fetched_bytes: AtomicU64,
     settings: RwLock<Arc<TopicSettings>>,
     pub(super) role: Mutex<RoleState>,
     published: Published,
@@ -69,6 +71,7 @@ impl Partition {
             index,
             log,
             watchers: Watchers::default(),
+            fetched_bytes: AtomicU64::new(0),
             settings: RwLock::new(settings),
             role: Mutex::default(),
             published: Published {

@@ -1,5 +1,6 @@
 //! `chronik cluster`: shows a cluster's state, and changes its nodes.
 
+mod balance;
 mod cordon;
 mod drain;
 mod lag;
@@ -36,6 +37,7 @@ Examples:
   chronik cluster drain 1                     cordon node 1, and move everything off it
   chronik cluster drain 1 --unregister        the same for a node that was stopped for good, and forget it
   chronik cluster rebalance --dry-run         what it would take to spread replicas and leaders evenly
+  chronik cluster balance --mode dry-run      what the background balancer would move, and why
   chronik cluster promote --bootstrap-server hostB:9092
                                               the only voter is gone for good: go on at hostB";
 
@@ -90,6 +92,8 @@ enum Action {
     Drain(drain::DrainArgs),
     /// Spread replicas and leaders evenly over the nodes
     Rebalance(rebalance::RebalanceArgs),
+    /// Show the background balancer's plan and its reasons, or switch it on or off
+    Balance(balance::BalanceArgs),
     /// Go on without voters that are gone for good, from the copy of the node that is asked
     Promote(promote::PromoteArgs),
 }
@@ -109,6 +113,7 @@ pub fn run(args: &ClusterArgs) -> ExitCode {
             Action::Maintenance(args) => cordon::maintenance(connect, args).await,
             Action::Drain(args) => drain::run(connect, args).await,
             Action::Rebalance(args) => rebalance::run(connect, args).await,
+            Action::Balance(args) => balance::run(connect, args).await,
             Action::Promote(args) => promote::run(connect, args).await,
         }
     })

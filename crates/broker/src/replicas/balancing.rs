@@ -1,0 +1,54 @@
+//! What replication and fetches do for the background balancer: throttle its copies, and count fetched bytes.
+
+use std::collections::HashSet;
+use std::sync::RwLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use chronik_base::NodeId;
+use chronik_log::PartitionKey;
+
+use super::Replicas;
+use super::throttle::Throttle;
+use crate::ground::sync::Share;
+
+/// See the module's documentation.
+pub(super) struct Balancing {
+    /// `balancer.throttle.bytes.per.sec`.
+    pub(super) throttle: Throttle,
+    /// The partitions that the balancer moves, each with its new follower.
+    copies: RwLock<HashSet<(PartitionKey, NodeId)>>,
+    counts_fetches: AtomicBool,
+}
+
+impl Balancing {
+    pub(super) fn new(bytes_per_second: u64) -> Self {
+        Self {
+            throttle: Throttle::new(bytes_per_second),
+            copies: RwLock::default(),
+            counts_fetches: AtomicBool::new(false),
+        }
+    }
+
+    /// Whether the balancer is copying this partition to this follower.
+    pub(super) fn is_copy(&self, key: PartitionKey, follower: NodeId) -> bool {
+        self.copies.shared().contains(&(key, follower))
+    }
+}
+
+impl Replicas {
+    /// Replaces the copies that the balancer's throttle applies to.
+    pub(crate) fn throttle_copies(&self, copies: HashSet<(PartitionKey, NodeId)>) {
+        *self.balancing.copies.exclusive() = copies;
+    }
+
+    /// Starts or stops counting fetched bytes by partition.
+    pub(crate) fn count_fetches(&self, counts: bool) {
+        self.balancing.counts_fetches.store(counts, Ordering::Relaxed);
+    }
+
+    /// Whether fetched bytes are counted by partition.
+    #[inline]
+    pub(crate) fn counts_fetches(&self) -> bool {
+        self.balancing.counts_fetches.load(Ordering::Relaxed)
+    }
+}
