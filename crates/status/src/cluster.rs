@@ -35,6 +35,10 @@ pub struct ClusterStatus {
     pub brokers: Vec<BrokerStatus>,
     /// The other nodes as the answering node reaches them, by id and address.
     pub peers: Vec<PeerStatus>,
+    /// The processes that were rejected in the last five minutes because another one has their node id: one line
+    /// each, with the cause and the remedy.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub id_conflicts: Vec<String>,
     /// Counts over all topics.
     pub totals: Totals,
     /// Partitions that are not as they should be, the worst first ([`PartitionStatus::is_offline`], then

@@ -42,6 +42,7 @@ impl ClusterStatus {
         problems.extend(self.brokers.iter().filter_map(|broker| self.fenced(broker)));
         problems.extend(self.unregistered_voters());
         problems.extend(self.unreachable());
+        problems.extend(self.rejected_processes());
         problems.extend(self.out_of_sync());
         problems.extend(self.lagging_followers());
         problems.extend(self.lagging_voters());
@@ -295,6 +296,21 @@ impl ClusterStatus {
     fn is_former(&self, id: NodeId) -> bool {
         let is_voter = self.metadata.voters.iter().any(|voter| voter.id == id);
         self.metadata.leader.is_some() && !is_voter && self.broker(id).is_none()
+    }
+
+    /// Processes with the id of another node. Several nodes may have rejected the same one.
+    fn rejected_processes(&self) -> impl Iterator<Item = Problem> {
+        BTreeSet::from_iter(&self.id_conflicts).into_iter().map(|conflict| {
+            let (what, action) = advice(conflict);
+            Problem {
+                severity: Severity::Notice,
+                // A new kind would make the status unreadable for earlier versions of the command line.
+                kind: Kind::UnreachablePeer,
+                what: what.to_owned(),
+                action: action.unwrap_or("see the log of that process").to_owned(),
+                advice: Advice::Inspect,
+            }
+        })
     }
 
     fn unreachable(&self) -> Vec<Problem> {

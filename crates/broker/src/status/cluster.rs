@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use chronik_base::NodeId;
 use chronik_log::PartitionLog;
@@ -21,6 +22,9 @@ use crate::ground::sync::Hold;
 use crate::metadata::{INTERNAL_LISTENER, KAFKA_LISTENER};
 use crate::replicas::Partition;
 use crate::topic_names::is_internal;
+
+/// How long the status shows a process that was rejected because its node id is in use.
+const CONFLICT_SHOWN_FOR: Duration = Duration::from_secs(5 * 60);
 
 /// What one walk over the metadata finds.
 #[derive(Debug, Default)]
@@ -136,7 +140,8 @@ impl Status {
         let image = self.metadata.image();
         let quorum = self.metadata.quorum().status();
         let survey = survey(&image);
-        let status = ClusterStatus {
+        let conflicts = self.peers.id_conflicts().into_iter().filter(|one| one.ago < CONFLICT_SHOWN_FOR);
+        let mut status = ClusterStatus {
             node_id: self.node.id,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             mode: match self.settings.now().settings.mode() {
@@ -151,13 +156,32 @@ impl Status {
             metadata: metadata(&quorum, &image),
             brokers: brokers(&quorum, &image, &survey),
             peers: self.peer_status(),
+            id_conflicts: conflicts.map(|conflict| conflict.problem).collect(),
             totals: survey.totals,
             partitions: survey.bad,
             partitions_left_out: survey.left_out,
             followers: self.lag(None, false, 0).followers,
             problems: Vec::new(),
         };
+        self.replace_former_addresses(&mut status);
         status.with_problems()
+    }
+
+    /// The command line connects to the addresses in a status. So one from before the cluster was copied or moved
+    /// is replaced by the address that this node dials instead, or left empty.
+    fn replace_former_addresses(&self, status: &mut ClusterStatus) {
+        let dialled = |id| self.peers.address_of(id).unwrap_or_default();
+        for broker in &mut status.brokers {
+            if self.peers.is_former_address(broker.id, &broker.internal_address) {
+                broker.address = dialled(broker.id);
+                broker.internal_address.clone_from(&broker.address);
+            }
+        }
+        for voter in &mut status.metadata.voters {
+            if self.peers.is_former_address(voter.id, &voter.address) {
+                voter.address = dialled(voter.id);
+            }
+        }
     }
 
     /// The topics that are wanted by their names, in the order of these.
@@ -414,7 +438,7 @@ fn add(total: &mut FollowerTotal, follower: &FollowerLag, leader: NodeId) {
     };
 }
 
-fn millis(duration: std::time::Duration) -> u64 {
+fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 

@@ -186,6 +186,7 @@ pub fn merge(answers: BTreeMap<NodeId, (String, Answer<ClusterStatus>)>) -> View
     };
     let mut best = statuses.iter().max_by_key(|status| knows(status)).cloned().unwrap_or_default();
     best.peers = statuses.iter().flat_map(|status| status.peers.clone()).collect();
+    best.id_conflicts = statuses.iter().flat_map(|status| status.id_conflicts.clone()).collect();
     best.followers = statuses.iter().flat_map(|status| status.followers.clone()).collect();
     best.problems = best.find_problems();
     let others = statuses.iter().filter(|status| status.node_id != best.node_id);
