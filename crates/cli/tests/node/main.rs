@@ -16,6 +16,7 @@ mod damage;
 mod encryption;
 mod fleet;
 mod http_authentication;
+mod identity;
 mod joining;
 mod listeners;
 mod offline_log;
