@@ -97,7 +97,8 @@ enum Action {
 /// Where settings come from; the flags of the settings themselves are added from their table.
 #[derive(Args)]
 struct SettingArgs {
-    /// Read settings from this TOML file. Precedence: flag, environment, file, default.
+    /// Read settings from this TOML file, or from Kafka's server.properties.
+    /// Precedence: flag, environment, file, default.
     #[arg(long, value_name = "FILE", env = chronik_config::CONFIG_FILE_VARIABLE)]
     config: Option<String>,
 }

@@ -4,7 +4,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use chronik_broker::Listener;
-use chronik_config::{NodeConfig, Protocol, Settings};
+use chronik_config::{IpRange, NodeConfig, Protocol, Settings};
 use chronik_console::History;
 use chronik_schema_registry::Registry;
 use chronik_search::Search;
@@ -31,6 +31,8 @@ pub(crate) struct Entrance {
     pub(crate) tls_required: bool,
     /// Why it takes no other nodes, if so.
     pub(crate) nodes_refused: Option<String>,
+    /// The addresses whose connections begin with a PROXY protocol header.
+    pub(crate) trusted_proxies: Vec<IpRange>,
 }
 
 type MakeRoutes = Box<dyn FnOnce() -> chronik_http::Router + Send + Sync>;
@@ -124,6 +126,7 @@ pub(crate) fn entrances(
             tls: certificates.of_listener(at),
             tls_required: own.protocol.map_or(config.tls_required, Protocol::is_over_tls),
             nodes_refused: (!own.is_for_nodes).then(refused),
+            trusted_proxies: config.proxy_protocol_trusted_addresses,
         })
     };
     open.iter().enumerate().map(entrance).collect()

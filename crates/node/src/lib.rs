@@ -27,6 +27,7 @@ mod node;
 mod node_certificates;
 mod otlp;
 mod owner;
+mod proxy_protocol;
 mod registry;
 mod schema_registry;
 mod search;

@@ -1,7 +1,6 @@
 //! Accepts connections, and ends those that were silent for too long.
 
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -18,8 +17,9 @@ use crate::entrance::Entrance;
 use crate::log_limit::LogLimit;
 use crate::memory::RequestMemory;
 use crate::owner::Owner;
+use crate::proxy_protocol::{self, PendingHeaders};
 use crate::registry::{ConnectionCounts, ConnectionTimeouts, Expired, Registry};
-use crate::serve;
+use crate::serve::{self, Origin};
 use crate::status::Status;
 use crate::tls::Tls;
 
@@ -100,10 +100,14 @@ impl Shared {
 /// Accepts connections until the task is aborted.
 pub(crate) async fn accept(listener: Arc<TcpListener>, entrance: Arc<Entrance>) {
     let is_local = is_local(&listener);
+    let mut pending = PendingHeaders::default();
     loop {
         match listener.accept().await {
             Ok((stream, peer)) => {
-                if !admit(stream, peer, &entrance, is_local) {
+                let origin = Origin::direct(peer, is_local);
+                if proxy_protocol::is_trusted(&entrance.trusted_proxies, peer) {
+                    pending.add(stream, origin, &entrance).await;
+                } else if !admit(stream, origin, &entrance) {
                     // Connections in the overflow get their turn before newer ones displace them.
                     tokio::task::yield_now().await;
                 }
@@ -119,8 +123,8 @@ pub(crate) fn is_local(listener: &TcpListener) -> bool {
 }
 
 /// Registers a connection and starts its task. Returns whether it has a slot.
-pub(crate) fn admit(stream: TcpStream, peer: SocketAddr, entrance: &Arc<Entrance>, is_local: bool) -> bool {
-    let (shared, peer) = (&entrance.shared, serve::canonical(peer));
+pub(crate) fn admit(stream: TcpStream, origin: Origin, entrance: &Arc<Entrance>) -> bool {
+    let (shared, peer) = (&entrance.shared, origin.peer);
     let control = Arc::new(Control::new(peer, shared.clock.clone()));
     let anonymous = ConnectionContext::new(peer, peer).by(entrance.listener.clone());
     let is_open = !entrance.tls_required && shared.broker.serves(&anonymous);
@@ -129,7 +133,7 @@ pub(crate) fn admit(stream: TcpStream, peer: SocketAddr, entrance: &Arc<Entrance
         shared
             .warn("no connection slot", || format!("connection limit reached: no slot for {peer}: {limit}"));
     }
-    let task = tokio::spawn(serve::serve(stream, control.clone(), registered, entrance.clone(), is_local));
+    let task = tokio::spawn(serve::serve(stream, control.clone(), registered, entrance.clone(), origin));
     control.set_task(task.abort_handle());
     limit.is_none()
 }

@@ -21,14 +21,33 @@ use crate::service::BrokerService;
 use crate::sniff;
 use crate::socket::{PlainSocket, Socket};
 
-/// Serves a connection to its end. `is_local` says that only this machine
-/// can reach the listener.
+/// Where a connection comes from: as its socket says, or as a trusted proxy does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Origin {
+    /// The client.
+    pub(crate) peer: SocketAddr,
+    /// The address that the client connected to, if that is a proxy's.
+    pub(crate) local: Option<SocketAddr>,
+    /// Only this machine can reach the listener, and no proxy has forwarded the connection from elsewhere.
+    pub(crate) is_local: bool,
+    /// The connection is accepted for one health probe only.
+    pub(crate) is_probe_only: bool,
+}
+
+impl Origin {
+    /// A connection from `peer` itself.
+    pub(crate) fn direct(peer: SocketAddr, is_local: bool) -> Self {
+        Self { peer: canonical(peer), local: None, is_local, is_probe_only: false }
+    }
+}
+
+/// Serves a connection to its end.
 pub(crate) async fn serve(
     stream: TcpStream,
     control: Arc<Control>,
     registered: RegisteredConnection,
     entrance: Arc<Entrance>,
-    is_local: bool,
+    origin: Origin,
 ) {
     // Answers are small, and the client waits for each.
     let _ = stream.set_nodelay(true);
@@ -50,14 +69,14 @@ pub(crate) async fn serve(
             () = control.drained() => return,
         }
     }
-    let Ok(local) = stream.local_addr() else { return };
+    let Ok(local) = origin.local.map_or_else(|| stream.local_addr(), Ok) else { return };
     let served = Served {
         control,
         registered: Arc::new(registered),
         entrance,
         local: canonical(local),
-        is_local,
-        is_probe_only: throttle.is_some(),
+        is_local: origin.is_local,
+        is_probe_only: origin.is_probe_only || throttle.is_some(),
     };
     match served.serve(PlainSocket::new(stream), Arc::new(served.context())).await {
         Some((socket, Opened::Tls(read))) => Box::pin(served.serve_tls(socket.into_inner(), read)).await,
@@ -72,8 +91,8 @@ pub(crate) async fn serve(
             // them.
             served.control.set_phase(Phase::Peer);
             let on_authenticated = || served.registered.exempt_as_node();
-            Box::pin(served.entrance.shared.peers.serve_with(socket.into_inner(), read, on_authenticated))
-                .await;
+            let peers = &served.entrance.shared.peers;
+            Box::pin(peers.serve_with(socket.into_inner(), origin.peer, read, on_authenticated)).await;
         }
         None => {}
     }
@@ -86,7 +105,7 @@ struct Served {
     entrance: Arc<Entrance>,
     local: SocketAddr,
     is_local: bool,
-    /// The connection exceeds a quota, so HTTP ends after the first response.
+    /// The connection exceeds a quota or lacks a PROXY protocol header, so HTTP ends after the first response.
     is_probe_only: bool,
 }
 

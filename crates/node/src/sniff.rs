@@ -7,6 +7,8 @@ use chronik_broker::CloseReason;
 use chronik_protocol::{FirstBytes, first_bytes};
 use tokio::net::TcpStream;
 
+use crate::proxy_protocol;
+
 /// The protocol that a connection's first bytes belong to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Opening {
@@ -26,6 +28,9 @@ pub(crate) enum Opening {
 
 /// Looks at the first bytes of a connection that takes requests of up to `request_bytes_max` bytes.
 pub(crate) fn opening(bytes: &[u8], request_bytes_max: usize) -> Opening {
+    if let Some(reason) = proxy_protocol::unexpected_header(bytes) {
+        return Opening::Refused(reason);
+    }
     let limit = u32::try_from(request_bytes_max).unwrap_or(u32::MAX);
     match first_bytes(bytes, limit) {
         FirstBytes::TooFew => Opening::Undecided,

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_config::{Protocol, Settings};
+use chronik_config::{IpRange, Protocol, Settings};
 use chronik_http::axum::http::{StatusCode, header};
 use chronik_http::axum::routing::get;
 use chronik_http::{ApiError, Json, Router};
@@ -23,9 +23,10 @@ use tokio::time::{sleep, timeout};
 
 use crate::entrance::{Certificates, Entrance};
 use crate::listeners::OpenListener;
+use crate::serve::Origin;
 use crate::socket::PlainSocket;
 use crate::tls::Tls;
-use crate::{http, listener, sniff};
+use crate::{http, listener, proxy_protocol, sniff};
 
 /// A start that takes less than this leaves all connections in the listeners' backlog: 200 ms.
 const QUICK_START: Duration = Duration::from_millis(200);
@@ -55,6 +56,7 @@ struct StartupListener {
     is_local: bool,
     tls: Option<Arc<Tls>>,
     tls_required: bool,
+    trusted_proxies: Vec<IpRange>,
     progress: watch::Receiver<Progress>,
 }
 
@@ -68,13 +70,15 @@ impl StartupServer {
         let mut accept = JoinSet::new();
         for (index, open) in listeners.iter().enumerate() {
             let by_protocol = open.settings.protocol.map(Protocol::is_over_tls);
-            let tls_required = by_protocol.unwrap_or_else(|| settings.config_of(&open.settings).tls_required);
+            let config = settings.config_of(&open.settings);
+            let tls_required = by_protocol.unwrap_or(config.tls_required);
             for socket in &open.sockets {
                 let listener = Arc::new(StartupListener {
                     index,
                     is_local: listener::is_local(socket),
                     tls: certificates.of_listener(index),
                     tls_required,
+                    trusted_proxies: config.proxy_protocol_trusted_addresses.clone(),
                     progress: progress.subscribe(),
                 });
                 accept.spawn(listener.accept(socket.clone()));
@@ -115,7 +119,13 @@ impl StartupListener {
         }
     }
 
-    async fn serve(&self, stream: TcpStream, peer: SocketAddr) {
+    async fn serve(&self, mut stream: TcpStream, peer: SocketAddr) {
+        let mut origin = Origin::direct(peer, self.is_local);
+        if proxy_protocol::is_trusted(&self.trusted_proxies, peer) {
+            // The started node logs the reason when the client retries.
+            let Ok(Some(named)) = proxy_protocol::read_origin(&mut stream, origin).await else { return };
+            origin = named;
+        }
         let first = sniff::peek(&stream, QUICK_START).await;
         let protocol = first_bytes(&first, u32::MAX);
         let is_tls = protocol == FirstBytes::TlsClientHello;
@@ -124,7 +134,7 @@ impl StartupListener {
         if !sniff::is_health_probe(&first)
             && let Ok(Some(entrance)) = timeout(hold_time, self.started()).await
         {
-            listener::admit(stream, peer, &entrance, self.is_local);
+            listener::admit(stream, origin, &entrance);
             return;
         }
         let respond = async {

@@ -54,10 +54,10 @@ impl TurnAway {
 pub(crate) async fn serve(
     peers: Arc<PeersShared>,
     socket: TcpStream,
+    address: SocketAddr,
     read: Bytes,
     on_authenticated: impl FnOnce(),
 ) {
-    let Ok(address) = socket.peer_addr() else { return };
     socket_options::set(&socket);
     let mut socket = LinkSocket::new(socket);
     let mut reader = FrameReader::new(GREETING_BYTES_MAX, &read);

@@ -274,12 +274,20 @@ impl Peers {
     /// Serves a peer's connection to its end. The node's listener has recognised it by its first bytes,
     /// `read` ([`MAGIC`](crate::MAGIC)).
     pub async fn serve(&self, socket: TcpStream, read: Bytes) {
-        self.serve_with(socket, read, || {}).await;
+        let Ok(address) = socket.peer_addr() else { return };
+        self.serve_with(socket, address, read, || {}).await;
     }
 
-    /// Like [`Peers::serve`], and calls `on_authenticated` when the other node has been accepted.
-    pub async fn serve_with(&self, socket: TcpStream, read: Bytes, on_authenticated: impl FnOnce()) {
-        accept::serve(self.shared.clone(), socket, read, on_authenticated).await;
+    /// Like [`Peers::serve`], and calls `on_authenticated` when the other node has been accepted. `address` is
+    /// where that node connects from, which behind a proxy is not what the socket says.
+    pub async fn serve_with(
+        &self,
+        socket: TcpStream,
+        address: SocketAddr,
+        read: Bytes,
+        on_authenticated: impl FnOnce(),
+    ) {
+        accept::serve(self.shared.clone(), socket, address, read, on_authenticated).await;
     }
 
     /// Sends a one-way message on the link that this node dials. Messages to one node keep their order.

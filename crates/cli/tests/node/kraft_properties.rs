@@ -1,0 +1,84 @@
+//! Kafka's `server.properties` as the configuration file.
+
+use std::path::PathBuf;
+
+use chronik_launch::free_ports;
+use tempfile::TempDir;
+
+use crate::cluster::{is_well, ok, wait_for_status};
+use crate::common::{Node, chronik, run, stderr};
+
+/// The tuning that Kafka's sample files have.
+const TUNING: &str = "\
+# Threads and sockets
+num.network.threads=3
+num.io.threads=8
+socket.send.buffer.bytes=102400
+socket.receive.buffer.bytes=102400
+socket.request.max.bytes=104857600
+num.partitions=1
+num.recovery.threads.per.data.dir=2
+offsets.topic.replication.factor=1
+share.coordinator.state.topic.replication.factor=1
+share.coordinator.state.topic.min.isr=1
+transaction.state.log.replication.factor=1
+transaction.state.log.min.isr=1
+log.retention.hours=168
+log.segment.bytes=1073741824
+log.retention.check.interval.ms=300000
+";
+
+/// Writes the file of a node that is both broker and controller, with `lines` for its addresses.
+fn write_file(home: &TempDir, id: u16, lines: &str) -> String {
+    let path = |name: String| -> PathBuf { home.path().join(name) };
+    let (file, data) = (path(format!("server-{id}.properties")), path(format!("logs-{id}")));
+    let text = format!(
+        "process.roles=broker,controller\nnode.id={id}\n{lines}\ninter.broker.listener.name=PLAINTEXT\n\
+         controller.listener.names=CONTROLLER\nlog.dirs={}\n\
+         listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_SSL:SASL_SSL\n{TUNING}",
+        data.display()
+    );
+    std::fs::write(&file, text).unwrap();
+    file.to_str().unwrap().to_owned()
+}
+
+#[test]
+fn the_file_of_a_single_kraft_node_gives_a_working_node() {
+    // As in Kafka 4, and as in Kafka 3.
+    for (quorum, host) in [("bootstrap.servers=", "localhost"), ("voters=1@", "")] {
+        let (home, port) = (TempDir::new().unwrap(), free_ports(2).unwrap());
+        let controller = port + 1;
+        let lines = format!(
+            "controller.quorum.{quorum}localhost:{controller}\n\
+             listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://:{controller}\n\
+             advertised.listeners=PLAINTEXT://localhost:{port},CONTROLLER://{host}:{controller}"
+        );
+        let node =
+            Node::start_command(chronik().args(["standalone", "--config", &write_file(&home, 1, &lines)]));
+        let written = node.admin_with_input(&["produce", "orders"], "hello\n");
+        assert!(written.status.success(), "{}", stderr(&written));
+        assert_eq!(ok(&node, &["consume", "orders"]), "hello\n");
+        assert!(home.path().join("logs-1").is_dir());
+    }
+}
+
+#[test]
+fn the_advice_for_a_kraft_cluster_gives_a_working_cluster() {
+    let (home, port) = (TempDir::new().unwrap(), free_ports(2).unwrap());
+    let controller = port + 1;
+    let voters = [1, 2, 3].map(|id| format!("{id}@127.0.0.{id}:{controller}")).join(",");
+    let nodes = [1, 2, 3].map(|id| {
+        let lines = format!(
+            "controller.quorum.voters={voters}\n\
+             listeners=PLAINTEXT://127.0.0.{id}:{port},CONTROLLER://127.0.0.{id}:{controller}"
+        );
+        let refused = run(&["standalone", "--config", &write_file(&home, id, &lines)]);
+        let advice = stderr(&refused);
+        assert_eq!((refused.status.code(), advice.lines().count()), (Some(2), 1), "{advice}");
+        let after = |words: &str| advice.split_once(words).unwrap().1.split([' ', '`']).next().unwrap();
+        let file = write_file(&home, id, &format!("{lines}\n{}", after("add the line ")));
+        Node::start_command(chronik().args([after("start all with `chronik "), "--config", &file]))
+    });
+    wait_for_status(&nodes[0], "three healthy nodes", is_well);
+    ok(&nodes[1], &["topic", "create", "orders", "--replication-factor", "3"]);
+}
