@@ -6,4 +6,4 @@
 ///
 /// Anything that an earlier build can't read (a new kind of entry, command, or field) needs a new number.
 /// `CONTRIBUTING.md` says how.
-pub const DATA_FORMAT_VERSION: u32 = 3;
+pub const DATA_FORMAT_VERSION: u32 = 4;

@@ -537,8 +537,7 @@ fn metadata_options(
         },
         raft: RaftTiming {
             heartbeat: Duration::from_millis(config.quorum_heartbeat_interval_ms),
-            election_min: election,
-            election_max: election + election / 2,
+            lease: election,
             ..RaftTiming::default()
         },
         rebalance_leaders: config.auto_leader_rebalance_enable,

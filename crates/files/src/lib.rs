@@ -5,9 +5,12 @@
 //!   power cut makes of a file that was never flushed.
 //! - **Logs of the metadata** are made of frames: [`frame`] tells a write that was cut short from damage.
 //! - **All logs** are flushed with [`flush_data`], so that no start reads what the disk refused.
+//! - A [`Host`] supplies the disk and the threads of the metadata, so that a simulation can replace both.
 
+pub mod disk;
 mod flush;
 pub mod frame;
+mod host;
 
 use std::fmt;
 use std::fs::{self, File};
@@ -15,6 +18,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 pub use flush::flush_data;
+pub use host::{Host, Scheduler, Worker};
 
 /// The end of a temporary file's name.
 const BESIDE: &str = ".new";

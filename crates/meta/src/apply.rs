@@ -75,6 +75,7 @@ impl Image {
             },
             Command::UpdateFeatures { levels } => self.check_features(levels),
             Command::PutToken { .. } | Command::DeleteTokens { .. } => Ok(()),
+            Command::BeginEpoch { .. } | Command::RaiseEpochs { .. } => Ok(()),
             Command::RenewToken { id, .. } => self.check_token(id),
             Command::ChangePartition(change) => self.check_change(change),
         }
@@ -251,6 +252,8 @@ impl Image {
                     self.tokens.remove(id);
                 }
             }
+            Command::BeginEpoch { id } => self.begin_epoch(*id),
+            Command::RaiseEpochs { by } => *self = self.ahead_by(i32::try_from(*by).unwrap_or(i32::MAX)),
             Command::ChangePartition(change) => self.change_topic(&change.topic, |topic| {
                 if let Some(partition) = topic.partitions.get_mut(change.partition) {
                     partition.change(change);

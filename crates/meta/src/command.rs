@@ -208,8 +208,18 @@ pub enum Command {
         /// Their identifiers.
         ids: Vec<Uuid>,
     },
-    /// Changes the leader, the ISR or the replicas of a partition directly. No longer proposed by anything,
-    /// but old logs may have it.
+    /// The first command of a metadata leader: see [`crate::Position`]. Repeating it changes nothing.
+    BeginEpoch {
+        /// Random, and different for each leadership.
+        id: Uuid,
+    },
+    /// Raises the leader epoch and the partition epoch of every partition, past those of a discarded history.
+    RaiseEpochs {
+        /// The increment.
+        by: u32,
+    },
+    /// Changes the leader, the ISR or the replicas of a partition directly. The balancer uses it
+    /// for its check of the partition epoch.
     ChangePartition(PartitionChange),
 }
 

@@ -39,6 +39,8 @@ const UPDATE_FEATURES: u8 = 23;
 const PUT_TOKEN: u8 = 24;
 const RENEW_TOKEN: u8 = 25;
 const DELETE_TOKENS: u8 = 26;
+const BEGIN_EPOCH: u8 = 27;
+const RAISE_EPOCHS: u8 = 28;
 
 /// The name of a kind, and its newest version.
 fn known(kind: u8) -> Option<(&'static str, u8)> {
@@ -69,6 +71,8 @@ fn known(kind: u8) -> Option<(&'static str, u8)> {
         PUT_TOKEN => ("PutToken", 0),
         RENEW_TOKEN => ("RenewToken", 0),
         DELETE_TOKENS => ("DeleteTokens", 0),
+        BEGIN_EPOCH => ("BeginEpoch", 0),
+        RAISE_EPOCHS => ("RaiseEpochs", 0),
         _ => return None,
     })
 }
@@ -150,6 +154,8 @@ impl Command {
                 out.signed(*expires_ms);
             }
             Command::DeleteTokens { ids } => out.list(ids.iter(), Encoder::uuid),
+            Command::BeginEpoch { id } => out.uuid(id),
+            Command::RaiseEpochs { by } => out.unsigned(u64::from(*by)),
             Command::ChangePartition(change) => put_change(&mut out, change),
         }
         out.bytes
@@ -243,6 +249,11 @@ impl Command {
             DELETE_TOKENS => {
                 Command::DeleteTokens { ids: input.list("tokens", |input| input.uuid("a token's id"))? }
             }
+            BEGIN_EPOCH => Command::BeginEpoch { id: input.uuid("an epoch id")? },
+            RAISE_EPOCHS => Command::RaiseEpochs {
+                by: u32::try_from(input.unsigned("an increment")?)
+                    .map_err(|_| CodecError::Malformed("an increment"))?,
+            },
             _ => Command::ChangePartition(get_change(&mut input)?),
         };
         input.finish()?;
@@ -277,6 +288,8 @@ impl Command {
             Command::PutToken { .. } => PUT_TOKEN,
             Command::RenewToken { .. } => RENEW_TOKEN,
             Command::DeleteTokens { .. } => DELETE_TOKENS,
+            Command::BeginEpoch { .. } => BEGIN_EPOCH,
+            Command::RaiseEpochs { .. } => RAISE_EPOCHS,
         }
     }
 

@@ -44,6 +44,8 @@ pub struct Image {
     /// The highest level of the commands that were applied, or that an operator has set; 0 for none. See
     /// [`Image::level`].
     pub(crate) level: Level,
+    /// The last epochs of the metadata history, oldest first.
+    pub(crate) epochs: Arc<Vec<crate::lineage::Epoch>>,
 }
 
 /// How often leaders were elected since the cluster exists.

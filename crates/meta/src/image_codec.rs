@@ -10,13 +10,14 @@ use crate::command_codec::{
 };
 use crate::image::{Broker, Image, Partition, Tally, Topic};
 use crate::level::Level;
+use crate::lineage::{get_epoch, put_epoch};
 use crate::partitions::Partitions;
 use crate::security_codec::{get_security, put_security};
 use crate::tokens::{get_token, put_token};
 
 /// The newest version of the bytes. Version 1 added what fencing and elections need, version 2 access control
-/// lists, passwords and quotas, version 3 features and delegation tokens.
-const VERSION: u8 = 3;
+/// lists, passwords and quotas, version 3 features and delegation tokens, version 4 the epochs of the history.
+const VERSION: u8 = 4;
 
 /// The version in which an image of a level is written: the lowest that has everything, so that nodes of
 /// earlier releases can read it.
@@ -24,6 +25,7 @@ fn version_for(level: Level) -> u8 {
     match level {
         0 | 1 => 1,
         2 => 2,
+        3 => 3,
         _ => VERSION,
     }
 }
@@ -63,6 +65,9 @@ impl Image {
             for token in self.tokens() {
                 put_token(&mut out, token);
             }
+        }
+        if version > 3 {
+            out.list(self.epochs.iter(), put_epoch);
         }
         out.bytes
     }
@@ -104,6 +109,9 @@ impl Image {
                 let token = get_token(&mut input)?;
                 image.tokens.insert(token.id, Arc::new(token));
             }
+        }
+        if version > 3 {
+            image.epochs = Arc::new(input.list("epochs", get_epoch)?);
         }
         input.finish()?;
         Ok(image)

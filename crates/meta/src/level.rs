@@ -12,11 +12,12 @@ use crate::features::{METADATA_LEVEL, supported};
 use crate::image::{Endpoint, Image};
 
 /// A level of the metadata, or of another feature. 1 is what the first release understands; 2 adds access
-/// control lists, passwords and quotas; 3 features and delegation tokens.
+/// control lists, passwords and quotas; 3 features and delegation tokens; 4 the epochs of the metadata
+/// history.
 pub type Level = u16;
 
 /// The level of this build.
-pub const LEVEL: Level = 3;
+pub const LEVEL: Level = 4;
 
 impl Command {
     /// The lowest level whose nodes understand the command.
@@ -28,6 +29,7 @@ impl Command {
             | Command::DeleteCredential { .. }
             | Command::AlterQuotas { .. } => 2,
             Command::PutToken { .. } | Command::RenewToken { .. } | Command::DeleteTokens { .. } => 3,
+            Command::BeginEpoch { .. } | Command::RaiseEpochs { .. } => 4,
             Command::UpdateFeatures { levels } => {
                 let raised = levels.iter().find(|(feature, _)| feature == METADATA_LEVEL);
                 raised.map_or(3, |(_, level)| 3.max(*level))

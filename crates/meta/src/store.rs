@@ -7,14 +7,13 @@
 //! the two, the log has commands that are also in the snapshot: they are recognised by their number and
 //! skipped.
 
-use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use chronik_files::FileError;
+use chronik_files::disk::{DiskFile, OpenMode};
 use chronik_files::frame::Found;
+use chronik_files::{FileError, Host};
 
 use crate::codec::CodecError;
 use crate::command::{Command, Reply};
@@ -155,10 +154,10 @@ pub struct Cut {
 }
 
 /// The metadata on disk, with the image in memory. One thread owns it: see [`MetaHandle`](crate::MetaHandle).
-#[derive(Debug)]
 pub struct MetaStore {
+    host: Host,
     directory: PathBuf,
-    log: File,
+    log: Arc<dyn DiskFile>,
     log_bytes: u64,
     snapshot_bytes: u64,
     image: Arc<Image>,
@@ -171,29 +170,44 @@ pub struct MetaStore {
     poisoned: Option<String>,
 }
 
+impl std::fmt::Debug for MetaStore {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "MetaStore({}, at {})", self.directory.display(), self.image.offset)
+    }
+}
+
 impl MetaStore {
     /// Opens the metadata in `directory`, or creates it there. A torn end is cut off and reported; damage is
     /// an error.
     pub fn open(directory: &Path, options: StoreOptions) -> Result<(Self, Recovery), StoreError> {
-        chronik_files::make_folder(directory, false)?;
+        Self::open_on(Host::default(), directory, options)
+    }
+
+    /// [`MetaStore::open`] on another host.
+    pub fn open_on(
+        host: Host,
+        directory: &Path,
+        options: StoreOptions,
+    ) -> Result<(Self, Recovery), StoreError> {
+        host.make_folder(directory, false)?;
         let log_path = directory.join(LOG);
         let snapshot_path = directory.join(SNAPSHOT);
         let install_path = directory.join(INSTALL);
-        if let Some(bytes) = chronik_files::read(&install_path)? {
+        if let Some(bytes) = host.read(&install_path)? {
             snapshot::decode(&install_path, &bytes)?;
-            exchange(directory, options.flush)?;
+            exchange(&host, directory, options.flush)?;
         }
-        let (mut image, snapshot_bytes) = match chronik_files::read(&snapshot_path)? {
+        let (mut image, snapshot_bytes) = match host.read(&snapshot_path)? {
             Some(bytes) => (snapshot::decode(&snapshot_path, &bytes)?, Some(bytes.len() as u64)),
             None => (Image::default(), None),
         };
         let mut recovery = Recovery { snapshot_offset: image.offset, ..Recovery::default() };
-        let log_bytes = match read_file(&log_path)? {
+        let log_bytes = match host.read_raw(&log_path)? {
             Some(bytes) if !is_blank(&bytes) => {
                 check_head(&log_path, &bytes, LOG_HEAD)?;
                 let end = replay(&log_path, &bytes, &mut image, &mut recovery)?;
                 // The log is replaced by an empty one only when the snapshot has all its commands.
-                let had_snapshot = options.existing || snapshot_path.exists();
+                let had_snapshot = options.existing || host.exists(&snapshot_path)?;
                 if had_snapshot && snapshot_bytes.is_none() && image.offset == 0 {
                     return Err(StoreError::SnapshotMissing { path: snapshot_path });
                 }
@@ -210,18 +224,16 @@ impl MetaStore {
             }
             _ => 0,
         };
-        let log = OpenOptions::new()
-            .read(true)
-            .write(true)
-            .create(true)
-            .truncate(false)
-            .open(&log_path)
-            .map_err(io("open", &log_path))?;
+        let log = host.disk().open(&log_path, OpenMode::Create).map_err(io("open", &log_path))?;
         if recovery.cut.is_some() {
             log.set_len(log_bytes).map_err(io("cut", &log_path))?;
-            log.sync_all().map_err(io("flush", &log_path))?;
+        }
+        // The last run may have ended between a write and its flush. Other nodes can fetch what was read here.
+        if recovery.cut.is_some() || (options.flush && recovery.replayed > 0) {
+            log.sync_data().map_err(io("flush", &log_path))?;
         }
         let store = Self {
+            host,
             directory: directory.to_owned(),
             log,
             log_bytes,
@@ -233,6 +245,10 @@ impl MetaStore {
             poisoned: None,
         };
         Ok((store, recovery))
+    }
+
+    pub(crate) fn host(&self) -> &Host {
+        &self.host
     }
 
     /// The image as of the last commit.
@@ -344,11 +360,11 @@ impl MetaStore {
     /// of its own.
     fn flush(&mut self) -> Result<(), StoreError> {
         let path = self.directory.join(LOG);
-        chronik_files::flush_data(&self.log).map_err(io("flush", &path))?;
+        self.log.sync_data().map_err(io("flush", &path))?;
         if !self.names_flushed {
-            chronik_files::flush_folder(&self.directory)?;
+            self.host.flush_folder(&self.directory)?;
             match self.directory.parent() {
-                Some(above) if !above.as_os_str().is_empty() => chronik_files::flush_folder(above)?,
+                Some(above) if !above.as_os_str().is_empty() => self.host.flush_folder(above)?,
                 _ => {}
             }
             self.names_flushed = true;
@@ -366,9 +382,9 @@ impl MetaStore {
     /// Writes a snapshot of the image and starts an empty log.
     pub fn snapshot(&mut self) -> Result<(), StoreError> {
         let bytes = snapshot::encode(&self.image);
-        replace(&self.directory, SNAPSHOT, &bytes, self.options.flush)?;
+        replace(&self.host, &self.directory, SNAPSHOT, &bytes, self.options.flush)?;
         self.snapshot_bytes = bytes.len() as u64;
-        let begun = replace(&self.directory, LOG, &LOG_HEAD, self.options.flush);
+        let begun = replace(&self.host, &self.directory, LOG, &LOG_HEAD, self.options.flush);
         if begun.is_err() {
             // The new log may be there without its name being durable. The next commit sees to that.
             self.names_flushed = false;
@@ -386,11 +402,11 @@ impl MetaStore {
     /// no further change is accepted until the store is opened again.
     pub fn install(&mut self, image: Arc<Image>) -> Result<(), StoreError> {
         let bytes = snapshot::encode(&image);
-        if let Err(error) = replace(&self.directory, INSTALL, &bytes, self.options.flush) {
+        if let Err(error) = replace(&self.host, &self.directory, INSTALL, &bytes, self.options.flush) {
             self.forget_install();
             return Err(error);
         }
-        let exchanged = exchange(&self.directory, self.options.flush);
+        let exchanged = exchange(&self.host, &self.directory, self.options.flush);
         self.image = image;
         self.snapshot_bytes = bytes.len() as u64;
         if let Err(error) = &exchanged {
@@ -406,10 +422,10 @@ impl MetaStore {
     /// Removes what a failed installation may have left. The next start would complete it, and everything that is
     /// committed from now on would be lost.
     fn forget_install(&mut self) {
-        match fs::remove_file(self.directory.join(INSTALL)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => self.poison(&error),
+        match self.host.remove(&self.directory.join(INSTALL), false) {
+            Err(error) => self.poison(&error),
             // The next commit makes it durable that the file is gone.
-            _ => self.names_flushed = false,
+            Ok(()) => self.names_flushed = false,
         }
     }
 
@@ -418,8 +434,8 @@ impl MetaStore {
     /// many files are open, the next commit tries again.
     fn reopen(&mut self) -> Result<(), StoreError> {
         let path = self.directory.join(LOG);
-        let opened = OpenOptions::new().read(true).write(true).open(&path);
-        match opened.and_then(|log| Ok((log.metadata()?.len(), log))) {
+        let opened = self.host.disk().open(&path, OpenMode::Write);
+        match opened.and_then(|log| Ok((log.len()?, log))) {
             Ok((length, log)) => {
                 self.log = log;
                 self.log_bytes = length;
@@ -438,27 +454,17 @@ fn io<'a>(action: &'static str, path: &'a Path) -> impl FnOnce(io::Error) -> Sto
     move |source| StoreError::Io { action, path: path.to_owned(), source }
 }
 
-fn read_file(path: &Path) -> Result<Option<Vec<u8>>, StoreError> {
-    match fs::read(path) {
-        Ok(bytes) => Ok(Some(bytes)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(io("read", path)(error)),
-    }
-}
-
 /// Replaces the file `name` by one with `bytes`. After a crash there is the old file or the new one,
 /// complete.
-fn replace(directory: &Path, name: &str, bytes: &[u8], flush: bool) -> Result<(), StoreError> {
-    Ok(chronik_files::replace(&directory.join(name), bytes, flush)?)
+fn replace(host: &Host, directory: &Path, name: &str, bytes: &[u8], flush: bool) -> Result<(), StoreError> {
+    Ok(host.replace(&directory.join(name), bytes, flush)?)
 }
 
 /// Completes an installation: first an empty log, then the snapshot. Repeating it after a crash has the same
 /// result.
-fn exchange(directory: &Path, flush: bool) -> Result<(), StoreError> {
-    replace(directory, LOG, &LOG_HEAD, flush)?;
-    let (from, to) = (directory.join(INSTALL), directory.join(SNAPSHOT));
-    fs::rename(&from, &to).map_err(io("rename to", &to))?;
-    if flush { Ok(chronik_files::flush_folder(directory)?) } else { Ok(()) }
+fn exchange(host: &Host, directory: &Path, flush: bool) -> Result<(), StoreError> {
+    replace(host, directory, LOG, &LOG_HEAD, flush)?;
+    Ok(host.rename(&directory.join(INSTALL), &directory.join(SNAPSHOT), flush)?)
 }
 
 /// True if the first write to this file was never flushed. Nothing in it was acknowledged.

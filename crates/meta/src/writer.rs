@@ -1,11 +1,11 @@
 //! The thread that owns the store. It takes commands from all other threads, and flushes once for all that
 //! wait.
 
-use std::sync::mpsc::{self, Receiver, Sender};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
-use std::thread::{self, JoinHandle};
+use std::sync::mpsc::{self, Receiver};
+use std::sync::{Arc, PoisonError, RwLock};
 
 use chronik_base::Capacity;
+use chronik_files::Worker;
 
 use crate::command::{Command, Reply};
 use crate::error::MetaError;
@@ -62,24 +62,22 @@ enum Work {
 /// The metadata for the rest of the node: the image to read, and a way to change it.
 pub struct MetaHandle {
     image: Arc<RwLock<Arc<Image>>>,
-    sender: Mutex<Option<Sender<Work>>>,
-    thread: Mutex<Option<JoinHandle<()>>>,
+    worker: Worker<Work>,
 }
 
 impl MetaHandle {
     /// Starts the thread that owns `store`. It calls `on_change` after each commit, before the submitters get
     /// their results. So the node can do what the change requires before a client is answered.
     pub fn start(
-        store: MetaStore,
-        on_change: impl FnMut(ImageChange<'_>) + Send + 'static,
+        mut store: MetaStore,
+        mut on_change: impl FnMut(ImageChange<'_>) + Send + 'static,
     ) -> std::io::Result<Self> {
         let image = Arc::new(RwLock::new(Arc::clone(store.image())));
-        let (sender, receiver) = mpsc::channel();
-        let published = Arc::clone(&image);
-        let thread = thread::Builder::new()
-            .name("metadata".to_owned())
-            .spawn(move || run(store, &receiver, &published, on_change))?;
-        Ok(Self { image, sender: Mutex::new(Some(sender)), thread: Mutex::new(Some(thread)) })
+        let (published, mut decides) = (Arc::clone(&image), true);
+        let worker = store.host().clone().worker("metadata", move |work, queue| {
+            run(&mut store, &mut decides, (work, queue), &published, &mut on_change);
+        })?;
+        Ok(Self { image, worker })
     }
 
     /// The image as of the last commit.
@@ -126,12 +124,7 @@ impl MetaHandle {
     }
 
     fn give(&self, work: Work) {
-        let sender = self.sender.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let refused = match sender {
-            Some(sender) => sender.send(work).err().map(|error| error.0),
-            None => Some(work),
-        };
-        if let Some(work) = refused {
+        if let Err(work) = self.worker.send(work) {
             refuse(work);
         }
     }
@@ -150,13 +143,7 @@ impl MetaHandle {
     /// Stops the writer after the commands that were submitted so far. Later ones are refused with
     /// [`MetaError::Closed`].
     pub fn close(&self) {
-        drop(self.sender.lock().unwrap_or_else(PoisonError::into_inner).take());
-        // This may be the last handle, dropped by something that `on_change` holds, on the writer's own
-        // thread. A thread can't wait for itself.
-        if let Some(thread) = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take()
-            && thread.thread().id() != thread::current().id()
-            && thread.join().is_err()
-        {
+        if !self.worker.join() {
             tracing::error!("the metadata writer ended by a panic");
         }
     }
@@ -186,28 +173,29 @@ fn refuse(work: Work) {
     }
 }
 
+/// Does `work`, and any work that it took from the queue while it collected submissions.
 fn run(
-    mut store: MetaStore,
-    receiver: &Receiver<Work>,
+    store: &mut MetaStore,
+    decides: &mut bool,
+    (work, receiver): (Work, &Receiver<Work>),
     published: &RwLock<Arc<Image>>,
     mut on_change: impl FnMut(ImageChange<'_>),
 ) {
-    let mut decides = true;
-    let mut next = receiver.recv().ok();
+    let mut next = Some(work);
     while let Some(work) = next.take() {
         match work {
-            Work::StepBack => decides = false,
+            Work::StepBack => *decides = false,
             Work::TakeOver { epochs, done } => {
-                decides = true;
+                *decides = true;
                 let before = Arc::clone(store.image());
                 let result = store.install(Arc::new(before.ahead_by(epochs)));
-                publish(&store, &before, &[], published, &mut on_change);
+                publish(store, &before, &[], published, &mut on_change);
                 done(result.map_err(|error| MetaError::Storage(error.to_string())));
             }
-            Work::Commit(Submission { commands, done }) if !decides => {
+            Work::Commit(Submission { commands, done }) if !*decides => {
                 done(commands.iter().map(|_| Err(MetaError::NotLeader { leader: None })).collect());
             }
-            Work::Follow { done, .. } | Work::Install { done, .. } if decides => {
+            Work::Follow { done, .. } | Work::Install { done, .. } if *decides => {
                 done(Err(MetaError::Leads));
             }
             Work::Commit(first) => {
@@ -225,20 +213,20 @@ fn run(
                         }
                     }
                 }
-                commit(&mut store, submissions, published, &mut on_change);
+                commit(store, submissions, published, &mut on_change);
             }
             Work::Follow { first, commands, done } => {
                 let before = Arc::clone(store.image());
                 let result = store.follow(first, &commands);
                 let applied = store.image().offset().saturating_sub(before.offset());
                 let known = commands.len().saturating_sub(usize::try_from(applied).unwrap_or(usize::MAX));
-                publish(&store, &before, commands.get(known..).unwrap_or(&[]), published, &mut on_change);
+                publish(store, &before, commands.get(known..).unwrap_or(&[]), published, &mut on_change);
                 done(result);
             }
             Work::Install { image, done } => {
                 let before = Arc::clone(store.image());
                 let result = store.install(Arc::new(image));
-                publish(&store, &before, &[], published, &mut on_change);
+                publish(store, &before, &[], published, &mut on_change);
                 done(result.map_err(|error| MetaError::Storage(error.to_string())));
             }
         }
@@ -247,7 +235,6 @@ fn run(
         {
             tracing::error!("no snapshot of the metadata: {error}");
         }
-        next = next.or_else(|| receiver.recv().ok());
     }
 }
 

@@ -187,6 +187,7 @@ impl IdentityFile {
                 identity.role = IdentityRole::Observer;
                 vec![(invitation.leader, invitation.leader_address.clone())]
             }
+            Restart::Rejoin => return Ok(identity.write(&self.data_dir, self.durable)?),
             Restart::Vote { voters } => {
                 identity.role = IdentityRole::Voter;
                 voters.clone()

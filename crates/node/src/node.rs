@@ -391,6 +391,7 @@ async fn remember_cluster(broker: Arc<Broker>, identity: Arc<IdentityFile>) {
 fn in_words(restart: &Restart) -> &'static str {
     match restart {
         Restart::Follow(_) => "this node was empty and follows another one from now on",
+        Restart::Rejoin => "this node discards metadata of another history",
         Restart::Vote { .. } => "this node becomes a voter",
         Restart::Observe { .. } => "this node is no voter any more",
     }

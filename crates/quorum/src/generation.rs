@@ -10,6 +10,8 @@ use std::path::{Path, PathBuf};
 use chronik_base::NodeId;
 use chronik_files::FileError;
 
+use crate::context::DataDir;
+
 const FILE: &str = "quorum.toml";
 
 /// The newest format of the file that this build knows.
@@ -31,12 +33,14 @@ pub(crate) struct Standing {
     /// The last known voters.
     pub(crate) sources: Vec<NodeId>,
     /// The state of this node's Raft quorum, if it was ever part of one.
-    pub(crate) quorum: Option<Formation>,
+    pub(crate) quorum: Option<Forming>,
+    /// The last term of the Raft quorum that this node left. Its next quorum continues from there.
+    pub(crate) term: u64,
 }
 
 /// The state of a Raft quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Formation {
+pub(crate) enum Forming {
     /// This node began the quorum with the metadata of its standalone run, and takes the listed nodes in.
     TakingIn,
     /// It has begun, and the listed nodes are in it.
@@ -48,7 +52,7 @@ pub(crate) enum Formation {
 /// # Errors
 /// `quorum.toml` can't be used.
 pub fn has_voted(data_dir: &Path) -> Result<bool, StandingError> {
-    Ok(Standing::read(data_dir)?.quorum.is_some())
+    Ok(Standing::read(&DataDir::at(data_dir))?.quorum.is_some())
 }
 
 /// Why `quorum.toml` can't be used.
@@ -82,29 +86,30 @@ impl From<FileError> for StandingError {
 
 impl Standing {
     /// Reads the file. If it is missing, the node decides alone.
-    pub(crate) fn read(data_dir: &Path) -> Result<Self, StandingError> {
-        let path = data_dir.join(FILE);
-        let Some(bytes) = chronik_files::read(&path)? else { return Ok(Self::default()) };
+    pub(crate) fn read(data_dir: &DataDir) -> Result<Self, StandingError> {
+        let path = data_dir.path.join(FILE);
+        let Some(bytes) = data_dir.host.read(&path)? else { return Ok(Self::default()) };
         parse(&String::from_utf8_lossy(&bytes)).map_err(|problem| StandingError::Malformed { path, problem })
     }
 
     /// Writes the file. After a crash there is the old one or the new one, complete.
-    pub(crate) fn write(&self, data_dir: &Path, flush: bool) -> Result<(), StandingError> {
+    pub(crate) fn write(&self, data_dir: &DataDir) -> Result<(), StandingError> {
         let quorum = match self.quorum {
-            Some(Formation::TakingIn) => "quorum = taking-in\n",
-            Some(Formation::Formed) => "quorum = formed\n",
+            Some(Forming::TakingIn) => "quorum = taking-in\n",
+            Some(Forming::Formed) => "quorum = formed\n",
             None => "",
         };
         let sources: Vec<_> = self.sources.iter().map(NodeId::to_string).collect();
         let decides = self.decides.map(|decides| format!("decides = {decides}\n")).unwrap_or_default();
         let voter = self.voter.map(|voter| format!("voter = {voter}\n")).unwrap_or_default();
+        let term = if self.term > 0 { format!("term = {}\n", self.term) } else { String::new() };
         let text = format!(
-            "# Who decides about this node's metadata. Kept by the node; do not edit.\nformat = {FORMAT}\ngeneration = {}\ndata_generation = {}\n{decides}{voter}{quorum}sources = \"{}\"\n",
+            "# Who decides about this node's metadata. Kept by the node; do not edit.\nformat = {FORMAT}\ngeneration = {}\ndata_generation = {}\n{decides}{voter}{quorum}{term}sources = \"{}\"\n",
             self.generation,
             self.data,
             sources.join(" ")
         );
-        Ok(chronik_files::replace(&data_dir.join(FILE), text.as_bytes(), flush)?)
+        Ok(data_dir.host.replace(&data_dir.path.join(FILE), text.as_bytes(), data_dir.durable)?)
     }
 }
 
@@ -121,6 +126,7 @@ fn parse(text: &str) -> Result<Standing, String> {
         match key {
             "format" => format = Some(value.parse().map_err(bad)?),
             "generation" => standing.generation = value.parse().map_err(bad)?,
+            "term" => standing.term = value.parse().map_err(bad)?,
             "data_generation" => standing.data = value.parse().map_err(bad)?,
             "decides" => {
                 standing.decides = match value {
@@ -132,8 +138,8 @@ fn parse(text: &str) -> Result<Standing, String> {
             "voter" => standing.voter = Some(value.parse().map_err(bad)?),
             "quorum" => {
                 standing.quorum = match value {
-                    "taking-in" => Some(Formation::TakingIn),
-                    "formed" => Some(Formation::Formed),
+                    "taking-in" => Some(Forming::TakingIn),
+                    "formed" => Some(Forming::Formed),
                     _ => return Err(format!("{value:?} cannot be the value of quorum")),
                 };
             }
@@ -162,7 +168,7 @@ mod tests {
     #[test]
     fn what_is_written_is_read() {
         let dir = tempfile::tempdir().unwrap();
-        assert_eq!(Standing::read(dir.path()).unwrap(), Standing::default());
+        assert_eq!(Standing::read(&DataDir::at(dir.path())).unwrap(), Standing::default());
         for standing in [
             Standing {
                 generation: 3,
@@ -171,6 +177,7 @@ mod tests {
                 voter: Some(2),
                 sources: vec![2, 1],
                 quorum: None,
+                term: 7,
             },
             Standing {
                 generation: 4,
@@ -178,11 +185,12 @@ mod tests {
                 decides: Some(true),
                 voter: None,
                 sources: Vec::new(),
-                quorum: Some(Formation::Formed),
+                quorum: Some(Forming::Formed),
+                term: 7,
             },
         ] {
-            standing.write(dir.path(), true).unwrap();
-            assert_eq!(Standing::read(dir.path()).unwrap(), standing);
+            standing.write(&DataDir::at(dir.path())).unwrap();
+            assert_eq!(Standing::read(&DataDir::at(dir.path())).unwrap(), standing);
         }
     }
 
@@ -191,7 +199,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let read = |text: &str| {
             fs::write(dir.path().join(FILE), text).unwrap();
-            Standing::read(dir.path()).unwrap_err().to_string()
+            Standing::read(&DataDir::at(dir.path())).unwrap_err().to_string()
         };
         assert!(read("format = 2\n").contains("format 2"));
         assert!(read("generation = 2\n").contains("format is missing"));

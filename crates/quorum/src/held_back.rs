@@ -8,24 +8,34 @@
 use chronik_meta::{Command, Image, METADATA_LEVEL, MetaError, Results};
 
 /// What the commands of a submission that are not written are answered, each at its place.
-pub(crate) struct HeldBack(Vec<Option<MetaError>>);
+pub(crate) struct HeldBack {
+    refusals: Vec<Option<MetaError>>,
+    /// How many commands of its own the leader has put in front.
+    own: usize,
+}
 
 impl HeldBack {
     /// Takes out what may not be written now. With `is_manual`, the metadata's level rises only when it is
     /// asked to.
     pub(crate) fn take_from(commands: &mut Vec<Command>, image: &Image, is_manual: bool) -> Self {
         if commands.iter().all(|command| refusal(image, is_manual, command).is_none()) {
-            return Self(Vec::new());
+            return Self { refusals: Vec::new(), own: 0 };
         }
         let refusals: Vec<_> = commands.iter().map(|command| refusal(image, is_manual, command)).collect();
         let mut of_each = refusals.iter();
         commands.retain(|_| of_each.next().is_some_and(Option::is_none));
-        Self(refusals)
+        Self { refusals, own: 0 }
+    }
+
+    /// The leader has put a command in front, whose result the submitter must not get.
+    pub(crate) fn behind_own_command(self) -> Self {
+        Self { own: self.own + 1, ..self }
     }
 
     /// The results of the whole submission, from those of the commands that were written.
-    pub(crate) fn add_to(self, written: Results) -> Results {
-        if self.0.is_empty() {
+    pub(crate) fn add_to(self, mut written: Results) -> Results {
+        written.drain(..self.own.min(written.len()));
+        if self.refusals.is_empty() {
             return written;
         }
         let mut written = written.into_iter();
@@ -33,7 +43,7 @@ impl HeldBack {
             Some(refusal) => Err(refusal),
             None => written.next().unwrap_or(Err(MetaError::Closed)),
         };
-        self.0.into_iter().map(each).collect()
+        self.refusals.into_iter().map(each).collect()
     }
 }
 

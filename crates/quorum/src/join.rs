@@ -7,8 +7,8 @@ use bytes::Bytes;
 use chronik_base::{NodeId, Uuid};
 use chronik_meta::{Endpoint, Image};
 
+use crate::context::address_of;
 use crate::message::{self, Caller};
-use crate::shared::address_of;
 use crate::wire::{MessageReader, MessageWriter, WireError};
 
 /// A node that asks to become a broker of the cluster.

@@ -4,30 +4,47 @@
 //! A [`Quorum`] has the image to read and accepts changes on every node, whichever node decides them. It
 //! registers the node as a broker and sends its heartbeats. On the metadata leader it also watches the other
 //! brokers. See [`Mode`] for the three ways to take part.
+//!
+//! The decisions are state machines without I/O, in `state`. Each has one owner, which carries them out:
+//!
+//! | state machine | decides | owner |
+//! |---|---|---|
+//! | `Formation` | how an empty voter gets into a quorum | `start_voter` |
+//! | `Rejoin` | when a restarted voter takes part again | `start_voter` |
+//! | `voters` | who is admitted, replaced and promoted | `Voters` |
+//! | `Joining` | the ids of new brokers | `Registrar` |
+//! | `Feed`, `Following` | what an observer is sent, and whom it asks | `Publisher`, `follow` |
+//! | `Promotion` | who decides where there is one voter | `Authority` |
+//! | `lineage` | whether a caller's metadata are from this history | `Authority` |
 
 mod agent;
-mod answer;
-mod duties;
-mod fetch;
+mod authority;
+mod context;
+mod controller;
+mod dispatch;
+mod divergence;
 mod follow;
-mod formation;
 mod generation;
 mod guard;
 mod held_back;
 mod history;
 mod join;
-mod leave;
 mod lost_identity;
 mod message;
+mod offline;
+mod open;
 mod options;
 mod overhear;
 mod placement;
 mod plan;
 mod promote;
 mod published;
+mod publisher;
 mod quorum;
+mod registrar;
 mod remembered;
-mod shared;
+mod start_voter;
+mod state;
 mod status;
 mod submit;
 #[cfg(test)]
@@ -36,11 +53,15 @@ mod unanswered;
 mod voters;
 mod wire;
 
-pub use chronik_raft::Timing as RaftTiming;
+pub use chronik_files::Host;
+pub use chronik_raft::{Mutant, Timing as RaftTiming};
+pub use context::DataDir;
+pub use divergence::LOSS_REPORT;
 pub use generation::{StandingError, has_voted};
 pub use join::{Invitation, InviteAnswer, Invited, JoinRequest, Joined, decide_invitation};
 pub use lost_identity::{Started, lost_identity};
 pub use message::{QuorumRole, kind};
+pub use offline::{Recovery, StoredMetadata, read_metadata, recover, set_cluster_id};
 pub use options::{Mode, OnChange, OnRestart, PeerEvent, QuorumOptions, Registration, Restart, Timing};
 pub use plan::{is_cordoned, is_in_maintenance};
 pub use quorum::{Quorum, QuorumError};

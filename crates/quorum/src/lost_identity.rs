@@ -10,9 +10,10 @@ use std::sync::Arc;
 use chronik_base::{NodeId, Timestamp};
 use chronik_meta::{Broker, Identity, IdentityRole, Image, StoreError};
 
+use crate::context::{DataDir, address_of};
 use crate::generation::Standing;
-use crate::quorum::{QuorumError, open_store};
-use crate::shared::address_of;
+use crate::open::open_store;
+use crate::quorum::QuorumError;
 
 /// How a node without `node.toml` was started.
 #[derive(Clone, Copy, Debug)]
@@ -36,7 +37,9 @@ pub fn lost_identity(data_dir: &Path, started: Started) -> Result<Option<Identit
     let is_voter = voted.is_some();
     let image = match voted.filter(|image| image.offset() > 0) {
         Some(image) => Arc::new(image),
-        None if data_dir.join("meta").exists() => Arc::clone(open_store(data_dir, true, false)?.image()),
+        None if data_dir.join("meta").exists() => {
+            Arc::clone(open_store(&DataDir::at(data_dir), false)?.image())
+        }
         None => return Ok(None),
     };
     if image.brokers().next().is_none() {
@@ -46,7 +49,7 @@ pub fn lost_identity(data_dir: &Path, started: Started) -> Result<Option<Identit
         let known = image.brokers().map(|broker| broker.id).collect();
         QuorumError::IdentityLost { path: data_dir.join("node.toml"), known }
     })?;
-    let standing = Standing::read(data_dir)?;
+    let standing = Standing::read(&DataDir::at(data_dir))?;
     let role = match standing.decides {
         _ if is_voter => IdentityRole::Voter,
         Some(false) => IdentityRole::Observer,
@@ -88,7 +91,7 @@ fn voters_image(data_dir: &Path, raft: &Path) -> Result<Image, QuorumError> {
     let copy = data_dir.join("raft.look");
     let copied = copy_files(raft, &copy);
     copied.map_err(|source| StoreError::Io { action: "copy", path: raft.to_owned(), source })?;
-    let image = chronik_raft::read_every_change(&copy)?;
+    let image = chronik_raft::read_stored(&Default::default(), &copy)?.latest;
     // If a part of the copy remains, the next copy replaces it.
     let _ = fs::remove_dir_all(&copy);
     Ok(image)

@@ -1,6 +1,7 @@
 //! The messages between nodes about metadata. Every request begins with its sender: the version of the
 //! exchange, the cluster, and the voter's generation that the sender knows.
 
+mod checked;
 mod fetch;
 mod members;
 
@@ -10,6 +11,7 @@ use chronik_meta::{Command, MetaOffset, Results};
 
 use crate::wire::{MessageReader, MessageWriter, WireError};
 
+pub(crate) use checked::{Checked, Verdict};
 pub(crate) use fetch::{Content, Fetch, Fetched, Want};
 pub use members::QuorumRole;
 pub(crate) use members::{Membership, MembershipAnswer, Probed};
@@ -36,6 +38,8 @@ pub mod kind {
     pub const VOTE: u8 = 24;
     /// The quorum's leader tells a node that it lost its vote.
     pub const DISMISS: u8 = 25;
+    /// Another call, with the position of the caller's metadata. It is served only if both have one history.
+    pub const CHECKED: u8 = 26;
 }
 
 /// The version of these calls.

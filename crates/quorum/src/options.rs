@@ -22,6 +22,8 @@ pub struct QuorumOptions {
     /// The node's data directory. `meta` in it is the store of a voter or an observer, `raft` that of a
     /// quorum's member. `quorum.toml` names the voter, if that is not the node itself.
     pub data_dir: PathBuf,
+    /// The disk and the threads.
+    pub host: chronik_files::Host,
     /// How the node takes part.
     pub mode: Mode,
     /// How the node registers as a broker.
@@ -141,8 +143,9 @@ pub enum Restart {
     /// Follow the voter that sent the invitation, with the node id in it. The invitation was accepted, and
     /// the node has no data that would be lost.
     Follow(Invitation),
-    /// Take part in Raft with these voters. Either this node becomes one of them, or it is one and must
-    /// forget what it knows of the other voter's lost disk.
+    /// Start in the same way again. The node's metadata are from another history, and the start discards them.
+    Rejoin,
+    /// Take part in Raft with these voters.
     Vote {
         /// The voters, including this node.
         voters: Vec<(NodeId, String)>,

@@ -12,16 +12,17 @@
 //! this node shows, not into its part of Raft, which gets the same from a leader later.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use chronik_base::NodeId;
 use chronik_meta::{Command, ImageChange, MetaOffset};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use crate::message::{self, Caller, Content, Fetch, Fetched, View, Want, kind};
-use crate::options::{PeerEvent, Restart};
-use crate::shared::{QuorumShared, Store, lock};
+use crate::authority::{Authority, Store};
+use crate::context::{Context, lock};
+use crate::message::{Caller, Content, Fetch, Fetched, View, Want, kind};
+use crate::options::Restart;
 use crate::submit::millis;
 
 /// How long another voter delays its answer while there is no news.
@@ -34,6 +35,9 @@ const REST: Duration = Duration::from_secs(10);
 /// A node that the others have left out of their voters for this long follows them: 5 s.
 const LEFT_OUT_MS: u64 = 5000;
 
+/// The same for a node that may be about to get a vote: 30 s. If it is, the leader has it restart as a voter again.
+const LEFT_WAITING_MS: u64 = 30_000;
+
 /// How this node listens to the leader.
 #[derive(Default)]
 struct Ear {
@@ -42,22 +46,33 @@ struct Ear {
     rests_until: Option<Instant>,
 }
 
-impl QuorumShared {
+pub(crate) struct Overhearing {
+    pub(crate) context: Arc<Context>,
+    pub(crate) authority: Arc<Authority>,
+    /// When another voter than the leader last responded, on the monotonic clock in milliseconds.
+    pub(crate) overheard_ms: AtomicU64,
+}
+
+impl Overhearing {
     /// Listens to the leader. Asks other voters for decisions whenever it has not answered this node for a third
     /// of its session.
     pub(crate) async fn overhear(self: Arc<Self>) {
-        let patience = self.timing.session / 3;
+        let patience = self.context.timing.session / 3;
         // The last view of leader and voters that the source sent. The source answers at once if its own view
         // is another one.
         let (mut view, mut turn) = (View::default(), 0_usize);
         let mut ear = Ear::default();
         // Since when the others have voters without this node.
         let mut left_out_ms = None;
+        let mut has_voted = false;
         loop {
-            if self.is_leader() {
-                self.duties.answered_ms.store(self.now(), Ordering::Release);
+            if self.authority.is_leader() {
+                self.context.presence.answered_ms.store(self.context.now(), Ordering::Release);
             }
-            let silent_ms = self.now().saturating_sub(self.duties.answered_ms.load(Ordering::Acquire));
+            has_voted = has_voted
+                || self.authority.raft().is_some_and(|raft| raft.voters().contains_key(&self.context.me()));
+            let silent_ms =
+                self.context.now().saturating_sub(self.context.presence.answered_ms.load(Ordering::Acquire));
             let left = patience.saturating_sub(Duration::from_millis(silent_ms));
             if !left.is_zero() {
                 left_out_ms = None;
@@ -71,18 +86,21 @@ impl QuorumShared {
             match self.ask_for_news(source, &view, WAIT).await {
                 Ok((after, fetched)) => {
                     // A voter that knows no leader may be on the minority side of a partition as well.
-                    if fetched.view.leader.is_some_and(|leader| leader != self.me()) {
-                        self.duties.overheard_ms.store(self.now(), Ordering::Release);
+                    if fetched.view.leader.is_some_and(|leader| leader != self.context.me()) {
+                        self.overheard_ms.store(self.context.now(), Ordering::Release);
                     }
                     view = fetched.view.clone();
-                    lock(&self.known).overheard_leader = view.leader.filter(|leader| *leader != self.me());
+                    lock(&self.authority.leaders).overheard =
+                        view.leader.filter(|leader| *leader != self.context.me());
                     if self.is_left_out(&fetched) {
-                        let now = self.now();
-                        if now.saturating_sub(*left_out_ms.get_or_insert(now)) >= LEFT_OUT_MS {
+                        let now = self.context.now();
+                        if now.saturating_sub(*left_out_ms.get_or_insert(now))
+                            >= if has_voted { LEFT_OUT_MS } else { LEFT_WAITING_MS }
+                        {
                             tracing::info!(
                                 "this node's vote was taken while it was away: it starts anew as an observer"
                             );
-                            (self.on_restart)(Restart::Observe { sources: view.voters });
+                            (self.context.on_restart)(Restart::Observe { sources: view.voters });
                             return;
                         }
                     } else {
@@ -111,9 +129,9 @@ impl QuorumShared {
         let until = Instant::now() + most;
         let heard = async {
             // Before it is registered, it may have been away for long.
-            let rests =
-                self.broker_epoch().is_none() || ear.rests_until.is_some_and(|end| Instant::now() < end);
-            let leader = self.leader().filter(|leader| !rests && *leader != self.me())?;
+            let rests = self.context.broker_epoch().is_none()
+                || ear.rests_until.is_some_and(|end| Instant::now() < end);
+            let leader = self.authority.leader().filter(|leader| !rests && *leader != self.context.me())?;
             let (after, fetched) = self.ask_for_news(leader, &ear.view, most).await.ok()?;
             ear.view.clone_from(&fetched.view);
             if matches!(fetched.content, Content::Snapshot { .. }) {
@@ -126,41 +144,41 @@ impl QuorumShared {
         }
     }
 
-    /// Whether the others have a leader and voters without this node, and send it nothing. A node that is to
-    /// get a vote has no log yet, or one that says so. And while a node starts, nobody can send it anything.
+    /// Whether the others have a leader and voters without this node, and send it nothing. A node without
+    /// a log asks to be admitted. And while a node starts, nobody can send it anything.
     fn is_left_out(&self, fetched: &Fetched) -> bool {
-        let Store::Raft(raft) = &self.store else { return false };
+        let Store::Raft(raft) = &self.authority.store else { return false };
         let (own, View { leader, voters, .. }) = (raft.status(), &fetched.view);
-        let waits_for_vote = own.voters.is_empty() || own.learners.contains_key(&self.me());
-        self.duties.ready.load(Ordering::Acquire)
-            && !waits_for_vote
+        self.context.presence.ready.load(Ordering::Acquire)
+            && !own.voters.is_empty()
             && own.leader.is_none()
-            && fetched.cluster_id == self.cluster()
+            && fetched.cluster_id == self.context.cluster()
+            && chronik_raft::era_of(fetched.view.term) == chronik_raft::era_of(own.term)
             && leader.is_some()
             && !voters.is_empty()
-            && voters.iter().all(|(node, _)| *node != self.me())
+            && voters.iter().all(|(node, _)| *node != self.context.me())
     }
 
     /// Whether this node has heard of no other voter for a session, so that the others may have decided
     /// without it.
     pub(crate) fn is_cut_off(&self, now_ms: u64) -> bool {
-        let heard_ms = self.duties.answered_ms.load(Ordering::Acquire);
-        let heard_ms = heard_ms.max(self.duties.overheard_ms.load(Ordering::Acquire));
-        if now_ms.saturating_sub(heard_ms) < u64::from(millis(self.timing.session)) {
+        let heard_ms = self.context.presence.answered_ms.load(Ordering::Acquire);
+        let heard_ms = heard_ms.max(self.overheard_ms.load(Ordering::Acquire));
+        if now_ms.saturating_sub(heard_ms) < u64::from(millis(self.context.timing.session)) {
             return false;
         }
-        let voters = self.view().voters;
-        let peers = lock(&self.peers);
-        let may_be_there = |node: &NodeId| *node != self.me() && peers.get(node) != Some(&PeerEvent::Refused);
+        let voters = self.authority.view().voters;
+        let may_be_there =
+            |node: &NodeId| *node != self.context.me() && !self.context.connections.is_refused(*node);
         2 * voters.iter().filter(|(node, _)| may_be_there(node)).count() > voters.len()
     }
 
     /// A voter that is neither this node nor the leader, in turn. After Raft has given the leader up, it
     /// still counts as the leader that does not answer.
     fn bystander(&self, turn: usize) -> Option<NodeId> {
-        let view = self.view();
-        let silent = view.leader.or(lock(&self.known).last_leaders[0]);
-        let is_one = |node: &NodeId| *node != self.me() && Some(*node) != silent;
+        let view = self.authority.view();
+        let silent = view.leader.or(lock(&self.authority.leaders).last[0]);
+        let is_one = |node: &NodeId| *node != self.context.me() && Some(*node) != silent;
         let others: Vec<NodeId> = view.voters.iter().map(|(node, _)| *node).filter(is_one).collect();
         others.get(turn.checked_rem(others.len())?).copied()
     }
@@ -172,34 +190,40 @@ impl QuorumShared {
         view: &View,
         wait: Duration,
     ) -> Result<(MetaOffset, Fetched), String> {
-        let after = self.image().offset();
+        let after = self.context.image().offset();
         let fetch = Fetch {
             after,
-            generation: lock(&self.known).standing.data,
+            generation: self.authority.read(|state| state.standing.data),
             view: view.clone(),
             wait_ms: millis(wait),
             want: Want::Changes,
         };
-        let payload = message::request(self.caller(), |out| fetch.put(out));
-        let answer = self.call(source, kind::FETCH_METADATA, payload, wait + WAIT).await;
-        let fetched = message::read(answer.map_err(|error| error.to_string())?, Fetched::get)
-            .map_err(|error| error.to_string())?;
+        let request = self.authority.request(
+            source,
+            (kind::FETCH_METADATA, wait + WAIT),
+            |out| fetch.put(out),
+            Fetched::get,
+        );
+        let fetched = request.await.map_err(|error| error.to_string())?;
         // The quorum may have begun with the metadata of a voter that was promoted. Nodes that came to it empty have
         // not heard of that, and whoever names another generation gets a snapshot instead of the news.
         let caller = Caller { cluster_id: fetched.cluster_id, generation: fetched.view.generation };
-        self.hear_generation(source, caller);
+        self.authority.hear_generation(source, caller);
         Ok((after, fetched))
     }
 
     /// Adds the news in `fetched` to the image with the number `offset`.
     async fn take_overheard(self: &Arc<Self>, offset: MetaOffset, fetched: Fetched) -> Result<(), String> {
-        if fetched.cluster_id != self.cluster() {
+        if fetched.cluster_id != self.context.cluster() {
             return Err(format!("it belongs to cluster {}", fetched.cluster_id));
+        }
+        if chronik_raft::era_of(fetched.view.term) != chronik_raft::era_of(self.authority.term()) {
+            return Err("it belongs to another quorum".to_owned());
         }
         let Content::Commands(commands) = fetched.content else {
             return Err("only a snapshot would do, and the leader will send one".to_owned());
         };
-        let before = self.image();
+        let before = self.context.image();
         if commands.is_empty() || before.offset() != offset {
             // There is no news, or the leader was heard again meanwhile.
             return Ok(());
@@ -214,8 +238,8 @@ impl QuorumShared {
         }
         let shared = Arc::clone(self);
         // The owner opens and closes partitions there, which may wait for the disk.
-        let shown = tokio::task::spawn_blocking(move || {
-            shared.published.advance(ImageChange {
+        let shown = chronik_raft::blocking(&self.context.data_dir.host, move || {
+            shared.context.published.advance(ImageChange {
                 before: &before,
                 after: &Arc::new(after),
                 commands: &decoded,

@@ -2,37 +2,48 @@
 //! leaders for partitions, in small steps, and the features that the cluster can use by now.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use chronik_base::NodeId;
 use chronik_meta::{Command, Image};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::duties::{BROKERS, LEADERSHIPS, PARTITIONS};
+use crate::authority::Authority;
+use crate::context::Context;
+use crate::controller::{BROKERS, LEADERSHIPS, PARTITIONS, Signals};
 use crate::plan;
-use crate::shared::QuorumShared;
+use crate::submit::Submitter;
 
 /// The pause between two steps.
 const PAUSE: Duration = Duration::from_millis(100);
 
-impl QuorumShared {
+pub(crate) struct Placement {
+    pub(crate) context: Arc<Context>,
+    pub(crate) authority: Arc<Authority>,
+    pub(crate) submitter: Arc<Submitter>,
+    pub(crate) signals: Arc<Signals>,
+    pub(crate) replicate_everything: bool,
+    pub(crate) rebalance_leaders: AtomicBool,
+}
+
+impl Placement {
     /// Gives leaderships back to preferred replicas, and adds the replicas that are missing.
     pub(crate) async fn keep_placement(self: Arc<Self>) {
         let mut rebalance_at: Option<Instant> = None;
         loop {
             let due = rebalance_at.unwrap_or_else(Instant::now);
             tokio::select! {
-                () = self.duties.signals.placement_changed.notified() => {}
+                () = self.signals.placement_changed.notified() => {}
                 () = sleep_until(due), if rebalance_at.is_some() => {}
             }
-            let what = self.duties.signals.take();
-            if !self.is_leader() {
+            let what = self.signals.take();
+            if !self.authority.is_leader() {
                 // The next leader looks at everything when it begins.
                 rebalance_at = None;
                 continue;
             }
-            if what & BROKERS != 0 && !self.upgrades_by_hand {
+            if what & BROKERS != 0 && !self.submitter.upgrades_by_hand {
                 self.propose_in_steps(|image| self.due_features(image)).await;
             }
             if what & (BROKERS | PARTITIONS) != 0 && self.replicate_everything {
@@ -42,7 +53,7 @@ impl QuorumShared {
                 rebalance_at = None;
             } else if what & (BROKERS | LEADERSHIPS) != 0 {
                 // With a delay that is longer than any time can be, they stay where they are.
-                let due = || Instant::now().checked_add(self.timing.rebalance_delay);
+                let due = || Instant::now().checked_add(self.context.timing.rebalance_delay);
                 rebalance_at = rebalance_at.or_else(due);
             }
             if rebalance_at.is_some_and(|at| at <= Instant::now()) {
@@ -57,17 +68,17 @@ impl QuorumShared {
     fn due_features(&self, image: &Image) -> Vec<Command> {
         let due = image.due_features();
         let is_known = |(node, _): &(NodeId, String)| image.broker(*node).is_some();
-        due.filter(|_| self.view().voters.iter().all(is_known)).into_iter().collect()
+        due.filter(|_| self.authority.view().voters.iter().all(is_known)).into_iter().collect()
     }
 
     /// Proposes the commands that `next` gives, step by step, until it gives none or all of them fail.
     async fn propose_in_steps(self: &Arc<Self>, next: impl Fn(&Image) -> Vec<Command>) {
         loop {
-            let commands = next(&self.image());
-            if commands.is_empty() || !self.is_leader() {
+            let commands = next(&self.context.image());
+            if commands.is_empty() || !self.authority.is_leader() {
                 return;
             }
-            let results = self.commit(commands).await;
+            let results = self.submitter.commit(commands).await;
             if let Some(error) = results.iter().find_map(|result| result.as_ref().err()) {
                 tracing::debug!("a change that the leader proposed was refused: {error}");
             }

@@ -1,10 +1,7 @@
-//! One voter and its followers: an operator may make a follower the voter. This raises the generation, which
-//! every call carries. So an earlier voter that returns hears of it, steps back, and follows.
+//! Carries out the promotion of a follower, and tells the other nodes. [`crate::state::promotion`] has the rules.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use chronik_base::NodeId;
@@ -12,15 +9,16 @@ use chronik_meta::{Command, Image, MetaError, MetaHandle, Results};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
+use crate::authority::{Authority, Store};
+use crate::context::{Context, DataDir};
 use crate::generation::Standing;
-use crate::message::{self, Caller, QuorumRole, View, kind};
+use crate::message::{self, Caller, QuorumRole, kind};
 use crate::quorum::QuorumError;
-use crate::shared::{QuorumShared, Store, lock};
 
 /// The pause between two attempts to reach nodes that have not heard of the new voter.
 const AGAIN: Duration = Duration::from_secs(1);
 /// So many producer ids may have been given out by each node that decides beside another one.
-const PRODUCER_IDS: u32 = 1_000_000;
+pub(crate) const PRODUCER_IDS: u32 = 1_000_000;
 
 /// Takes producer ids that the earlier voter may have given out without this node hearing of it. Two producers
 /// with one id would have their records taken for each other's. Nodes that are promoted at the same time, each
@@ -48,18 +46,13 @@ struct Succession {
 
 impl Succession {
     /// Lets `store` decide. Every partition gets an epoch that the earlier voter never gave: else both could have a
-    /// leader write in the same one, and nobody would see that the logs differ. `on_epochs` is called on the metadata
-    /// thread when they are durable, or with the error. Call this before anybody else can submit changes.
-    fn begin(
-        store: &MetaHandle,
-        node: NodeId,
-        on_epochs: impl FnOnce(&Result<(), MetaError>) + Send + 'static,
-    ) -> Self {
+    /// leader write in the same one, and nobody would see that the logs differ.
+    /// Call this before anybody else can submit changes.
+    fn begin(store: &MetaHandle, node: NodeId) -> Self {
         let (epochs_done, epochs) = oneshot::channel();
         let (ids_done, producer_ids) = oneshot::channel();
         // It does no harm if nobody waits any more.
         store.take_over(epochs_ahead(&store.image(), node), move |result| {
-            on_epochs(&result);
             let _ = epochs_done.send(result);
         });
         store.submit(vec![pass_over_producer_ids(node)], move |results| {
@@ -84,18 +77,17 @@ impl Succession {
 pub(crate) async fn complete_promotion(
     store: &MetaHandle,
     node: NodeId,
-    data_dir: &Path,
-    durable: bool,
+    data_dir: &DataDir,
     standing: &mut Standing,
 ) -> Result<(), QuorumError> {
     if standing.decides != Some(true) || standing.data == standing.generation {
         return Ok(());
     }
     standing.generation += 1;
-    standing.write(data_dir, durable)?;
-    Succession::begin(store, node, |_| {}).finish().await?;
+    standing.write(data_dir)?;
+    Succession::begin(store, node).finish().await?;
     standing.data = standing.generation;
-    standing.write(data_dir, durable)?;
+    standing.write(data_dir)?;
     tracing::warn!(
         "this node ended while it was promoted: it is the voter from now on, in generation {}",
         standing.generation
@@ -103,204 +95,93 @@ pub(crate) async fn complete_promotion(
     Ok(())
 }
 
-impl QuorumShared {
-    /// Makes this follower the voter, with its copy of the metadata.
-    ///
-    /// # Errors
-    /// The reason, for the operator.
-    pub(crate) async fn promote(self: &Arc<Self>) -> Result<(), String> {
-        let Store::Local(store) = &self.store else {
-            return Err("this node is a voter of a Raft quorum, which elects its leader by itself".to_owned());
+/// Makes this follower the voter, with its copy of the metadata.
+///
+/// # Errors
+/// The reason, for the operator.
+pub(crate) async fn promote(context: &Arc<Context>, authority: &Arc<Authority>) -> Result<(), String> {
+    let has_metadata = !context.image().cluster_id().is_zero() && !authority.is_diverged();
+    let (generation, succession) = authority.change(|state| {
+        let mut promoted = state.clone();
+        promoted.promote(has_metadata)?;
+        let Store::Local(store) = &authority.store else {
+            return Err("this node has no store of its own".to_owned());
         };
-        let cluster = self.image().cluster_id();
-        let (standing, succession) = {
-            let _alone = lock(&self.standing_changes);
-            let mut known = lock(&self.known);
-            if !known.observes {
-                return Err("this node is the voter already".to_owned());
-            }
-            if known.view.voters.len() > 1 {
-                let voters: Vec<NodeId> = known.view.voters.iter().map(|(node, _)| *node).collect();
-                return Err(format!(
-                    "the voters are {voters:?}: they elect a leader by themselves as long as a majority of them lives"
-                ));
-            }
-            if cluster.is_zero() {
-                return Err("this node has no copy of the metadata yet".to_owned());
-            }
-            let mut standing = known.standing.clone();
-            standing.generation += 1;
-            standing.data = standing.generation;
-            standing.voter = None;
-            standing.decides = Some(true);
-            // The generation of the data follows when they are ready. Else the next start completes this.
-            let begun = Standing { data: known.standing.data, ..standing.clone() };
-            begun.write(&self.data_dir, self.durable).map_err(|error| error.to_string())?;
-            // Before anybody can see the new generation.
-            self.fetches.takes_over.store(true, Ordering::Release);
-            known.standing = standing.clone();
-            known.observes = false;
-            known.leaderless_since = None;
-            let shared = Arc::clone(self);
-            // Comes first: nobody else can submit anything before `known` is let go.
-            let succession = Succession::begin(store, self.me(), move |result| shared.on_taken_over(result));
-            (standing, succession)
-        };
-        tracing::warn!(
-            "this node is the voter from now on, in generation {}, with the metadata up to change {}; the earlier voter follows it when it returns",
-            standing.generation,
-            self.image().offset()
-        );
-        self.turn();
-        if succession.finish().await.is_ok() {
-            self.change_standing(|_| {});
+        // Unlike other changes, this one must not take effect unless it is stored.
+        promoted.standing.write(&context.data_dir).map_err(|error| error.to_string())?;
+        *state = promoted;
+        // This comes first: nobody else can submit anything before the new state is visible.
+        Ok((state.standing.generation, Succession::begin(store, context.me())))
+    })?;
+    tracing::warn!(
+        "this node is the voter from now on, in generation {generation}, with the metadata up to change {}; the earlier voter follows it when it returns",
+        context.image().offset()
+    );
+    let (authority, (sender, receiver)) = (Arc::clone(authority), oneshot::channel());
+    // The caller may go away.
+    context.spawn(async move {
+        let finished = succession.finish().await;
+        if finished.is_ok() {
+            authority.change(|state| state.on_taken_over(generation));
         }
-        Ok(())
-    }
+        let _ = sender.send(finished);
+    });
+    let finished = receiver.await.unwrap_or(Err(MetaError::Closed));
+    finished.map_err(|error| {
+        format!(
+            "the promotion is incomplete ({error}): repair the disk and restart the node, which completes it"
+        )
+    })
+}
 
-    /// The metadata have their new epochs: other nodes may have them. It is called on the metadata thread.
-    fn on_taken_over(&self, result: &Result<(), MetaError>) {
-        if let Err(error) = result {
-            tracing::error!(
-                "the partitions' epochs could not be raised, so records of the earlier voter's time may stay in replicas: {error}"
-            );
+/// Whenever this node is the only voter: tells every registered broker so, until each has heard it.
+pub(crate) async fn announce(context: Arc<Context>, authority: Arc<Authority>) {
+    let mut told: BTreeSet<NodeId> = BTreeSet::new();
+    let mut generation = 0;
+    loop {
+        let (mut turns, mut applied) = (context.turns.subscribe(), context.published.watch());
+        if authority.role() != QuorumRole::Voter {
+            // The sender lives as long as `context`.
+            let _ = turns.changed().await;
+            continue;
         }
-        self.fetches.forget_snapshot();
-        self.fetches.takes_over.store(false, Ordering::Release);
-        self.turn();
-    }
-
-    /// Tells every registered broker that this node is the voter, until each has heard it. Stops if a broker
-    /// knows a later voter.
-    pub(crate) async fn announce(self: Arc<Self>) {
-        let mut told: BTreeSet<NodeId> = BTreeSet::new();
-        let mut generation = 0;
-        loop {
-            let mut turns = self.turns.subscribe();
-            let mut applied = self.published.watch();
-            let current = lock(&self.known).standing.generation;
-            if self.role() != QuorumRole::Voter || self.transport.is_none() {
-                if turns.changed().await.is_err() {
-                    return;
-                }
-                continue;
-            }
-            if current != generation {
-                told.clear();
-                generation = current;
-            }
-            let image = self.image();
-            let untold: Vec<NodeId> = image
-                .brokers()
-                .map(|broker| broker.id)
-                .filter(|id| *id != self.me() && !told.contains(id))
-                .collect();
-            for node in &untold {
-                if self.tell(*node).await {
-                    told.insert(*node);
-                }
-            }
-            tokio::select! {
-                () = sleep(AGAIN), if untold.iter().any(|node| !told.contains(node)) => {}
-                _ = turns.changed() => {}
-                _ = applied.changed() => {}
+        if std::mem::replace(&mut generation, authority.term()) != generation {
+            told.clear();
+        }
+        let image = context.image();
+        let untold: Vec<NodeId> = image
+            .brokers()
+            .map(|broker| broker.id)
+            .filter(|id| *id != context.me() && !told.contains(id))
+            .collect();
+        for node in &untold {
+            if tell(&context, &authority, *node).await {
+                told.insert(*node);
             }
         }
-    }
-
-    async fn tell(self: &Arc<Self>, node: NodeId) -> bool {
-        match self.probe(node).await {
-            Ok(probed) => {
-                let caller = Caller { cluster_id: probed.cluster_id, generation: probed.view.generation };
-                if probed.cluster_id == self.cluster() {
-                    let voter = probed.view.leader.filter(|leader| *leader != self.me());
-                    self.hear_generation(voter.unwrap_or(node), caller);
-                    if voter == Some(node) && self.me() < node {
-                        self.outrank(node, caller.generation);
-                    }
-                }
-                let payload = message::request(self.caller(), |out| out.node(self.me()));
-                self.role() == QuorumRole::Voter
-                    && self.call(node, kind::ANNOUNCE, payload, self.timing.session).await.is_ok()
-            }
-            Err(_) => false,
+        tokio::select! {
+            () = sleep(AGAIN), if untold.iter().any(|node| !told.contains(node)) => {}
+            _ = turns.changed() => {}
+            _ = applied.changed() => {}
         }
     }
+}
 
-    /// If `node` decides in this node's own generation, both were promoted while neither heard of the other.
-    /// Then this node begins a new one, of which the other hears: the lower id goes on.
-    fn outrank(&self, node: NodeId, generation: u64) {
-        let is_tie = self.change_standing_if(
-            |known| !known.observes && generation > 0 && generation == known.standing.generation,
-            |standing| {
-                standing.generation += 1;
-                standing.data = standing.generation;
-            },
-        );
-        if is_tie {
+/// Tells a node that this one is the voter, unless it knows a later one. True if that is settled.
+pub(crate) async fn tell(context: &Context, authority: &Authority, node: NodeId) -> bool {
+    let Ok(probed) = authority.probe(node).await else { return false };
+    let (me, generation) = (context.me(), probed.view.generation);
+    if probed.cluster_id == context.cluster() {
+        let voter = probed.view.leader.filter(|leader| *leader != me);
+        authority
+            .hear_generation(voter.unwrap_or(node), Caller { cluster_id: probed.cluster_id, generation });
+        if voter == Some(node) && authority.change(|state| state.on_rival(me < node, generation)) {
             tracing::warn!(
-                "nodes {me} and {node} were both promoted, in generation {generation}: node {me} goes on, and changes that only node {node} has are given up",
-                me = self.me()
+                "nodes {me} and {node} were both promoted, in generation {generation}: node {me} goes on, and changes that only node {node} has are given up"
             );
-            self.turn();
         }
     }
-
-    /// Takes note of a voter of another generation, or informs a node that knows an earlier one.
-    pub(crate) fn hear_generation(self: &Arc<Self>, voter: NodeId, caller: Caller) {
-        if caller.cluster_id.is_zero() || caller.cluster_id != self.cluster() {
-            return;
-        }
-        if caller.generation <= lock(&self.known).standing.generation {
-            return;
-        }
-        let _alone = lock(&self.standing_changes);
-        let mut left = None;
-        let standing = {
-            let mut known = lock(&self.known);
-            if caller.generation <= known.standing.generation {
-                return;
-            }
-            let mut standing = known.standing.clone();
-            standing.generation = caller.generation;
-            match &self.store {
-                // Whichever node was the voter, its metadata went into this quorum.
-                Store::Raft(_) => standing.data = caller.generation,
-                Store::Local(store) => {
-                    standing.voter = Some(voter);
-                    if known.observes {
-                        left = known.view.leader;
-                    } else {
-                        standing.decides = Some(false);
-                        standing.sources = vec![voter];
-                        known.observes = true;
-                        known.leaderless_since = None;
-                        store.follow();
-                        tracing::warn!(
-                            "node {voter} knows generation {} of the voter, this node decided in generation {}: another node was promoted while this one was \
-                         away. It steps back and follows; changes that only it has are given up",
-                            caller.generation,
-                            known.standing.generation
-                        );
-                    }
-                    known.view = View {
-                        leader: Some(voter),
-                        term: caller.generation,
-                        generation: caller.generation,
-                        voters: Vec::new(),
-                    };
-                }
-            }
-            known.standing = standing.clone();
-            standing
-        };
-        if let Err(error) = standing.write(&self.data_dir, self.durable) {
-            tracing::error!("who decides can't be written down: {error}");
-        }
-        if let Some(left) = left {
-            // Calls to the earlier voter need not wait for an answer. It does no harm if there are none.
-            let _ = self.duties.lost.send(left);
-        }
-        self.turn();
-    }
+    let payload = message::request(authority.caller(), |out| out.node(me));
+    authority.role() == QuorumRole::Voter
+        && context.call(node, kind::ANNOUNCE, payload, context.timing.session).await.is_ok()
 }

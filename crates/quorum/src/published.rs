@@ -8,7 +8,7 @@ use chronik_base::Capacity;
 use chronik_meta::{Image, ImageChange, MetaOffset};
 use tokio::sync::watch;
 
-use crate::duties::Signals;
+use crate::controller::Signals;
 use crate::history::History;
 use crate::options::OnChange;
 
@@ -93,9 +93,9 @@ impl Published {
 
     fn publish(&self, owner: &mut OnChange, change: ImageChange<'_>) {
         let ImageChange { before, after, commands } = change;
-        *self.image.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(after);
         {
             let mut history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
+            *self.image.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(after);
             // Without another broker there is no observer, so nothing is kept for one.
             if after.brokers().nth(1).is_some() {
                 history.push(before.offset(), after.offset(), commands);
@@ -108,9 +108,10 @@ impl Published {
         self.signals.on_change(after, commands);
     }
 
-    /// The commands after `offset` for an observer, if they are still available.
-    pub(crate) fn commands_after(&self, offset: MetaOffset) -> Option<Vec<Bytes>> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner).after(offset, ANSWER_BYTES.get())
+    /// The image, and the commands after `offset` for an observer, if they are still available.
+    pub(crate) fn image_and_commands_after(&self, offset: MetaOffset) -> (Arc<Image>, Option<Vec<Bytes>>) {
+        let history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
+        (self.image(), history.after(offset, ANSWER_BYTES.get()))
     }
 
     /// Everything that was decided after `offset`, if it is still available.

@@ -1,13 +1,13 @@
 //! The state of the metadata as a node sees it, for people and for metrics.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use chronik_base::{NodeId, Uuid};
 use chronik_meta::{MetaOffset, SessionStatus};
 
+use crate::context::{Matter, lock};
 use crate::message::QuorumRole;
-use crate::shared::{Matter, QuorumShared, Store, lock};
+use crate::quorum::Parts;
 
 /// The state of the metadata, as one node sees it.
 #[derive(Clone, Debug, PartialEq)]
@@ -113,7 +113,6 @@ pub(crate) struct Counts {
     no_quorum: AtomicU64,
     timed_out: AtomicU64,
     fenced: AtomicU64,
-    snapshots_made: AtomicU64,
     snapshots_taken: AtomicU64,
 }
 
@@ -138,15 +137,11 @@ impl Counts {
         self.fenced.fetch_add(1, Ordering::Relaxed);
     }
 
-    pub(crate) fn snapshot_made(&self) {
-        self.snapshots_made.fetch_add(1, Ordering::Relaxed);
-    }
-
     pub(crate) fn snapshot_taken(&self) {
         self.snapshots_taken.fetch_add(1, Ordering::Relaxed);
     }
 
-    pub(crate) fn read(&self) -> QuorumCounters {
+    pub(crate) fn read(&self, snapshots_made: u64) -> QuorumCounters {
         let read = |count: &AtomicU64| count.load(Ordering::Relaxed);
         QuorumCounters {
             submitted: read(&self.submitted),
@@ -154,20 +149,18 @@ impl Counts {
             no_quorum: read(&self.no_quorum),
             timed_out: read(&self.timed_out),
             fenced: read(&self.fenced),
-            snapshots_made: read(&self.snapshots_made),
+            snapshots_made,
             snapshots_taken: read(&self.snapshots_taken),
         }
     }
 }
 
-impl QuorumShared {
-    pub(crate) fn status(self: &Arc<Self>) -> QuorumStatus {
-        let (now, view, offset) = (self.now(), self.view(), self.published.applied());
-        let (role, image) = (self.role(), self.image());
-        let raft = match &self.store {
-            Store::Raft(raft) => Some(raft.status()),
-            Store::Local(_) => None,
-        };
+impl Parts {
+    pub(crate) fn status(&self) -> QuorumStatus {
+        let (now, view, offset) =
+            (self.context.now(), self.authority.view(), self.context.published.applied());
+        let (role, image) = (self.authority.role(), self.context.image());
+        let raft = self.authority.raft().map(chronik_raft::RaftNode::status);
         let voters = view.voters.iter().map(|(node, address)| {
             let follower =
                 raft.iter().flat_map(|raft| &raft.followers).find(|follower| follower.node == *node);
@@ -180,7 +173,7 @@ impl QuorumShared {
                     .map(|ago| u64::try_from(ago.as_millis()).unwrap_or(u64::MAX)),
             }
         });
-        let mut observers = self.fetches.observers(self.now());
+        let mut observers = lock(&self.publisher.feed).observers(now);
         // One that has got its vote a moment ago is still known as an observer.
         observers.retain(|node, _| !view.voters.iter().any(|(voter, _)| voter == node));
         let observers = observers.into_iter().map(|(node, seen)| ObserverStatus {
@@ -189,20 +182,20 @@ impl QuorumShared {
             lag: offset.saturating_sub(seen.offset),
             fetched_ms: now.saturating_sub(seen.at_ms),
         });
-        let (own, leaderless) = {
-            let known = lock(&self.known);
-            (known.problem.clone().into_iter().chain(known.waiting.clone()), known.leaderless_since)
-        };
-        let of_others = lock(&self.problems)
+        let problems = &self.context.problems;
+        let own =
+            [&problems.fatal, &problems.waiting].map(|problem| lock(problem).clone()).into_iter().flatten();
+        let leaderless = lock(&self.authority.leaders).none_since;
+        let of_others = lock(&problems.with_nodes)
             .iter()
             .map(|((node, _), problem)| format!("node {node}: {problem}"))
             .collect::<Vec<_>>();
         QuorumStatus {
-            node: self.me(),
+            node: self.context.me(),
             role,
             cluster_id: image.cluster_id(),
             leader: view.leader,
-            term: view.term,
+            term: chronik_raft::term_in_era(view.term),
             generation: view.generation,
             leaderless_ms: leaderless
                 .filter(|_| view.leader.is_none())
@@ -210,8 +203,8 @@ impl QuorumShared {
             voters: voters.collect(),
             observers: observers.collect(),
             offset,
-            sessions: self.sessions(),
-            broker_epoch: self.broker_epoch(),
+            sessions: self.controller.sessions(),
+            broker_epoch: self.context.broker_epoch(),
             problems: own
                 .chain(raft.iter().filter_map(|raft| raft.problem.clone()))
                 .chain(of_others)
@@ -230,17 +223,16 @@ impl QuorumShared {
 
     /// Why this node can't serve yet; `None` when it is registered and unfenced.
     pub(crate) fn not_ready(&self) -> Option<String> {
-        let (problem, waiting) = {
-            let known = lock(&self.known);
-            (known.problem.clone(), known.waiting.clone())
-        };
-        let refused = lock(&self.problems).get(&(self.me(), Matter::Registration)).cloned();
+        let problems = &self.context.problems;
+        let (problem, waiting) = (lock(&problems.fatal).clone(), lock(&problems.waiting).clone());
+        let refused = lock(&problems.with_nodes).get(&(self.context.me(), Matter::Registration)).cloned();
         if let Some(problem) = problem.or(refused) {
             return Some(problem);
         }
-        let image = self.image();
-        let own =
-            image.broker(self.me()).filter(|broker| broker.incarnation == self.registration.incarnation);
+        let image = self.context.image();
+        let own = image
+            .broker(self.context.me())
+            .filter(|broker| broker.incarnation == self.context.registration.incarnation);
         match own {
             Some(broker) if !broker.fenced => None,
             // If it can't ask a voter, it serves the metadata that it has.

@@ -6,45 +6,73 @@
 //! wait at the same time have no order.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use chronik_base::{CallError, ErrorCode, NodeId};
-use chronik_meta::{Command, MetaError, MetaHandle, MetaOffset, Reply, Results};
+use chronik_base::{CallError, ErrorCode, NodeId, Uuid};
+use chronik_meta::{Command, MetaError, MetaHandle, Reply, Results};
 use chronik_raft::WriteError;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
+use crate::authority::{Authority, Store};
+use crate::context::{Context, address_of, lock};
 use crate::held_back::HeldBack;
-use crate::message::{self, QuorumRole, Submit, Submitted, kind};
-use crate::remembered::Seen;
-use crate::shared::{Matter, QuorumShared, Store, address_of, lock};
+use crate::message::{QuorumRole, Submit, Submitted, kind};
+use crate::remembered::{Remembered, Seen};
 use crate::unanswered::{is_done_already, must_happen_once, results_in};
 
 /// How long a submission waits before it asks again, if it doesn't hear of another leader.
 const RETRY: Duration = Duration::from_millis(50);
 
-impl QuorumShared {
+pub(crate) struct Submitter {
+    context: Arc<Context>,
+    authority: Arc<Authority>,
+    /// `features.upgrade` is `manual`.
+    pub(crate) upgrades_by_hand: bool,
+    remembered: Remembered,
+    sequence: AtomicU64,
+    /// Held by a leader while it changes settings, from the look at what they are.
+    altering: tokio::sync::Mutex<()>,
+}
+
+impl Submitter {
+    pub(crate) fn new(context: Arc<Context>, authority: Arc<Authority>, upgrades_by_hand: bool) -> Self {
+        Self {
+            context,
+            authority,
+            upgrades_by_hand,
+            remembered: Remembered::default(),
+            sequence: AtomicU64::new(1),
+            altering: Default::default(),
+        }
+    }
+
+    fn next_sequence(&self) -> u64 {
+        self.sequence.fetch_add(1, Ordering::Relaxed)
+    }
+
     /// Carries out `commands`. `done` gets the result of each.
     pub(crate) fn submit(
         self: &Arc<Self>,
         mut commands: Vec<Command>,
         done: impl FnOnce(Results) + Send + 'static,
     ) {
-        self.counts.submitted(commands.len());
-        if let Store::Local(handle) = &self.store
-            && self.role() == QuorumRole::Voter
+        self.context.counts.submitted(commands.len());
+        if let Store::Local(handle) = &self.authority.store
+            && self.authority.role() == QuorumRole::Voter
         {
-            let held_back = self.hold_back(&mut commands);
+            let held_back = self.prepare(&mut commands, self.authority.term());
             return handle.submit(commands, move |results| done(held_back.add_to(results)));
         }
         let shared = Arc::clone(self);
-        self.spawn(async move {
+        self.context.spawn(async move {
             let results = shared.submit_anywhere(commands).await;
             done(results);
         });
     }
 
-    /// [`QuorumShared::submit`] that waits for the results.
+    /// [`Submitter::submit`] that waits for the results.
     pub(crate) async fn commit(self: &Arc<Self>, commands: Vec<Command>) -> Results {
         let count = commands.len();
         let (sender, receiver) = oneshot::channel();
@@ -57,11 +85,11 @@ impl QuorumShared {
 
     async fn submit_anywhere(self: &Arc<Self>, commands: Vec<Command>) -> Results {
         let started = Instant::now();
-        let deadline = started + self.timing.request;
+        let deadline = started + self.context.timing.request;
         let submit = Submit {
-            incarnation: self.registration.incarnation,
+            incarnation: self.context.registration.incarnation,
             sequence: self.next_sequence(),
-            wait_ms: millis(self.timing.request),
+            wait_ms: millis(self.context.timing.request),
             commands,
         };
         let mut attempt = Attempt { may_be_done: false, is_asking: false };
@@ -72,13 +100,13 @@ impl QuorumShared {
             Ok(results) => results,
             // A leader may have carried it out without an answer.
             Err(MetaError::NoQuorum) if attempt.may_be_done || attempt.is_asking => {
-                self.counts.timed_out();
+                self.context.counts.timed_out();
                 let waited_ms = u64::from(millis(started.elapsed()));
                 vec![Err(MetaError::TimedOut { waited_ms }); count]
             }
             Err(error) => {
                 if error == MetaError::NoQuorum {
-                    self.counts.no_quorum();
+                    self.context.counts.no_quorum();
                 }
                 vec![Err(error); count]
             }
@@ -89,13 +117,14 @@ impl QuorumShared {
     pub(crate) async fn catch_up(self: &Arc<Self>) -> Result<(), MetaError> {
         // A leader's answer says how far it is, also if there was nothing to do.
         let submit = Submit {
-            incarnation: self.registration.incarnation,
+            incarnation: self.context.registration.incarnation,
             sequence: self.next_sequence(),
-            wait_ms: millis(self.timing.request),
+            wait_ms: millis(self.context.timing.request),
             commands: Vec::new(),
         };
         let mut attempt = Attempt { may_be_done: false, is_asking: false };
-        let outcome = tokio::time::timeout(self.timing.request, self.try_until_done(&submit, &mut attempt));
+        let outcome =
+            tokio::time::timeout(self.context.timing.request, self.try_until_done(&submit, &mut attempt));
         outcome.await.unwrap_or(Err(MetaError::NoQuorum)).map(drop)
     }
 
@@ -105,14 +134,14 @@ impl QuorumShared {
         submit: &Submit,
         attempt: &mut Attempt,
     ) -> Result<Results, MetaError> {
-        let (started, before) = (Instant::now(), self.published.applied());
+        let (started, before) = (Instant::now(), self.context.published.applied());
         loop {
             if let Some(results) = self.try_once(submit, attempt).await? {
                 return Ok(results);
             }
             if attempt.may_be_done && submit.commands.iter().all(must_happen_once) {
                 self.catch_up().await?;
-                let decided = self.published.all_after(before).unwrap_or_default();
+                let decided = self.context.published.all_after(before).unwrap_or_default();
                 let waited_ms = u64::from(millis(started.elapsed()));
                 if let Some(results) = results_in(&decided, &submit.commands, waited_ms) {
                     return Ok(results);
@@ -139,13 +168,22 @@ impl QuorumShared {
         submit: &Submit,
         attempt: &mut Attempt,
     ) -> Result<Option<Results>, MetaError> {
-        let mut turns = self.turns.subscribe();
-        let leader = self.leader();
+        let mut turns = self.context.turns.subscribe();
+        let leader = self.authority.leader();
         attempt.is_asking = leader.is_some();
         let answer = match leader {
-            Some(leader) if leader == self.me() => self.carry_out(submit.commands.clone()).await?,
+            Some(leader) if leader == self.context.me() => {
+                match self.carry_out(submit.commands.clone()).await {
+                    // The next leader may have it.
+                    Err(MetaError::TimedOut { .. }) if !self.authority.is_leader() => {
+                        attempt.may_be_done = true;
+                        Submitted::NotLeader(None)
+                    }
+                    submitted => submitted?,
+                }
+            }
             Some(leader) => {
-                self.counts.forwarded();
+                self.context.counts.forwarded();
                 tokio::select! {
                     answer = self.ask_leader(leader, submit, attempt) => answer,
                     // The leader may be gone or paused although its connection is up.
@@ -162,13 +200,13 @@ impl QuorumShared {
         };
         match answer {
             Submitted::Done { offset, results } => {
-                self.applied(offset).await;
+                self.context.applied(offset).await;
                 Ok(Some(results))
             }
             Submitted::NotLeader(hint) => {
                 attempt.is_asking = false;
                 if let Some(hint) = hint.filter(|hint| Some(*hint) != leader) {
-                    self.hear_leader(Some(hint));
+                    self.authority.hear_leader(Some(hint));
                 }
                 tokio::select! {
                     () = sleep(RETRY) => {}
@@ -179,8 +217,31 @@ impl QuorumShared {
         }
     }
 
-    fn hold_back(&self, commands: &mut Vec<Command>) -> HeldBack {
-        HeldBack::take_from(commands, &self.image(), self.upgrades_by_hand)
+    /// Takes out the commands that may not be written now, and puts the leader's epoch of `term` in front of its
+    /// first ones: see [`chronik_meta::Position`].
+    fn prepare(&self, commands: &mut Vec<Command>, term: u64) -> HeldBack {
+        let image = self.authority.stored_image();
+        let held_back = HeldBack::take_from(commands, &image, self.upgrades_by_hand);
+        let id = Uuid(
+            (u128::from_le_bytes(self.context.registration.incarnation.0) ^ u128::from(term)).to_le_bytes(),
+        );
+        let epoch = Command::BeginEpoch { id };
+        // A single node has nobody to differ from. While a voter has not registered, its version is unknown.
+        let may_begin = || {
+            !self.upgrades_by_hand
+                && image.brokers().nth(1).is_some()
+                && image.check_level(&epoch).is_ok()
+                && self.authority.view().voters.iter().all(|(node, _)| image.broker(*node).is_some())
+                && !commands.iter().any(|command| matches!(command, Command::RegisterBroker { .. }))
+        };
+        if commands.is_empty()
+            || image.epoch_id() == Some(id)
+            || (image.level() < epoch.level() && !may_begin())
+        {
+            return held_back;
+        }
+        commands.insert(0, epoch);
+        held_back.behind_own_command()
     }
 
     /// Carries out commands if this node is the leader.
@@ -188,9 +249,9 @@ impl QuorumShared {
         // Between the look at settings and their change, nobody else may change them. A store of its own looks
         // when it writes.
         let alters_settings =
-            matches!(self.store, Store::Raft(_)) && commands.iter().any(Command::alters_settings);
+            matches!(self.authority.store, Store::Raft(_)) && commands.iter().any(Command::alters_settings);
         let _turn = if alters_settings {
-            match tokio::time::timeout(self.timing.request, self.altering.lock()).await {
+            match tokio::time::timeout(self.context.timing.request, self.altering.lock()).await {
                 Ok(turn) => Some(turn),
                 // Whoever asked for the change has given up by now.
                 Err(_) => return Ok(Submitted::NotLeader(None)),
@@ -198,19 +259,20 @@ impl QuorumShared {
         } else {
             None
         };
+        let term = self.authority.term();
         // A new leader can't tell what to refuse before it knows everything that was decided.
-        if !self.is_leader() {
+        if !self.authority.is_leader() {
             return Ok(Submitted::NotLeader(None));
         }
-        let held_back = self.hold_back(&mut commands);
+        let held_back = self.prepare(&mut commands, term);
         if commands.is_empty() {
-            return Ok(match self.decided().await {
+            return Ok(match self.authority.decided().await {
                 Some(offset) => Submitted::Done { offset, results: held_back.add_to(Vec::new()) },
                 // Whoever asks how far the metadata are asks again.
                 None => Submitted::NotLeader(None),
             });
         }
-        let results = match &self.store {
+        let results = match &self.authority.store {
             Store::Local(handle) => {
                 let results = local(handle, commands).await;
                 if results.iter().any(|result| matches!(result, Err(MetaError::NotLeader { .. }))) {
@@ -218,7 +280,7 @@ impl QuorumShared {
                 }
                 results
             }
-            Store::Raft(raft) => match raft.write(commands).await {
+            Store::Raft(raft) => match raft.write_in(term, commands).await {
                 Ok(results) => results,
                 Err(WriteError::NotLeader { leader }) => return Ok(Submitted::NotLeader(leader)),
                 // There may be another leader by now. If not, the wait for one is short.
@@ -226,51 +288,34 @@ impl QuorumShared {
                 Err(error) => return Err(meta_error(error)),
             },
         };
-        Ok(Submitted::Done { offset: self.published.applied(), results: held_back.add_to(results) })
-    }
-
-    /// On the leader: the number of the last change that any node may have heard of. This node's own broker may still
-    /// be busy with an earlier one, while others have it. `None` if the image does not get that far in time.
-    async fn decided(&self) -> Option<MetaOffset> {
-        match &self.store {
-            Store::Raft(raft) => raft.decided().await.ok(),
-            Store::Local(handle) => Some(handle.image().offset()),
-        }
+        Ok(Submitted::Done { offset: self.context.published.applied(), results: held_back.add_to(results) })
     }
 
     async fn ask_leader(&self, leader: NodeId, submit: &Submit, attempt: &mut Attempt) -> Submitted {
-        let payload = message::request(self.caller(), |out| submit.put(out));
-        let answer = self.call(leader, kind::SUBMIT, payload, self.timing.request).await;
-        match answer.map(|payload| message::read(payload, Submitted::get)) {
-            Ok(Ok(submitted)) => submitted,
-            Ok(Err(error)) => {
-                attempt.may_be_done = true;
-                let problem = format!("its answer to a change of metadata is bad: {error}");
-                self.note_problem(leader, Matter::Answers, Some(problem));
-                Submitted::NotLeader(None)
-            }
-            Err(error) => {
+        let call = (kind::SUBMIT, self.context.timing.request);
+        self.authority.request(leader, call, |out| submit.put(out), Submitted::get).await.unwrap_or_else(
+            |error| {
                 attempt.may_be_done |=
                     !matches!(error, CallError::UnknownNode(_) | CallError::Refused { .. });
                 tracing::debug!(leader, "a change of metadata was not answered: {error}");
                 Submitted::NotLeader(None)
-            }
-        }
+            },
+        )
     }
 
     /// Has `leader` carry out a command, although this node does not hear it itself. Ends when this node has
     /// the change, or after the time for one.
     pub(crate) async fn submit_to(&self, leader: NodeId, command: Command) -> Result<Reply, MetaError> {
         let submit = Submit {
-            incarnation: self.registration.incarnation,
+            incarnation: self.context.registration.incarnation,
             sequence: self.next_sequence(),
-            wait_ms: millis(self.timing.request),
+            wait_ms: millis(self.context.timing.request),
             commands: vec![command],
         };
         let mut attempt = Attempt { may_be_done: false, is_asking: true };
         match self.ask_leader(leader, &submit, &mut attempt).await {
             Submitted::Done { offset, mut results } => {
-                let _ = tokio::time::timeout(self.timing.request, self.applied(offset)).await;
+                let _ = tokio::time::timeout(self.context.timing.request, self.context.applied(offset)).await;
                 results.pop().unwrap_or(Err(MetaError::Closed))
             }
             Submitted::NotLeader(_) => Err(MetaError::NoQuorum),
@@ -279,8 +324,8 @@ impl QuorumShared {
 
     /// Resolves when the known leader is no longer `leader`.
     async fn another_leader(&self, leader: NodeId) {
-        let mut turns = self.turns.subscribe();
-        while self.leader() == Some(leader) {
+        let mut turns = self.context.turns.subscribe();
+        while self.authority.leader() == Some(leader) {
             if turns.changed().await.is_err() {
                 return std::future::pending().await;
             }
@@ -289,14 +334,14 @@ impl QuorumShared {
 
     /// Waits for a leader, unless there has been none for so long that no election can be under way.
     async fn wait_for_leader(&self) -> Result<(), MetaError> {
-        let mut turns = self.turns.subscribe();
-        let limit = u64::from(millis(self.timing.no_leader));
+        let mut turns = self.context.turns.subscribe();
+        let limit = u64::from(millis(self.context.timing.no_leader));
         loop {
-            if self.leader().is_some() {
+            if self.authority.leader().is_some() {
                 return Ok(());
             }
-            let since = *lock(&self.known).leaderless_since.get_or_insert_with(|| self.now());
-            let left = (since + limit).saturating_sub(self.now());
+            let since = *lock(&self.authority.leaders).none_since.get_or_insert_with(|| self.context.now());
+            let left = (since + limit).saturating_sub(self.context.now());
             if left == 0 {
                 return Err(MetaError::NoQuorum);
             }
@@ -310,7 +355,7 @@ impl QuorumShared {
     /// Cleans up the results of a submission that may have been carried out twice: refusals that only mean
     /// "already done" become successes.
     fn settle(&self, commands: &[Command], results: Results) -> Results {
-        let image = self.image();
+        let image = self.context.image();
         let settled = commands.iter().zip(results).map(|(command, result)| match result {
             Err(_) if is_done_already(&image, command) => Ok(Reply::Done),
             result => result,
@@ -320,8 +365,8 @@ impl QuorumShared {
 
     /// Answers another node's submission.
     pub(crate) async fn on_submit(self: &Arc<Self>, from: NodeId, submit: Submit) -> Submitted {
-        if !self.is_leader() {
-            return Submitted::NotLeader(self.leader().filter(|leader| *leader != self.me()));
+        if !self.authority.is_leader() {
+            return Submitted::NotLeader(self.authority.other_leader());
         }
         let count = submit.commands.len();
         if count == 0 {
@@ -336,7 +381,7 @@ impl QuorumShared {
             Seen::New(sender, outcome) => {
                 let shared = Arc::clone(self);
                 // In a task of its own, because the call may end earlier and the caller may ask again.
-                self.spawn(async move {
+                self.context.spawn(async move {
                     let submitted = match shared.carry_out(submit.commands).await {
                         Ok(submitted) => submitted,
                         Err(error) => Submitted::Done { offset: 0, results: vec![Err(error); count] },
@@ -368,7 +413,7 @@ impl QuorumShared {
         let Command::RegisterBroker { id, directory, incarnation, endpoints, .. } = command else {
             return None;
         };
-        let image = self.image();
+        let image = self.context.image();
         let other = image.broker(*id).filter(|other| !other.fenced && !other.directory.is_zero())?;
         let address = address_of(&other.endpoints);
         let message = if other.directory != *directory {
@@ -407,6 +452,7 @@ fn meta_error(error: WriteError) -> MetaError {
     match error {
         WriteError::NotLeader { leader } => MetaError::NotLeader { leader },
         WriteError::NoQuorum { .. } => MetaError::NoQuorum,
+        WriteError::Deposed => MetaError::TimedOut { waited_ms: 0 },
         WriteError::TimedOut { waited_ms } => MetaError::TimedOut { waited_ms },
         WriteError::Stopped(problem) => MetaError::Storage(problem),
         too_large @ WriteError::TooLarge { .. } => MetaError::Storage(too_large.to_string()),

@@ -38,6 +38,7 @@ pub(crate) async fn node(mode: Mode) -> (Quorum, TempDir) {
     let id = Uuid::from_random([1; 16]);
     let options = QuorumOptions {
         data_dir: folder.path().to_owned(),
+        host: Default::default(),
         mode,
         registration: Registration {
             node_id: 1,

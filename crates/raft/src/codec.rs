@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Buf, BufMut, Bytes};
 use chronik_meta::CodecError;
-use openraft::{BasicNode, CommittedLeaderId, EntryPayload};
+use openraft::{BasicNode, EntryPayload};
 
-use crate::types::{Entry, LogId, Membership, Payload, SnapshotMeta, StoredMembership, Vote};
+use crate::types::{Entry, LogId, Membership, Payload, SnapshotMeta, StoredMembership, Vote, log_id};
 
 const BLANK: u8 = 0;
 const PAYLOAD: u8 = 1;
@@ -26,7 +26,7 @@ pub(crate) fn put_log_id(out: &mut Vec<u8>, id: &LogId) {
 
 pub(crate) fn put_optional_log_id(out: &mut Vec<u8>, id: Option<&LogId>) {
     out.put_u8(u8::from(id.is_some()));
-    put_log_id(out, &id.copied().unwrap_or_default());
+    put_log_id(out, &id.copied().unwrap_or_else(|| log_id(0, 0, 0)));
 }
 
 pub(crate) fn put_vote(out: &mut Vec<u8>, vote: &Vote) {
@@ -56,7 +56,9 @@ pub(crate) fn put_snapshot_meta(out: &mut Vec<u8>, meta: &SnapshotMeta) {
     put_optional_log_id(out, meta.last_log_id.as_ref());
     put_optional_log_id(out, meta.last_membership.log_id().as_ref());
     put_membership(out, meta.last_membership.membership());
-    put_bytes(out, meta.snapshot_id.as_bytes());
+    // Earlier versions need a name.
+    let name = |id: LogId| format!("{}-{}-{}", id.leader_id.term, id.leader_id.node_id, id.index);
+    put_bytes(out, meta.last_log_id.map_or_else(|| "empty".to_owned(), name).as_bytes());
 }
 
 pub(crate) fn put_entry(out: &mut Vec<u8>, entry: &Entry) {
@@ -139,7 +141,7 @@ impl ByteReader {
     pub(crate) fn log_id(&mut self) -> Result<LogId, CodecError> {
         let term = self.u64("a log id's term")?;
         let node = self.u64("a log id's node")?;
-        Ok(LogId::new(CommittedLeaderId::new(term, node), self.u64("a log id's index")?))
+        Ok(log_id(term, node, self.u64("a log id's index")?))
     }
 
     pub(crate) fn optional_log_id(&mut self) -> Result<Option<LogId>, CodecError> {
@@ -169,14 +171,18 @@ impl ByteReader {
             let id = self.u64("a node")?;
             nodes.insert(id, BasicNode { addr: self.text("a node's address")? });
         }
-        Ok(Membership::new(configs, nodes))
+        if configs.is_empty() {
+            return Ok(Membership::default());
+        }
+        Membership::new(configs, nodes).map_err(|_| CodecError::Malformed("voters"))
     }
 
     pub(crate) fn snapshot_meta(&mut self) -> Result<SnapshotMeta, CodecError> {
         let last_log_id = self.optional_log_id()?;
         let membership_id = self.optional_log_id()?;
         let last_membership = StoredMembership::new(membership_id, self.membership()?);
-        Ok(SnapshotMeta { last_log_id, last_membership, snapshot_id: self.text("a snapshot's id")? })
+        self.text("a snapshot's name")?;
+        Ok(SnapshotMeta { last_log_id, last_membership })
     }
 
     pub(crate) fn entry(&mut self) -> Result<Entry, CodecError> {

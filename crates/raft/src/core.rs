@@ -1,29 +1,31 @@
-//! What the parts of a running node share, and the answers to the calls of other nodes.
+//! What the parts of a running node share, and the responses to the calls of other nodes.
 
-use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::NodeId;
 use chronik_meta::Image;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
-};
-use openraft::{EntryPayload, ServerState};
+use openraft::async_runtime::WatchReceiver;
+use openraft::raft::{AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, VoteRequest};
+use openraft::{EntryPayload, Instant as _, ServerState};
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
-use crate::election::{Election, Majority, majority_answered};
 use crate::machine::MachineShared;
-use crate::messages::{Canvass, CanvassAnswer, Message, SnapshotPiece, kind};
+use crate::messages::{Message, PreVote, PreVoteResponse, SnapshotPiece, kind};
+use crate::mutant::Mutant;
 use crate::network::Links;
+use crate::node::blocking;
 use crate::options::Timing;
+use crate::reversion::{contradicts, era_of};
 use crate::status::Leadership;
 use crate::storage::{LogShared, LogStore, SnapshotFile};
-use crate::types::{Metrics, Raft, Snapshot, SnapshotImage, SnapshotMeta, Vote, count, node_id};
+use crate::types::{
+    LogId, Metrics, Raft, Snapshot, SnapshotImage, SnapshotMeta, TypeConfig, Vote, count, node_id, raft_id,
+};
 
 /// How long to wait for the files to close: a flush may hang on a broken disk.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -41,32 +43,19 @@ pub(crate) struct Core {
     pub(crate) log: Arc<LogShared>,
     pub(crate) log_store: LogStore,
     pub(crate) snapshots: SnapshotFile,
-    pub(crate) snapshot_after_bytes: u64,
-    pub(crate) election: Mutex<Election>,
-    pub(crate) leading: Mutex<Option<Leading>>,
+    /// When the leader was last heard, or this node was elected.
+    pub(crate) heard: Mutex<Option<Instant>>,
     pub(crate) leadership: watch::Sender<Leadership>,
     /// Times that this node was elected.
     pub(crate) elected: AtomicU64,
-    /// Set while this node gives up its leadership: it sends no more heartbeats.
-    pub(crate) resigning: AtomicBool,
+    pub(crate) campaigns: AtomicBool,
+    pub(crate) min_term: u64,
     pub(crate) closing: AtomicBool,
-    incoming: Mutex<Option<Incoming>>,
-}
-
-/// A time of leading.
-#[derive(Clone, Debug)]
-pub(crate) struct Leading {
-    /// The vote that the leadership is based on.
-    pub(crate) vote: Vote,
-    /// When it began.
-    pub(crate) since: Instant,
-    /// This leader must have applied all entries up to here to know everything that earlier leaders
-    /// acknowledged.
-    pub(crate) floor: u64,
+    pub(crate) incoming: Mutex<Option<Incoming>>,
 }
 
 /// A snapshot that is being received.
-struct Incoming {
+pub(crate) struct Incoming {
     from: NodeId,
     vote: Vote,
     meta: SnapshotMeta,
@@ -74,37 +63,6 @@ struct Incoming {
 }
 
 impl Core {
-    #[expect(clippy::too_many_arguments, reason = "called once, from the place that makes each of them")]
-    pub(crate) fn new(
-        me: u64,
-        timing: Timing,
-        raft: Raft,
-        links: Arc<Links>,
-        machine: Arc<MachineShared>,
-        log_store: LogStore,
-        snapshots: SnapshotFile,
-        snapshot_after_bytes: u64,
-    ) -> Self {
-        Self {
-            me,
-            raft,
-            links,
-            machine,
-            log: Arc::clone(log_store.shared()),
-            log_store,
-            snapshots,
-            snapshot_after_bytes,
-            election: Mutex::new(Election::new(timing.clone(), Instant::now())),
-            timing,
-            leading: Mutex::default(),
-            leadership: watch::Sender::new(Leadership::default()),
-            elected: AtomicU64::new(0),
-            resigning: AtomicBool::new(false),
-            closing: AtomicBool::new(false),
-            incoming: Mutex::default(),
-        }
-    }
-
     /// Ends the library and the log's thread, and waits until the files are closed.
     pub(crate) async fn stop(&self) {
         let mut library = pin!(self.raft.shutdown());
@@ -125,17 +83,14 @@ impl Core {
         }
     }
 
-    pub(crate) fn election(&self) -> MutexGuard<'_, Election> {
-        self.election.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(crate) fn leading(&self) -> Option<Leading> {
-        self.leading.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
     /// The library's view of this node.
     pub(crate) fn metrics(&self) -> Metrics {
-        self.raft.metrics().borrow().clone()
+        self.with_metrics(Clone::clone)
+    }
+
+    /// The same without a copy.
+    pub(crate) fn with_metrics<T>(&self, read: impl FnOnce(&Metrics) -> T) -> T {
+        read(&self.raft.metrics().borrow_watched())
     }
 
     /// Why the library has stopped, if it has.
@@ -143,102 +98,150 @@ impl Core {
         metrics.running_state.as_ref().err().map(ToString::to_string)
     }
 
-    /// Voters that answered this leader within its lease.
-    pub(crate) fn supporters(&self, metrics: &Metrics, now: Instant) -> Majority {
-        let answered = self.links.answered(&metrics.vote);
-        let lease = self.timing.leader_lease();
-        let recent = |voter| {
-            voter == self.me
-                || answered.get(&voter).is_some_and(|at| now.saturating_duration_since(*at) < lease)
-        };
-        Majority::count(voter_sets(metrics), recent)
+    pub(crate) fn hear(&self) {
+        *self.heard.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }
 
-    /// How long ago the last request was sent that a majority has answered.
-    pub(crate) fn majority_answered_ago(&self, metrics: &Metrics, now: Instant) -> Option<Duration> {
-        let answered = self.links.answered(&metrics.vote);
-        let at = majority_answered(voter_sets(metrics), self.me, &answered, now)?;
-        Some(now.saturating_duration_since(at))
+    pub(crate) fn heard_ago(&self) -> Option<Duration> {
+        self.heard.lock().unwrap_or_else(PoisonError::into_inner).map(|at| at.elapsed())
     }
 
-    /// True if this node leads, a majority confirmed that within the lease, and it has applied everything
-    /// that earlier leaders acknowledged.
-    pub(crate) fn is_serving(&self, metrics: &Metrics, now: Instant) -> bool {
+    /// True if this node leads, and a majority has confirmed that within the lease.
+    pub(crate) fn has_majority(&self, metrics: &Metrics) -> bool {
+        // Clocks differ in speed.
+        let lease = self.timing.lease * 9 / 10;
+        let is_alone = || metrics.membership_config.voter_ids().eq([self.me]);
         metrics.state == ServerState::Leader
-            && metrics.running_state.is_ok()
-            && !self.resigning.load(Ordering::Relaxed)
+            && (metrics.last_quorum_acked.is_some_and(|at| at.elapsed() < lease) || is_alone())
+    }
+
+    /// [`Core::has_majority`], and this node has applied everything that earlier leaders acknowledged.
+    pub(crate) fn is_serving(&self, metrics: &Metrics) -> bool {
+        metrics.running_state.is_ok()
             && !self.closing.load(Ordering::Relaxed)
-            && self.leading().is_some_and(|leading| {
-                leading.vote == metrics.vote
-                    && count(metrics.last_applied.map(|id| id.index)) >= leading.floor
-            })
-            && self.supporters(metrics, now).is_reached()
+            && self.leadership.borrow().diverged_from.is_none()
+            && metrics.last_applied.is_some_and(|id| id.leader_id == metrics.vote.leader_id)
+            && self.has_majority(metrics)
     }
 
     /// The leader, as far as this node knows. `None` while the leader is silent, or while this node leads
     /// without a majority.
-    pub(crate) fn leader(&self, metrics: &Metrics, now: Instant) -> Option<NodeId> {
+    pub(crate) fn leader(&self, metrics: &Metrics) -> Option<NodeId> {
         let leader = metrics.current_leader?;
-        if metrics.running_state.is_err() || self.closing.load(Ordering::Relaxed) {
-            return None;
-        }
-        if leader == self.me {
-            let leads = metrics.state == ServerState::Leader
-                && !self.resigning.load(Ordering::Relaxed)
-                && (self.supporters(metrics, now).is_reached() || self.is_new(now));
-            return leads.then(|| node_id(leader));
-        }
-        let heard = self.election().heard_ago(now);
-        heard.is_some_and(|ago| ago <= self.timing.election_max).then(|| node_id(leader))
+        let is_heard = || self.heard_ago().is_some_and(|ago| ago <= self.timing.lease * 3 / 2);
+        let is_running = metrics.running_state.is_ok() && !self.closing.load(Ordering::Relaxed);
+        (is_running && (self.has_majority(metrics) || is_heard())).then(|| node_id(leader))
     }
 
-    /// True if this node was elected so recently that the voters had no time to answer.
-    pub(crate) fn is_new(&self, now: Instant) -> bool {
-        self.leading().is_some_and(|leading| {
-            now.saturating_duration_since(leading.since) < self.timing.election_max * 2
-        })
-    }
-
-    /// Answers a call of another node.
-    pub(crate) async fn answer(&self, from: NodeId, kind: u8, payload: Bytes) -> Result<Bytes, String> {
+    /// Responds to a call of another node.
+    pub(crate) async fn respond(&self, from: NodeId, kind: u8, payload: Bytes) -> Result<Bytes, String> {
         let unreadable = |error: chronik_meta::CodecError| {
             format!(
                 "node {from} sent a message of the metadata quorum (kind {kind}) that can't be read: {error}"
             )
         };
+        if self.leadership.borrow().diverged_from.is_some() {
+            return Err(self.diverged_text());
+        }
         match kind {
-            kind::VOTE => {
-                let request = VoteRequest::decode(payload).map_err(unreadable)?;
-                self.on_vote(request).await
+            kind::VOTE | kind::TRANSFER_VOTE => {
+                let mut request = VoteRequest::decode(payload).map_err(unreadable)?;
+                request.leadership_transfer = kind == kind::TRANSFER_VOTE;
+                self.check_era(from, &request.vote)?;
+                if !self.is_electable(request.last_log_id) {
+                    return Err(self.diverged_text());
+                }
+                Ok(self.raft.vote(request).await.map_err(|error| error.to_string())?.encode())
             }
-            kind::APPEND => {
-                let request = AppendEntriesRequest::decode(payload).map_err(unreadable)?;
-                self.on_append(request).await
+            kind::APPEND => self.on_append(from, Message::decode(payload).map_err(unreadable)?).await,
+            kind::SNAPSHOT => self.on_piece(from, Message::decode(payload).map_err(unreadable)?).await,
+            kind::PRE_VOTE => {
+                let PreVote { last_log_id } = Message::decode(payload).map_err(unreadable)?;
+                let request = VoteRequest::new(Vote::new(u64::MAX, raft_id(from)), last_log_id);
+                let response = self.raft.pre_vote(request).await.map_err(|error| error.to_string())?;
+                Ok(PreVoteResponse { granted: response.vote_granted && self.is_electable(last_log_id) }
+                    .encode())
             }
-            kind::SNAPSHOT => {
-                let piece = SnapshotPiece::decode(payload).map_err(unreadable)?;
-                self.on_piece(from, piece).await
-            }
-            kind::CANVASS => {
-                let request = Canvass::decode(payload).map_err(unreadable)?;
-                Ok(CanvassAnswer { granted: self.on_canvass(from, &request) }.encode())
+            kind::TRANSFER => {
+                let request = TransferLeaderRequest::decode(payload).map_err(unreadable)?;
+                let done =
+                    self.raft.handle_transfer_leader(request).await.map_err(|error| error.to_string())?;
+                done.map(|()| ().encode()).map_err(|error| error.to_string())
             }
             kind => Err(format!("kind {kind} is not one of the metadata quorum's")),
         }
     }
 
-    async fn on_vote(&self, request: VoteRequest<u64>) -> Result<Bytes, String> {
-        let answer: VoteResponse<u64> =
-            self.raft.vote(request).await.map_err(|error| format!("no vote: {error}"))?;
-        if answer.vote_granted {
-            self.election().on_vote_given(Instant::now());
+    fn diverged_text(&self) -> String {
+        format!("the metadata of node {} are from another history; it discards them and joins again", self.me)
+    }
+
+    /// Takes this node out of the quorum, because its log is from another history.
+    pub(crate) fn diverge(&self, term: u64) -> String {
+        self.leadership.send_modify(|leadership| leadership.diverged_from = Some(term));
+        self.allow_elections();
+        self.diverged_text()
+    }
+
+    /// Whether a log that ends with `last` may be elected: see [`RaftOptions::min_term`](crate::RaftOptions).
+    fn is_electable(&self, last: Option<LogId>) -> bool {
+        last.map_or(0, |id| id.leader_id.term) >= self.min_term
+    }
+
+    /// Tells the library whether this node may start elections, and returns that.
+    pub(crate) fn allow_elections(&self) -> bool {
+        let is_allowed = self.campaigns.load(Ordering::Relaxed)
+            && self.leadership.borrow().diverged_from.is_none()
+            && self.is_electable(self.log.last());
+        self.raft.runtime_config().elect(is_allowed);
+        is_allowed
+    }
+
+    /// Rejects a message of another era. The library would just adopt the higher term.
+    fn check_era(&self, from: NodeId, vote: &Vote) -> Result<(), String> {
+        let (own, theirs) =
+            (era_of(self.with_metrics(|metrics| metrics.current_term)), era_of(vote.leader_id.term));
+        if Mutant::NoEras.is_planted() {
+            Ok(())
+        } else if theirs < own {
+            Err(format!("node {from} belongs to a quorum that `chronik cluster recover` has replaced"))
+        } else if theirs > own && self.log.last().is_some() {
+            Err(self.diverge(vote.leader_id.term))
+        } else {
+            Ok(())
         }
-        Ok(answer.encode())
+    }
+
+    /// Checks a message of a leader, whose log has the entries `ids`. False if the leader is outdated.
+    fn check_leader(
+        &self,
+        from: NodeId,
+        vote: &Vote,
+        mut ids: impl Iterator<Item = LogId>,
+    ) -> Result<bool, String> {
+        self.check_era(from, vote)?;
+        if vote.leader_id.term < self.min_term {
+            return Err(self.diverged_text());
+        }
+        // In this order: a later leader sets the vote before it commits anything.
+        let committed = self.log.committed().max(self.snapshots.last_log_id());
+        let own = self.log.vote().unwrap_or_else(|| Vote::new(0, 0));
+        let is_current = *vote >= own && committed.is_none_or(|id| vote.leader_id >= id.leader_id);
+        if let Some(committed) = committed.filter(|_| is_current)
+            && ids.any(|theirs| contradicts(committed, self.log.id_at(theirs.index), theirs))
+        {
+            return Err(self.diverge(vote.leader_id.term));
+        }
+        if is_current {
+            self.hear();
+        }
+        Ok(is_current)
     }
 
     async fn on_append(
         &self,
-        request: AppendEntriesRequest<crate::types::TypeConfig>,
+        from: NodeId,
+        request: AppendEntriesRequest<TypeConfig>,
     ) -> Result<Bytes, String> {
         // An entry that can't be read here must not get into the log: applying it would stop this node for
         // good.
@@ -247,59 +250,39 @@ impl Core {
                 payload.content().map_err(|error| format!("entry {}: {error}", entry.log_id.index))?;
             }
         }
-        // This counts as a heartbeat before the library is asked, because the library may be waiting for the
-        // disk.
-        let current = request.vote >= self.raft.metrics().borrow().vote;
-        if current {
-            self.election().on_leader_heard(Instant::now());
-        }
-        let answer = self.raft.append_entries(request).await.map_err(|error| error.to_string())?;
-        if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
-            self.election().on_leader_heard(Instant::now());
-        }
-        Ok(answer.encode())
-    }
-
-    /// Whether this node would vote for the sender. It changes neither a vote nor a term. So a node that was
-    /// cut off or asleep learns that it is not needed, without disturbing the others.
-    fn on_canvass(&self, from: NodeId, request: &Canvass) -> bool {
-        let now = Instant::now();
-        let metrics = self.metrics();
-        let leads = metrics.state == ServerState::Leader
-            && !self.resigning.load(Ordering::Relaxed)
-            && self.supporters(&metrics, now).is_reached();
-        let is_higher = from > node_id(self.me);
-        !leads && self.election().on_asked_by(now, self.log.last(), request.last_log_id, is_higher)
+        let ids = request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id));
+        self.check_leader(from, &request.vote, ids)?;
+        Ok(self.raft.append_entries(request).await.map_err(|error| error.to_string())?.encode())
     }
 
     async fn on_piece(&self, from: NodeId, piece: SnapshotPiece) -> Result<Bytes, String> {
-        let vote = self.raft.metrics().borrow().vote;
-        if piece.vote < vote {
-            return Ok(SnapshotResponse { vote }.encode());
-        }
-        self.election().on_leader_heard(Instant::now());
         let (vote, crc) = (piece.vote, piece.crc);
+        if !self.check_leader(from, &vote, piece.meta.last_log_id.into_iter())? {
+            return Ok(
+                SnapshotResponse::<TypeConfig> { vote: self.with_metrics(|metrics| metrics.vote) }.encode()
+            );
+        }
         let Some(whole) = self.collect(from, piece)? else {
-            return Ok(SnapshotResponse { vote }.encode());
+            return Ok(SnapshotResponse::<TypeConfig> { vote }.encode());
         };
-        let decoded = tokio::task::spawn_blocking(move || {
+        let decode = move || {
             if crc32c::crc32c(&whole.bytes) != crc {
                 return Err("the snapshot's CRC is wrong: send it again".to_owned());
             }
             let image =
                 Image::decode(&whole.bytes).map_err(|error| format!("the snapshot's image: {error}"))?;
             Ok((whole.meta, image))
-        });
-        let (meta, image) = decoded.await.map_err(|error| error.to_string())??;
+        };
+        let (meta, image) =
+            blocking(self.snapshots.host(), decode).await.map_err(|error| error.to_string())??;
         tracing::info!(
             from,
             entries = count(meta.last_log_id.map(|id| id.index)),
             "metadata snapshot received"
         );
-        let snapshot = Snapshot { meta, snapshot: Box::new(SnapshotImage(Arc::new(image))) };
+        let snapshot = Snapshot { meta, snapshot: SnapshotImage(Arc::new(image)) };
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
-        self.election().on_leader_heard(Instant::now());
-        installed.map(|answer| answer.encode()).map_err(|error| error.to_string())
+        installed.map(|response| response.encode()).map_err(|error| error.to_string())
     }
 
     /// Adds a piece. Returns the snapshot when it is complete.
@@ -329,14 +312,4 @@ impl Core {
         }
         Ok(incoming.take())
     }
-}
-
-/// The sets of voters: two while they change.
-pub(crate) fn voter_sets(metrics: &Metrics) -> &[BTreeSet<u64>] {
-    metrics.membership_config.membership().get_joint_config()
-}
-
-/// All voters.
-pub(crate) fn voters(metrics: &Metrics) -> BTreeSet<u64> {
-    metrics.membership_config.membership().voter_ids().collect()
 }

@@ -1,247 +1,170 @@
-//! The task that watches the clock: heartbeats of a leader, elections when there is none, snapshots when the
-//! log has grown.
-//!
-//! The library's own timers are off, for three reasons. They only check at one and a half heartbeats. They
-//! draw a voter's timeout once for a whole run. And they let a node that was cut off depose a leader that all
-//! others hear. Here a voter first asks whether it would be elected (pre-vote), and then the library runs the
-//! election.
+//! The task beside the library: it sends heartbeats, publishes who leads, takes snapshots by size, and completes a
+//! change of the voters that a leader left unfinished.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use chronik_base::NodeId;
+use openraft::async_runtime::WatchReceiver;
+use openraft::raft::TransferLeaderRequest;
 use openraft::{ChangeMembers, ServerState};
-use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::core::{Core, Leading, voter_sets, voters};
-use crate::election::Majority;
-use crate::messages::{Canvass, CanvassAnswer, Message, kind};
-use crate::status::Leadership;
-use crate::types::{Metrics, count, node_id};
-
-/// How often the clock is checked.
-const TICK: Duration = Duration::from_millis(25);
+use crate::core::Core;
+use crate::types::{Metrics, Vote};
 
 /// If a leader dies while it changes the voters, the next leader completes the change after this time.
 const UNFINISHED_CHANGE: Duration = Duration::from_secs(2);
 
+/// After the leader's process has ended, each voter has this long to win before the next one tries.
+const TURN: Duration = Duration::from_millis(40);
+
 pub(crate) struct Driver {
     core: Arc<Core>,
-    next_heartbeat: Instant,
-    canvassing: Arc<AtomicBool>,
-    snapshotting: bool,
+    snapshot_after_bytes: u64,
+    /// The vote with which this node was last elected.
+    elected_with: Option<Vote>,
     /// The number of appended bytes when the last snapshot was begun.
     folded: u64,
     /// Since when there are two sets of voters.
     joint_since: Option<Instant>,
-    finishing: Arc<AtomicBool>,
-    told_leader: Option<NodeId>,
-    told_stopped: bool,
+    logged_leader: Option<NodeId>,
 }
 
 impl Driver {
-    pub(crate) fn new(core: Arc<Core>) -> Self {
+    pub(crate) fn new(core: Arc<Core>, snapshot_after_bytes: u64) -> Self {
         Self {
             core,
-            next_heartbeat: Instant::now(),
-            canvassing: Arc::default(),
-            snapshotting: false,
+            snapshot_after_bytes,
+            elected_with: None,
             folded: 0,
             joint_since: None,
-            finishing: Arc::default(),
-            told_leader: None,
-            told_stopped: false,
+            logged_leader: None,
         }
     }
 
     pub(crate) async fn run(mut self) {
-        let mut changes = self.core.raft.server_metrics();
+        let core = Arc::clone(&self.core);
+        let (mut roles, mut progress) = (core.raft.server_metrics(), core.raft.metrics());
+        let mut next_tick = Instant::now();
         loop {
-            let metrics = self.core.metrics();
-            self.step(&metrics, Instant::now()).await;
-            let advanced = self.core.machine.advanced.notified();
-            let waiting_to_serve =
-                metrics.state == ServerState::Leader && !self.core.leadership.borrow().serving;
-            tokio::select! {
-                () = tokio::time::sleep(TICK) => {}
-                () = advanced, if waiting_to_serve => {}
-                changed = changes.changed() => {
-                    if changed.is_err() {
-                        // The library has ended. The metrics have its last state.
-                        let metrics = self.core.metrics();
-                        self.publish(&metrics, Instant::now());
-                        return;
-                    }
+            let metrics = core.metrics();
+            let leads = metrics.state == ServerState::Leader;
+            if leads && self.elected_with.replace(metrics.vote) != Some(metrics.vote) {
+                core.hear();
+                core.elected.fetch_add(1, Ordering::Relaxed);
+                next_tick = Instant::now();
+                tracing::info!(
+                    term = crate::term_in_era(metrics.current_term),
+                    "this node leads the metadata quorum"
+                );
+            }
+            self.publish(&metrics);
+            if let Some(problem) = Core::stopped(&metrics) {
+                if !core.closing.load(Ordering::Relaxed) {
+                    tracing::error!("this node's part of the metadata quorum has stopped: {problem}");
                 }
+                return;
+            }
+            if Instant::now() >= next_tick {
+                next_tick = Instant::now() + core.timing.heartbeat;
+                self.tick(&metrics, leads).await;
+            }
+            let waits_to_serve = leads && !core.leadership.borrow().serving;
+            let changed = tokio::select! {
+                () = sleep_until(next_tick) => true,
+                changed = progress.changed(), if waits_to_serve => changed.is_ok(),
+                changed = roles.changed() => changed.is_ok(),
+            };
+            if !changed {
+                sleep_until(next_tick).await;
             }
         }
     }
 
-    async fn step(&mut self, metrics: &Metrics, now: Instant) {
-        if metrics.running_state.is_ok() {
-            if metrics.state == ServerState::Leader {
-                self.lead(metrics, now).await;
-            } else {
-                self.follow(metrics, now);
-            }
-            self.fold(metrics).await;
+    /// If a trigger fails, the library has stopped, and its metrics say why.
+    async fn tick(&mut self, metrics: &Metrics, leads: bool) {
+        let core = &self.core;
+        core.allow_elections();
+        if leads {
+            // The library's own heartbeats time out after one interval, which is too soon for a slow disk or link.
+            let _ = core.raft.trigger().heartbeat().await;
         }
-        self.publish(metrics, now);
+        let appended = core.log.appended();
+        let limit = self.snapshot_after_bytes.max(2 * core.snapshots.bytes());
+        if appended.saturating_sub(self.folded) > limit && metrics.last_applied > metrics.snapshot {
+            self.folded = appended;
+            let _ = core.raft.trigger().snapshot().await;
+        }
+        self.finish_change(metrics, leads);
     }
 
-    async fn lead(&mut self, metrics: &Metrics, now: Instant) {
-        let core = &self.core;
-        if core.leading().is_none_or(|leading| leading.vote != metrics.vote) {
-            // Entries of earlier leaders may be committed without this leader's knowledge. It knows them when
-            // the entry that is now the last one is committed.
-            let floor = count(metrics.last_log_index);
-            let leading = Leading { vote: metrics.vote, since: now, floor };
-            *core.leading.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = Some(leading);
-            core.elected.fetch_add(1, Ordering::Relaxed);
-            core.resigning.store(false, Ordering::Relaxed);
-            self.next_heartbeat = now;
-            tracing::info!(term = metrics.current_term, "this node leads the metadata quorum");
+    /// A change that this node itself began normally completes without this.
+    fn finish_change(&mut self, metrics: &Metrics, leads: bool) {
+        let is_committed = metrics.last_applied >= *metrics.membership_config.log_id();
+        let target = match metrics.membership_config.membership().get_joint_config().as_slice() {
+            [_, .., target] if leads && is_committed => target.clone(),
+            _ => return self.joint_since = None,
+        };
+        if self.joint_since.get_or_insert_with(Instant::now).elapsed() < UNFINISHED_CHANGE {
+            return;
         }
-        if now >= self.next_heartbeat && !core.resigning.load(Ordering::Relaxed) {
-            self.next_heartbeat = now + core.timing.heartbeat;
-            self.ignore_closed(core.raft.trigger().heartbeat().await);
-        }
-        self.finish_change(metrics, now);
-    }
-
-    fn follow(&mut self, metrics: &Metrics, now: Instant) {
-        let core = &self.core;
-        *core.leading.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = None;
-        core.resigning.store(false, Ordering::Relaxed);
         self.joint_since = None;
-        let voters = voters(metrics);
-        if !voters.contains(&core.me) || core.closing.load(Ordering::Relaxed) {
-            return;
-        }
-        let alone = voters.len() == 1;
-        if (!alone && !core.election().is_due(now)) || self.canvassing.swap(true, Ordering::AcqRel) {
-            return;
-        }
-        core.election().on_asking(now);
-        let (core, canvassing) = (Arc::clone(core), Arc::clone(&self.canvassing));
-        let metrics = metrics.clone();
-        tokio::spawn(async move {
-            if canvass(&core, &metrics).await {
-                let _ = core.raft.trigger().elect().await;
-                if alone {
-                    // The vote is being written. No other node decides, so a random wait is not needed to
-                    // avoid asking at the same time.
-                    tokio::time::sleep(core.timing.election_min).await;
-                }
-            }
-            canvassing.store(false, Ordering::Release);
-        });
-    }
-
-    /// Completes a change of the voters that an earlier leader left half done. A change that this node itself
-    /// began completes without this.
-    fn finish_change(&mut self, metrics: &Metrics, now: Instant) {
-        let [.., target] = voter_sets(metrics) else { return };
-        let written = metrics.membership_config.log_id().map(|id| id.index);
-        if voter_sets(metrics).len() < 2 || metrics.last_applied.map(|id| id.index) < written {
-            self.joint_since = None;
-            return;
-        }
-        let since = *self.joint_since.get_or_insert(now);
-        if now.saturating_duration_since(since) < UNFINISHED_CHANGE
-            || self.finishing.swap(true, Ordering::AcqRel)
-        {
-            return;
-        }
-        tracing::info!(voters = ?target, "ending a change of the voters that was left half done");
-        let (core, finishing, target) = (Arc::clone(&self.core), Arc::clone(&self.finishing), target.clone());
+        tracing::info!(voters = ?target, "completing an unfinished change of the voters");
+        let core = Arc::clone(&self.core);
         tokio::spawn(async move {
             let change = core.raft.change_membership(ChangeMembers::ReplaceAllVoters(target), false);
             if !matches!(tokio::time::timeout(core.timing.write_timeout, change).await, Ok(Ok(_))) {
-                tracing::warn!("the change of the voters is still half done");
+                tracing::warn!("the change of the voters is still unfinished");
             }
-            finishing.store(false, Ordering::Release);
         });
     }
 
-    /// Starts a snapshot if the log has grown enough.
-    async fn fold(&mut self, metrics: &Metrics) {
+    fn publish(&mut self, metrics: &Metrics) {
         let core = &self.core;
-        let appended = core.log.appended();
-        let grown = appended.saturating_sub(self.folded);
-        let limit = core.snapshot_after_bytes.max(2 * core.snapshots.bytes());
-        if grown > limit && metrics.last_applied > metrics.snapshot && !self.snapshotting {
-            self.snapshotting = true;
-            self.folded = appended;
-            self.ignore_closed(core.raft.trigger().snapshot().await);
-        } else if grown <= limit {
-            self.snapshotting = false;
-        }
-    }
-
-    fn publish(&mut self, metrics: &Metrics, now: Instant) {
-        let core = &self.core;
-        let leader = core.leader(metrics, now);
-        let serving = core.is_serving(metrics, now);
-        let next = Leadership { leader, serving, term: metrics.current_term };
+        let next = (core.leader(metrics), core.is_serving(metrics), metrics.current_term);
         core.leadership.send_if_modified(|known| {
-            let differs = *known != next;
-            *known = next;
-            differs
+            let before = *known;
+            (known.leader, known.serving, known.term) = next;
+            *known != before
         });
-        if leader != self.told_leader {
-            match leader {
-                Some(leader) => {
-                    tracing::info!(leader, term = metrics.current_term, "the metadata quorum has a leader")
-                }
+        if std::mem::replace(&mut self.logged_leader, next.0) != next.0 {
+            match next.0 {
+                Some(leader) => tracing::info!(
+                    leader,
+                    term = crate::term_in_era(next.2),
+                    "the metadata quorum has a leader"
+                ),
                 None => tracing::warn!("the metadata quorum has no leader"),
             }
-            self.told_leader = leader;
         }
-        if let Some(problem) = Core::stopped(metrics)
-            && !self.told_stopped
-            && !core.closing.load(Ordering::Relaxed)
-        {
-            self.told_stopped = true;
-            tracing::error!("this node's part of the metadata quorum has stopped: {problem}");
-        }
-    }
-
-    fn ignore_closed<E>(&self, result: Result<(), E>) {
-        // If the library has stopped, the metrics say why.
-        drop(result);
     }
 }
 
-/// Asks all voters whether they would vote for this node, until a majority would or all have answered.
-async fn canvass(core: &Arc<Core>, metrics: &Metrics) -> bool {
-    let request = Canvass { last_log_id: core.log.last() }.encode();
-    let timeout = core.election().ask_limit();
-    let mut asked = JoinSet::new();
-    for voter in voters(metrics).into_iter().filter(|voter| *voter != core.me) {
-        let (core, request) = (Arc::clone(core), request.clone());
-        asked.spawn(async move {
-            let answer: Result<CanvassAnswer, _> =
-                core.links.call(voter, kind::CANVASS, request, timeout).await;
-            answer.is_ok_and(|answer| answer.granted).then_some(voter)
-        });
-    }
-    let mut granted = vec![core.me];
-    let elected = loop {
-        if Majority::count(voter_sets(metrics), |voter| granted.contains(&voter)).is_reached() {
-            break true;
+/// Elects a successor to the leader with this `vote`, whose process has ended, without waiting for its lease.
+///
+/// The voters try in the order of their ids, with a pre-vote. It fails as long as a majority still hears the
+/// leader, so a node that is wrong about the leader disturbs nobody.
+pub(crate) async fn replace_leader(core: Arc<Core>, vote: Vote) {
+    let leader = vote.leader_id.node_id;
+    // A transfer to the leader itself only ends its lease here.
+    let _ = core.raft.handle_transfer_leader(TransferLeaderRequest::new(vote, leader, None)).await;
+    let others: Vec<u64> = core
+        .with_metrics(|metrics| metrics.membership_config.voter_ids().filter(|id| *id != leader).collect());
+    let Some(rank) = others.iter().position(|id| *id == core.me) else { return };
+    let turns = |count: usize| TURN * u32::try_from(count).unwrap_or(1);
+    let end = Instant::now() + core.timing.lease;
+    sleep(turns(rank)).await;
+    // The others may notice a little later that the leader is gone, so each turn has two attempts.
+    for pause in [TURN / 4, turns(others.len()) - TURN / 4].into_iter().cycle() {
+        if Instant::now() > end
+            || core.with_metrics(|metrics| metrics.vote != vote)
+            || !core.allow_elections()
+        {
+            return;
         }
-        match asked.join_next().await {
-            Some(Ok(voter)) => granted.extend(voter),
-            Some(Err(_)) => {}
-            None => break false,
-        }
-    };
-    if !core.election().on_asked(Instant::now(), elected) {
-        return false;
+        let _ = core.raft.trigger().elect(true).await;
+        sleep(pause).await;
     }
-    let voters: Vec<NodeId> = granted.into_iter().map(node_id).collect();
-    tracing::info!(?voters, "standing for election");
-    true
 }

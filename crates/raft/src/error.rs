@@ -91,8 +91,8 @@ impl From<FileError> for StartError {
 }
 
 /// The advice for a damaged directory.
-const REMEDY: &str = "keep a copy of the directory `raft`, take the node out of the voters (`chronik cluster remove-voter`), empty its data directory and let it join \
-     again: it gets the metadata from the others; where it was the only voter, restore a backup";
+const REMEDY: &str = "keep a copy of the data directory, and start the node with an empty one: it gets the metadata from the other voters \
+     (docs/runbooks/replace-a-node.md); if it was the only voter, restore a backup";
 
 /// Why commands were not written, or possibly not written.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -123,6 +123,11 @@ pub enum WriteError {
         /// How long this node waited, in milliseconds.
         waited_ms: u64,
     },
+    /// This node lost its leadership during the write. The next leader may have committed the commands.
+    #[error(
+        "this node lost the leadership of the metadata quorum during the change, which may or may not take effect"
+    )]
+    Deposed,
     /// The commands are too large for one entry.
     #[error("{bytes} bytes of commands at once are over the limit of {limit}: send fewer at a time")]
     TooLarge {
@@ -150,20 +155,6 @@ pub enum ChangeError {
         "another change of the voters is under way: try again when it is through (`chronik cluster status`)"
     )]
     InProgress,
-    /// The node did not catch up in time. It stays a learner, and adding it again continues from there.
-    #[error(
-        "node {node} did not catch up within {waited_ms} ms: {lag} entries are missing there ({problem}); it goes on learning, try again"
-    )]
-    NotCaughtUp {
-        /// The node.
-        node: NodeId,
-        /// How long this node waited, in milliseconds.
-        waited_ms: u64,
-        /// Entries it misses.
-        lag: u64,
-        /// The last known problem of the node.
-        problem: String,
-    },
     /// No such voter.
     #[error("node {node} is no voter; the voters are {voters:?}")]
     NotAVoter {

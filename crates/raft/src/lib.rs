@@ -1,38 +1,41 @@
 //! The metadata quorum: voters that agree on one log of commands, and so on one
 //! [`Image`](chronik_meta::Image).
 //!
-//! The library `openraft` does the consensus. This crate has its disk (a log, a vote and a snapshot that are
-//! flushed before they count), its network (messages over [`chronik_base::Transport`]), its state machine
-//! (the metadata image), and its clock (when a node asks for votes).
+//! The library `openraft` does the consensus, including pre-vote and leadership transfer. This crate has its disk
+//! (a log, a vote and a snapshot that are flushed before they count), its network (messages over
+//! [`chronik_base::Transport`]), and its state machine (the metadata image).
 //!
 //! - [`RaftNode`] is what the owner uses: the image to read, `write` for commands on the leader, the voters,
 //!   and a status.
 //! - An entry carries commands. Each is checked against the image that the commands before it produce, and
 //!   then applied. A refused command changes nothing, on every node alike.
-//! - A leader serves only while a majority has answered it within its lease. The clock decides that, so it is
-//!   right even after a pause. A voter that hears a leader votes for no other node, and asks before it stands
-//!   for election. So a node that was cut off disturbs nothing when it comes back.
+//! - A leader serves only while a majority has responded within its lease. A restarted leader needs a new election.
+//! - A node never mixes two histories. If a leader contradicts what the node knows to be committed, or belongs
+//!   to a recovered quorum, the node stops taking part: see [`Leadership::diverged_from`].
 
 mod codec;
 mod core;
 mod driver;
-mod election;
 mod error;
 mod machine;
 mod membership;
 mod messages;
+mod mutant;
 mod network;
 mod node;
 mod offline;
 mod options;
+mod reversion;
 mod status;
 mod storage;
 mod types;
 mod writer;
 
 pub use error::{ChangeError, StartError, WriteError};
-pub use node::RaftNode;
-pub use offline::{read_every_change, read_image};
+pub use mutant::Mutant;
+pub use node::{RaftNode, blocking};
+pub use offline::{Stored, create, read_stored, rewrite_image};
 pub use options::{OnChange, RaftOptions, Timing};
+pub use reversion::{era_of, first_term_of, term_in_era};
 pub use status::{FollowerStatus, Leadership, RaftRole, RaftStatus};
 pub use storage::Cut;

@@ -1,23 +1,20 @@
 //! The state machine: the metadata image, on a thread of its own, where the owner's `on_change` runs too.
 
 use std::io;
-use std::sync::atomic::AtomicBool;
-use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
-use std::thread;
 
 use chronik_meta::{CodecError, Command, Image, ImageChange, Results};
-use openraft::storage::RaftStateMachine;
-use openraft::{AnyError, EntryPayload, OptionalSend, RaftSnapshotBuilder, StorageIOError};
-use tokio::sync::{Notify, oneshot};
+use futures_util::{Stream, TryStreamExt};
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
+use tokio::sync::oneshot;
 
 use crate::error::StartError;
-use crate::messages::snapshot_id;
+use crate::node::blocking;
 use crate::options::OnChange;
 use crate::storage::{LogStore, SnapshotFile, io_error};
 use crate::types::{
-    Applied, Content, Entry, LogId, Snapshot, SnapshotImage, SnapshotMeta, StorageError, StoredMembership,
-    TypeConfig,
+    Applied, Content, Entry, LogId, Snapshot, SnapshotImage, SnapshotMeta, StoredMembership, TypeConfig,
 };
 
 /// The applied state, for all readers.
@@ -25,8 +22,6 @@ use crate::types::{
 pub(crate) struct MachineShared {
     image: RwLock<Arc<Image>>,
     applied: Mutex<(Option<LogId>, StoredMembership)>,
-    /// Notified when entries were applied.
-    pub(crate) advanced: Notify,
 }
 
 impl MachineShared {
@@ -56,7 +51,7 @@ struct Unreadable(LogId, CodecError);
 /// The state machine, as the library uses it.
 pub(crate) struct Machine {
     shared: Arc<MachineShared>,
-    jobs: Sender<Job>,
+    jobs: chronik_files::Worker<Job>,
     snapshots: SnapshotFile,
     log: LogStore,
 }
@@ -73,8 +68,7 @@ impl Machine {
         let found = current.map(|(meta, image)| (image, meta.last_log_id, meta.last_membership));
         let (image, applied, membership) = found.unwrap_or_default();
         shared.publish(&image, applied, membership.clone());
-        let (jobs, receiver) = mpsc::channel();
-        let worker = Worker {
+        let mut worker = Worker {
             shared: Arc::clone(&shared),
             snapshots: snapshots.clone(),
             log: log.clone(),
@@ -83,10 +77,8 @@ impl Machine {
             membership,
             on_change,
         };
-        thread::Builder::new()
-            .name("raft-apply".to_owned())
-            .spawn(move || worker.run(&receiver))
-            .map_err(io_error("start a thread for", "the metadata image".as_ref()))?;
+        let jobs = snapshots.host().worker("raft-apply", move |job, _| worker.run(job));
+        let jobs = jobs.map_err(io_error("start a thread for", "the metadata image".as_ref()))?;
         Ok((Self { shared: Arc::clone(&shared), jobs, snapshots, log }, shared))
     }
 }
@@ -102,18 +94,11 @@ struct Worker {
 }
 
 impl Worker {
-    fn run(mut self, jobs: &Receiver<Job>) {
-        while let Ok(job) = jobs.recv() {
-            // The answer is dropped if the library has stopped in between.
-            match job {
-                Job::Apply(entries, done) => {
-                    let _ = done.send(self.apply(entries));
-                }
-                Job::Install(meta, image, done) => {
-                    let _ = done.send(self.install(meta, image));
-                }
-            }
-            self.shared.advanced.notify_waiters();
+    fn run(&mut self, job: Job) {
+        // The response is dropped if the library has stopped in between.
+        match job {
+            Job::Apply(entries, done) => drop(done.send(self.apply(entries))),
+            Job::Install(meta, image, done) => drop(done.send(self.install(meta, image))),
         }
     }
 
@@ -190,52 +175,46 @@ fn apply_one(
 }
 
 impl RaftStateMachine<TypeConfig> for Machine {
+    type SnapshotData = SnapshotImage;
     type SnapshotBuilder = Builder;
 
-    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), StorageError> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         Ok(self.shared.applied())
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Applied>, StorageError>
+    async fn apply<S>(&mut self, entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
+        let (entries, responders): (Vec<_>, Vec<_>) = entries.try_collect().await?;
         let (sender, receiver) = oneshot::channel();
         // If the thread is gone, the sender is dropped too.
-        let _ = self.jobs.send(Job::Apply(entries.into_iter().collect(), sender));
-        let applied = receiver.await;
-        let applied = applied.map_err(|error| StorageIOError::write_state_machine(AnyError::new(&error)))?;
-        applied.map_err(|Unreadable(id, error)| StorageIOError::apply(id, AnyError::new(&error)).into())
+        let _ = self.jobs.send(Job::Apply(entries, sender));
+        let applied = receiver.await.map_err(io::Error::other)?;
+        let applied = applied
+            .map_err(|Unreadable(id, error)| io::Error::other(format!("entry {}: {error}", id.index)))?;
+        for (responder, results) in responders.into_iter().zip(applied) {
+            if let Some(responder) = responder {
+                responder.send(results);
+            }
+        }
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
         let (last_log_id, last_membership) = self.shared.applied();
-        let meta =
-            SnapshotMeta { last_log_id, last_membership, snapshot_id: snapshot_id(last_log_id.as_ref()) };
+        let meta = SnapshotMeta { last_log_id, last_membership };
         Builder { meta, image: self.shared.image(), snapshots: self.snapshots.clone(), log: self.log.clone() }
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<SnapshotImage>, StorageError> {
-        Ok(Box::default())
-    }
-
-    async fn install_snapshot(
-        &mut self,
-        meta: &SnapshotMeta,
-        snapshot: Box<SnapshotImage>,
-    ) -> Result<(), StorageError> {
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotImage) -> io::Result<()> {
         let (sender, receiver) = oneshot::channel();
         let _ = self.jobs.send(Job::Install(meta.clone(), snapshot.0, sender));
-        let installed = receiver.await.unwrap_or_else(|error| Err(io::Error::other(error)));
-        installed.map_err(|error| {
-            StorageIOError::write_snapshot(Some(meta.signature()), AnyError::new(&error)).into()
-        })
+        receiver.await.map_err(io::Error::other)?
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, StorageError> {
-        let current = self.snapshots.current();
-        Ok(current.map(|(meta, image)| Snapshot { meta, snapshot: Box::new(SnapshotImage(image)) }))
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
+        Ok(self.snapshots.current().map(|(meta, image)| Snapshot { meta, snapshot: SnapshotImage(image) }))
     }
 }
 
@@ -248,20 +227,17 @@ pub(crate) struct Builder {
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for Builder {
-    async fn build_snapshot(&mut self) -> Result<Snapshot, StorageError> {
+    type SnapshotData = SnapshotImage;
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let (snapshots, log) = (self.snapshots.clone(), self.log.clone());
         let (meta, image) = (self.meta.clone(), Arc::clone(&self.image));
-        let written = tokio::task::spawn_blocking(move || {
-            let closing: &AtomicBool = log.closing();
-            snapshots.write_patiently(&meta, &image, closing)?;
+        let write = move || {
+            snapshots.write_patiently(&meta, &image, log.closing())?;
             log.covered(meta.last_log_id);
-            Ok(())
-        });
-        let written = written.await.unwrap_or_else(|error| Err(io::Error::other(error)));
-        written.map_err(|error: io::Error| {
-            StorageIOError::write_snapshot(Some(self.meta.signature()), AnyError::new(&error))
-        })?;
-        let snapshot = Box::new(SnapshotImage(Arc::clone(&self.image)));
-        Ok(Snapshot { meta: self.meta.clone(), snapshot })
+            io::Result::Ok(())
+        };
+        blocking(self.snapshots.host(), write).await??;
+        Ok(Snapshot { meta: self.meta.clone(), snapshot: SnapshotImage(Arc::clone(&self.image)) })
     }
 }

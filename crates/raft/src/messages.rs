@@ -4,7 +4,8 @@
 use bytes::{BufMut, Bytes};
 use chronik_meta::CodecError;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, VoteRequest,
+    VoteResponse,
 };
 
 use crate::codec::{ByteReader, put_bytes, put_entries, put_optional_log_id, put_snapshot_meta, put_vote};
@@ -20,7 +21,11 @@ pub(crate) mod kind {
     /// Carries a piece of a snapshot.
     pub(crate) const SNAPSHOT: u8 = 3;
     /// Asks whether the node would vote for the sender (pre-vote). Changes nothing.
-    pub(crate) const CANVASS: u8 = 4;
+    pub(crate) const PRE_VOTE: u8 = 4;
+    /// The leader hands over to another voter.
+    pub(crate) const TRANSFER: u8 = 5;
+    /// [`VOTE`] from the voter that the leader handed over to. It overrides the leader's lease.
+    pub(crate) const TRANSFER_VOTE: u8 = 6;
 }
 
 const VERSION: u8 = 1;
@@ -45,7 +50,7 @@ pub(crate) trait Message: Sized {
     fn decode(bytes: Bytes) -> Result<Self, CodecError>;
 }
 
-impl Message for VoteRequest<u64> {
+impl Message for VoteRequest<TypeConfig> {
     fn encode(&self) -> Bytes {
         let mut out = begin(48);
         put_vote(&mut out, &self.vote);
@@ -57,11 +62,11 @@ impl Message for VoteRequest<u64> {
         let mut input = open(bytes)?;
         let (vote, last_log_id) = (input.vote()?, input.optional_log_id()?);
         input.finish()?;
-        Ok(Self { vote, last_log_id })
+        Ok(Self::new(vote, last_log_id))
     }
 }
 
-impl Message for VoteResponse<u64> {
+impl Message for VoteResponse<TypeConfig> {
     fn encode(&self) -> Bytes {
         let mut out = begin(48);
         put_vote(&mut out, &self.vote);
@@ -102,7 +107,7 @@ impl Message for AppendEntriesRequest<TypeConfig> {
     }
 }
 
-impl Message for AppendEntriesResponse<u64> {
+impl Message for AppendEntriesResponse<TypeConfig> {
     fn encode(&self) -> Bytes {
         let mut out = begin(32);
         match self {
@@ -178,7 +183,7 @@ impl Message for SnapshotPiece {
     }
 }
 
-impl Message for SnapshotResponse<u64> {
+impl Message for SnapshotResponse<TypeConfig> {
     fn encode(&self) -> Bytes {
         let mut out = begin(17);
         put_vote(&mut out, &self.vote);
@@ -195,12 +200,12 @@ impl Message for SnapshotResponse<u64> {
 
 /// Would you vote for me? My log ends here.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Canvass {
+pub(crate) struct PreVote {
     /// The sender's last entry.
     pub(crate) last_log_id: Option<LogId>,
 }
 
-impl Message for Canvass {
+impl Message for PreVote {
     fn encode(&self) -> Bytes {
         let mut out = begin(25);
         put_optional_log_id(&mut out, self.last_log_id.as_ref());
@@ -215,14 +220,14 @@ impl Message for Canvass {
     }
 }
 
-/// The answer to [`Canvass`].
+/// The answer to [`PreVote`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct CanvassAnswer {
+pub(crate) struct PreVoteResponse {
     /// True if the node would vote for the sender.
     pub(crate) granted: bool,
 }
 
-impl Message for CanvassAnswer {
+impl Message for PreVoteResponse {
     fn encode(&self) -> Bytes {
         let mut out = begin(1);
         out.put_u8(u8::from(self.granted));
@@ -237,11 +242,31 @@ impl Message for CanvassAnswer {
     }
 }
 
-/// The name of a snapshot that ends with `last`.
-pub(crate) fn snapshot_id(last: Option<&LogId>) -> String {
-    match last {
-        Some(id) => format!("{}-{}-{}", id.leader_id.term, id.leader_id.node_id, id.index),
-        None => "empty".to_owned(),
+impl Message for TransferLeaderRequest<TypeConfig> {
+    fn encode(&self) -> Bytes {
+        let mut out = begin(56);
+        put_vote(&mut out, self.from_leader());
+        out.put_u64_le(*self.to_node_id());
+        put_optional_log_id(&mut out, self.last_log_id());
+        out.into()
+    }
+
+    fn decode(bytes: Bytes) -> Result<Self, CodecError> {
+        let mut input = open(bytes)?;
+        let request = Self::new(input.vote()?, input.u64("a voter")?, input.optional_log_id()?);
+        input.finish()?;
+        Ok(request)
+    }
+}
+
+/// A response without content.
+impl Message for () {
+    fn encode(&self) -> Bytes {
+        begin(0).into()
+    }
+
+    fn decode(bytes: Bytes) -> Result<Self, CodecError> {
+        open(bytes)?.finish()
     }
 }
 
@@ -250,27 +275,26 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
     use std::fmt::Debug;
 
-    use openraft::{BasicNode, CommittedLeaderId, EntryPayload};
+    use openraft::{BasicNode, EntryPayload};
     use proptest::prelude::*;
 
     use super::*;
     use crate::types::{Entry, Membership, Payload, StoredMembership};
 
     fn log_id(index: u64) -> LogId {
-        LogId::new(CommittedLeaderId::new(7, 2), index)
+        crate::types::log_id(7, 2, index)
     }
 
     fn membership() -> Membership {
         let node = |id: u64| (id, BasicNode::new(format!("host-{id}:9092")));
         let sets = vec![BTreeSet::from([1, 2, 3]), BTreeSet::from([2, 3])];
-        Membership::new(sets, BTreeMap::from([node(1), node(2), node(3), node(9)]))
+        Membership::new(sets, BTreeMap::from([node(1), node(2), node(3), node(9)])).unwrap()
     }
 
     fn meta() -> SnapshotMeta {
         SnapshotMeta {
             last_log_id: Some(log_id(41)),
             last_membership: StoredMembership::new(Some(log_id(3)), membership()),
-            snapshot_id: snapshot_id(Some(&log_id(41))),
         }
     }
 
@@ -294,8 +318,9 @@ mod tests {
     #[test]
     fn messages_are_read_as_they_were_written() {
         let mut vote = Vote::new(8, 3);
-        check(&VoteRequest { vote, last_log_id: Some(log_id(5)) });
-        check(&VoteRequest { vote, last_log_id: None });
+        check(&VoteRequest::new(vote, Some(log_id(5))));
+        check(&VoteRequest::new(vote, None));
+        check(&TransferLeaderRequest::new(vote, 3, Some(log_id(5))));
         check(&VoteResponse { vote, vote_granted: true, last_log_id: Some(log_id(5)) });
         vote.committed = true;
         let entries = vec![
@@ -312,15 +337,15 @@ mod tests {
             leader_commit: None,
             entries,
         });
-        check(&AppendEntriesResponse::<u64>::Success);
+        check(&AppendEntriesResponse::<TypeConfig>::Success);
         check(&AppendEntriesResponse::PartialSuccess(Some(log_id(7))));
-        check(&AppendEntriesResponse::<u64>::Conflict);
+        check(&AppendEntriesResponse::<TypeConfig>::Conflict);
         check(&AppendEntriesResponse::HigherVote(vote));
         let bytes = Bytes::from_static(b"a piece");
         check(&SnapshotPiece { vote, meta: meta(), position: 1 << 40, length: 1 << 41, crc: 9, bytes });
         check(&SnapshotResponse { vote });
-        check(&Canvass { last_log_id: Some(log_id(5)) });
-        check(&CanvassAnswer { granted: true });
+        check(&PreVote { last_log_id: Some(log_id(5)) });
+        check(&PreVoteResponse { granted: true });
     }
 
     proptest! {
@@ -332,9 +357,9 @@ mod tests {
             let _ = VoteRequest::decode(bytes.clone());
             let _ = VoteResponse::decode(bytes.clone());
             let _ = AppendEntriesRequest::<TypeConfig>::decode(bytes.clone());
-            let _ = AppendEntriesResponse::<u64>::decode(bytes.clone());
+            let _ = AppendEntriesResponse::<TypeConfig>::decode(bytes.clone());
             let _ = SnapshotPiece::decode(bytes.clone());
-            let _ = Canvass::decode(bytes.clone());
+            let _ = PreVote::decode(bytes.clone());
             let _ = Payload(bytes).content();
         }
     }

@@ -1,36 +1,39 @@
 //! A node of the quorum, for its owner.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::{BoxFuture, NodeId};
+use chronik_base::{BoxFuture, Capacity, NodeId};
+use chronik_files::Host;
 use chronik_meta::{Command, Image, MetaOffset, Results};
-use openraft::{Config, SnapshotPolicy};
+use openraft::{Config, ReadPolicy, SnapshotPolicy};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 
 use crate::core::Core;
-use crate::driver::Driver;
+use crate::driver::{Driver, replace_leader};
 use crate::error::{StartError, WriteError};
 use crate::machine::Machine;
+use crate::mutant::Mutant;
 use crate::network::{Links, Network};
 use crate::options::{RaftOptions, Timing};
 use crate::status::{Leadership, RaftStatus};
 use crate::storage::{self, Cut, StorageOptions};
-use crate::types::{Payload, Raft, raft_id};
+use crate::types::{Payload, Raft, node_id, raft_id};
 use crate::writer::{self, Submission};
 
 /// A segment of the log that is larger than this gets a successor.
-const SEGMENT_BYTES: u64 = 4 << 20;
+const SEGMENT_BYTES: Capacity<u64> = Capacity::new(4 << 20, 512);
 
 /// The most bytes of commands in one entry.
 const MAX_WRITE_BYTES: usize = 64 << 20;
 
 /// How many entries are kept behind a snapshot, so that a voter that was away for a moment needs no snapshot.
-const KEEP_ENTRIES: u64 = 1000;
+const KEEP_ENTRIES: Capacity<u64> = Capacity::new(1000, 2);
 
 /// A node of the metadata quorum. Copies are cheap and stand for the same node. It ends with
 /// [`RaftNode::shutdown`], or when the last copy is dropped.
@@ -41,10 +44,10 @@ pub struct RaftNode {
 
 pub(crate) struct RunningNode {
     pub(crate) core: Arc<Core>,
-    pub(crate) initial_image: Option<Arc<Image>>,
     submissions: mpsc::UnboundedSender<Submission>,
     tasks: Vec<JoinHandle<()>>,
     cut: Option<Cut>,
+    runtime: tokio::runtime::Handle,
 }
 
 impl Drop for RunningNode {
@@ -71,11 +74,12 @@ impl RaftNode {
         options.check()?;
         let me = raft_id(options.node);
         let storage_options = StorageOptions {
+            host: options.host.clone(),
             directory: options.directory.clone(),
             durable: options.durable,
-            segment_bytes: SEGMENT_BYTES,
+            segment_bytes: SEGMENT_BYTES.get(),
         };
-        let opened = tokio::task::spawn_blocking(move || storage::open(&storage_options)).await;
+        let opened = blocking(&options.host, move || storage::open(&storage_options)).await;
         let opened = opened.map_err(|error| StartError::Library(error.to_string()))??;
         if let Some(cut) = &opened.cut {
             tracing::warn!(
@@ -89,31 +93,46 @@ impl RaftNode {
         let log = opened.log.clone();
         let snapshots = opened.snapshot_file;
         let (machine, applied) = Machine::start(snapshots.clone(), log.clone(), options.on_change)?;
-        let links = Arc::new(Links::new(me, options.transport));
+        let links = Arc::new(Links::new(options.host, options.transport));
         let config = Arc::new(library_config(&options.timing));
-        let raft = Raft::new(me, config, Network(Arc::clone(&links)), opened.log, machine).await;
+        let raft = Raft::new(me, config, Network(Arc::clone(&links)), opened.log, machine);
+        #[cfg(simulation)]
+        let raft = crate::types::Runtime::scope(options.seed, raft);
+        let raft = raft.await;
         let raft = raft.map_err(|error| StartError::Library(error.to_string()))?;
         // After this answer the metrics show what the files hold, and no longer the initial values.
         let ready = raft.with_raft_state(|_| ()).await;
         ready.map_err(|error| StartError::Library(error.to_string()))?;
-        let core = Arc::new(Core::new(
+        let core = Arc::new(Core {
             me,
-            options.timing,
+            timing: options.timing,
             raft,
             links,
-            applied,
-            log,
+            machine: applied,
+            log: Arc::clone(log.shared()),
+            log_store: log,
             snapshots,
-            options.snapshot_after_bytes,
-        ));
+            heard: Default::default(),
+            leadership: Default::default(),
+            elected: Default::default(),
+            campaigns: options.campaigns.into(),
+            min_term: options.min_term,
+            closing: Default::default(),
+            incoming: Default::default(),
+        });
         let (submissions, receiver) = mpsc::unbounded_channel();
         let tasks = vec![
-            tokio::spawn(Driver::new(Arc::clone(&core)).run()),
+            tokio::spawn(Driver::new(Arc::clone(&core), options.snapshot_after_bytes).run()),
             tokio::spawn(writer::run(Arc::clone(&core), receiver)),
         ];
-        let initial_image = options.initial_image;
         Ok(Self {
-            running: Arc::new(RunningNode { core, initial_image, submissions, tasks, cut: opened.cut }),
+            running: Arc::new(RunningNode {
+                core,
+                submissions,
+                tasks,
+                cut: opened.cut,
+                runtime: tokio::runtime::Handle::current(),
+            }),
         })
     }
 
@@ -136,19 +155,23 @@ impl RaftNode {
     /// image has the commands and `on_change` has returned.
     ///
     /// # Errors
-    /// See [`WriteError`]. After all but [`WriteError::TimedOut`], [`WriteError::Stopped`] and
+    /// See [`WriteError`]. After all but [`WriteError::TimedOut`], [`WriteError::Deposed`], [`WriteError::Stopped`] and
     /// [`WriteError::Closed`], nothing was or will be written.
     pub async fn write(&self, commands: Vec<Command>) -> Result<Results, WriteError> {
+        self.write_in(self.term(), commands).await
+    }
+
+    /// [`RaftNode::write`], only if this node leads in `term`.
+    ///
+    /// # Errors
+    /// The same.
+    pub async fn write_in(&self, term: u64, commands: Vec<Command>) -> Result<Results, WriteError> {
         let payload = Payload::commands(&commands);
         if payload.0.len() > MAX_WRITE_BYTES {
             return Err(WriteError::TooLarge { bytes: payload.0.len(), limit: MAX_WRITE_BYTES });
         }
-        self.submit(payload, commands.len()).await
-    }
-
-    pub(crate) async fn submit(&self, payload: Payload, count: usize) -> Result<Results, WriteError> {
         let (done, outcome) = oneshot::channel();
-        let submission = Submission { payload, count, done };
+        let submission = Submission { payload, count: commands.len(), term, done };
         self.running.submissions.send(submission).map_err(|_| WriteError::Closed)?;
         outcome.await.unwrap_or(Err(WriteError::Closed))
     }
@@ -156,56 +179,47 @@ impl RaftNode {
     /// The leader, as far as this node knows. `None` if it has heard of none for an election timeout, or
     /// while this node leads without a majority.
     pub fn leader(&self) -> Option<NodeId> {
-        self.core().leader(&self.core().metrics(), Instant::now())
+        self.core().with_metrics(|metrics| self.core().leader(metrics))
+    }
+
+    /// The term, including its era: see [`era_of`](crate::era_of).
+    pub fn term(&self) -> u64 {
+        self.core().with_metrics(|metrics| metrics.current_term)
+    }
+
+    /// The voters, with the addresses at which they got their votes.
+    pub fn voters(&self) -> BTreeMap<NodeId, String> {
+        self.core().with_metrics(|metrics| {
+            let membership = metrics.membership_config.membership();
+            let address = |id| membership.get_node(&id).map(|node| node.addr.clone()).unwrap_or_default();
+            membership.voter_ids().map(|id| (node_id(id), address(id))).collect()
+        })
     }
 
     /// True if this node leads and may act as the leader: a majority confirmed that within the lease, and
     /// everything that earlier leaders acknowledged is applied. Each call looks at the clock, so the answer
     /// is right even directly after a pause of the process.
     pub fn is_leader(&self) -> bool {
-        self.core().is_serving(&self.core().metrics(), Instant::now())
+        self.core().with_metrics(|metrics| self.core().is_serving(metrics))
     }
 
-    /// Asks a majority whether this node still leads, and waits until everything that was written before is
-    /// applied here.
+    /// A read barrier: has a majority confirm that this node still leads, and waits until everything that was
+    /// committed before the call is applied here. Returns the offset of the image then.
     ///
     /// # Errors
-    /// [`WriteError::NotLeader`], [`WriteError::NoQuorum`], [`WriteError::Stopped`].
-    pub async fn confirm_leader(&self) -> Result<(), WriteError> {
-        if let Some(error) = writer::obstacle(self.core()) {
-            return Err(error);
-        }
-        let timeout = self.core().timing.write_timeout;
-        match tokio::time::timeout(timeout, self.core().raft.ensure_linearizable()).await {
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(error)) => Err(writer::obstacle(self.core()).unwrap_or_else(|| match error.fatal() {
-                Some(fatal) => WriteError::Stopped(fatal.to_string()),
-                None => WriteError::NotLeader { leader: None },
-            })),
-            Err(_) => Err(WriteError::TimedOut { waited_ms: timeout.as_millis() as u64 }),
-        }
-    }
-
-    /// The number of the last command that this node knows to be decided, as soon as its image has it. Other nodes
-    /// may have it earlier. On a leader that is everything that any node was told of.
-    ///
-    /// # Errors
-    /// [`WriteError::TimedOut`].
+    /// See [`WriteError`].
     pub async fn decided(&self) -> Result<MetaOffset, WriteError> {
         let core = self.core();
-        let committed = core.log.committed();
-        let applied = async {
-            loop {
-                let advanced = core.machine.advanced.notified();
-                if core.machine.applied().0 >= committed {
-                    return;
-                }
-                advanced.await;
-            }
-        };
+        if let Some(error) = writer::obstacle(core) {
+            return Err(error);
+        }
+        if Mutant::NoReadBarrier.is_planted() {
+            return Ok(self.image().offset());
+        }
         let timeout = core.timing.write_timeout;
-        match tokio::time::timeout(timeout, applied).await {
-            Ok(()) => Ok(self.image().offset()),
+        match tokio::time::timeout(timeout, core.raft.ensure_linearizable(ReadPolicy::ReadIndex)).await {
+            Ok(Ok(_)) => Ok(self.image().offset()),
+            Ok(Err(_)) => Err(writer::obstacle(core).unwrap_or(WriteError::NotLeader { leader: None })),
             Err(_) => Err(WriteError::TimedOut { waited_ms: timeout.as_millis() as u64 }),
         }
     }
@@ -218,7 +232,7 @@ impl RaftNode {
     /// Answers a request of another node, of kind 1 to 15.
     pub fn handle(&self, from: NodeId, kind: u8, payload: Bytes) -> BoxFuture<Result<Bytes, String>> {
         let core = Arc::clone(self.core());
-        Box::pin(async move { core.answer(from, kind, payload).await })
+        Box::pin(async move { core.respond(from, kind, payload).await })
     }
 
     /// The state of the quorum, as this node sees it.
@@ -231,40 +245,56 @@ impl RaftNode {
         self.running.cut.as_ref()
     }
 
-    /// The connection to a node broke or was refused. If that node is the leader, this one asks the others
-    /// for their votes as soon as the lease is over.
-    pub fn on_lost(&self, node: NodeId) {
+    /// A node's host refuses connections, so its process has ended. If it was the leader, the voters elect another
+    /// one at once.
+    pub fn on_refused(&self, node: NodeId) {
         let core = self.core();
-        if core.raft.metrics().borrow().current_leader == Some(raft_id(node)) {
-            core.election().on_leader_lost(Instant::now());
+        let (leader, vote) = core.with_metrics(|metrics| (metrics.current_leader, metrics.vote));
+        if leader == Some(raft_id(node)) && leader != Some(core.me) {
+            self.running.runtime.spawn(replace_leader(Arc::clone(core), vote));
         }
     }
 
-    /// Stands for election now. Voters that hear a leader still refuse.
-    pub async fn trigger_election(&self) {
-        self.core().election().on_attempt(Instant::now());
-        if let Err(error) = self.core().raft.trigger().elect().await {
+    /// Lets this node start elections, and tries one now unless it hears a leader.
+    pub async fn campaign(&self) {
+        let core = self.core();
+        core.campaigns.store(true, Ordering::Relaxed);
+        if core.allow_elections()
+            && let Err(error) = core.raft.trigger().elect(true).await
+        {
             tracing::debug!("no election: {error}");
         }
     }
 
-    /// Gives up the leadership: it refuses writes and sends no more heartbeats, so that another node is
-    /// elected when the lease is over. (The library can't choose the next leader.) True when this node no
-    /// longer leads. False if no other node took over within three of the longest election timeouts. It leads
-    /// again then, because a quorum needs a leader.
+    /// Starts a snapshot. It is ready a little later.
+    pub async fn snapshot(&self) {
+        if let Err(error) = self.core().raft.trigger().snapshot().await {
+            tracing::debug!("no snapshot: {error}");
+        }
+    }
+
+    /// Takes this node out of the quorum: see [`Leadership::diverged_from`].
+    pub fn diverge(&self, term: u64) {
+        self.core().diverge(term);
+    }
+
+    /// Transfers the leadership to the most current voter that responds. True when this node no longer leads.
     pub async fn step_down(&self) -> bool {
-        let core = self.core();
-        if core.metrics().current_leader != Some(core.me) {
+        let (core, status) = (self.core(), self.status());
+        if status.role != crate::RaftRole::Leader {
             return true;
         }
-        core.resigning.store(true, Ordering::Relaxed);
+        let responds = |ago: Option<Duration>| ago.is_some_and(|ago| ago < core.timing.lease);
+        let able = status
+            .followers
+            .iter()
+            .filter(|other| status.voters.contains_key(&other.node) && responds(other.answered_ago));
+        let Some(next) = able.min_by_key(|other| (other.lag, other.answered_ago)) else { return false };
         let mut watch = self.watch();
+        // If the library has stopped, the wait ends too.
+        let _ = core.raft.trigger().transfer_leader(raft_id(next.node)).await;
         let elected = watch.wait_for(|known| known.leader.is_some_and(|leader| raft_id(leader) != core.me));
-        let took_over = tokio::time::timeout(core.timing.election_max * 3, elected).await.is_ok();
-        if !took_over {
-            core.resigning.store(false, Ordering::Relaxed);
-        }
-        took_over
+        tokio::time::timeout(core.timing.lease * 4, elected).await.is_ok()
     }
 
     /// Stops the node: its tasks, threads and files. Unfinished writes are answered with an error.
@@ -276,22 +306,6 @@ impl RaftNode {
         }
         core.stop().await;
     }
-
-    /// Waits until this node may act as the leader.
-    pub(crate) async fn wait_until_serving(&self, timeout: Duration) -> Result<(), WriteError> {
-        let mut watch = self.watch();
-        match tokio::time::timeout(timeout, watch.wait_for(|known| known.serving)).await {
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(_)) => Err(WriteError::Closed),
-            Err(_) => Err(writer::obstacle(self.core())
-                .unwrap_or(WriteError::TimedOut { waited_ms: timeout.as_millis() as u64 })),
-        }
-    }
-
-    /// The voters, with their addresses.
-    pub(crate) fn voters(&self) -> BTreeMap<NodeId, String> {
-        self.status().voters
-    }
 }
 
 impl std::fmt::Debug for RaftNode {
@@ -300,28 +314,44 @@ impl std::fmt::Debug for RaftNode {
     }
 }
 
-/// The library's own timers are off: see [`Driver`]. These settings still matter: the lease
-/// (`election_timeout_max`), the time limits for answers to a vote (`election_timeout_min`) and to entries
-/// (`heartbeat_interval`), and how much log is kept behind a snapshot.
+/// In the library, `election_timeout_max` is also the lease, `election_timeout_min` the time limit of a vote, and
+/// `heartbeat_interval` that of a heartbeat. [`Driver`] sends the heartbeats.
 fn library_config(timing: &Timing) -> Config {
-    let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-    let lease_ms = millis(timing.lease()).max(2);
+    let lease_ms = u64::try_from(timing.lease.as_millis()).unwrap_or(u64::MAX).clamp(4, u64::from(u32::MAX));
     Config {
         cluster_name: "chronik".to_owned(),
-        election_timeout_min: millis(timing.vote_limit()).clamp(1, lease_ms - 1),
+        election_timeout_min: lease_ms * 3 / 4,
         election_timeout_max: lease_ms,
-        heartbeat_interval: lease_ms,
+        heartbeat_interval: lease_ms * 3 / 4 - 1,
         enable_heartbeat: false,
         enable_elect: false,
+        enable_pre_vote: Some(true),
+        // A leader whose requests arrive, and whose responses don't, must let the others elect.
+        quorum_loss_probe_interval: Some(lease_ms * 3),
+        // A restored leader would give other entries the ids of entries that it wrote after the snapshot.
+        enable_leader_restore: Some(false),
+        // A follower that was restored or wiped is sent everything again.
+        allow_log_reversion: Some(true),
+        backoff: "20ms 40ms ...200ms".to_owned(),
         max_payload_entries: 1000,
         snapshot_policy: SnapshotPolicy::Never,
-        max_in_snapshot_log_to_keep: KEEP_ENTRIES,
-        purge_batch_size: 256,
+        max_in_snapshot_log_to_keep: KEEP_ENTRIES.get(),
+        purge_batch_size: KEEP_ENTRIES.get() / 4 + 1,
         ..Config::default()
     }
 }
 
-/// Ids in the library's type.
-pub(crate) fn raft_ids(nodes: impl IntoIterator<Item = NodeId>) -> BTreeSet<u64> {
-    nodes.into_iter().map(raft_id).collect()
+/// Runs work that may block: on the runtime's threads for that, or at once on a simulated host.
+///
+/// # Errors
+/// The work panicked, or the runtime is shutting down.
+pub async fn blocking<T: Send + 'static>(
+    host: &Host,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> io::Result<T> {
+    if host.is_simulated() {
+        Ok(work())
+    } else {
+        tokio::task::spawn_blocking(work).await.map_err(io::Error::other)
+    }
 }

@@ -1,75 +1,129 @@
-//! Reads the metadata of a node that is not running.
+//! The files of a voter that is not running. Opening them truncates a torn end, like a start.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
-use bytes::Bytes;
-use chronik_base::{BoxFuture, CallError, NodeId, Transport};
+use chronik_base::NodeId;
+use chronik_files::Host;
 use chronik_meta::Image;
-use openraft::EntryPayload;
+use openraft::{BasicNode, EntryPayload};
 
 use crate::error::StartError;
-use crate::node::RaftNode;
-use crate::options::RaftOptions;
-use crate::storage::{self, StorageOptions};
-use crate::types::Content;
+use crate::storage::{self, Opened, StorageOptions, io_error};
+use crate::types::{
+    Content, Membership, SnapshotMeta, StoredMembership, Vote, count, log_id, node_id, raft_id,
+};
 
-/// A network without other nodes.
-struct Nowhere;
-
-impl Transport for Nowhere {
-    fn call(&self, to: NodeId, _: u8, _: Bytes, _: Duration) -> BoxFuture<Result<Bytes, CallError>> {
-        Box::pin(std::future::ready(Err(CallError::UnknownNode(to))))
-    }
+/// What a voter has stored.
+#[derive(Clone, Debug)]
+pub struct Stored {
+    /// The image with the entries that the node knew to be committed.
+    pub committed: Image,
+    /// The image with all its entries. The later ones may or may not have been committed.
+    pub latest: Image,
+    /// The voters, as of the last entry.
+    pub voters: BTreeMap<NodeId, String>,
+    /// The term of its vote.
+    pub term: u64,
 }
 
-/// The last image that node `node` knew to be committed, from its `raft` directory. Pass a copy of the
-/// directory: opening a log cuts off its torn end.
-///
-/// # Errors
-/// The files can't be read.
-pub async fn read_image(node: NodeId, directory: &Path) -> Result<Arc<Image>, StartError> {
-    let options = RaftOptions { durable: false, ..RaftOptions::new(node, directory, Arc::new(Nowhere)) };
-    let raft = RaftNode::start(options).await?;
-    let image = raft.image();
-    raft.shutdown().await;
-    Ok(image)
+fn options(host: &Host, directory: &Path, durable: bool) -> StorageOptions {
+    StorageOptions { host: host.clone(), directory: directory.to_owned(), durable, segment_bytes: u64::MAX }
 }
 
-/// The image with every change in a `raft` directory, committed or not. Pass a copy of the directory: opening
-/// a log cuts off its torn end.
+/// Reads the directory of a voter.
 ///
 /// # Errors
-/// The files can't be read.
-pub fn read_every_change(directory: &Path) -> Result<Image, StartError> {
-    let options = StorageOptions { directory: directory.to_owned(), durable: false, segment_bytes: u64::MAX };
-    let opened = storage::open(&options)?;
-    let (begin, mut image) = match opened.snapshot_file.current() {
-        Some((meta, image)) => (meta.last_log_id.map_or(0, |last| last.index + 1), (*image).clone()),
-        None => (0, Image::default()),
-    };
-    for entry in opened.log.shared().read(begin.., usize::MAX) {
-        let EntryPayload::Normal(payload) = entry.payload else { continue };
-        match payload.content() {
-            Ok(Content::Commands(commands)) => {
-                for command in commands {
-                    if image.check(&command).is_ok() {
-                        image.apply(&command);
+/// The files can't be read, or a running node uses them.
+pub fn read_stored(host: &Host, directory: &Path) -> Result<Stored, StartError> {
+    let opened = storage::open(&options(host, directory, false))?;
+    opened.log.close();
+    let log = opened.log.shared();
+    let (_, committed) = replay(&opened, directory, count(log.committed().map(|id| id.index)))?;
+    let (meta, latest) = replay(&opened, directory, u64::MAX)?;
+    let membership = meta.last_membership.membership();
+    let address = |id| membership.get_node(&id).map(|node| node.addr.clone()).unwrap_or_default();
+    let voters = membership.voter_ids().map(|id| (node_id(id), address(id))).collect();
+    Ok(Stored { committed, latest, voters, term: log.vote().map_or(0, |vote| vote.leader_id.term) })
+}
+
+/// Replaces the committed image by what `change` makes of it, and removes the entries that led to it. Every voter
+/// must get the same change.
+///
+/// # Errors
+/// The files can't be read or written, or a running node uses them.
+pub fn rewrite_image(
+    host: &Host,
+    directory: &Path,
+    change: impl FnOnce(&Image) -> Image,
+) -> Result<(), StartError> {
+    let opened = storage::open(&options(host, directory, true))?;
+    let committed = count(opened.log.shared().committed().map(|id| id.index));
+    let written = replay(&opened, directory, committed).and_then(|(meta, image)| {
+        let Some(last) = meta.last_log_id else { return Ok(()) };
+        opened
+            .snapshot_file
+            .write(&meta, &Arc::new(change(&image)))
+            .map_err(io_error("write to", directory))?;
+        opened.log.covered(Some(last));
+        opened.log.remove_up_to(last);
+        Ok(())
+    });
+    opened.log.close();
+    written
+}
+
+/// Writes a new quorum with `image` into the empty `directory`. Its only voter is `node`.
+///
+/// # Errors
+/// The files can't be written.
+pub fn create(
+    host: &Host,
+    directory: &Path,
+    durable: bool,
+    (node, address): (NodeId, &str),
+    term: u64,
+    image: Image,
+) -> Result<(), StartError> {
+    let id = raft_id(node);
+    let nodes = BTreeMap::from([(id, BasicNode::new(address))]);
+    let membership = Membership::new(vec![BTreeSet::from([id])], nodes);
+    let membership = membership.map_err(|error| StartError::Library(error.to_string()))?;
+    let first = Some(log_id(term, id, 0));
+    let meta = SnapshotMeta { last_log_id: first, last_membership: StoredMembership::new(first, membership) };
+    storage::write_first(&options(host, directory, durable), &Vote::new(term, id), &meta, image)
+}
+
+/// The snapshot, with the entries before the index `end` applied to it.
+fn replay(opened: &Opened, directory: &Path, end: u64) -> Result<(SnapshotMeta, Image), StartError> {
+    let (mut meta, image) = opened.snapshot_file.current().unwrap_or_default();
+    let mut image = Arc::unwrap_or_clone(image);
+    let begin = count(meta.last_log_id.map(|last| last.index));
+    for entry in opened.log.shared().read(begin..end, usize::MAX) {
+        meta.last_log_id = Some(entry.log_id);
+        let unreadable = |source| StartError::Unreadable {
+            path: directory.to_owned(),
+            position: entry.log_id.index,
+            source,
+        };
+        match entry.payload {
+            EntryPayload::Blank => {}
+            EntryPayload::Membership(new) => {
+                meta.last_membership = StoredMembership::new(Some(entry.log_id), new)
+            }
+            EntryPayload::Normal(payload) => match payload.content().map_err(unreadable)? {
+                Content::Commands(commands) => {
+                    for command in commands {
+                        if image.check(&command).is_ok() {
+                            image.apply(&command);
+                        }
                     }
                 }
-            }
-            Ok(Content::Image(first)) if image.offset() == 0 => image = *first,
-            Ok(Content::Image(_)) => {}
-            Err(source) => {
-                return Err(StartError::Unreadable {
-                    path: directory.to_owned(),
-                    position: entry.log_id.index,
-                    source,
-                });
-            }
+                Content::Image(first) if image.offset() == 0 => image = *first,
+                Content::Image(_) => {}
+            },
         }
     }
-    opened.log.stop();
-    Ok(image)
+    Ok((meta, image))
 }

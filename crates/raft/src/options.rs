@@ -5,8 +5,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_base::{NodeId, Transport};
-use chronik_meta::{Image, ImageChange};
+use chronik_base::{Capacity, NodeId, Transport};
+use chronik_files::Host;
+use chronik_meta::ImageChange;
 
 use crate::error::StartError;
 
@@ -31,15 +32,21 @@ pub struct RaftOptions {
     /// A new snapshot replaces the log when this many bytes, and twice the size of the last snapshot, were
     /// appended since that one.
     pub snapshot_after_bytes: u64,
-    /// The image of a standalone node that becomes a cluster: see
-    /// [`RaftNode::initialize`](crate::RaftNode::initialize).
-    pub initial_image: Option<Arc<Image>>,
+    /// The disk and the threads.
+    pub host: Host,
+    /// False if the node must not start an election before [`RaftNode::campaign`](crate::RaftNode::campaign).
+    pub campaigns: bool,
+    /// For a node that has discarded its log: the term of the leader whose history it adopts. The node accepts no
+    /// earlier leader, and no log without an entry of this term or a later one gets its vote, including its own.
+    pub min_term: u64,
+    /// Seeds the library's timeouts in the simulation.
+    pub seed: u64,
     /// See [`OnChange`].
     pub on_change: OnChange,
 }
 
 impl RaftOptions {
-    /// The usual options: durable, default timing, no initial image, and no `on_change`.
+    /// The usual options: durable, default timing, and no `on_change`.
     pub fn new(node: NodeId, directory: impl Into<PathBuf>, transport: Arc<dyn Transport>) -> Self {
         Self {
             node,
@@ -47,8 +54,11 @@ impl RaftOptions {
             transport,
             durable: true,
             timing: Timing::default(),
-            snapshot_after_bytes: 4 << 20,
-            initial_image: None,
+            snapshot_after_bytes: Capacity::<u64>::new(4 << 20, 1024).get(),
+            host: Host::default(),
+            campaigns: true,
+            min_term: 0,
+            seed: 0,
             on_change: Box::new(|_| {}),
         }
     }
@@ -59,18 +69,11 @@ impl RaftOptions {
         if self.node < 0 {
             return wrong("node.id", self.node.to_string(), "it must not be negative");
         }
-        if timing.heartbeat.is_zero() || timing.election_min < timing.heartbeat * 2 {
+        if timing.heartbeat.is_zero() || timing.lease < timing.heartbeat * 2 {
             return wrong(
                 "quorum.election.timeout.ms",
-                timing.election_min.as_millis().to_string(),
+                timing.lease.as_millis().to_string(),
                 "it must be at least twice quorum.heartbeat.interval.ms, which must not be 0, or a leader is deposed when one heartbeat is late",
-            );
-        }
-        if timing.election_max <= timing.election_min {
-            return wrong(
-                "quorum.election.timeout.ms",
-                timing.election_max.as_millis().to_string(),
-                "the longest wait must be above the shortest, or all voters stand for election at once",
             );
         }
         Ok(())
@@ -93,43 +96,19 @@ impl fmt::Debug for RaftOptions {
 pub struct Timing {
     /// The interval of a leader's heartbeats. 100 ms.
     pub heartbeat: Duration,
-    /// A voter that hears of no leader for this long may stand for election. And a voter that heard of a
-    /// leader within this time votes for no other node (the leader's lease). 400 ms.
-    pub election_min: Duration,
-    /// Each voter waits for a random time between `election_min` and this. 600 ms.
-    pub election_max: Duration,
+    /// A voter that heard of a leader within this time votes for no other node. It starts an election after 1.75
+    /// to 2 times this. 400 ms.
+    pub lease: Duration,
     /// How long to wait for a write, or for a change of the voters. After that its outcome is unknown. 5 s.
     pub write_timeout: Duration,
-    /// How long a future voter may take to catch up. 60 s.
-    pub change_timeout: Duration,
 }
 
 impl Default for Timing {
     fn default() -> Self {
         Self {
             heartbeat: Duration::from_millis(100),
-            election_min: Duration::from_millis(400),
-            election_max: Duration::from_millis(600),
+            lease: Duration::from_millis(400),
             write_timeout: Duration::from_secs(5),
-            change_timeout: Duration::from_secs(60),
         }
-    }
-}
-
-impl Timing {
-    /// How long a voter votes for no other node after it has heard a leader.
-    pub(crate) fn lease(&self) -> Duration {
-        self.election_min
-    }
-
-    /// How long a candidate waits for a vote. The library wants it below the lease.
-    pub(crate) fn vote_limit(&self) -> Duration {
-        self.lease() - Duration::from_millis(1)
-    }
-
-    /// How long a leader relies on the answers of a majority. This is shorter than the lease, as clocks
-    /// differ in speed.
-    pub(crate) fn leader_lease(&self) -> Duration {
-        self.election_min * 9 / 10
     }
 }

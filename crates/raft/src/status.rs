@@ -1,13 +1,13 @@
 //! What a node's part of the quorum looks like, for people and programs.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_base::NodeId;
-use openraft::ServerState;
+use openraft::{Instant, ServerState};
 
-use crate::core::{Core, voter_sets, voters};
+use crate::core::Core;
 use crate::types::{Metrics, count, node_id};
 
 /// The leader, as far as this node knows.
@@ -20,6 +20,9 @@ pub struct Leadership {
     pub serving: bool,
     /// The term; it grows with each election.
     pub term: u64,
+    /// This node's log is from another history than that of the leader of this term, after a restore or a
+    /// recovery. The node rejects all calls until it is started with an empty directory.
+    pub diverged_from: Option<u64>,
 }
 
 /// A node's role in the quorum.
@@ -103,10 +106,9 @@ pub struct FollowerStatus {
 impl Core {
     /// The node's state now.
     pub(crate) fn status(&self) -> RaftStatus {
-        let now = Instant::now();
         let metrics = self.metrics();
         let membership = metrics.membership_config.membership();
-        let voter_ids = voters(&metrics);
+        let voter_ids = membership.voter_ids().collect::<Vec<_>>();
         let nodes = |of_voters: bool| -> BTreeMap<NodeId, String> {
             let wanted = membership.nodes().filter(|(id, _)| voter_ids.contains(id) == of_voters);
             wanted.map(|(id, node)| (node_id(*id), node.addr.clone())).collect()
@@ -130,8 +132,8 @@ impl Core {
             term: metrics.current_term,
             vote: begun.then(|| node_id(metrics.vote.leader_id.node_id)),
             vote_won: begun && metrics.vote.committed,
-            leader: self.leader(&metrics, now),
-            serving: self.is_serving(&metrics, now),
+            leader: self.leader(&metrics),
+            serving: self.is_serving(&metrics),
             last_log: count(metrics.last_log_index),
             committed: count(self.log.committed().map(|id| id.index)).max(applied),
             applied,
@@ -139,20 +141,22 @@ impl Core {
             purged: count(metrics.purged.map(|id| id.index)),
             log_bytes: self.log.file_bytes(),
             voters: nodes(true),
-            changing: voter_sets(&metrics).len() > 1,
+            changing: membership.get_joint_config().len() > 1,
             learners: nodes(false),
-            followers: if leads { self.followers(&metrics, now) } else { Vec::new() },
-            majority_answered_ago: if leads { self.majority_answered_ago(&metrics, now) } else { None },
-            leader_heard_ago: if leads { None } else { self.election().heard_ago(now) },
+            followers: if leads { self.followers(&metrics) } else { Vec::new() },
+            majority_answered_ago: if leads {
+                metrics.last_quorum_acked.map(|at| at.elapsed())
+            } else {
+                None
+            },
+            leader_heard_ago: if leads { None } else { self.heard_ago() },
             elected: self.elected.load(Ordering::Relaxed),
             problem,
         }
     }
 
-    fn followers(&self, metrics: &Metrics, now: Instant) -> Vec<FollowerStatus> {
-        let answered = self.links.answered(&metrics.vote);
-        let known: BTreeSet<u64> = metrics.membership_config.nodes().map(|(id, _)| *id).collect();
-        let others = known.into_iter().filter(|id| *id != self.me);
+    fn followers(&self, metrics: &Metrics) -> Vec<FollowerStatus> {
+        let others = metrics.membership_config.nodes().map(|(id, _)| *id).filter(|id| *id != self.me);
         others
             .map(|id| {
                 let matched = metrics.replication.as_ref().and_then(|all| *all.get(&id)?);
@@ -161,10 +165,15 @@ impl Core {
                     node: node_id(id),
                     matched,
                     lag: count(metrics.last_log_index).saturating_sub(matched),
-                    answered_ago: answered.get(&id).map(|at| now.saturating_duration_since(*at)),
-                    problem: self.links.contact(id).problem,
+                    answered_ago: acknowledged_ago(metrics, id),
+                    problem: self.links.problem(id),
                 }
             })
             .collect()
     }
+}
+
+/// On the leader: how long ago the last request was sent that `node` has acknowledged.
+pub(crate) fn acknowledged_ago(metrics: &Metrics, node: u64) -> Option<Duration> {
+    Some(metrics.heartbeat.as_ref()?.get(&node)?.as_ref()?.elapsed())
 }

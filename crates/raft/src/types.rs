@@ -6,31 +6,41 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes};
 use chronik_base::NodeId;
 use chronik_meta::{CodecError, Command, Image, Results};
+use openraft::type_config::alias;
+use openraft::vote::RaftLeaderId;
 use openraft::{BasicNode, TokioRuntime};
 
+use crate::machine::Machine;
+
+#[cfg(not(simulation))]
+type Runtime = TokioRuntime;
+#[cfg(simulation)]
+pub(crate) type Runtime = openraft_rt::deterministic_rng::DeterministicRng<TokioRuntime>;
+
 openraft::declare_raft_types!(
-    /// What the library works with here.
+    /// What the library works with here. Its default leader id is a term and a node, as in the stored format.
     pub(crate) TypeConfig:
         D = Payload,
         R = Applied,
         NodeId = u64,
         Node = BasicNode,
-        Entry = openraft::Entry<TypeConfig>,
-        SnapshotData = SnapshotImage,
-        Responder = openraft::impls::OneshotResponder<TypeConfig>,
-        AsyncRuntime = TokioRuntime,
+        AsyncRuntime = Runtime,
 );
 
-pub(crate) type Raft = openraft::Raft<TypeConfig>;
-pub(crate) type Entry = openraft::Entry<TypeConfig>;
-pub(crate) type LogId = openraft::LogId<u64>;
-pub(crate) type Vote = openraft::Vote<u64>;
+pub(crate) type Raft = openraft::Raft<TypeConfig, Machine>;
+pub(crate) type Entry = alias::EntryOf<TypeConfig>;
+pub(crate) type LeaderId = alias::LeaderIdOf<TypeConfig>;
+pub(crate) type LogId = alias::LogIdOf<TypeConfig>;
+pub(crate) type Vote = alias::VoteOf<TypeConfig>;
 pub(crate) type Membership = openraft::Membership<u64, BasicNode>;
-pub(crate) type StoredMembership = openraft::StoredMembership<u64, BasicNode>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<u64, BasicNode>;
-pub(crate) type Snapshot = openraft::Snapshot<TypeConfig>;
-pub(crate) type StorageError = openraft::StorageError<u64>;
-pub(crate) type Metrics = openraft::RaftMetrics<u64, BasicNode>;
+pub(crate) type StoredMembership = alias::StoredMembershipOf<TypeConfig>;
+pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<TypeConfig>;
+pub(crate) type Snapshot = alias::SnapshotOf<TypeConfig, SnapshotImage>;
+pub(crate) type Metrics = openraft::RaftMetrics<TypeConfig>;
+
+pub(crate) fn log_id(term: u64, node: u64, index: u64) -> LogId {
+    LogId::new(LeaderId::new(term, node), index)
+}
 
 /// A node's id in the library's type. Ids are never negative: [`RaftOptions`](crate::RaftOptions) is checked
 /// for that.
@@ -55,7 +65,7 @@ pub(crate) struct Payload(pub(crate) Bytes);
 pub(crate) enum Content {
     /// Commands, to be checked and applied one after the other.
     Commands(Vec<Command>),
-    /// The image that a cluster begins with: that of the standalone node it grew from.
+    /// The image of the standalone node that a cluster grew from. Only earlier versions write this.
     Image(Box<Image>),
 }
 
@@ -68,13 +78,6 @@ impl Payload {
             bytes.put_u32_le(u32::try_from(command.len()).unwrap_or(u32::MAX));
             bytes.extend_from_slice(&command);
         }
-        Self(bytes.into())
-    }
-
-    /// An image.
-    pub(crate) fn image(image: &Image) -> Self {
-        let mut bytes = vec![IMAGE];
-        bytes.extend_from_slice(&image.encode());
         Self(bytes.into())
     }
 
@@ -104,6 +107,12 @@ impl Payload {
 impl fmt::Debug for Payload {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Payload({} bytes)", self.0.len())
+    }
+}
+
+impl fmt::Display for Payload {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(self, f)
     }
 }
 

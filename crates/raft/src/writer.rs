@@ -2,17 +2,18 @@
 //! next one.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use chronik_base::NodeId;
 use chronik_meta::Results;
 use openraft::ServerState;
-use openraft::error::ClientWriteError;
+use openraft::errors::ClientWriteError;
+use openraft::impls::ProgressResponder;
+use openraft::vote::RaftLeaderId;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::core::Core;
 use crate::error::WriteError;
-use crate::types::{Payload, node_id};
+use crate::types::{LeaderId, Payload, node_id};
 
 /// How many entries are under way at once: while one is sent to the others, the next is written here.
 const UNDER_WAY: usize = 2;
@@ -25,6 +26,8 @@ pub(crate) struct Submission {
     /// The encoded commands, from [`Payload::commands`].
     pub(crate) payload: Payload,
     pub(crate) count: usize,
+    /// They are written only while this node leads in this term.
+    pub(crate) term: u64,
     pub(crate) done: oneshot::Sender<Result<Results, WriteError>>,
 }
 
@@ -48,14 +51,14 @@ pub(crate) async fn run(core: Arc<Core>, mut submissions: mpsc::UnboundedReceive
         while let Ok(next) = submissions.try_recv() {
             // The first byte says that commands follow; each payload has it.
             let more = next.payload.0.get(1..).unwrap_or(&[]);
-            if bytes.len() + more.len() > SHARED_BYTES {
+            if bytes.len() + more.len() > SHARED_BYTES || next.term != first.term {
                 left_over = Some(next);
                 break;
             }
             bytes.extend_from_slice(more);
             waiting.push((next.count, next.done));
         }
-        match propose(&core, Payload(bytes.into())).await {
+        match propose(&core, first.term, Payload(bytes.into())).await {
             Err(error) => refuse(waiting, &error),
             Ok(outcome) => {
                 let core = Arc::clone(&core);
@@ -77,38 +80,41 @@ pub(crate) async fn run(core: Arc<Core>, mut submissions: mpsc::UnboundedReceive
 
 /// Why this node cannot write just now.
 pub(crate) fn obstacle(core: &Core) -> Option<WriteError> {
-    let now = Instant::now();
-    let metrics = core.metrics();
     if core.closing.load(std::sync::atomic::Ordering::Relaxed) {
         return Some(WriteError::Closed);
     }
-    if let Some(problem) = Core::stopped(&metrics) {
-        return Some(WriteError::Stopped(problem));
-    }
-    if metrics.state != ServerState::Leader || core.resigning.load(std::sync::atomic::Ordering::Relaxed) {
-        return Some(WriteError::NotLeader { leader: other_leader(core, core.leader(&metrics, now)) });
-    }
-    let supporters = core.supporters(&metrics, now);
-    if supporters.is_reached() || core.is_new(now) {
-        return None;
-    }
-    Some(WriteError::NoQuorum {
-        answering: supporters.agreeing,
-        voters: supporters.voters,
-        needed: supporters.needed,
+    core.with_metrics(|metrics| {
+        if let Some(problem) = Core::stopped(metrics) {
+            return Some(WriteError::Stopped(problem));
+        }
+        if metrics.state != ServerState::Leader {
+            return Some(WriteError::NotLeader { leader: other_leader(core, core.leader(metrics)) });
+        }
+        (!core.has_majority(metrics)).then(|| {
+            let responds = |id: &u64| {
+                *id == core.me
+                    || crate::status::acknowledged_ago(metrics, *id)
+                        .is_some_and(|ago| ago < core.timing.lease * 9 / 10)
+            };
+            let voters = metrics.membership_config.voter_ids().count();
+            let answering = metrics.membership_config.voter_ids().filter(responds).count();
+            WriteError::NoQuorum { answering, voters, needed: voters / 2 + 1 }
+        })
     })
 }
 
 /// Hands an entry to the library; in the order of the calls.
 async fn propose(
     core: &Arc<Core>,
+    term: u64,
     payload: Payload,
 ) -> Result<impl Future<Output = Result<Results, WriteError>> + Send + 'static, WriteError> {
     if let Some(error) = obstacle(core) {
         return Err(error);
     }
-    let fatal = |error: &dyn std::fmt::Display| WriteError::Stopped(error.to_string());
-    let outcome = core.raft.client_write_ff(payload).await.map_err(|error| fatal(&error))?;
+    let (responder, outcome) = ProgressResponder::complete_only();
+    let write = core.raft.write(payload).with_leader(LeaderId::new(term, core.me)).responder(responder);
+    write.await.map_err(|error| WriteError::Stopped(error.to_string()))?;
     let core = Arc::clone(core);
     Ok(async move {
         match outcome.await {
@@ -116,8 +122,12 @@ async fn propose(
             Ok(Err(ClientWriteError::ForwardToLeader(forward))) => {
                 Err(WriteError::NotLeader { leader: other_leader(&core, forward.leader_id.map(node_id)) })
             }
+            Ok(Err(ClientWriteError::LogEntryDiscarded(_))) => Err(WriteError::Deposed),
             Ok(Err(error)) => Err(WriteError::Stopped(error.to_string())),
-            Err(_) => Err(obstacle(&core).unwrap_or(WriteError::Closed)),
+            Err(_) => match obstacle(&core) {
+                Some(error @ (WriteError::Stopped(_) | WriteError::Closed)) => Err(error),
+                _ => Err(WriteError::Deposed),
+            },
         }
     })
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use crate::{Change, Contents, Entry, Inode, SimulatedDisk, apply, hold};
 
 /// What survives a torn write is a multiple of this.
-const SECTOR: usize = 512;
+pub(crate) const SECTOR: usize = 512;
 
 /// How a run of the node ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,14 +24,26 @@ pub enum Crash {
 impl SimulatedDisk {
     /// The disk as the next start finds it. This one answers nothing any more.
     pub fn crash(&self, how: Crash) -> Self {
+        hold(&self.contents).stopped = true;
+        self.copy(how)
+    }
+
+    /// From now on a folder is renamed atomically with its content, and an interrupted write ends between
+    /// two sectors, as on a journaling file system.
+    pub fn journal(&self) {
+        hold(&self.contents).is_journaled = true;
+    }
+
+    /// A snapshot: the disk as such a crash would leave it. This disk continues to work.
+    pub fn copy(&self, how: Crash) -> Self {
         let mut contents = hold(&self.contents);
-        contents.stopped = true;
         let mut next = Contents {
             random: contents.random(u64::MAX),
             next_inode: contents.next_inode,
             capacity: contents.capacity,
             is_quota: contents.is_quota,
             inode_limit: contents.inode_limit,
+            is_journaled: contents.is_journaled,
             reserves_nothing: contents.reserves_nothing,
             ..Contents::default()
         };

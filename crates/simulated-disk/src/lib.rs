@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use chronik_log::disk::{Disk, DiskFile, OpenMode};
+use chronik_files::disk::{Disk, DiskFile, OpenMode};
 
 pub use crash::Crash;
 
@@ -80,6 +80,8 @@ struct Contents {
     uses: u64,
     /// This use fails, and no other.
     fail_at: Option<u64>,
+    /// A folder is renamed with its content, atomically and durably, and a write ends only between sectors.
+    is_journaled: bool,
     /// No space can be reserved.
     reserves_nothing: bool,
     /// The thread of this name waits before it lists a folder.
@@ -467,6 +469,14 @@ impl Disk for SimulatedDisk {
             return Ok(());
         }
         let entry = contents.names.remove(from).ok_or(io::ErrorKind::NotFound)?;
+        if entry == Entry::Folder && contents.is_journaled {
+            let rename = |(path, entry): (PathBuf, Entry)| match path.strip_prefix(from) {
+                Ok(rest) => Some((to.join(rest), entry)),
+                Err(_) => (!path.starts_with(to)).then_some((path, entry)),
+            };
+            contents.flushed_names =
+                std::mem::take(&mut contents.flushed_names).into_iter().filter_map(rename).collect();
+        }
         contents.names.insert(to.to_owned(), entry);
         let below: Vec<PathBuf> = contents.names.keys().filter(|p| p.starts_with(from)).cloned().collect();
         for path in below {
@@ -633,7 +643,8 @@ impl DiskFile for SimulatedFile {
         let position = position as usize;
         if last {
             let keep = contents.random(bytes.len() as u64 + 1) as usize;
-            bytes.truncate(keep);
+            let whole_sectors = ((position + keep) / crash::SECTOR * crash::SECTOR).saturating_sub(position);
+            bytes.truncate(if contents.is_journaled { whole_sectors } else { keep });
         }
         let length = contents.inodes.get(&self.inode).map_or(0, |i| i.now.len());
         let grows = (position + bytes.len()).saturating_sub(length);

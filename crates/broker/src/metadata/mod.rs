@@ -98,6 +98,7 @@ impl Metadata {
         let follower = followed.clone();
         let quorum = Quorum::start(QuorumOptions {
             data_dir: options.data_path,
+            host: Default::default(),
             mode: options.membership.mode,
             registration: options.membership.registration,
             cluster_id: options.membership.cluster_id,

@@ -50,10 +50,7 @@ impl Topics {
             return Ok(Self(BTreeMap::new()));
         };
         let image = if is_voter {
-            let runtime =
-                tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-            let node = identity.map_or(0, |identity| identity.node_id);
-            runtime.block_on(chronik_raft::read_image(node, copy.path()))?
+            std::sync::Arc::new(chronik_raft::read_stored(&Default::default(), copy.path())?.committed)
         } else {
             let options = StoreOptions { flush: false, ..StoreOptions::default() };
             MetaStore::open(copy.path(), options)?.0.image().clone()

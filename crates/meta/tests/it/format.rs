@@ -184,9 +184,28 @@ fn commands_on_features() -> Vec<Command> {
     ]
 }
 
+/// The commands that came with data format 4.
+fn commands_on_history() -> Vec<Command> {
+    let epoch = |id| Command::BeginEpoch { id: Uuid([id; 16]) };
+    let topic = Command::CreateTopic {
+        name: "first".to_owned(),
+        id: Uuid([9; 16]),
+        created: 1,
+        assignments: vec![vec![1]],
+        configs: Default::default(),
+    };
+    let unfence = Command::UnfenceBroker { id: 1, epoch: 1 };
+    vec![register_at(4), unfence, epoch(1), topic, epoch(2), Command::RaiseEpochs { by: 300 }]
+}
+
 /// The fixtures that today's version writes, with their commands.
-fn todays() -> [(&'static str, Vec<Command>); 3] {
-    [("v2", commands()), ("v3", commands_on_security()), ("v4", commands_on_features())]
+fn todays() -> [(&'static str, Vec<Command>); 4] {
+    [
+        ("v2", commands()),
+        ("v3", commands_on_security()),
+        ("v4", commands_on_features()),
+        ("v5", commands_on_history()),
+    ]
 }
 
 /// Writes two directories: one with the commands in its log, one with the same in its snapshot.
@@ -298,6 +317,14 @@ fn the_fixtures_of_version_4_are_read() {
     let tokens: Vec<_> =
         image.tokens().map(|token| (token.id, token.expires_ms, token.renewers.len())).collect();
     assert_eq!(tokens, [(Uuid([1; 16]), 1_700_000_002_000, 2)]);
+}
+
+#[test]
+fn the_fixtures_of_version_5_are_read() {
+    let image = read("v5", commands_on_history().len());
+    let position = image.position().unwrap();
+    assert_eq!((image.level(), position.offset, position.epoch_start), (4, 6, 5));
+    assert_eq!(image.partition("first", 0).unwrap().leader_epoch, 300);
 }
 
 #[test]

@@ -222,19 +222,18 @@ fn a_full_disk_refuses_and_a_later_commit_goes_through() {
 
 #[test]
 fn a_new_log_that_can_not_be_opened_is_tried_again_by_the_next_commit() {
-    let directory = tempfile::tempdir().unwrap();
-    let (mut store, _) = open(directory.path());
+    let disk = chronik_simulated_disk::SimulatedDisk::new(1);
+    let host = chronik_files::Host::simulated(Arc::new(disk.clone()), Arc::new(|job| job()));
+    let open = || MetaStore::open_on(host.clone(), Path::new("/meta"), QUICK).unwrap().0;
+    let mut store = open();
     store.commit(&some_commands());
-    let log = directory.path().join("metadata.log");
-    let head = log_of(directory.path())[..12].to_vec();
-    // As if too many files were open: the new log gets its name, and is a link to itself.
-    std::os::unix::fs::symlink("metadata.log", directory.path().join("metadata.log.new")).unwrap();
+    // The snapshot and the new log are written, and then too many files are open.
+    disk.limit_openings(Some(2));
     assert!(store.snapshot().is_err());
     assert!(matches!(store.commit(&[topic(3)])[0], Err(MetaError::Storage(_))));
-    fs::remove_file(&log).unwrap();
-    fs::write(&log, head).unwrap();
+    disk.limit_openings(None);
     assert!(store.commit(&[topic(3)])[0].is_ok());
-    assert_eq!(open(directory.path()).0.image(), store.image());
+    assert_eq!(open().image(), store.image());
 }
 
 #[test]

@@ -11,16 +11,20 @@ async fn nodes_find_each_other_in_any_order() {
         let net = Net::new();
         let first = net.start(order[0], voters(&[1, 2, 3])).await;
         until("the first one says what it waits for", || {
-            first.not_ready().is_some_and(|problem| problem.contains("2 are needed"))
+            first.not_ready().is_some_and(|problem| problem.contains("all 3 nodes"))
         })
         .await;
         let refused = first.commit(vec![Command::AllocateProducerIds { count: 1 }]).await;
         assert_eq!(refused, [Err(MetaError::NoQuorum)]);
         let second = net.start(order[1], voters(&[1, 2, 3])).await;
-        all_ready(&[&first, &second]).await;
-        done(&second, vec![topic("a", 1, &[&[order[0]]])]).await;
+        let missing = format!("still missing: [{}]", order[2]);
+        until("a majority still waits", || {
+            second.not_ready().is_some_and(|problem| problem.contains(&missing))
+        })
+        .await;
         let third = net.start(order[2], voters(&[1, 2, 3])).await;
-        all_ready(&[&third]).await;
+        all_ready(&[&first, &second, &third]).await;
+        done(&second, vec![topic("a", 1, &[&[order[0]]])]).await;
         done(&third, vec![topic("b", 2, &[&[order[0], order[1], order[2]]])]).await;
         all_alike(&[&first, &second, &third]).await;
         assert_eq!(third.status().voters.len(), 3);

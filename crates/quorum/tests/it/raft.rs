@@ -501,13 +501,6 @@ async fn one_of_two_voters_gets_everything_again() {
     net.kill(wiped, true).await;
     net.wipe(wiped);
     let back = net.start_as(wiped, voters(&[1, 2]), How { directory: 77, ..How::new(wiped) }).await;
-    let id = 3 - wiped;
-    until("the other one is to start anew", || net.restarts().iter().any(|(node, _)| *node == id)).await;
-    let cluster = stays.image().cluster_id();
-    net.kill(id, false).await;
-    drop(stays);
-    let how = How { cluster_id: Some(cluster), ..How::new(id) };
-    let stays = net.start_as(id, voters(&[1, 2]), how).await;
     all_ready(&[&stays, &back]).await;
     assert!(back.image().topic("a").is_some());
     done(&back, vec![topic("b", 2, &[&[1, 2]])]).await;

@@ -2,13 +2,14 @@
 //! the front.
 
 use std::collections::VecDeque;
-use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_base::Capacity;
+use chronik_files::Host;
+use chronik_files::disk::{DiskFile, OpenMode};
 use chronik_files::frame::Found;
 
 use super::frame::{self, Record};
@@ -18,6 +19,7 @@ use super::{
 };
 use crate::codec::{ByteReader, put_optional_log_id};
 use crate::error::StartError;
+use crate::mutant::Mutant;
 use crate::types::{Entry, LogId};
 
 const NAME: &[u8; 8] = b"CHRONQLG";
@@ -81,12 +83,13 @@ impl Segment {
 
 /// The files, open for appending.
 pub(super) struct LogFile {
+    host: Host,
     directory: PathBuf,
     durable: bool,
     segment_bytes: u64,
     segments: VecDeque<Segment>,
     /// The last segment's file.
-    active: Option<File>,
+    active: Option<Arc<dyn DiskFile>>,
     /// The last entry in the files: what the next segment's head names.
     last: Option<LogId>,
 }
@@ -99,6 +102,7 @@ impl LogFile {
         snapshot: Option<LogId>,
     ) -> Result<(Self, Replayed), StartError> {
         let mut log = Self {
+            host: options.host.clone(),
             directory: options.directory.clone(),
             durable: options.durable,
             segment_bytes: options.segment_bytes,
@@ -107,7 +111,7 @@ impl LogFile {
             last: None,
         };
         let mut replayed = Replayed::default();
-        let numbers = segment_numbers(&options.directory)?;
+        let numbers = segment_numbers(&options.host, &options.directory)?;
         let begin = first_of_run(&numbers);
         let run = numbers.get(begin..).unwrap_or(&[]);
         for number in run {
@@ -138,19 +142,18 @@ impl LogFile {
     /// the log is damaged.
     pub(super) fn settle(&mut self, replayed: &Replayed) -> Result<(), StartError> {
         for path in &replayed.leftovers {
-            fs::remove_file(path).map_err(io_error("remove", path))?;
+            self.host.disk().remove(path).map_err(io_error("remove", path))?;
         }
         match &replayed.cut {
             Some(cut) if cut.position == 0 => {
-                fs::remove_file(&cut.path).map_err(io_error("remove", &cut.path))?;
+                self.host.disk().remove(&cut.path).map_err(io_error("remove", &cut.path))?;
             }
-            Some(cut) => {
-                cut_file(&cut.path, cut.position, self.durable).map_err(io_error("cut", &cut.path))?
-            }
+            Some(cut) => cut_file(&self.host, &cut.path, cut.position, self.durable)
+                .map_err(io_error("cut", &cut.path))?,
             None => {}
         }
         if let Some(segment) = self.segments.back() {
-            let file = File::options().write(true).open(&segment.path);
+            let file = self.host.disk().open(&segment.path, OpenMode::Write);
             self.active = Some(file.map_err(io_error("open", &segment.path))?);
         }
         Ok(())
@@ -163,7 +166,7 @@ impl LogFile {
         replayed: &mut Replayed,
     ) -> Result<(), StartError> {
         let path = segment_path(&self.directory, number);
-        let bytes = Bytes::from(fs::read(&path).map_err(io_error("read", &path))?);
+        let bytes = Bytes::from(self.host.read_raw(&path)?.unwrap_or_default());
         let Some(before) = read_head(&path, &bytes, number, is_last)? else {
             // Nothing in it was ever acknowledged.
             let reason = "the first write was cut short".to_owned();
@@ -250,7 +253,7 @@ impl LogFile {
             self.last = Some(upto);
         }
         for first in self.segments.drain(..self.removable(upto.index)) {
-            fs::remove_file(&first.path)?;
+            self.host.disk().remove(&first.path)?;
         }
         Ok(())
     }
@@ -301,8 +304,8 @@ impl LogFile {
                     segment.allocated = segment.length;
                     return Err(error);
                 }
-                if self.durable {
-                    chronik_files::flush_data(file).map_err(flush_failed)?;
+                if self.durable && !Mutant::NoFlush.is_planted() {
+                    file.sync_data().map_err(flush_failed)?;
                 }
                 if end > segment.allocated {
                     segment.allocated = end + AHEAD.get();
@@ -332,15 +335,15 @@ impl LogFile {
         let mut segment = Segment::new(number, path, self.last);
         segment.length = bytes.len() as u64;
         segment.allocated = segment.length + AHEAD.get();
-        let file = File::create(&segment.path)?;
+        let file = self.host.disk().open(&segment.path, OpenMode::Create)?;
         if let Err(error) = file.write_all_at(&with_room(bytes), 0) {
-            fs::remove_file(&segment.path).map_err(flush_failed)?;
+            self.host.disk().remove(&segment.path).map_err(flush_failed)?;
             return Err(error);
         }
         if self.durable {
-            chronik_files::flush_data(&file).map_err(flush_failed)?;
+            file.sync_data().map_err(flush_failed)?;
             // If the folder can't even be opened for that, nothing is in doubt: the segment is begun again later.
-            chronik_files::flush_folder(&self.directory).map_err(|error| {
+            self.host.flush_folder(&self.directory).map_err(|error| {
                 if are_too_many_open(&error.source) { error.source } else { flush_failed(error.source) }
             })?;
         }
@@ -417,24 +420,20 @@ fn read_head(
     }
 }
 
-fn cut_file(path: &Path, length: u64, durable: bool) -> io::Result<()> {
-    let file = File::options().write(true).open(path)?;
+fn cut_file(host: &Host, path: &Path, length: u64, durable: bool) -> io::Result<()> {
+    let file = host.disk().open(path, OpenMode::Write)?;
     file.set_len(length)?;
-    if durable { file.sync_all() } else { Ok(()) }
+    if durable { file.sync_data() } else { Ok(()) }
 }
 
 fn segment_path(directory: &Path, number: u64) -> PathBuf {
     directory.join(format!("{PREFIX}{number:020}"))
 }
 
-fn segment_numbers(directory: &Path) -> Result<Vec<u64>, StartError> {
-    let mut numbers = Vec::new();
-    for entry in fs::read_dir(directory).map_err(io_error("read", directory))? {
-        let name = entry.map_err(io_error("read", directory))?.file_name();
-        if let Some(number) = name.to_str().and_then(|name| name.strip_prefix(PREFIX)?.parse().ok()) {
-            numbers.push(number);
-        }
-    }
+fn segment_numbers(host: &Host, directory: &Path) -> Result<Vec<u64>, StartError> {
+    let names = host.disk().list(directory).map_err(io_error("read", directory))?;
+    let mut numbers: Vec<u64> =
+        names.iter().filter_map(|name| name.strip_prefix(PREFIX)?.parse().ok()).collect();
     numbers.sort_unstable();
     Ok(numbers)
 }

@@ -2,26 +2,24 @@
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
-use std::fs::File;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::mpsc::{self, Sender};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::thread;
 
 use chronik_base::Capacity;
-use openraft::storage::{LogFlushed, RaftLogStorage};
-use openraft::{AnyError, LogState, OptionalSend, RaftLogReader, StorageIOError};
+use chronik_files::Worker;
+use openraft::storage::{IOFlushed, RaftLogStorage};
+use openraft::{LogState, OptionalSend, RaftLogReader};
 use tokio::sync::oneshot;
 
 use super::log_file::{LogFile, Replayed};
 use super::small_files::{CommittedFile, VoteFile};
 use super::thread::{Job, LogThread};
-use super::{StorageOptions, frame, io_error};
+use super::{DirectoryLock, StorageOptions, frame, io_error};
 use crate::codec::entry_size;
 use crate::error::StartError;
-use crate::types::{Entry, LogId, StorageError, TypeConfig, Vote};
+use crate::types::{Entry, LogId, TypeConfig, Vote};
 
 /// A replication request carries about this many bytes of entries, and at least one entry.
 const READ_BYTES: Capacity = Capacity::new(1 << 20, 64);
@@ -59,6 +57,18 @@ impl LogShared {
         self.lock().last()
     }
 
+    /// The stored vote.
+    pub(crate) fn vote(&self) -> Option<Vote> {
+        self.lock().vote
+    }
+
+    /// The id of the entry at `index`, unless it is purged or missing.
+    pub(crate) fn id_at(&self, index: u64) -> Option<LogId> {
+        let state = self.lock();
+        let at = index.checked_sub(state.entries.front()?.log_id.index)?;
+        Some(state.entries.get(usize::try_from(at).ok()?)?.log_id)
+    }
+
     /// The last committed entry that was heard of.
     pub(crate) fn committed(&self) -> Option<LogId> {
         self.lock().committed
@@ -91,7 +101,7 @@ impl LogShared {
         let skip = usize::try_from(start.saturating_sub(first)).unwrap_or(usize::MAX);
         let mut bytes = 0;
         let mut entries = Vec::new();
-        for entry in state.entries.iter().skip(skip) {
+        for entry in state.entries.range(skip.min(state.entries.len())..) {
             bytes += entry_size(entry);
             if !range.contains(&entry.log_id.index) || (bytes > limit && !entries.is_empty()) {
                 break;
@@ -106,13 +116,13 @@ impl LogShared {
 #[derive(Clone)]
 pub(crate) struct LogStore {
     shared: Arc<LogShared>,
-    jobs: Sender<Job>,
+    jobs: Arc<Worker<Job>>,
     closing: Arc<AtomicBool>,
 }
 
 impl LogStore {
     pub(super) fn start(
-        lock: Arc<File>,
+        lock: Arc<DirectoryLock>,
         log: LogFile,
         replayed: Replayed,
         (vote_file, vote): (VoteFile, Option<Vote>),
@@ -122,11 +132,9 @@ impl LogStore {
         let directory = &options.directory;
         let file_bytes = Arc::new(AtomicU64::new(log.bytes()));
         let closing = Arc::new(AtomicBool::new(false));
-        let (jobs, receiver) = mpsc::channel();
-        let thread = LogThread {
-            directory: directory.clone(),
-            durable: options.durable,
-            committed: CommittedFile::open(directory).map_err(io_error("open", directory))?,
+        let mut thread = LogThread {
+            options: options.clone(),
+            committed: CommittedFile::open(options).map_err(io_error("open", directory))?,
             vote: vote_file,
             log,
             bytes: Arc::clone(&file_bytes),
@@ -139,10 +147,8 @@ impl LogStore {
             broken: None,
         };
         let appended = replayed.entries.iter().map(|entry| entry_size(entry) as u64).sum();
-        thread::Builder::new()
-            .name("raft-log".to_owned())
-            .spawn(move || thread.run(&receiver))
-            .map_err(io_error("start a thread for", directory))?;
+        let jobs = options.host.worker("raft-log", move |job, _| thread.run(job));
+        let jobs = Arc::new(jobs.map_err(io_error("start a thread for", directory))?);
         let state = LogContent { entries: replayed.entries, purged: replayed.purged, vote, committed };
         let shared = LogShared { state: Mutex::new(state), appended: AtomicU64::new(appended), file_bytes };
         Ok(Self { shared: Arc::new(shared), jobs, closing })
@@ -168,7 +174,25 @@ impl LogStore {
     /// Ends the thread when it has done everything that it was asked for so far.
     pub(crate) fn stop(&self) {
         self.closing.store(true, Ordering::Relaxed);
-        self.send(Job::Stop);
+        self.jobs.stop();
+    }
+
+    /// [`LogStore::stop`], and waits until the files are closed. Blocks.
+    pub(crate) fn close(&self) {
+        self.stop();
+        self.jobs.join();
+    }
+
+    /// Removes the entries up to `upto`; from the files as soon as a snapshot has them.
+    pub(crate) fn remove_up_to(&self, upto: LogId) {
+        {
+            let mut state = self.shared.lock();
+            while state.entries.front().is_some_and(|entry| entry.log_id.index <= upto.index) {
+                state.entries.pop_front();
+            }
+            state.purged = state.purged.max(Some(upto));
+        }
+        self.send(Job::Purge(upto));
     }
 
     fn send(&self, job: Job) {
@@ -183,36 +207,27 @@ impl LogStore {
     }
 }
 
-fn log_error(error: &io::Error) -> StorageError {
-    StorageIOError::write_logs(AnyError::new(error)).into()
-}
-
 impl RaftLogReader<TypeConfig> for Arc<LogShared> {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
-    ) -> Result<Vec<Entry>, StorageError> {
+    ) -> Result<Vec<Entry>, io::Error> {
         Ok(self.read(range, usize::MAX))
     }
 
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, StorageError> {
-        Ok(self.read(start..end, READ_BYTES.get()))
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        Ok(self.vote())
     }
-}
 
-impl RaftLogReader<TypeConfig> for LogStore {
-    async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
-        &mut self,
-        range: RB,
-    ) -> Result<Vec<Entry>, StorageError> {
-        Ok(self.shared.read(range, usize::MAX))
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
+        Ok(self.read(start..end, READ_BYTES.get()))
     }
 }
 
 impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = Arc<LogShared>;
 
-    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError> {
+    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, io::Error> {
         let state = self.shared.lock();
         Ok(LogState { last_purged_log_id: state.purged, last_log_id: state.last() })
     }
@@ -221,18 +236,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         Arc::clone(&self.shared)
     }
 
-    async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
-        let saved = self.ask(|done| Job::Vote(*vote, done)).await;
-        saved.map_err(|error| StorageIOError::write_vote(AnyError::new(&error)))?;
+    async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
+        self.ask(|done| Job::Vote(*vote, done)).await?;
         self.shared.lock().vote = Some(*vote);
         Ok(())
     }
 
-    async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {
-        Ok(self.shared.lock().vote)
-    }
-
-    async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
+    async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         self.shared.lock().committed = committed;
         if let Some(committed) = committed {
             self.send(Job::Committed(committed));
@@ -240,18 +250,18 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         Ok(())
     }
 
-    async fn read_committed(&mut self) -> Result<Option<LogId>, StorageError> {
+    async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
         Ok(self.shared.lock().committed)
     }
 
-    async fn append<I>(&mut self, entries: I, callback: LogFlushed<TypeConfig>) -> Result<(), StorageError>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> Result<(), io::Error>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
-            callback.log_io_completed(Ok(()));
+            callback.io_completed(Ok(()));
             return Ok(());
         };
         let (first, last) = (first.log_id.index, last.log_id);
@@ -262,27 +272,20 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         Ok(())
     }
 
-    async fn truncate(&mut self, log_id: LogId) -> Result<(), StorageError> {
+    async fn truncate_after(&mut self, kept: Option<LogId>) -> io::Result<()> {
+        let since = crate::types::count(kept.map(|id| id.index));
         let last = {
             let mut state = self.shared.lock();
-            while state.entries.back().is_some_and(|entry| entry.log_id.index >= log_id.index) {
+            while state.entries.back().is_some_and(|entry| entry.log_id.index >= since) {
                 state.entries.pop_back();
             }
             state.last()
         };
-        let truncated = self.ask(|done| Job::Truncate { since: log_id.index, last, done }).await;
-        truncated.map_err(|error| log_error(&error))
+        self.ask(|done| Job::Truncate { since, last, done }).await
     }
 
-    async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError> {
-        {
-            let mut state = self.shared.lock();
-            while state.entries.front().is_some_and(|entry| entry.log_id.index <= log_id.index) {
-                state.entries.pop_front();
-            }
-            state.purged = state.purged.max(Some(log_id));
-        }
-        self.send(Job::Purge(log_id));
+    async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
+        self.remove_up_to(log_id);
         Ok(())
     }
 }

@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::Path;
 
-use openraft::{CommittedLeaderId, EntryPayload};
+use openraft::EntryPayload;
 use proptest::prelude::*;
 use tempfile::TempDir;
 
@@ -13,11 +13,11 @@ use super::{StorageOptions, frame};
 use crate::types::{Entry, LogId, Payload};
 
 fn log_id(term: u64, index: u64) -> LogId {
-    LogId::new(CommittedLeaderId::new(term, 1), index)
+    crate::types::log_id(term, 1, index)
 }
 
 fn open(directory: &Path, snapshot: Option<LogId>) -> (LogFile, Replayed) {
-    let options = StorageOptions { directory: directory.to_owned(), durable: false, segment_bytes: 300 };
+    let options = StorageOptions::for_test(directory, 300);
     let (mut log, replayed) = LogFile::open(&options, snapshot).expect("opens");
     log.settle(&replayed).expect("settles");
     (log, replayed)
@@ -186,8 +186,7 @@ fn a_missing_segment_is_damage_unless_the_snapshot_has_it() {
     }
     let segments = files(directory.path());
     assert!(segments.len() >= 4, "{}", segments.len());
-    let options =
-        StorageOptions { directory: directory.path().to_owned(), durable: false, segment_bytes: 300 };
+    let options = StorageOptions::for_test(directory.path(), 300);
     fs::remove_file(&segments[1].0).expect("removed");
     let error = LogFile::open(&options, None).map(drop).expect_err("it is missing").to_string();
     assert!(error.contains("what is between is missing"), "{error}");
@@ -205,8 +204,7 @@ fn a_missing_segment_is_damage_unless_the_snapshot_has_it() {
 #[test]
 fn what_a_start_goes_on_from_is_flushed_first() {
     let directory = TempDir::new().expect("a temporary directory");
-    let options =
-        StorageOptions { directory: directory.path().to_owned(), durable: true, segment_bytes: 4 << 20 };
+    let options = StorageOptions { durable: true, ..StorageOptions::for_test(directory.path(), 4 << 20) };
     let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/v1");
     for (path, bytes) in files(&fixture) {
         fs::write(directory.path().join(path.file_name().expect("a name")), bytes).expect("written");

@@ -11,16 +11,18 @@ mod small_files;
 mod suite_test;
 mod thread;
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_meta::CodecError;
+use chronik_files::Host;
+use chronik_files::disk::{DiskFile, OpenMode};
+use chronik_meta::{CodecError, Image};
 
 use crate::error::StartError;
-use crate::types::{LogId, Vote};
+use crate::types::{LogId, SnapshotMeta, Vote};
 pub(crate) use log_store::{LogShared, LogStore};
 pub(crate) use small_files::SnapshotFile;
 
@@ -40,11 +42,27 @@ pub struct Cut {
 /// The options for opening the files.
 #[derive(Clone, Debug)]
 pub(crate) struct StorageOptions {
+    pub(crate) host: Host,
     pub(crate) directory: PathBuf,
     pub(crate) durable: bool,
     /// A segment of the log that is larger than this gets a successor; bytes.
     pub(crate) segment_bytes: u64,
 }
+
+impl StorageOptions {
+    /// Replaces the file `name`. After a crash there is the old file or the new one, complete.
+    fn replace(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        self.host.replace(&self.directory.join(name), bytes, self.durable).map_err(|error| error.source)
+    }
+
+    #[cfg(test)]
+    pub(crate) fn for_test(directory: &Path, segment_bytes: u64) -> Self {
+        Self { host: Host::default(), directory: directory.to_owned(), durable: false, segment_bytes }
+    }
+}
+
+/// The open lock file of the directory.
+type DirectoryLock = Arc<dyn DiskFile>;
 
 /// The files, read.
 pub(crate) struct Opened {
@@ -55,7 +73,14 @@ pub(crate) struct Opened {
 
 /// Opens what is in the directory, or begins it. Blocks.
 pub(crate) fn open(options: &StorageOptions) -> Result<Opened, StartError> {
-    open_with(options, &mut |path| File::open(path)?.sync_all())
+    let disk = options.host.disk();
+    open_with(options, &mut |path| {
+        if path == options.directory {
+            disk.sync_dir(path)
+        } else {
+            disk.open(path, OpenMode::Read)?.sync_data()
+        }
+    })
 }
 
 /// [`open`] with another way to flush a file or folder.
@@ -64,20 +89,20 @@ fn open_with(
     flush: &mut dyn FnMut(&Path) -> io::Result<()>,
 ) -> Result<Opened, StartError> {
     let directory = &options.directory;
-    chronik_files::make_folder(directory, options.durable)?;
-    let lock = Arc::new(lock(directory)?);
-    let (vote_file, vote) = small_files::VoteFile::open(directory)?;
-    let snapshot_file = SnapshotFile::open(directory, options.durable, &lock)?;
+    options.host.make_folder(directory, options.durable)?;
+    let lock = Arc::new(lock(options)?);
+    let (vote_file, vote) = small_files::VoteFile::open(options)?;
+    let snapshot_file = SnapshotFile::open(options, &lock)?;
     let snapshot_end = snapshot_file.last_log_id();
     let (mut file, replayed) = log_file::LogFile::open(options, snapshot_end)?;
-    let committed = small_files::read_committed(directory, replayed.last, snapshot_end)?;
+    let committed = small_files::read_committed(options, replayed.last, snapshot_end)?;
     file.settle(&replayed)?;
     if options.durable {
         // The last run may have ended between a write and its flush. What was read counts from now on, for this
         // node's votes and for what it acknowledges, so it must survive a power cut.
         let vote_path = vote.map(|_| directory.join(small_files::VOTE));
         let read: Vec<&Path> = file.last_path().into_iter().chain(vote_path.as_deref()).collect();
-        let folder = (!read.is_empty()).then_some(directory.as_path());
+        let folder = (!read.is_empty() || snapshot_end.is_some()).then_some(directory.as_path());
         for path in read.into_iter().chain(folder) {
             flush(path).map_err(io_error("flush", path))?;
         }
@@ -87,6 +112,20 @@ fn open_with(
     let log = LogStore::start(lock, file, replayed, (vote_file, vote), committed, options)?;
     log.covered(snapshot_end);
     Ok(Opened { log, snapshot_file, cut })
+}
+
+/// Writes the vote and the snapshot of a new quorum into an empty directory.
+pub(crate) fn write_first(
+    options: &StorageOptions,
+    vote: &Vote,
+    meta: &SnapshotMeta,
+    image: Image,
+) -> Result<(), StartError> {
+    let directory = &options.directory;
+    options.host.make_folder(directory, options.durable)?;
+    small_files::VoteFile::default().write(options, vote).map_err(io_error("write to", directory))?;
+    let lock = Arc::new(lock(options)?);
+    SnapshotFile::open(options, &lock)?.write(meta, &Arc::new(image)).map_err(io_error("write to", directory))
 }
 
 /// The vote of a node that lost its vote file but has a log. It is at least a vote for the leader that wrote
@@ -102,15 +141,10 @@ fn least_vote(directory: &Path, last: Option<LogId>) -> Option<Vote> {
 }
 
 /// Locks the directory for this process. Closing the file unlocks it.
-fn lock(directory: &Path) -> Result<File, StartError> {
-    let path = directory.join("lock");
-    let file = File::options()
-        .create(true)
-        .truncate(false)
-        .write(true)
-        .open(&path)
-        .map_err(io_error("open", &path))?;
-    match file.try_lock() {
+fn lock(options: &StorageOptions) -> Result<DirectoryLock, StartError> {
+    let path = options.directory.join("lock");
+    let file = options.host.disk().open(&path, OpenMode::Create).map_err(io_error("open", &path))?;
+    match file.os_file().map_or(Ok(()), |file| file.try_lock()) {
         Ok(()) => Ok(file),
         Err(fs::TryLockError::WouldBlock) => Err(StartError::InUse { path }),
         Err(fs::TryLockError::Error(source)) => Err(StartError::Io { action: "lock", path, source }),
@@ -135,12 +169,6 @@ fn unreadable(path: &Path, position: usize, error: CodecError) -> StartError {
         return StartError::Unreadable { path: path.to_owned(), position: position as u64, source: error };
     }
     damaged(path, position, error.to_string())
-}
-
-/// Replaces the file `name` by one with `bytes`. After a crash there is the old file or the new one,
-/// complete.
-fn replace(directory: &Path, name: &str, bytes: &[u8], durable: bool) -> io::Result<()> {
-    chronik_files::replace(&directory.join(name), bytes, durable).map_err(|error| error.source)
 }
 
 /// How long a write that was refused for a passing reason waits before it is tried again.

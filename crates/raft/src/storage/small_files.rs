@@ -1,17 +1,17 @@
 //! The vote, the snapshot, and how far was committed.
 
-use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use bytes::Bytes;
+use chronik_files::disk::{DiskFile, OpenMode};
 use chronik_meta::Image;
 
 use super::{
-    HEAD, PAUSE, check_crc, check_head, damaged, head, io_error, passing, put_crc, replace, unreadable,
+    DirectoryLock, HEAD, PAUSE, StorageOptions, check_crc, check_head, damaged, head, io_error, passing,
+    put_crc, unreadable,
 };
 use crate::codec::{ByteReader, put_log_id, put_snapshot_meta, put_vote};
 use crate::error::StartError;
@@ -33,16 +33,16 @@ const SLOTS: usize = 64;
 /// one flush, which changes neither the file's size nor its blocks. A full file is replaced.
 #[derive(Default)]
 pub(super) struct VoteFile {
-    file: Option<File>,
+    file: Option<Arc<dyn DiskFile>>,
     used: usize,
 }
 
 impl VoteFile {
     /// Reads the vote; `None` if the file is empty. Damage is an error: a voter that forgot its vote might
     /// vote twice.
-    pub(super) fn open(directory: &Path) -> Result<(Self, Option<Vote>), StartError> {
-        let path = directory.join(VOTE);
-        let Some(bytes) = chronik_files::read(&path)? else { return Ok((Self::default(), None)) };
+    pub(super) fn open(options: &StorageOptions) -> Result<(Self, Option<Vote>), StartError> {
+        let path = options.directory.join(VOTE);
+        let Some(bytes) = options.host.read(&path)? else { return Ok((Self::default(), None)) };
         let rest = check_head(&path, &bytes, VOTE_NAME)?;
         if bytes.len() != SLOT * SLOTS {
             let problem = format!("it has {} bytes, and should have {}", bytes.len(), SLOT * SLOTS);
@@ -67,21 +67,20 @@ impl VoteFile {
         if vote.is_none() {
             return Err(damaged(&path, SLOT, "no vote is in it"));
         }
-        let file = File::options().write(true).open(&path).map_err(io_error("open", &path))?;
+        let file = options.host.disk().open(&path, OpenMode::Write).map_err(io_error("open", &path))?;
         Ok((Self { file: Some(file), used }, vote))
     }
 
     /// Writes the vote, flushed.
-    pub(super) fn write(&mut self, directory: &Path, vote: &Vote, durable: bool) -> io::Result<()> {
+    pub(super) fn write(&mut self, options: &StorageOptions, vote: &Vote) -> io::Result<()> {
         let mut slot = Vec::with_capacity(SLOT);
         put_vote(&mut slot, vote);
         slot.resize(SLOT - 4, 0);
         put_crc(&mut slot, 0);
         if let Some(file) = self.file.as_ref().filter(|_| self.used < SLOTS) {
             file.write_all_at(&slot, (self.used * SLOT) as u64)?;
-            if durable {
-                chronik_files::flush_data(file)
-                    .map_err(|error| io::Error::other(format!("flush failed: {error}")))?;
+            if options.durable {
+                file.sync_data().map_err(|error| io::Error::other(format!("flush failed: {error}")))?;
             }
             self.used += 1;
             return Ok(());
@@ -90,8 +89,8 @@ impl VoteFile {
         bytes.resize(SLOT, 0);
         bytes.extend_from_slice(&slot);
         bytes.resize(SLOT * SLOTS, 0);
-        replace(directory, VOTE, &bytes, durable)?;
-        self.file = Some(File::options().write(true).open(directory.join(VOTE))?);
+        options.replace(VOTE, &bytes)?;
+        self.file = Some(options.host.disk().open(&options.directory.join(VOTE), OpenMode::Write)?);
         self.used = 2;
         Ok(())
     }
@@ -110,12 +109,11 @@ fn read_slot(slot: &[u8]) -> Result<Vote, String> {
 /// The file that says how far the log was committed. It is written in place and has no flush of its own. With
 /// it a restarted node applies its log before it reaches the others, and notices when its log has lost its
 /// end.
-pub(super) struct CommittedFile(File);
+pub(super) struct CommittedFile(Arc<dyn DiskFile>);
 
 impl CommittedFile {
-    pub(super) fn open(directory: &Path) -> io::Result<Self> {
-        let path = directory.join(COMMITTED);
-        Ok(Self(File::options().create(true).truncate(false).write(true).open(path)?))
+    pub(super) fn open(options: &StorageOptions) -> io::Result<Self> {
+        Ok(Self(options.host.disk().open(&options.directory.join(COMMITTED), OpenMode::Create)?))
     }
 
     pub(super) fn write(&self, committed: &LogId) -> io::Result<()> {
@@ -129,12 +127,13 @@ impl CommittedFile {
 /// Reads how far the log was committed. A torn or old file is ignored. A file that names more than the log
 /// and the snapshot hold means that acknowledged entries were lost.
 pub(super) fn read_committed(
-    directory: &Path,
+    options: &StorageOptions,
     last: Option<LogId>,
     snapshot: Option<LogId>,
 ) -> Result<Option<LogId>, StartError> {
+    let directory = &options.directory;
     let path = directory.join(COMMITTED);
-    let Some(bytes) = chronik_files::read(&path)? else { return Ok(None) };
+    let Some(bytes) = options.host.read(&path)? else { return Ok(None) };
     let body = check_head(&path, &bytes, COMMITTED_NAME).ok().and_then(check_crc);
     let Some(Ok(committed)) = body.map(|body| ByteReader::new(Bytes::copy_from_slice(body)).log_id()) else {
         tracing::warn!("{} is torn: it is only a hint, and left aside", path.display());
@@ -157,11 +156,10 @@ pub(super) fn read_committed(
 /// memory.
 #[derive(Clone)]
 pub(crate) struct SnapshotFile {
-    directory: PathBuf,
-    durable: bool,
+    options: StorageOptions,
     /// The directory's lock. It is held while a snapshot is written, even after the log's thread has ended,
     /// so that nothing writes into the directory when the next process opens it.
-    lock: Weak<File>,
+    lock: Weak<DirectoryLock>,
     /// Held while a snapshot is written, which may take long.
     writing: Arc<Mutex<()>>,
     /// Never held during a write: the task that sends the leader's heartbeats looks here.
@@ -176,11 +174,15 @@ struct Current {
 }
 
 impl SnapshotFile {
-    pub(super) fn open(directory: &Path, durable: bool, lock: &Arc<File>) -> Result<Self, StartError> {
-        let path = directory.join(SNAPSHOT);
-        let current = chronik_files::read(&path)?.map(|bytes| read_snapshot(&path, bytes)).transpose()?;
+    pub(super) fn open(options: &StorageOptions, lock: &Arc<DirectoryLock>) -> Result<Self, StartError> {
+        let path = options.directory.join(SNAPSHOT);
+        let current = options.host.read(&path)?.map(|bytes| read_snapshot(&path, bytes)).transpose()?;
         let (lock, writing, current) = (Arc::downgrade(lock), Arc::default(), Arc::new(Mutex::new(current)));
-        Ok(Self { directory: directory.to_owned(), durable, lock, writing, current })
+        Ok(Self { options: options.clone(), lock, writing, current })
+    }
+
+    pub(crate) fn host(&self) -> &chronik_files::Host {
+        &self.options.host
     }
 
     /// The last entry that is in the snapshot.
@@ -204,7 +206,7 @@ impl SnapshotFile {
     }
 
     /// Writes a snapshot, flushed, unless there is a later one. Blocks.
-    fn write(&self, meta: &SnapshotMeta, image: &Arc<Image>) -> io::Result<()> {
+    pub(crate) fn write(&self, meta: &SnapshotMeta, image: &Arc<Image>) -> io::Result<()> {
         let Some(_lock) = self.lock.upgrade() else {
             return Err(io::Error::other("the quorum's files are closed"));
         };
@@ -220,7 +222,7 @@ impl SnapshotFile {
         if self.last_log_id() > meta.last_log_id {
             return Ok(());
         }
-        replace(&self.directory, SNAPSHOT, &bytes, self.durable)?;
+        self.options.replace(SNAPSHOT, &bytes)?;
         let written = Current { meta: meta.clone(), image: Arc::clone(image), bytes: bytes.len() as u64 };
         *self.lock() = Some(written);
         Ok(())
@@ -242,11 +244,11 @@ impl SnapshotFile {
             };
             let reason = passing(&error).filter(|_| !closing.load(Ordering::Relaxed));
             let Some(reason) = reason else {
-                let path = self.directory.join(SNAPSHOT);
+                let path = self.options.directory.join(SNAPSHOT);
                 return Err(io::Error::new(error.kind(), format!("{}: {error}", path.display())));
             };
             if !told {
-                tracing::error!("{reason}: a snapshot in {} waits", self.directory.display());
+                tracing::error!("{reason}: a snapshot in {} waits", self.options.directory.display());
                 told = true;
             }
             std::thread::sleep(PAUSE);
@@ -274,30 +276,18 @@ fn read_snapshot(path: &Path, bytes: Vec<u8>) -> Result<Current, StartError> {
 
 #[cfg(test)]
 mod tests {
-    use std::process::Command;
-    use std::sync::mpsc;
-    use std::thread;
-    use std::time::Duration;
-
     use super::*;
 
     #[test]
     fn nobody_waits_for_a_snapshot_that_is_being_written() {
         let directory = tempfile::tempdir().unwrap();
-        let lock = Arc::new(File::create(directory.path().join("lock")).unwrap());
-        let file = SnapshotFile::open(directory.path(), false, &lock).unwrap();
-        // A very slow disk: a pipe that nobody reads.
-        let pipe = directory.path().join("snapshot.new");
-        assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
-        let (writer, reader) = (file.clone(), file.clone());
-        let writing = thread::spawn(move || writer.write(&SnapshotMeta::default(), &Arc::default()));
-        thread::sleep(Duration::from_millis(200));
-        let (sender, receiver) = mpsc::channel();
-        thread::spawn(move || sender.send(reader.bytes()));
-        let bytes = receiver.recv_timeout(Duration::from_secs(10));
-        let written = std::fs::read(&pipe).unwrap().len() as u64;
-        writing.join().unwrap().unwrap();
-        assert_eq!(bytes, Ok(0));
-        assert_eq!(file.bytes(), written);
+        let options = StorageOptions::for_test(directory.path(), 300);
+        let lock = Arc::new(super::super::lock(&options).unwrap());
+        let file = SnapshotFile::open(&options, &lock).unwrap();
+        let writing = file.writing.lock().unwrap();
+        assert_eq!((file.bytes(), file.last_log_id()), (0, None));
+        drop(writing);
+        file.write(&SnapshotMeta::default(), &Arc::default()).unwrap();
+        assert_eq!(file.bytes(), std::fs::metadata(directory.path().join(SNAPSHOT)).unwrap().len());
     }
 }

@@ -2,20 +2,16 @@
 //! were sent.
 
 use std::collections::VecDeque;
-use std::fs::File;
 use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::mpsc::{Receiver, RecvTimeoutError};
-use std::time::Duration;
 
-use openraft::storage::LogFlushed;
+use openraft::storage::IOFlushed;
 use tokio::sync::oneshot;
 
 use super::log_file::LogFile;
 use super::small_files::{CommittedFile, VoteFile};
-use super::{PAUSE, passing};
+use super::{DirectoryLock, PAUSE, StorageOptions, passing};
 use crate::types::{LogId, TypeConfig, Vote};
 
 /// Something to do.
@@ -32,24 +28,21 @@ pub(super) enum Job {
     Vote(Vote, oneshot::Sender<io::Result<()>>),
     /// Note how far was committed.
     Committed(LogId),
-    /// End.
-    Stop,
 }
 
 /// Who is told that entries are flushed.
-pub(super) type Done = LogFlushed<TypeConfig>;
+pub(super) type Done = IOFlushed<TypeConfig>;
 
 /// The thread's state.
 pub(super) struct LogThread {
-    pub(super) directory: PathBuf,
-    pub(super) durable: bool,
+    pub(super) options: StorageOptions,
     pub(super) log: LogFile,
     pub(super) vote: VoteFile,
     pub(super) committed: CommittedFile,
     pub(super) bytes: Arc<AtomicU64>,
     pub(super) closing: Arc<AtomicBool>,
     /// The directory's lock. It is released with the thread, or with the snapshot that is being written.
-    pub(super) _lock: Arc<File>,
+    pub(super) _lock: Arc<DirectoryLock>,
     /// The last entry that is in the snapshot on the disk.
     pub(super) covered: Option<LogId>,
     /// The purge that waits for a snapshot.
@@ -63,15 +56,9 @@ pub(super) struct LogThread {
 }
 
 impl LogThread {
-    pub(super) fn run(mut self, jobs: &Receiver<Job>) {
-        loop {
-            match jobs.recv_timeout(Duration::from_secs(3600)) {
-                Ok(Job::Stop) | Err(RecvTimeoutError::Disconnected) => break,
-                Ok(job) => self.take(job),
-                Err(RecvTimeoutError::Timeout) => {}
-            }
-            self.bytes.store(self.log.bytes(), Ordering::Relaxed);
-        }
+    pub(super) fn run(&mut self, job: Job) {
+        self.take(job);
+        self.bytes.store(self.log.bytes(), Ordering::Relaxed);
     }
 
     fn take(&mut self, job: Job) {
@@ -106,7 +93,7 @@ impl LogThread {
                 if result.is_ok() {
                     self.last = Some(last.index);
                 }
-                done.log_io_completed(result);
+                done.io_completed(result);
             }
             Job::Truncate { since, last, done } => {
                 let result = self.attempt(|this| this.log.truncate(since, last));
@@ -120,15 +107,17 @@ impl LogThread {
                 self.try_purge();
             }
             Job::Vote(vote, done) => {
-                let result = self.attempt(|this| this.vote.write(&this.directory, &vote, this.durable));
+                let result = self.attempt(|this| this.vote.write(&this.options, &vote));
                 answer(done, result);
             }
+            // Entries can be committed before they are in the files. A start would take them for lost.
+            Job::Committed(id) if Some(id.index) > self.last => {}
             Job::Committed(id) => {
                 if let Err(error) = self.committed.write(&id) {
                     tracing::debug!("how far was committed is not noted: {error}");
                 }
             }
-            Job::Covered(_) | Job::Stop => {}
+            Job::Covered(_) => {}
         }
     }
 
@@ -159,7 +148,7 @@ impl LogThread {
             };
             let reason = passing(&error).filter(|_| !self.closing.load(Ordering::Relaxed));
             let Some(reason) = reason else {
-                let problem = format!("{}: {error}", self.directory.display());
+                let problem = format!("{}: {error}", self.options.directory.display());
                 tracing::error!("this node leaves the metadata quorum until it is started again: {problem}");
                 self.broken = Some(problem.clone());
                 return Err(io::Error::new(error.kind(), problem));
@@ -167,7 +156,7 @@ impl LogThread {
             if !told {
                 tracing::error!(
                     "{reason}: the quorum's log in {} can't be written, and this node takes part again when it can",
-                    self.directory.display()
+                    self.options.directory.display()
                 );
                 told = true;
             }
@@ -183,24 +172,21 @@ fn answer(done: oneshot::Sender<io::Result<()>>, result: io::Result<()>) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::StorageOptions;
     use super::*;
 
     #[test]
     fn too_many_open_files_are_waited_for() {
         let directory = tempfile::tempdir().unwrap();
-        let options =
-            StorageOptions { directory: directory.path().to_owned(), durable: false, segment_bytes: 300 };
+        let options = StorageOptions::for_test(directory.path(), 300);
         let (log, _) = LogFile::open(&options, None).unwrap();
         let mut thread = LogThread {
-            directory: options.directory.clone(),
-            durable: false,
+            options: options.clone(),
             log,
             vote: VoteFile::default(),
-            committed: CommittedFile::open(directory.path()).unwrap(),
+            committed: CommittedFile::open(&options).unwrap(),
             bytes: Arc::default(),
             closing: Arc::default(),
-            _lock: Arc::new(File::create(directory.path().join("lock")).unwrap()),
+            _lock: Arc::new(super::super::lock(&options).unwrap()),
             covered: None,
             purge: None,
             held: VecDeque::new(),

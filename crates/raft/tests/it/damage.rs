@@ -125,7 +125,7 @@ async fn every_damaged_byte_of_the_log_is_found() {
         assert!(error.to_string().contains("/log-"), "byte {position}: {error}");
         if let StartError::Damaged { problem, .. } = &error {
             assert!(!problem.is_empty());
-            assert!(error.to_string().contains("remove-voter"), "it says what to do: {error}");
+            assert!(error.to_string().contains("replace-a-node.md"), "it says what to do: {error}");
         }
     }
     // A refused start changes nothing.
@@ -188,10 +188,6 @@ async fn options_that_cannot_be_are_refused_with_a_reason() {
     let mut options = RaftOptions::new(-1, directory.path(), Arc::new(Nobody));
     let error = RaftNode::start(options).await.expect_err("a negative id").to_string();
     assert!(error.contains("node.id = -1"), "{error}");
-    options = RaftOptions::new(1, directory.path(), Arc::new(Nobody));
-    options.timing.election_max = options.timing.election_min;
-    let error = RaftNode::start(options).await.expect_err("no spread").to_string();
-    assert!(error.contains("quorum.election.timeout.ms = 400"), "{error}");
     options = RaftOptions::new(1, directory.path(), Arc::new(Nobody));
     options.timing.heartbeat = Duration::from_millis(300);
     let error = RaftNode::start(options).await.expect_err("too close").to_string();

@@ -46,7 +46,7 @@ async fn a_lost_connection_to_the_leader_is_no_election_while_it_lives() {
     let term = cluster.nodes[&leader].status().term;
     let follower = (1..=3).find(|id| *id != leader).expect("a follower");
     for _ in 0..20 {
-        cluster.nodes[&follower].on_lost(leader);
+        cluster.nodes[&follower].on_refused(leader);
         cluster.write(vec![ids(1)]).await;
     }
     assert_eq!(cluster.leader().await, leader);

@@ -1,9 +1,8 @@
 //! Everything that was acknowledged survives, in whatever order nodes stop and start.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::common::{Cluster, addresses, files, ids, large};
+use crate::common::{Cluster, files, ids, large};
 use chronik_meta::Image;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -63,7 +62,7 @@ async fn a_node_that_starts_alone_knows_what_was_committed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_restarts_as_leader_serves_only_when_it_knows_everything() {
+async fn a_restarted_leader_serves_only_when_it_knows_everything() {
     let mut cluster = Cluster::of([1]).await;
     for round in 1..=5 {
         cluster.write(vec![ids(1)]).await;
@@ -173,19 +172,16 @@ async fn a_standalone_nodes_image_becomes_the_start_of_a_cluster() {
     for nth in 0..50 {
         image.apply(&large(40_000, nth));
     }
-    let image = Arc::new(image);
     let mut cluster = Cluster::empty(|_| {});
-    cluster.start_with(1, Some(Arc::clone(&image))).await.expect("starts");
-    cluster.nodes[&1].initialize(addresses([1, 2, 3])).await.expect("begins");
-    assert_eq!(cluster.nodes[&1].image().offset(), 50, "it is there when beginning is done");
-    assert_eq!(cluster.nodes[&1].status().voters.len(), 1, "alone until others have it, too");
+    chronik_raft::create(&Default::default(), &cluster.path(1), true, (1, "host-1:9092"), 1, image)
+        .expect("written");
+    cluster.start(1).await;
+    assert_eq!(cluster.nodes[&1].image().offset(), 50);
     cluster.write(vec![ids(1)]).await;
-    // A crash before the others are there, and then the same call again, as at every start.
-    cluster.kill(1);
-    cluster.start_with(1, Some(image)).await.expect("starts");
-    cluster.nodes[&1].initialize(addresses([1, 2, 3])).await.expect("goes on");
-    cluster.start(3).await;
-    cluster.start(2).await;
+    for node in [3, 2] {
+        cluster.start(node).await;
+        cluster.add_voter(1, node, "host").await;
+    }
     cluster.voters(1, 3).await;
     cluster.agree(51).await;
     // The others now have everything that only 1 had.

@@ -41,7 +41,7 @@ async fn leaders_are_killed() {
         let killed = Instant::now();
         // Their connections to it break.
         for node in cluster.nodes.values() {
-            node.on_lost(leader);
+            node.on_refused(leader);
         }
         cluster.write(vec![ids(1)]).await;
         times.push(killed.elapsed());

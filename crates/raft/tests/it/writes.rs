@@ -71,9 +71,9 @@ async fn a_follower_names_the_leader() {
     eventually("it knows the leader", || cluster.nodes[&follower].leader() == Some(leader)).await;
     let refused = cluster.nodes[&follower].write(vec![ids(1)]).await;
     assert_eq!(refused, Err(WriteError::NotLeader { leader: Some(leader) }));
-    let refused = cluster.nodes[&follower].confirm_leader().await;
+    let refused = cluster.nodes[&follower].decided().await;
     assert_eq!(refused, Err(WriteError::NotLeader { leader: Some(leader) }));
-    cluster.nodes[&leader].confirm_leader().await.expect("it leads");
+    cluster.nodes[&leader].decided().await.expect("it leads");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -228,6 +228,7 @@ impl Net {
         let busy = Arc::clone(&self.busy);
         QuorumOptions {
             data_dir: self.dir(node),
+            host: Default::default(),
             mode,
             registration: Registration {
                 node_id: node,

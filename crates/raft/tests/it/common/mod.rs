@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use chronik_base::{BoxFuture, CallError, NodeId, Transport};
-use chronik_meta::{Command, Image, Reply};
+use chronik_meta::{Command, Reply};
 use chronik_raft::{RaftNode, RaftOptions, StartError, WriteError};
 use tempfile::TempDir;
 
@@ -137,7 +137,7 @@ impl Cluster {
 
     /// Starts a node with the files in its directory.
     pub async fn start(&mut self, node: NodeId) {
-        self.start_with(node, None).await.expect("starts");
+        self.try_start(node).await.expect("starts");
     }
 
     /// Starts a node that has lost its note of what was committed.
@@ -150,14 +150,13 @@ impl Cluster {
         self.start(node).await;
     }
 
-    /// Starts a node, with an image to begin with.
-    pub async fn start_with(&mut self, node: NodeId, image: Option<Arc<Image>>) -> Result<(), StartError> {
+    /// Starts a node, or says why not.
+    pub async fn try_start(&mut self, node: NodeId) -> Result<(), StartError> {
         let begun = Instant::now();
         let changes = Changes::default();
         loop {
             let wire = Wire { network: Arc::clone(&self.network), me: node };
             let mut options = RaftOptions::new(node, self.path(node), Arc::new(wire));
-            options.initial_image = image.clone();
             let told = Arc::clone(&changes);
             options.on_change = Box::new(move |change| {
                 told.lock().unwrap().push(Change {
@@ -225,6 +224,16 @@ impl Cluster {
                 Err(error) => panic!("not written: {error}"),
             }
         }
+    }
+
+    /// Has `leader` give a node a vote.
+    pub async fn add_voter(&self, leader: NodeId, node: NodeId, address: &str) {
+        let leader = &self.nodes[&leader];
+        leader.add_learner(node, String::new()).await.expect("it learns");
+        let has_caught_up =
+            || leader.status().followers.iter().any(|other| other.node == node && other.lag == 0);
+        eventually("it has caught up", has_caught_up).await;
+        leader.promote(&[(node, address.to_owned())].into()).await.expect("it votes");
     }
 
     /// Waits until a node knows this number of voters, and no change of them is under way.

@@ -2,19 +2,22 @@
 //! and answers heartbeats.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use chronik_base::NodeId;
+use chronik_base::{NodeId, Uuid};
 use chronik_meta::{AlterPartition, Command, Image, MetaOffset, SessionStatus, Sessions};
-use tokio::sync::{Notify, broadcast, watch};
+use tokio::sync::Notify;
 use tokio::time::sleep;
 
-use crate::message::{Alive, Heartbeat, kind, request};
+use crate::authority::Authority;
+use crate::context::{Context, lock};
+use crate::message::{Alive, Heartbeat};
 use crate::options::PeerEvent;
 use crate::plan;
-use crate::shared::{QuorumShared, Store, lock};
+use crate::publisher::Publisher;
+use crate::submit::Submitter;
 
 /// A broker registered, or was fenced or unfenced.
 pub(crate) const BROKERS: u8 = 1;
@@ -72,7 +75,7 @@ impl Signals {
 }
 
 /// The state that belongs to one leadership of this node.
-struct Leading {
+pub(crate) struct Leading {
     term: u64,
     sessions: Sessions,
     /// The last command that each broker has applied, from its heartbeats.
@@ -81,51 +84,21 @@ struct Leading {
     stopping: BTreeMap<NodeId, (i64, Option<MetaOffset>)>,
 }
 
-pub(crate) struct Duties {
+pub(crate) struct Controller {
+    pub(crate) context: Arc<Context>,
+    pub(crate) authority: Arc<Authority>,
+    pub(crate) submitter: Arc<Submitter>,
+    pub(crate) publisher: Arc<Publisher>,
     pub(crate) signals: Arc<Signals>,
-    leading: Mutex<Option<Leading>>,
-    /// Nodes that don't answer heartbeats or whose connection broke.
-    pub(crate) lost: broadcast::Sender<NodeId>,
-    /// When the leader last answered a heartbeat of this node, on the monotonic clock in milliseconds.
-    pub(crate) answered_ms: AtomicU64,
-    /// The same for another voter, which is asked while the leader is silent.
-    pub(crate) overheard_ms: AtomicU64,
-    /// This node's own broker can serve.
-    pub(crate) ready: AtomicBool,
-    /// This node's own broker is about to stop.
-    pub(crate) wants_shutdown: AtomicBool,
-    pub(crate) may_shut_down: watch::Sender<bool>,
+    /// The id that this node gives a cluster without one.
+    pub(crate) cluster_id: Uuid,
+    pub(crate) leading: Mutex<Option<Leading>>,
 }
 
-impl Duties {
-    pub(crate) fn new(signals: Arc<Signals>, ready: bool) -> Self {
-        Self {
-            signals,
-            leading: Mutex::new(None),
-            lost: broadcast::Sender::new(64),
-            answered_ms: AtomicU64::new(0),
-            overheard_ms: AtomicU64::new(0),
-            ready: AtomicBool::new(ready),
-            wants_shutdown: AtomicBool::new(false),
-            may_shut_down: watch::Sender::new(false),
-        }
-    }
-}
-
-impl QuorumShared {
-    /// This node's own heartbeat.
-    pub(crate) fn own_heartbeat(&self, broker_epoch: i64) -> Heartbeat {
-        Heartbeat {
-            broker_epoch,
-            offset: self.published.applied(),
-            wants_shutdown: self.duties.wants_shutdown.load(Ordering::Acquire),
-            ready: self.duties.ready.load(Ordering::Acquire),
-        }
-    }
-
+impl Controller {
     /// The leader's answer to a heartbeat.
     pub(crate) fn on_heartbeat(self: &Arc<Self>, from: NodeId, heartbeat: Heartbeat) -> Alive {
-        let image = self.image();
+        let image = self.context.image();
         let mut wanted = Vec::new();
         let answer = self.while_leading(&image, |leading| {
             let beat = chronik_meta::Heartbeat {
@@ -134,7 +107,7 @@ impl QuorumShared {
                 offset: heartbeat.offset,
                 ready: heartbeat.ready,
             };
-            match leading.sessions.on_heartbeat(&image, &beat, self.now()) {
+            match leading.sessions.on_heartbeat(&image, &beat, self.context.now()) {
                 Ok(let_in) => wanted.extend(let_in),
                 Err(_) => return Alive::Unknown,
             }
@@ -144,7 +117,7 @@ impl QuorumShared {
             Alive::Known { fenced: image.broker(from).is_none_or(|broker| broker.fenced), may_shut_down }
         });
         self.propose(wanted);
-        answer.unwrap_or_else(|| Alive::NotLeader(self.leader().filter(|leader| *leader != self.me())))
+        answer.unwrap_or_else(|| Alive::NotLeader(self.authority.other_leader()))
     }
 
     /// Whether a broker that wants to stop may do so: its leaderships have moved, and every live broker has
@@ -168,11 +141,11 @@ impl QuorumShared {
         }
         let moved_at = asked.and_then(|(_, at)| at).unwrap_or(image.offset());
         leading.stopping.insert(from, (epoch, Some(moved_at)));
-        let fetched = self.fetches.observers(self.now());
+        let fetched = lock(&self.publisher.feed).observers(self.context.now());
         let knows = |id: NodeId| {
             let heard = leading.offsets.get(&id).copied().unwrap_or(0);
             let fetched = fetched.get(&id).map_or(0, |seen| seen.offset);
-            let own = if id == self.me() { self.published.applied() } else { 0 };
+            let own = if id == self.context.me() { self.context.published.applied() } else { 0 };
             heard.max(fetched).max(own) >= moved_at
         };
         image.brokers().filter(|broker| !broker.fenced).all(|broker| knows(broker.id))
@@ -187,7 +160,7 @@ impl QuorumShared {
         for command in &commands {
             match command {
                 Command::FenceBroker { id, .. } => {
-                    self.counts.fenced();
+                    self.context.counts.fenced();
                     tracing::warn!(broker = *id, "it is taken for dead: its leaderships go to others");
                 }
                 Command::UnfenceBroker { id, .. } => tracing::info!(broker = *id, "it is alive and let in"),
@@ -199,13 +172,13 @@ impl QuorumShared {
             _ => None,
         });
         let (shared, stopping) = (Arc::clone(self), stopping.collect::<Vec<_>>());
-        self.submit(commands, move |results| {
+        self.submitter.submit(commands, move |results| {
             for (result, stopping) in results.iter().zip(stopping) {
                 let Err(error) = result else { continue };
                 tracing::debug!("a change that the leader proposed was refused: {error}");
                 // The node asks with each heartbeat, and the next one has it proposed again.
                 if let Some(node) = stopping
-                    && let Some(leading) = lock(&shared.duties.leading).as_mut()
+                    && let Some(leading) = lock(&shared.leading).as_mut()
                 {
                     leading.stopping.remove(&node);
                 }
@@ -215,12 +188,12 @@ impl QuorumShared {
 
     /// Runs `act` with the state that this node keeps while it leads; `None` if it doesn't lead.
     fn while_leading<T>(&self, image: &Image, act: impl FnOnce(&mut Leading) -> T) -> Option<T> {
-        let mut leading = lock(&self.duties.leading);
-        if !self.is_leader() {
+        let mut leading = lock(&self.leading);
+        if !self.authority.is_leader() {
             *leading = None;
             return None;
         }
-        let term = self.view().term;
+        let term = self.authority.term();
         let current = match leading.take().filter(|leading| leading.term == term) {
             Some(current) => current,
             None => self.begin_to_lead(term, image),
@@ -230,12 +203,12 @@ impl QuorumShared {
 
     /// Gives every broker a full session, except those whose address refuses connections.
     fn begin_to_lead(&self, term: u64, image: &Image) -> Leading {
-        let now = self.now();
+        let now = self.context.now();
         let mut sessions =
-            Sessions::new(u64::try_from(self.timing.session.as_millis()).unwrap_or(u64::MAX), now);
+            Sessions::new(u64::try_from(self.context.timing.session.as_millis()).unwrap_or(u64::MAX), now);
         // This creates the sessions. None can be over yet.
         let _ = sessions.tick(image, now);
-        for (node, event) in lock(&self.peers).iter() {
+        for (node, event) in lock(&self.context.connections.last_event).iter() {
             match event {
                 PeerEvent::Refused => sessions.on_refused(*node),
                 PeerEvent::Disconnected => sessions.on_disconnected(*node, now),
@@ -243,30 +216,33 @@ impl QuorumShared {
             }
         }
         // The earlier leader has already been silent for an election timeout. If it is alive, it will be
-        // heard within half a session.
-        for leader in lock(&self.known).last_leaders.into_iter().flatten().filter(|id| *id != self.me()) {
-            sessions.on_disconnected(leader, now);
+        // heard within a third of a session.
+        let sixth = u64::from(crate::submit::millis(self.context.timing.session / 6));
+        for leader in
+            lock(&self.authority.leaders).last.into_iter().flatten().filter(|id| *id != self.context.me())
+        {
+            sessions.on_disconnected(leader, now.saturating_sub(sixth));
         }
-        self.duties.signals.sessions_changed.notify_one();
-        self.duties.signals.raise(BROKERS | PARTITIONS | LEADERSHIPS);
+        self.signals.sessions_changed.notify_one();
+        self.signals.raise(BROKERS | PARTITIONS | LEADERSHIPS);
         Leading { term, sessions, offsets: BTreeMap::new(), stopping: BTreeMap::new() }
     }
 
     /// Watches the sessions while this node leads. No timer runs while there is no other broker to watch.
     pub(crate) async fn watch_sessions(self: Arc<Self>) {
-        let period = (self.timing.heartbeat / 2).max(Duration::from_millis(10));
+        let period = (self.context.timing.heartbeat / 2).max(Duration::from_millis(10));
         loop {
-            let mut turns = self.turns.subscribe();
-            let changed = self.duties.signals.sessions_changed.notified();
-            let image = self.image();
+            let mut turns = self.context.turns.subscribe();
+            let changed = self.signals.sessions_changed.notified();
+            let image = self.context.image();
             let commands = self.while_leading(&image, |leading| {
-                let now = self.now();
+                let now = self.context.now();
                 let mut commands = Vec::new();
                 // This node is alive, or it would not be here.
-                if let Some(epoch) = self.broker_epoch() {
-                    let own = self.own_heartbeat(epoch);
+                if let Some(epoch) = self.context.broker_epoch() {
+                    let own = self.context.heartbeat(epoch);
                     let beat = chronik_meta::Heartbeat {
-                        node: self.me(),
+                        node: self.context.me(),
                         epoch,
                         offset: own.offset,
                         ready: own.ready,
@@ -278,79 +254,44 @@ impl QuorumShared {
             });
             let leads = commands.is_some();
             if leads && image.cluster_id().is_zero() {
-                self.propose(vec![Command::SetClusterId {
-                    id: self.cluster_id.unwrap_or(self.new_cluster_id),
-                }]);
+                self.propose(vec![Command::SetClusterId { id: self.cluster_id }]);
             }
             self.propose(commands.unwrap_or_default());
-            let others = image.brokers().any(|broker| broker.id != self.me() && !broker.fenced);
+            let others = image.brokers().any(|broker| broker.id != self.context.me() && !broker.fenced);
             tokio::select! {
                 () = changed => {}
                 _ = turns.changed() => {}
                 () = sleep(period), if leads && others => {}
                 // The cluster's id was proposed; it may have been refused.
-                () = sleep(self.timing.session), if leads && image.cluster_id().is_zero() => {}
+                () = sleep(self.context.timing.session), if leads && image.cluster_id().is_zero() => {}
             }
         }
     }
 
     /// The sessions, on the leader.
     pub(crate) fn sessions(&self) -> Vec<SessionStatus> {
-        let leading = lock(&self.duties.leading);
-        leading.as_ref().map_or_else(Vec::new, |leading| leading.sessions.status(self.now()))
+        let leading = lock(&self.leading);
+        leading.as_ref().map_or_else(Vec::new, |leading| leading.sessions.status(self.context.now()))
     }
 
     /// A connection to a node has changed.
     pub(crate) fn on_peer(self: &Arc<Self>, node: NodeId, event: PeerEvent) {
-        lock(&self.peers).insert(node, event);
-        let now = self.now();
-        if let Some(leading) = lock(&self.duties.leading).as_mut() {
+        let now = self.context.now();
+        if let Some(leading) = lock(&self.leading).as_mut() {
             match event {
                 PeerEvent::Refused => leading.sessions.on_refused(node),
                 PeerEvent::Disconnected => leading.sessions.on_disconnected(node, now),
                 PeerEvent::Connected => {}
             }
         }
-        if let Store::Raft(raft) = &self.store
-            && event != PeerEvent::Connected
-        {
-            // If it led the quorum, the voters need not wait until it has been silent for long enough.
-            raft.on_lost(node);
+        if event != PeerEvent::Connected {
+            self.signals.sessions_changed.notify_one();
         }
-        match event {
-            PeerEvent::Connected => self.turn(),
-            PeerEvent::Disconnected => {
-                // It does no harm if nothing listens.
-                let _ = self.duties.lost.send(node);
-                self.duties.signals.sessions_changed.notify_one();
-                self.find_out(node);
-            }
-            PeerEvent::Refused => {
-                let _ = self.duties.lost.send(node);
-                self.duties.signals.sessions_changed.notify_one();
-            }
-        }
-    }
-
-    /// Calls a node whose connection broke. If the process is gone, its host refuses the connection.
-    fn find_out(self: &Arc<Self>, node: NodeId) {
-        if !self.is_leader() {
-            return;
-        }
-        let shared = Arc::clone(self);
-        self.spawn(async move {
-            let payload = request(shared.caller(), |_| {});
-            if let Err(error) = shared.call(node, kind::PROBE, payload, shared.timing.session / 2).await {
-                tracing::debug!(node, "its connection broke: {error}");
-            }
-        });
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use chronik_base::Uuid;
-
     use super::*;
     use crate::options::Mode;
     use crate::testing;
@@ -363,14 +304,14 @@ mod tests {
         let register = Command::RegisterBroker { id: 2, rack, endpoints, incarnation: id, directory: id };
         assert!(quorum.commit(vec![register]).await.iter().all(Result::is_ok));
         let epoch = quorum.image().broker(2).unwrap().epoch;
-        let shared = &quorum.shared;
+        let shared = &quorum.parts.controller;
         let beat = |wants_shutdown| {
             let offset = quorum.image().offset();
             shared.on_heartbeat(2, Heartbeat { broker_epoch: epoch, offset, wants_shutdown, ready: true })
         };
         beat(false);
         // As if it had been proposed in the node's name, and could not be written.
-        lock(&shared.duties.leading).as_mut().unwrap().stopping.insert(2, (epoch, None));
+        lock(&shared.leading).as_mut().unwrap().stopping.insert(2, (epoch, None));
         shared.propose(vec![Command::BeginShutdown { id: 2, epoch: epoch + 1 }]);
         for _ in 0..1_000 {
             beat(true);

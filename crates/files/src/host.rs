@@ -1,0 +1,216 @@
+//! The disk and the threads that the metadata use: those of the operating system, or those of a simulation.
+
+use std::fmt;
+use std::io;
+use std::path::Path;
+use std::sync::mpsc::{self, Receiver, Sender};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread::{self, JoinHandle};
+
+use crate::disk::{Disk, OpenMode, OsDisk};
+use crate::{FileError, error, folder_of, is_blank, replace_on};
+
+/// Runs a job later, on the simulation's only thread.
+pub type Scheduler = Arc<dyn Fn(Box<dyn FnOnce() + Send>) + Send + Sync>;
+
+/// A disk, and a way to run work that waits for it. The default is the operating system.
+#[derive(Clone)]
+pub struct Host {
+    disk: Arc<dyn Disk>,
+    scheduler: Option<Scheduler>,
+}
+
+impl Default for Host {
+    fn default() -> Self {
+        Self { disk: Arc::new(OsDisk), scheduler: None }
+    }
+}
+
+impl fmt::Debug for Host {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Host").field("is_simulated", &self.is_simulated()).finish()
+    }
+}
+
+impl Host {
+    /// A host that starts no thread. `disk` must never block.
+    pub fn simulated(disk: Arc<dyn Disk>, scheduler: Scheduler) -> Self {
+        Self { disk, scheduler: Some(scheduler) }
+    }
+
+    /// True if work must stay on the calling thread.
+    pub fn is_simulated(&self) -> bool {
+        self.scheduler.is_some()
+    }
+
+    /// The disk.
+    pub fn disk(&self) -> &dyn Disk {
+        &*self.disk
+    }
+
+    /// Whether a file or directory exists.
+    ///
+    /// # Errors
+    /// The disk can't tell.
+    pub fn exists(&self, path: &Path) -> Result<bool, FileError> {
+        self.disk.exists(path).map_err(error("find", path))
+    }
+
+    /// Reads a whole file; `None` if it is missing.
+    ///
+    /// # Errors
+    /// The file exists and can't be read.
+    pub fn read_raw(&self, path: &Path) -> Result<Option<Vec<u8>>, FileError> {
+        let read = self.disk.open(path, OpenMode::Read).and_then(|file| {
+            let mut bytes = vec![0; usize::try_from(file.len()?).map_err(io::Error::other)?];
+            let length = file.read_at(&mut bytes, 0)?;
+            bytes.truncate(length);
+            Ok(bytes)
+        });
+        match read {
+            Ok(bytes) => Ok(Some(bytes)),
+            Err(source) if source.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(source) => Err(error("read", path)(source)),
+        }
+    }
+
+    /// [`read`](crate::read) on this host.
+    ///
+    /// # Errors
+    /// The file exists and can't be read.
+    pub fn read(&self, path: &Path) -> Result<Option<Vec<u8>>, FileError> {
+        Ok(self.read_raw(path)?.filter(|bytes| !is_blank(bytes)))
+    }
+
+    /// [`replace`](crate::replace) on this host.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn replace(&self, path: &Path, bytes: &[u8], flush: bool) -> Result<(), FileError> {
+        replace_on(&self.disk(), path, bytes, flush)
+    }
+
+    /// Renames a file or directory within its directory. With `flush` the new name is durable.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn rename(&self, from: &Path, to: &Path, flush: bool) -> Result<(), FileError> {
+        self.disk.rename(from, to).map_err(error("rename to", to))?;
+        folder_of(to).filter(|_| flush).map_or(Ok(()), |folder| self.flush_folder(folder))
+    }
+
+    /// Removes a directory with its content, if it exists.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn remove_folder(&self, path: &Path) -> Result<(), FileError> {
+        self.disk.remove_dir_all(path).map_err(error("remove", path))
+    }
+
+    /// Removes a file, if it exists. With `flush` the removal is durable.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn remove(&self, path: &Path, flush: bool) -> Result<(), FileError> {
+        self.disk.remove(path).map_err(error("remove", path))?;
+        folder_of(path).filter(|_| flush).map_or(Ok(()), |folder| self.flush_folder(folder))
+    }
+
+    /// Creates a directory in an existing or new parent. With `flush` its name is durable.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn make_folder(&self, path: &Path, flush: bool) -> Result<(), FileError> {
+        self.disk.create_dir_all(path).map_err(error("make", path))?;
+        folder_of(path).filter(|_| flush).map_or(Ok(()), |folder| self.flush_folder(folder))
+    }
+
+    /// [`flush_folder`](crate::flush_folder) on this host.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn flush_folder(&self, folder: &Path) -> Result<(), FileError> {
+        self.disk.sync_dir(folder).map_err(error("flush", folder))
+    }
+
+    /// Starts a worker that passes its jobs to `handle`, in order. `handle` may take further jobs from the queue
+    /// to batch them, without waiting. It is dropped when the worker ends.
+    ///
+    /// # Errors
+    /// No thread can be started.
+    pub fn worker<J: Send + 'static>(
+        &self,
+        name: &str,
+        mut handle: impl FnMut(J, &Receiver<J>) + Send + 'static,
+    ) -> io::Result<Worker<J>> {
+        let (sender, queue) = mpsc::channel();
+        let runner = match &self.scheduler {
+            Some(scheduler) => {
+                let step = move || queue.try_recv().map(|job| handle(job, &queue)).is_ok();
+                Runner::Scheduled(Arc::clone(scheduler), Arc::new(Mutex::new(Some(Box::new(step)))))
+            }
+            None => {
+                let run = move || queue.iter().for_each(|job| handle(job, &queue));
+                Runner::Thread(Mutex::new(Some(thread::Builder::new().name(name.to_owned()).spawn(run)?)))
+            }
+        };
+        Ok(Worker { sender: Mutex::new(Some(sender)), runner })
+    }
+}
+
+/// Handles the next job. False if there is none.
+type Step = Box<dyn FnMut() -> bool + Send>;
+
+enum Runner {
+    Thread(Mutex<Option<JoinHandle<()>>>),
+    Scheduled(Scheduler, Arc<Mutex<Option<Step>>>),
+}
+
+/// A queue of jobs that are handled one at a time: see [`Host::worker`].
+pub struct Worker<J> {
+    sender: Mutex<Option<Sender<J>>>,
+    runner: Runner,
+}
+
+impl<J> Worker<J> {
+    /// Queues a job.
+    ///
+    /// # Errors
+    /// The job, if the worker has stopped.
+    pub fn send(&self, job: J) -> Result<(), J> {
+        match &*self.sender.lock().unwrap_or_else(PoisonError::into_inner) {
+            Some(sender) => sender.send(job).map_err(|error| error.0)?,
+            None => return Err(job),
+        }
+        if let Runner::Scheduled(scheduler, step) = &self.runner {
+            let step = Arc::clone(step);
+            scheduler(Box::new(move || {
+                if let Some(step) = &mut *step.lock().unwrap_or_else(PoisonError::into_inner) {
+                    step();
+                }
+            }));
+        }
+        Ok(())
+    }
+
+    /// Rejects further jobs. The worker ends after those in the queue.
+    pub fn stop(&self) {
+        drop(self.sender.lock().unwrap_or_else(PoisonError::into_inner).take());
+        // The lock is taken if a job stops its own worker.
+        if let Runner::Scheduled(_, step) = &self.runner
+            && let Some(mut step) = step.try_lock().ok().and_then(|mut step| step.take())
+        {
+            while step() {}
+        }
+    }
+
+    /// [`Worker::stop`], and waits for the end unless a job calls this. False if a job panicked.
+    pub fn join(&self) -> bool {
+        self.stop();
+        let Runner::Thread(thread) = &self.runner else { return true };
+        let thread = thread.lock().unwrap_or_else(PoisonError::into_inner).take();
+        thread
+            .filter(|thread| thread.thread().id() != thread::current().id())
+            .is_none_or(|thread| thread.join().is_ok())
+    }
+}

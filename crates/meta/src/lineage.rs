@@ -1,0 +1,167 @@
+//! Tells whether two images belong to one history.
+//!
+//! Raft assumes that disks never go back in time. After a restore from a snapshot they do, and two nodes can have
+//! different commands at the same offset. So each metadata leader starts with [`Command::BeginEpoch`], and the image
+//! keeps the last epochs, as a partition's leader epoch cache does (KIP-101). Only one leader writes in an epoch.
+//!
+//! [`Command::BeginEpoch`]: crate::Command::BeginEpoch
+
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+use chronik_base::Uuid;
+
+use crate::codec::{CodecError, Decoder, Encoder};
+use crate::image::{Image, MetaOffset};
+
+/// How many epochs an image keeps. This is part of the format.
+const KEPT: usize = 256;
+
+/// The commands of one metadata leadership.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Epoch {
+    id: Uuid,
+    /// The offset of its first command.
+    start: MetaOffset,
+    /// A hash of the id and start of this epoch and of all earlier ones.
+    digest: u64,
+}
+
+/// A point in a history of the metadata.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Position {
+    /// The offset of the last command.
+    pub offset: MetaOffset,
+    /// The offset at which the epoch of that command starts.
+    pub epoch_start: MetaOffset,
+    /// Identifies that epoch and all earlier ones.
+    pub digest: u64,
+}
+
+/// How a [`Position`] relates to an image.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lineage {
+    /// The image's history passes through it, or it is older than the epochs that the image keeps.
+    Contained,
+    /// It is beyond the image, and no conflict is visible yet.
+    Ahead,
+    /// It is in another history.
+    Diverged,
+}
+
+impl Image {
+    /// Where this image is in its history; `None` before the first epoch.
+    pub fn position(&self) -> Option<Position> {
+        let epoch = self.epochs.last()?;
+        Some(Position { offset: self.offset, epoch_start: epoch.start, digest: epoch.digest })
+    }
+
+    /// The id of the current epoch.
+    pub fn epoch_id(&self) -> Option<Uuid> {
+        self.epochs.last().map(|epoch| epoch.id)
+    }
+
+    /// Compares another node's position with this image.
+    pub fn lineage_of(&self, other: Position) -> Lineage {
+        if other.epoch_start > self.offset {
+            return Lineage::Ahead;
+        }
+        let at = match self.epochs.binary_search_by_key(&other.epoch_start, |epoch| epoch.start) {
+            Ok(at) => at,
+            Err(0) if self.epochs.len() >= KEPT => return Lineage::Contained,
+            Err(_) => return Lineage::Diverged,
+        };
+        let is_same = self.epochs.get(at).is_some_and(|epoch| epoch.digest == other.digest);
+        let ended_earlier = self.epochs.get(at + 1).is_some_and(|next| next.start <= other.offset);
+        match other.offset.cmp(&self.offset) {
+            _ if !is_same || ended_earlier => Lineage::Diverged,
+            Ordering::Greater => Lineage::Ahead,
+            Ordering::Less | Ordering::Equal => Lineage::Contained,
+        }
+    }
+
+    /// The same metadata under another cluster id, for a copy that must not be taken for the original.
+    #[must_use]
+    pub fn with_cluster_id(&self, cluster_id: Uuid) -> Self {
+        Self { cluster_id, ..self.clone() }
+    }
+
+    /// Starts an epoch. The image already has the offset of the command.
+    pub(crate) fn begin_epoch(&mut self, id: Uuid) {
+        let last = self.epochs.last();
+        if last.is_some_and(|last| last.id == id) {
+            return;
+        }
+        // FNV-1a, continued from the last epoch.
+        let seed = last.map_or(0xcbf2_9ce4_8422_2325, |last| last.digest);
+        let bytes = id.0.into_iter().chain(self.offset.to_le_bytes());
+        let digest = bytes.fold(seed, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3));
+        let epochs = Arc::make_mut(&mut self.epochs);
+        epochs.drain(..epochs.len().saturating_sub(KEPT - 1));
+        epochs.push(Epoch { id, start: self.offset, digest });
+    }
+}
+
+pub(crate) fn put_epoch(out: &mut Encoder, epoch: &Epoch) {
+    out.uuid(&epoch.id);
+    out.unsigned(epoch.start);
+    out.unsigned(epoch.digest);
+}
+
+pub(crate) fn get_epoch(input: &mut Decoder<'_>) -> Result<Epoch, CodecError> {
+    Ok(Epoch {
+        id: input.uuid("an epoch id")?,
+        start: input.unsigned("an epoch's start")?,
+        digest: input.unsigned("an epoch's digest")?,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Command;
+
+    /// A letter starts the epoch of that name, and a dot is another command.
+    fn history(steps: &str) -> Image {
+        let mut image = Image::default();
+        for step in steps.bytes() {
+            image.apply(&match step {
+                b'.' => Command::AllocateProducerIds { count: 1 },
+                name => Command::BeginEpoch { id: Uuid([name; 16]) },
+            });
+        }
+        image
+    }
+
+    #[test]
+    fn positions_are_compared_by_epoch_and_offset() {
+        for (own, other, expected) in [
+            ("a..b.", "a..b.", Lineage::Contained),
+            ("a..b.", "a..", Lineage::Contained),
+            ("a.a.", "a.a", Lineage::Contained),
+            ("a..", "a...", Lineage::Ahead),
+            ("a..", "a..b", Lineage::Ahead),
+            ("..", "..a", Lineage::Ahead),
+            ("a..b.", "a...", Lineage::Diverged),
+            ("a..b.", "a..c", Lineage::Diverged),
+            ("a..b.", "a.b", Lineage::Diverged),
+            ("a.b.d", "a.c.d", Lineage::Diverged),
+            ("...", ".a", Lineage::Diverged),
+            ("..b", ".a", Lineage::Diverged),
+        ] {
+            assert_eq!(
+                history(own).lineage_of(history(other).position().unwrap()),
+                expected,
+                "{own} {other}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_epochs_are_bounded_and_survive_a_snapshot() {
+        let image = history(&"ab".repeat(KEPT));
+        assert_eq!(image.epochs.len(), KEPT);
+        assert_eq!(Image::decode(&image.encode()).unwrap(), image);
+        assert_eq!(image.lineage_of(history("ab").position().unwrap()), Lineage::Contained);
+    }
+}

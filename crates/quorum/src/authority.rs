@@ -1,0 +1,352 @@
+//! Who decides, as far as this node knows, and the calls to other nodes, which carry that knowledge.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use chronik_base::{CallError, NodeId};
+use chronik_meta::{Image, MetaHandle, MetaOffset};
+use chronik_raft::{Mutant, RaftNode, era_of};
+
+use crate::context::{Context, lock, registered_at};
+use crate::divergence;
+use crate::message::{self, Caller, Checked, Probed, QuorumRole, Verdict, View, kind};
+use crate::options::Restart;
+use crate::state::lineage::Claim;
+use crate::state::promotion::{Deposed, Promotion};
+use crate::wire::{MessageReader, MessageWriter, WireError};
+
+/// Where the metadata are.
+pub(crate) enum Store {
+    /// In this node's own store: the node is the only voter, or it follows.
+    Local(MetaHandle),
+    /// In a Raft quorum that this node belongs to, or will belong to.
+    Raft(RaftNode),
+}
+
+/// The recent leaders.
+#[derive(Debug, Default)]
+pub(crate) struct Leaders {
+    /// The last two that this node heard of.
+    pub(crate) last: [Option<NodeId>; 2],
+    /// The leader that another voter named while this node heard none.
+    pub(crate) overheard: Option<NodeId>,
+    /// Since when no leader is known, on the monotonic clock in milliseconds.
+    pub(crate) none_since: Option<u64>,
+}
+
+/// The owner of the store and of [`Promotion`].
+pub(crate) struct Authority {
+    context: Arc<Context>,
+    pub(crate) store: Store,
+    /// The voters that this node was started with.
+    pub(crate) listed: Vec<(NodeId, String)>,
+    state: Mutex<Promotion>,
+    /// Held while the state changes, on disk and then in memory. Readers don't wait for the disk.
+    changing: Mutex<()>,
+    pub(crate) leaders: Mutex<Leaders>,
+    /// Whether this voter responds to Raft's calls.
+    pub(crate) takes_part: AtomicBool,
+    /// Whether it has rejected one.
+    pub(crate) was_called: AtomicBool,
+    is_diverged: AtomicBool,
+}
+
+impl Authority {
+    pub(crate) fn new(
+        context: Arc<Context>,
+        store: Store,
+        listed: Vec<(NodeId, String)>,
+        state: Promotion,
+    ) -> Self {
+        Self {
+            context,
+            store,
+            listed,
+            state: Mutex::new(state),
+            changing: Mutex::default(),
+            leaders: Mutex::default(),
+            takes_part: AtomicBool::new(false),
+            was_called: AtomicBool::new(false),
+            is_diverged: AtomicBool::new(false),
+        }
+    }
+
+    pub(crate) fn raft(&self) -> Option<&RaftNode> {
+        match &self.store {
+            Store::Raft(raft) => Some(raft),
+            Store::Local(_) => None,
+        }
+    }
+
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&Promotion) -> T) -> T {
+        read(&lock(&self.state))
+    }
+
+    /// Changes the state, and wakes the tasks that wait for that.
+    pub(crate) fn change<T>(&self, change: impl FnOnce(&mut Promotion) -> T) -> T {
+        let _alone = lock(&self.changing);
+        let before = self.read(Clone::clone);
+        let mut state = before.clone();
+        let result = change(&mut state);
+        if state == before {
+            return result;
+        }
+        if state.standing != before.standing
+            && let Err(error) = state.standing.write(&self.context.data_dir)
+        {
+            tracing::error!("failed to store who decides about the metadata: {error}");
+        }
+        let (leader, was_promoted) = (state.view.leader, state.role != before.role);
+        *lock(&self.state) = state;
+        if leader != before.view.leader || was_promoted {
+            lock(&self.leaders).none_since = self.leader().is_none().then(|| self.context.now());
+        }
+        self.context.turn();
+        result
+    }
+
+    pub(crate) fn role(&self) -> QuorumRole {
+        self.read(|state| state.role)
+    }
+
+    /// Whether this node is the metadata leader now.
+    pub(crate) fn is_leader(&self) -> bool {
+        self.raft().map_or_else(|| self.role() == QuorumRole::Voter, RaftNode::is_leader)
+    }
+
+    /// The metadata leader, as far as this node knows.
+    pub(crate) fn leader(&self) -> Option<NodeId> {
+        let of_state = |state: &Promotion| {
+            if state.role == QuorumRole::Voter { Some(self.context.me()) } else { state.view.leader }
+        };
+        self.raft().map_or_else(|| self.read(of_state), RaftNode::leader)
+    }
+
+    /// The leader, if it is another node.
+    pub(crate) fn other_leader(&self) -> Option<NodeId> {
+        self.leader().filter(|leader| *leader != self.context.me())
+    }
+
+    /// Raft's term; with one voter, its generation.
+    pub(crate) fn term(&self) -> u64 {
+        self.raft().map_or_else(|| self.read(|state| state.standing.generation), RaftNode::term)
+    }
+
+    /// This node's view of the metadata leader, for other nodes.
+    pub(crate) fn view(&self) -> View {
+        let (role, generation) = self.read(|state| (state.role, state.standing.generation));
+        let Some(raft) = self.raft() else {
+            if role == QuorumRole::Observer {
+                return self.read(|state| state.view.clone());
+            }
+            let me = self.context.me();
+            return View {
+                leader: Some(me),
+                term: generation,
+                generation,
+                voters: vec![(me, self.context.address())],
+            };
+        };
+        let (mut voters, image): (Vec<_>, _) = (raft.voters().into_iter().collect(), self.context.image());
+        if voters.is_empty() {
+            voters.clone_from(&self.listed);
+        }
+        // Raft has the addresses at which they got their votes.
+        for (node, address) in &mut voters {
+            if let Some(registered) = registered_at(&image, *node) {
+                *address = registered;
+            }
+        }
+        View { leader: raft.leader(), term: raft.term(), generation, voters }
+    }
+
+    /// The store's own image. On the leader it can be ahead of the published one.
+    pub(crate) fn stored_image(&self) -> Arc<Image> {
+        match &self.store {
+            Store::Raft(raft) => raft.image(),
+            Store::Local(handle) => handle.image(),
+        }
+    }
+
+    /// On the leader: the offset of the last change that any node may have heard of. `None` if this node can't
+    /// confirm that it leads.
+    pub(crate) async fn decided(&self) -> Option<MetaOffset> {
+        match &self.store {
+            Store::Raft(raft) => raft.decided().await.ok(),
+            Store::Local(handle) => self.is_leader().then(|| handle.image().offset()),
+        }
+    }
+
+    pub(crate) fn caller(&self) -> Caller {
+        Caller {
+            cluster_id: self.context.cluster(),
+            generation: self.read(|state| state.standing.generation),
+        }
+    }
+
+    /// An observer hears of another leader, or that none of its sources responds.
+    pub(crate) fn hear_leader(&self, leader: Option<NodeId>) {
+        self.change(|state| state.on_leader(leader));
+    }
+
+    /// Takes note of a voter of a later generation.
+    pub(crate) fn hear_generation(&self, voter: NodeId, caller: Caller) {
+        let own = self.caller();
+        if caller.cluster_id.is_zero()
+            || caller.cluster_id != own.cluster_id
+            || caller.generation <= own.generation
+        {
+            return;
+        }
+        self.change(|state| match (state.on_generation(voter, caller.generation), &self.store) {
+            (Deposed::ThisNode, Store::Local(store)) => {
+                store.follow();
+                tracing::warn!(
+                    "node {voter} knows generation {} of the voter, this node decided in generation {}: another node was promoted while this one was \
+                     away. It steps back and follows; changes that only it has are given up",
+                    caller.generation,
+                    own.generation
+                );
+            }
+            // Calls to the earlier voter need not wait for a response.
+            (Deposed::Other(node), _) => self.context.connections.lose(node),
+            _ => {}
+        });
+    }
+
+    /// Calls a node, and reads its response. The call fails if the two have different histories.
+    pub(crate) async fn request<T>(
+        &self,
+        to: NodeId,
+        (kind, timeout): (u8, Duration),
+        put: impl FnOnce(&mut MessageWriter),
+        get: impl FnOnce(&mut MessageReader) -> Result<T, WireError>,
+    ) -> Result<T, CallError> {
+        let payload = message::request(self.caller(), put);
+        let problem = match self.exchange(to, kind, payload, timeout).await? {
+            Verdict::Served(_, response) => {
+                return message::read(response, get).map_err(|error| unreadable(to, &error));
+            }
+            Verdict::Conflict(leader) => {
+                self.hear_leader(leader.or(self.leader()));
+                "its metadata are from another history"
+            }
+            Verdict::Diverged(_) | Verdict::Replaced => "this node's metadata are outdated",
+        };
+        Err(CallError::Refused { node: to, problem: problem.to_owned() })
+    }
+
+    /// Sends a request with this node's position, and acts on the verdict.
+    pub(crate) async fn exchange(
+        &self,
+        to: NodeId,
+        kind: u8,
+        payload: Bytes,
+        timeout: Duration,
+    ) -> Result<Verdict, CallError> {
+        let (context, (role, generation)) =
+            (&self.context, self.read(|state| (state.role, state.standing.data)));
+        let claim = Claim::of(&context.image(), generation, context.me(), context.registration.directory);
+        let Some(claim) = claim.filter(|_| role != QuorumRole::Voter) else {
+            return Ok(Verdict::Served(0, context.call(to, kind, payload, timeout).await?));
+        };
+        let checked = message::request(self.caller(), |out| Checked { claim, kind, payload }.put(out));
+        let response = context.call(to, kind::CHECKED, checked, timeout).await?;
+        let verdict = message::read(response, Verdict::get).map_err(|error| unreadable(to, &error))?;
+        match verdict {
+            // This node may have been elected or promoted since.
+            _ if self.is_leader() => {}
+            Verdict::Diverged(term) => {
+                self.diverge(Some(term), &format!("node {to} leads the cluster with another history"))
+            }
+            Verdict::Replaced => self.diverge(None, "another data directory has had this node's id since"),
+            Verdict::Served(..) | Verdict::Conflict(_) => {}
+        }
+        Ok(verdict)
+    }
+
+    /// Asks a node who it is. A voter learns from that whether its quorum was replaced by a recovery.
+    pub(crate) async fn probe(&self, node: NodeId) -> Result<Probed, String> {
+        let call = self.context.call(
+            node,
+            kind::PROBE,
+            message::request(self.caller(), |_| {}),
+            self.context.timing.session,
+        );
+        let probed = message::read(call.await.map_err(|error| error.to_string())?, Probed::get);
+        let probed = probed.map_err(|error| unreadable(node, &error).to_string())?;
+        let is_replaced =
+            |raft: &RaftNode| raft.is_initialized() && era_of(probed.view.term) > era_of(raft.term());
+        if probed.cluster_id == self.context.cluster()
+            && self.raft().is_some_and(is_replaced)
+            && !Mutant::NoEras.is_planted()
+        {
+            // Its own term may be a candidate's. The recovery wrote the first entry of the era.
+            let first = probed.view.term - chronik_raft::term_in_era(probed.view.term);
+            self.diverge(
+                Some(first),
+                &format!("node {node} belongs to a quorum that `chronik cluster recover` has rebuilt"),
+            );
+        }
+        Ok(probed)
+    }
+
+    pub(crate) fn is_diverged(&self) -> bool {
+        self.is_diverged.load(Ordering::Acquire)
+    }
+
+    /// Has the node restart and discard its metadata. `term` is that of the leader whose history replaces them.
+    pub(crate) fn diverge(&self, term: Option<u64>, cause: &str) {
+        if self.is_diverged.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        if let Some(raft) = self.raft() {
+            raft.diverge(term.unwrap_or_default());
+        }
+        let context = &self.context;
+        let problem = format!("this node's metadata no longer belong to its cluster, because {cause}");
+        match divergence::mark(&context.data_dir, term, &context.image()) {
+            Ok(()) => {
+                context.problems.stay_out(&format!("{problem}: it discards them, restarts and joins again"));
+                (context.on_restart)(Restart::Rejoin);
+            }
+            Err(error) => context.problems.stay_out(&format!(
+                "{problem}, and can't be discarded ({error}): repair the disk and restart the node"
+            )),
+        }
+    }
+
+    /// Tells the other parts when Raft's leader changes.
+    pub(crate) async fn watch_raft(self: Arc<Self>) {
+        let Some(raft) = self.raft() else { return };
+        let mut leadership = raft.watch();
+        loop {
+            let now = *leadership.borrow_and_update();
+            if let Some(term) = now.diverged_from {
+                self.diverge(Some(term), "the leader's log lacks entries that were committed here");
+            }
+            {
+                let mut leaders = lock(&self.leaders);
+                leaders.none_since =
+                    now.leader.is_none().then(|| leaders.none_since.unwrap_or(self.context.now()));
+                if let [last, _] = leaders.last
+                    && now.leader.is_some()
+                    && now.leader != last
+                {
+                    leaders.last = [now.leader, last];
+                }
+            }
+            self.context.turn();
+            if leadership.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+/// The node has served the call, so it counts as one with an unknown outcome.
+fn unreadable(node: NodeId, error: &WireError) -> CallError {
+    CallError::Disconnected { node, problem: format!("its response can't be read: {error}") }
+}

@@ -1,0 +1,273 @@
+//! What every part of a [`Quorum`](crate::Quorum) needs: the node's identity, its surroundings, and the image.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use chronik_base::{CallError, Clock, NodeId, Transport, Uuid};
+use chronik_files::Host;
+use chronik_meta::{Command, Image, MetaOffset};
+use tokio::runtime::Handle;
+use tokio::sync::{broadcast, watch};
+use tokio::task::JoinSet;
+
+use crate::guard::cluster_of;
+use crate::message::Heartbeat;
+use crate::options::{OnRestart, PeerEvent, Registration, Timing};
+use crate::published::Published;
+use crate::status::Counts;
+
+/// A node's data directory.
+#[derive(Clone, Debug)]
+pub struct DataDir {
+    /// Its disk.
+    pub host: Host,
+    /// Its path.
+    pub path: PathBuf,
+    /// Whether writes are flushed.
+    pub durable: bool,
+}
+
+impl DataDir {
+    /// A durable directory of the operating system.
+    pub fn at(path: &Path) -> Self {
+        Self { host: Host::default(), path: path.to_owned(), durable: true }
+    }
+}
+
+pub(crate) struct Context {
+    pub(crate) registration: Registration,
+    /// The cluster of the data directory, if it is not new.
+    pub(crate) cluster_id: Option<Uuid>,
+    pub(crate) data_dir: DataDir,
+    pub(crate) timing: Timing,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) transport: Option<Arc<dyn Transport>>,
+    pub(crate) on_restart: OnRestart,
+    pub(crate) published: Arc<Published>,
+    /// Counts changes of the leader, the mode, the connections and the registration. Tasks that wait for one of
+    /// them look again.
+    pub(crate) turns: watch::Sender<u64>,
+    pub(crate) connections: Connections,
+    pub(crate) presence: Presence,
+    pub(crate) problems: Problems,
+    pub(crate) counts: Counts,
+    pub(crate) tasks: Mutex<JoinSet<()>>,
+    /// Needed because `submit` may be called on a thread outside of the runtime.
+    pub(crate) runtime: Handle,
+}
+
+/// What this node's heartbeats report, and when the leader last responded to one.
+#[derive(Default)]
+pub(crate) struct Presence {
+    /// The broker can serve.
+    pub(crate) ready: AtomicBool,
+    /// The broker's logs may still have records of a discarded history, so it must stay fenced.
+    pub(crate) is_repairing: AtomicBool,
+    pub(crate) wants_shutdown: AtomicBool,
+    /// On the monotonic clock, in milliseconds.
+    pub(crate) answered_ms: AtomicU64,
+}
+
+/// The state of the connections to other nodes.
+pub(crate) struct Connections {
+    pub(crate) last_event: Mutex<BTreeMap<NodeId, PeerEvent>>,
+    lost: broadcast::Sender<NodeId>,
+}
+
+impl Connections {
+    pub(crate) fn new() -> Self {
+        Self { last_event: Mutex::default(), lost: broadcast::Sender::new(64) }
+    }
+
+    /// Whether the node's host refuses connections, so that its process is gone.
+    pub(crate) fn is_refused(&self, node: NodeId) -> bool {
+        lock(&self.last_event).get(&node) == Some(&PeerEvent::Refused)
+    }
+
+    /// Ends the waits of [`Connections::lost`] for this node.
+    pub(crate) fn lose(&self, node: NodeId) {
+        // It does no harm if nothing waits.
+        let _ = self.lost.send(node);
+    }
+
+    /// Resolves when a heartbeat or the connection shows that `node` is gone.
+    pub(crate) async fn lost(&self, node: NodeId) {
+        let mut lost = self.lost.subscribe();
+        // If notifications were missed, asking again does no harm.
+        while lost.recv().await.is_ok_and(|other| other != node) {}
+    }
+}
+
+/// The subject of a problem with another node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Matter {
+    /// Its registration. Only for this node itself.
+    Registration,
+    /// Its calls.
+    Calls,
+    /// Its metadata.
+    Metadata,
+    /// Its vote.
+    Vote,
+    /// Its invitation.
+    Invitation,
+}
+
+/// What the operator is told, each logged once.
+#[derive(Default)]
+pub(crate) struct Problems {
+    /// Why this process can't take part any more.
+    pub(crate) fatal: Mutex<Option<String>>,
+    /// What this node still waits for.
+    pub(crate) waiting: Mutex<Option<String>>,
+    pub(crate) with_nodes: Mutex<BTreeMap<(NodeId, Matter), String>>,
+}
+
+impl Problems {
+    /// Logs a problem with a node once, for each matter; `None` when it is solved.
+    pub(crate) fn note(&self, node: NodeId, matter: Matter, problem: Option<String>) {
+        let mut problems = lock(&self.with_nodes);
+        match problem {
+            Some(problem) if problems.get(&(node, matter)) != Some(&problem) => {
+                tracing::warn!(node, "{problem}");
+                problems.insert((node, matter), problem);
+            }
+            Some(_) => {}
+            None => {
+                problems.remove(&(node, matter));
+            }
+        }
+    }
+
+    /// Notes a problem that keeps this process out of its cluster for good.
+    pub(crate) fn stay_out(&self, problem: &str) {
+        log_once(&self.fatal, problem);
+    }
+
+    /// Notes why this node still waits for metadata.
+    pub(crate) fn set_waiting(&self, waiting: Option<String>) {
+        *lock(&self.waiting) = waiting;
+    }
+
+    /// Notes why this node can't join until something changes elsewhere.
+    pub(crate) fn wait_outside(&self, problem: &str) {
+        log_once(&self.waiting, problem);
+    }
+}
+
+fn log_once(last: &Mutex<Option<String>>, problem: &str) {
+    if lock(last).replace(problem.to_owned()).as_deref() != Some(problem) {
+        tracing::error!("{problem}");
+    }
+}
+
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Context {
+    pub(crate) fn me(&self) -> NodeId {
+        self.registration.node_id
+    }
+
+    pub(crate) fn now(&self) -> u64 {
+        self.clock.monotonic_ms()
+    }
+
+    pub(crate) fn image(&self) -> Arc<Image> {
+        self.published.image()
+    }
+
+    /// The address at which other nodes reach this one.
+    pub(crate) fn address(&self) -> String {
+        address_of(&self.registration.endpoints)
+    }
+
+    /// The cluster that this node belongs to; [`Uuid::ZERO`] if none yet.
+    pub(crate) fn cluster(&self) -> Uuid {
+        cluster_of(&self.published, self.cluster_id)
+    }
+
+    pub(crate) async fn call(
+        &self,
+        to: NodeId,
+        kind: u8,
+        payload: Bytes,
+        timeout: Duration,
+    ) -> Result<Bytes, CallError> {
+        match &self.transport {
+            Some(transport) => transport.call(to, kind, payload, timeout).await,
+            None => Err(CallError::UnknownNode(to)),
+        }
+    }
+
+    /// Wakes the tasks that wait for another leader, mode or registration.
+    pub(crate) fn turn(&self) {
+        self.turns.send_modify(|count| *count += 1);
+    }
+
+    /// Waits until the image has the command with the number `offset` and the owner has handled it.
+    pub(crate) async fn applied(&self, offset: MetaOffset) {
+        let mut applied = self.published.watch();
+        // The sender lives as long as `self`.
+        let _ = applied.wait_for(|at| *at >= offset).await;
+    }
+
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let mut tasks = lock(&self.tasks);
+        while tasks.try_join_next().is_some() {}
+        tasks.spawn_on(task, &self.runtime);
+    }
+
+    /// The epoch of this process's registration, once the image has it.
+    pub(crate) fn broker_epoch(&self) -> Option<i64> {
+        let image = self.image();
+        let broker = image.broker(self.me())?;
+        (broker.incarnation == self.registration.incarnation).then_some(broker.epoch)
+    }
+
+    /// The command that registers this node's broker.
+    pub(crate) fn register_command(&self) -> Command {
+        let registration = &self.registration;
+        Command::RegisterBroker {
+            id: registration.node_id,
+            rack: registration.rack.clone(),
+            endpoints: registration.endpoints.clone(),
+            incarnation: registration.incarnation,
+            directory: registration.directory,
+        }
+    }
+
+    /// This node's own heartbeat.
+    pub(crate) fn heartbeat(&self, broker_epoch: i64) -> Heartbeat {
+        let Presence { ready, is_repairing, wants_shutdown, .. } = &self.presence;
+        Heartbeat {
+            broker_epoch,
+            offset: self.published.applied(),
+            wants_shutdown: wants_shutdown.load(Ordering::Acquire),
+            ready: ready.load(Ordering::Acquire) && !is_repairing.load(Ordering::Acquire),
+        }
+    }
+}
+
+/// Where a broker has registered that nodes reach it.
+pub(crate) fn registered_at(image: &Image, node: NodeId) -> Option<String> {
+    let address = address_of(&image.broker(node)?.endpoints);
+    (!address.is_empty()).then_some(address)
+}
+
+/// The address at which nodes reach a broker: its `internal` endpoint, else its first one.
+pub(crate) fn address_of(endpoints: &[chronik_meta::Endpoint]) -> String {
+    let internal = endpoints.iter().find(|endpoint| endpoint.listener == "INTERNAL");
+    internal.or(endpoints.first()).map_or_else(String::new, |endpoint| {
+        if endpoint.host.contains(':') {
+            format!("[{}]:{}", endpoint.host, endpoint.port)
+        } else {
+            format!("{}:{}", endpoint.host, endpoint.port)
+        }
+    })
+}

@@ -1,0 +1,253 @@
+//! Routes the calls of other nodes, and the events of their connections, to the parts of a quorum.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use chronik_base::NodeId;
+use chronik_raft::RaftNode;
+
+use crate::context::{Matter, lock, registered_at};
+use crate::guard;
+use crate::join::{Invitation, JoinRequest};
+use crate::message::{
+    self, Caller, Checked, Fetch, Heartbeat, Membership, Probed, QuorumRole, Submit, Verdict, kind,
+};
+use crate::options::{PeerEvent, Restart};
+use crate::promote;
+use crate::quorum::Parts;
+use crate::state::lineage::{Claim, Finding};
+use crate::wire::{MessageReader, WireError};
+
+impl Parts {
+    /// Responds to a call of the kinds 1 to 31.
+    ///
+    /// # Errors
+    /// A text for the other node's operator.
+    pub(crate) async fn dispatch(&self, from: NodeId, what: u8, payload: Bytes) -> Result<Bytes, String> {
+        match what {
+            1..=15 => self.on_raft(from, what, payload).await,
+            kind::CHECKED => {
+                let (caller, input) = message::open(payload).map_err(bad)?;
+                Ok(self.on_checked(from, caller, whole(input, Checked::get)?).await?.encode())
+            }
+            _ => self.serve(from, what, payload).await,
+        }
+    }
+
+    async fn on_raft(&self, from: NodeId, what: u8, payload: Bytes) -> Result<Bytes, String> {
+        let (context, me) = (&self.context, self.context.me());
+        let raft = self.authority.raft().ok_or_else(|| format!("node {me} is no voter of a Raft quorum"))?;
+        let payload = guard::check(context.cluster(), from, payload)
+            .inspect_err(|problem| context.problems.note(from, Matter::Calls, Some(problem.clone())))?;
+        if self.authority.takes_part.load(Ordering::Acquire) {
+            return raft.handle(from, what, payload).await;
+        }
+        // The caller may be the node that this one waits for, so it looks again.
+        self.authority.was_called.store(true, Ordering::Release);
+        context.turn();
+        let why = if raft.is_initialized() {
+            "still compares its metadata with the other voters"
+        } else {
+            "is empty, and nobody has admitted it yet"
+        };
+        Err(format!("node {me} {why}"))
+    }
+
+    async fn on_checked(
+        &self,
+        from: NodeId,
+        caller: Caller,
+        Checked { claim, kind, payload }: Checked,
+    ) -> Result<Verdict, String> {
+        let is_ours = caller.cluster_id == self.context.image().cluster_id();
+        if is_ours && let Some(verdict) = self.judge(from, &claim).await {
+            return Ok(verdict);
+        }
+        let response = self.serve(from, kind, payload).await?;
+        // While a fetch waits, this node may get as far as the caller, on another way.
+        if is_ours
+            && kind == kind::FETCH_METADATA
+            && let Some(verdict) = self.judge(from, &claim).await
+        {
+            return Ok(verdict);
+        }
+        Ok(Verdict::Served(self.context.image().offset(), response))
+    }
+
+    /// Why a caller is not served, if it isn't.
+    async fn judge(&self, from: NodeId, claim: &Claim) -> Option<Verdict> {
+        let authority = &self.authority;
+        let generation = authority.read(|state| state.is_settled().then_some(state.standing.data))?;
+        let finding = claim.judge(from, &self.context.image(), generation);
+        match finding {
+            Finding::Consistent => return None,
+            Finding::Replaced => return Some(Verdict::Replaced),
+            Finding::Ahead | Finding::Conflict => {}
+        }
+        let term = authority.term();
+        if authority.decided().await.is_none() {
+            return (finding == Finding::Conflict).then(|| Verdict::Conflict(authority.leader()));
+        }
+        // This node has everything that was committed before the claim was made.
+        let is_diverged = matches!(
+            claim.judge(from, &authority.stored_image(), generation),
+            Finding::Ahead | Finding::Conflict
+        );
+        if is_diverged {
+            tracing::warn!(
+                node = from,
+                "a node's metadata are from another history, and it is told to discard them"
+            );
+        }
+        is_diverged.then_some(Verdict::Diverged(term))
+    }
+
+    async fn serve(&self, from: NodeId, what: u8, payload: Bytes) -> Result<Bytes, String> {
+        let (caller, mut input) = message::open(payload).map_err(bad)?;
+        match what {
+            kind::JOIN => {
+                let request = JoinRequest::get(caller, input).map_err(bad)?;
+                return self.registrar.join(request).await.map(|joined| joined.encode());
+            }
+            kind::INVITE => {
+                let invitation = Invitation::get(caller, input).map_err(bad)?;
+                return Ok(self.registrar.on_invite(invitation).encode());
+            }
+            kind::PROBE => {
+                input.finish().map_err(bad)?;
+                self.authority.hear_generation(from, caller);
+                return Ok(self.probed().encode());
+            }
+            _ => {}
+        }
+        if let Err(problem) = self.check_caller(from, caller) {
+            return match what {
+                // An observer of another cluster is told which cluster this is, so that it can say what is
+                // wrong.
+                kind::FETCH_METADATA => Ok(self.publisher.foreign().encode()),
+                _ => Err(problem),
+            };
+        }
+        match what {
+            kind::SUBMIT => {
+                let submit = whole(input, Submit::get)?;
+                Ok(self.submitter.on_submit(from, submit).await.encode())
+            }
+            kind::HEARTBEAT => {
+                let heartbeat = whole(input, Heartbeat::get)?;
+                Ok(self.controller.on_heartbeat(from, heartbeat).encode())
+            }
+            kind::FETCH_METADATA => {
+                let fetch = whole(input, Fetch::get)?;
+                Ok(self.publisher.on_fetch(from, fetch).await.encode())
+            }
+            kind::ANNOUNCE => {
+                let voter = input.node("a node").map_err(bad)?;
+                input.finish().map_err(bad)?;
+                self.authority.hear_generation(voter, caller);
+                Ok(Bytes::new())
+            }
+            kind::MEMBERSHIP => {
+                let change = whole(input, Membership::get)?;
+                Ok(self.voters.on_request(change).await.encode())
+            }
+            kind::VOTE => {
+                let voters = whole(input, |input| input.addresses("voters"))?;
+                if self.authority.role() != QuorumRole::Raft {
+                    tracing::info!("this node is to vote from now on: it starts anew as a voter");
+                    (self.context.on_restart)(Restart::Vote { voters });
+                }
+                Ok(Bytes::new())
+            }
+            kind::DISMISS => {
+                let voters = whole(input, |input| input.list("voters", |input| input.node("a voter")))?;
+                if self.authority.role() == QuorumRole::Raft {
+                    tracing::info!("this node votes no more: it starts anew as an observer");
+                    let (image, known) = (self.context.image(), self.authority.view().voters);
+                    let address = |node: NodeId| {
+                        let voter = known.iter().find(|(id, _)| *id == node);
+                        // This node may not have heard yet that the other one votes.
+                        voter.map(|(_, address)| address.clone()).or_else(|| registered_at(&image, node))
+                    };
+                    let sources =
+                        voters.into_iter().filter_map(|node| Some((node, address(node)?))).collect();
+                    (self.context.on_restart)(Restart::Observe { sources });
+                }
+                Ok(Bytes::new())
+            }
+            other => Err(format!(
+                "a call of kind {other} is not known here: run the same version of Chronik on all nodes"
+            )),
+        }
+    }
+
+    /// Refuses nodes of another cluster. Takes note of a later voter, and informs callers that know only an
+    /// earlier one.
+    fn check_caller(&self, from: NodeId, caller: Caller) -> Result<(), String> {
+        let own = self.context.cluster();
+        if !own.is_zero() && !caller.cluster_id.is_zero() && own != caller.cluster_id {
+            let problem = format!(
+                "node {from} belongs to cluster {}, node {} to cluster {own}: they don't work together; check the addresses, or start one with an empty \
+                 --data-dir",
+                caller.cluster_id,
+                self.context.me()
+            );
+            self.context.problems.note(from, Matter::Calls, Some(problem.clone()));
+            return Err(problem);
+        }
+        self.context.problems.note(from, Matter::Calls, None);
+        self.authority.hear_generation(from, caller);
+        Ok(())
+    }
+
+    /// This node's answer to a probe.
+    pub(crate) fn probed(&self) -> Probed {
+        let initialized = self.authority.raft().is_none_or(RaftNode::is_initialized);
+        Probed {
+            node: self.context.me(),
+            incarnation: self.context.registration.incarnation,
+            role: self.authority.role(),
+            cluster_id: self.context.cluster(),
+            has_metadata: !self.context.image().cluster_id().is_zero(),
+            initialized,
+            view: self.authority.view(),
+        }
+    }
+
+    /// A connection to a node has changed.
+    pub(crate) fn on_peer(&self, node: NodeId, event: PeerEvent) {
+        let context = &self.context;
+        lock(&context.connections.last_event).insert(node, event);
+        self.controller.on_peer(node, event);
+        if let (Some(raft), PeerEvent::Refused) = (self.authority.raft(), event) {
+            raft.on_refused(node);
+        }
+        if event != PeerEvent::Connected {
+            return context.connections.lose(node);
+        }
+        context.turn();
+        // The node may know that this one was replaced: as the voter, or with its whole quorum.
+        let (shared, authority) = (Arc::clone(context), Arc::clone(&self.authority));
+        match self.authority.role() {
+            QuorumRole::Raft => context.spawn(async move { drop(authority.probe(node).await) }),
+            QuorumRole::Voter if context.image().broker(node).is_some() => context.spawn(async move {
+                promote::tell(&shared, &authority, node).await;
+            }),
+            QuorumRole::Voter | QuorumRole::Observer => {}
+        }
+    }
+}
+
+fn whole<T>(
+    mut input: MessageReader,
+    get: impl FnOnce(&mut MessageReader) -> Result<T, WireError>,
+) -> Result<T, String> {
+    let value = get(&mut input).map_err(bad)?;
+    input.finish().map_err(bad)?;
+    Ok(value)
+}
+
+fn bad(error: WireError) -> String {
+    format!("a call about metadata can't be read: {error}")
+}

@@ -1,0 +1,88 @@
+//! A call that is served only if the caller's metadata belong to the receiver's history.
+
+use bytes::Bytes;
+use chronik_base::NodeId;
+use chronik_meta::{MetaOffset, Position};
+
+use crate::state::lineage::Claim;
+use crate::wire::{MessageReader, MessageWriter, WireError};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Checked {
+    pub(crate) claim: Claim,
+    /// The kind of the call inside.
+    pub(crate) kind: u8,
+    pub(crate) payload: Bytes,
+}
+
+/// The response to [`Checked`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    /// The offset of the receiver's metadata, and the response to the call inside.
+    Served(MetaOffset, Bytes),
+    /// The histories conflict, and the receiver can't say which one counts. The leader that it knows.
+    Conflict(Option<NodeId>),
+    /// The leader of this term, confirmed by a majority, has another history.
+    Diverged(u64),
+    /// Another data directory has taken the caller's node id.
+    Replaced,
+}
+
+impl Checked {
+    pub(crate) fn put(&self, out: &mut MessageWriter) {
+        let Claim { position, generation, directory } = &self.claim;
+        for number in [position.offset, position.epoch_start, position.digest, *generation] {
+            out.u64(number);
+        }
+        out.uuid(directory);
+        out.u8(self.kind);
+        out.blob(&self.payload);
+    }
+
+    pub(crate) fn get(input: &mut MessageReader) -> Result<Self, WireError> {
+        let position = Position {
+            offset: input.u64("an offset")?,
+            epoch_start: input.u64("an epoch's start")?,
+            digest: input.u64("a digest")?,
+        };
+        let claim = Claim {
+            position,
+            generation: input.u64("a generation")?,
+            directory: input.uuid("a directory id")?,
+        };
+        Ok(Self { claim, kind: input.u8("a call's kind")?, payload: input.blob("a call")? })
+    }
+}
+
+impl Verdict {
+    pub(crate) fn encode(&self) -> Bytes {
+        let mut out = MessageWriter::default();
+        match self {
+            Verdict::Served(offset, response) => {
+                out.u8(0);
+                out.u64(*offset);
+                out.blob(response);
+            }
+            Verdict::Conflict(leader) => {
+                out.u8(1);
+                out.optional_node(*leader);
+            }
+            Verdict::Diverged(term) => {
+                out.u8(2);
+                out.u64(*term);
+            }
+            Verdict::Replaced => out.u8(3),
+        }
+        out.finish()
+    }
+
+    pub(crate) fn get(input: &mut MessageReader) -> Result<Self, WireError> {
+        Ok(match input.u8("a verdict")? {
+            0 => Verdict::Served(input.u64("an offset")?, input.blob("a response")?),
+            1 => Verdict::Conflict(input.optional_node("a leader")?),
+            2 => Verdict::Diverged(input.u64("a term")?),
+            3 => Verdict::Replaced,
+            _ => return Err(WireError::Malformed("a verdict")),
+        })
+    }
+}

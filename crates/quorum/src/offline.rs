@@ -1,0 +1,106 @@
+//! Changes to the metadata of a node that is not running. The caller holds the lock of its data directory.
+
+use std::sync::Arc;
+
+use chronik_base::{NodeId, Uuid};
+use chronik_meta::{Command, Image};
+use chronik_raft::{era_of, first_term_of};
+
+use crate::context::{DataDir, registered_at};
+use crate::divergence;
+use crate::generation::{Forming, Standing};
+use crate::open::{RAFT, create_quorum, open_store};
+use crate::promote::PRODUCER_IDS;
+use crate::quorum::QuorumError;
+use crate::state::loss::EPOCH_MARGIN;
+
+/// Eras count the seconds since 2020, so that the later of two recoveries wins, even if neither knew of the other.
+const ERA_ZERO_S: i64 = 1_577_836_800;
+
+/// The metadata in a data directory.
+#[derive(Clone, Debug)]
+pub struct StoredMetadata {
+    /// The image with every change that the node has.
+    pub image: Image,
+    /// The offset up to which the node knew them to be committed.
+    pub committed: u64,
+    /// The last known voters.
+    pub voters: Vec<NodeId>,
+    /// Whether they are in `raft/`, and not in `meta/`.
+    pub is_voter: bool,
+    term: u64,
+}
+
+/// Reads the metadata of a voter, an observer or a standalone node.
+///
+/// # Errors
+/// They can't be read, or there are none.
+pub fn read_metadata(data_dir: &DataDir) -> Result<StoredMetadata, QuorumError> {
+    let DataDir { host, path, .. } = data_dir;
+    let Standing { sources, term, quorum, .. } = Standing::read(data_dir)?;
+    let stored = if host.exists(&path.join(RAFT))? {
+        let stored = chronik_raft::read_stored(host, &path.join(RAFT))?;
+        let (committed, voters) = (stored.committed.offset(), stored.voters.into_keys().collect());
+        Some(StoredMetadata { image: stored.latest, committed, voters, is_voter: true, term: stored.term })
+    } else if host.exists(&path.join("meta"))? && (quorum.is_none() || !sources.is_empty()) {
+        let image = Image::clone(open_store(data_dir, false)?.image());
+        Some(StoredMetadata { committed: image.offset(), image, voters: sources, is_voter: false, term })
+    } else {
+        None
+    };
+    stored
+        .filter(|stored| !stored.image.cluster_id().is_zero())
+        .ok_or_else(|| QuorumError::NoMetadata { path: path.clone() })
+}
+
+/// The inputs of [`recover`].
+#[derive(Clone, Copy, Debug)]
+pub struct Recovery {
+    /// The node that the directory belongs to.
+    pub node: NodeId,
+    /// The time by the wall clock, in milliseconds.
+    pub now_ms: i64,
+    /// A random id.
+    pub epoch_id: Uuid,
+}
+
+/// Rebuilds the quorum from this node's metadata, with this node as its only voter. Voters of the old quorum can't
+/// talk to the new one, and discard their metadata when they meet it. The caller makes the node's role `voter`.
+///
+/// # Errors
+/// The files can't be read or written, or there are no metadata.
+pub fn recover(data_dir: &DataDir, recovery: Recovery) -> Result<(), QuorumError> {
+    let StoredMetadata { mut image, term, .. } = read_metadata(data_dir)?;
+    // The old quorum may have given out epochs and producer ids that this node has not heard of.
+    image.apply(&Command::BeginEpoch { id: recovery.epoch_id });
+    image.apply(&Command::RaiseEpochs { by: EPOCH_MARGIN });
+    image.apply(&Command::AllocateProducerIds { count: PRODUCER_IDS * 1000 });
+    let seconds = u64::try_from(recovery.now_ms / 1000 - ERA_ZERO_S).unwrap_or_default();
+    let era = u32::try_from(seconds.max(era_of(term) + 1)).unwrap_or(u32::MAX);
+    let address = registered_at(&image, recovery.node).unwrap_or_default();
+    let mut standing = Standing::read(data_dir)?;
+    (standing.quorum, standing.data) = (Some(Forming::Formed), standing.generation);
+    create_quorum(data_dir, (recovery.node, &address), first_term_of(era, term), image)?;
+    standing.write(data_dir)?;
+    Ok(divergence::forget(data_dir)?)
+}
+
+/// Gives the metadata another cluster id. Every node of the cluster needs the same one. The caller then changes
+/// `node.toml`.
+///
+/// # Errors
+/// The files can't be read or written, or there are no metadata.
+pub fn set_cluster_id(data_dir: &DataDir, id: Uuid) -> Result<(), QuorumError> {
+    let DataDir { host, path, .. } = data_dir;
+    if read_metadata(data_dir)?.is_voter {
+        chronik_raft::rewrite_image(host, &path.join(RAFT), |image| image.with_cluster_id(id))?;
+    }
+    // A voter keeps those of its time as a standalone node or an observer.
+    if host.exists(&path.join("meta"))? {
+        let mut store = open_store(data_dir, false)?;
+        if !store.image().cluster_id().is_zero() {
+            store.install(Arc::new(store.image().with_cluster_id(id)))?;
+        }
+    }
+    Ok(())
+}

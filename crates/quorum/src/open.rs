@@ -1,0 +1,256 @@
+//! Opens the metadata at a start, and moves them between `meta/` and `raft/` when the node's mode has changed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_base::{NodeId, Uuid};
+use chronik_meta::{Image, MetaHandle, MetaStore, StoreOptions};
+use chronik_raft::{RaftNode, RaftOptions, StartError, blocking};
+use tokio::time::{Instant, sleep};
+
+use crate::authority::Store;
+use crate::context::{Context, DataDir};
+use crate::divergence::{self, Discarded};
+use crate::generation::{Forming, Standing};
+use crate::guard::Marked;
+use crate::message::QuorumRole;
+use crate::options::Mode;
+use crate::promote::complete_promotion;
+use crate::quorum::QuorumError;
+use crate::state::promotion::Promotion;
+
+pub(crate) const RAFT: &str = "raft";
+
+/// How long an earlier Raft node of the same process may take to release its directory.
+const DIRECTORY_FREE: Duration = Duration::from_secs(3);
+
+/// What a start finds.
+pub(crate) struct Opened {
+    pub(crate) store: Store,
+    pub(crate) state: Promotion,
+    pub(crate) discarded: Option<Discarded>,
+}
+
+/// Opens the store of `mode`, and publishes its image.
+pub(crate) async fn open(
+    context: &Context,
+    mode: &Mode,
+    timing: chronik_raft::Timing,
+) -> Result<Opened, QuorumError> {
+    let data_dir = &context.data_dir;
+    data_dir.host.make_folder(&data_dir.path, false)?;
+    let mut standing = Standing::read(data_dir)?;
+    let discarded = divergence::discard(data_dir)?;
+    let (store, role) = match mode {
+        Mode::Raft { .. } => {
+            let min_term = discarded.as_ref().and_then(|discarded| discarded.term).unwrap_or_default();
+            (Store::Raft(open_raft(context, &mut standing, timing, min_term).await?), QuorumRole::Raft)
+        }
+        Mode::Observer { sources } => {
+            // If it was promoted before it was in a quorum, it decides no more: its own metadata are of that time.
+            if standing.decides.is_some() && data_dir.host.exists(&data_dir.path.join(RAFT))? {
+                standing.decides = None;
+                standing.write(data_dir)?;
+            }
+            set_aside(data_dir)?;
+            let old = std::mem::replace(&mut standing.sources, sources.clone());
+            standing.sources.extend(old.iter().filter(|node| !sources.contains(node)));
+            if standing.sources != old {
+                // They mark its metadata as a copy, which must never begin a quorum.
+                standing.write(data_dir)?;
+            }
+            open_local(context, observes(mode, &standing), &mut standing).await?
+        }
+        Mode::Single => {
+            let observes = observes(mode, &standing);
+            if standing.quorum.is_some() {
+                patiently(|| std::future::ready(leave_quorum(data_dir, context.me(), &mut standing))).await?;
+            }
+            open_local(context, observes, &mut standing).await?
+        }
+    };
+    Ok(Opened { store, state: Promotion::new(role, standing), discarded })
+}
+
+async fn open_raft(
+    context: &Context,
+    standing: &mut Standing,
+    timing: chronik_raft::Timing,
+    min_term: u64,
+) -> Result<RaftNode, QuorumError> {
+    let data_dir = &context.data_dir;
+    let transport = Arc::new(Marked {
+        transport: context.transport.clone().ok_or(QuorumError::NoTransport)?,
+        published: Arc::clone(&context.published),
+        of_directory: context.cluster_id,
+    });
+    if let Some(image) = standalone_image(data_dir, standing)? {
+        standing.quorum = Some(Forming::TakingIn);
+        standing.write(data_dir)?;
+        let (data_dir, me, address, term) =
+            (data_dir.clone(), context.me(), context.address(), standing.term);
+        let convert = move || -> Result<(), QuorumError> {
+            // An earlier start may have done this.
+            if chronik_raft::read_stored(&data_dir.host, &data_dir.path.join(RAFT))?.latest.offset() == 0 {
+                tracing::info!(offset = image.offset(), "the metadata of this node begin a quorum");
+                create_quorum(&data_dir, (me, &address), term + 1, Arc::unwrap_or_clone(image))?;
+            }
+            Ok(())
+        };
+        blocking(&context.data_dir.host, convert).await??;
+    }
+    let start = || async {
+        let feed = Arc::clone(&context.published);
+        let options = RaftOptions {
+            host: data_dir.host.clone(),
+            durable: data_dir.durable,
+            timing: timing.clone(),
+            campaigns: false,
+            min_term,
+            seed: context.registration.incarnation.0.first_chunk().copied().map_or(0, u64::from_le_bytes),
+            on_change: Box::new(move |change| feed.advance(change)),
+            ..RaftOptions::new(context.me(), data_dir.path.join(RAFT), transport.clone())
+        };
+        Ok(RaftNode::start(options).await?)
+    };
+    let raft = patiently(start).await?;
+    context.published.begin(raft.image());
+    Ok(raft)
+}
+
+async fn open_local(
+    context: &Context,
+    observes: bool,
+    standing: &mut Standing,
+) -> Result<(Store, QuorumRole), QuorumError> {
+    if observes && context.transport.is_none() {
+        return Err(QuorumError::NoTransport);
+    }
+    let mut store = open_store(&context.data_dir, context.cluster_id.is_some() && !observes)?;
+    let own = store.image().cluster_id();
+    if observes && own != Uuid::ZERO && context.cluster_id.is_some_and(|id| id != own) {
+        // Before it joined this cluster, it was an empty cluster of its own.
+        store.install(Arc::default())?;
+    }
+    context.published.begin(Arc::clone(store.image()));
+    let feed = Arc::clone(&context.published);
+    let handle = MetaHandle::start(store, move |change| feed.change(change))?;
+    if observes {
+        handle.follow();
+        return Ok((Store::Local(handle), QuorumRole::Observer));
+    }
+    complete_promotion(&handle, context.me(), &context.data_dir, standing).await?;
+    Ok((Store::Local(handle), QuorumRole::Voter))
+}
+
+/// Repeats `attempt` while the Raft directory is in use. The same process may just have closed it.
+async fn patiently<T, F: Future<Output = Result<T, QuorumError>>>(
+    mut attempt: impl FnMut() -> F,
+) -> Result<T, QuorumError> {
+    let deadline = Instant::now() + DIRECTORY_FREE;
+    loop {
+        match attempt().await {
+            Err(QuorumError::Raft(StartError::InUse { .. })) if Instant::now() < deadline => {}
+            result => return result,
+        }
+        sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// Whether a node follows: as it was started, unless it was promoted or replaced since.
+fn observes(mode: &Mode, standing: &Standing) -> bool {
+    match (mode, standing.decides) {
+        (Mode::Raft { .. }, _) => false,
+        (Mode::Observer { .. }, Some(true)) => {
+            tracing::info!("this node was promoted: it is the voter, in generation {}", standing.generation);
+            false
+        }
+        // Whoever was in a quorum since is its last voter.
+        (Mode::Single, Some(false)) if standing.quorum.is_none() => {
+            tracing::warn!(
+                "node {} was promoted while this node was away: this node follows it",
+                standing.voter.map_or_else(|| "another".to_owned(), |voter| voter.to_string())
+            );
+            true
+        }
+        (Mode::Observer { .. }, _) => true,
+        (Mode::Single, _) => false,
+    }
+}
+
+/// The metadata of this node's standalone run, unless it has been in a quorum since.
+fn standalone_image(data_dir: &DataDir, standing: &Standing) -> Result<Option<Arc<Image>>, QuorumError> {
+    let follows = standing.decides != Some(true) && !standing.sources.is_empty();
+    if standing.quorum == Some(Forming::Formed)
+        || follows
+        || !data_dir.host.exists(&data_dir.path.join("meta"))?
+    {
+        return Ok(None);
+    }
+    let store = open_store(data_dir, false)?;
+    Ok((!store.image().cluster_id().is_zero()).then(|| Arc::clone(store.image())))
+}
+
+/// Replaces the Raft directory by that of a new quorum, whose only voter is `node`.
+pub(crate) fn create_quorum(
+    data_dir: &DataDir,
+    node: (NodeId, &str),
+    term: u64,
+    image: Image,
+) -> Result<(), QuorumError> {
+    let DataDir { host, path, durable } = data_dir;
+    let new = path.join("raft.new");
+    host.remove_folder(&new)?;
+    chronik_raft::create(host, &new, *durable, node, term, image)?;
+    set_aside(data_dir)?;
+    Ok(host.rename(&new, &path.join(RAFT), *durable)?)
+}
+
+/// Moves the metadata of a quorum of one into the node's own store, in a new generation. After a crash it starts
+/// over.
+fn leave_quorum(data_dir: &DataDir, node: NodeId, standing: &mut Standing) -> Result<(), QuorumError> {
+    let directory = data_dir.path.join(RAFT);
+    if data_dir.host.exists(&directory)? {
+        let stored = chronik_raft::read_stored(&data_dir.host, &directory)?;
+        if stored.voters.keys().any(|voter| *voter != node) {
+            return Err(QuorumError::InQuorum { voters: stored.voters.into_keys().collect() });
+        }
+        // With one voter, everything in its log counts as committed.
+        if stored.latest.offset() > 0 {
+            open_store(data_dir, false)?.install(Arc::new(stored.latest))?;
+        }
+        standing.term = standing.term.max(stored.term);
+        set_aside(data_dir)?;
+    }
+    let generation = standing.generation + 1;
+    *standing = Standing { generation, data: generation, term: standing.term, ..Standing::default() };
+    standing.write(data_dir)?;
+    tracing::info!("this node left its quorum of one, and decides alone");
+    Ok(())
+}
+
+/// Sets the files of a quorum aside that this node belongs to no more. If it gets a vote again, it begins with
+/// what the voters have by then.
+pub(crate) fn set_aside(DataDir { host, path, durable }: &DataDir) -> Result<(), QuorumError> {
+    let (directory, aside) = (path.join(RAFT), path.join("raft.left"));
+    if host.exists(&directory)? {
+        host.remove_folder(&aside)?;
+        host.rename(&directory, &aside, *durable)?;
+    }
+    Ok(())
+}
+
+pub(crate) fn open_store(data_dir: &DataDir, existing: bool) -> Result<MetaStore, QuorumError> {
+    let options = StoreOptions { flush: data_dir.durable, existing, ..StoreOptions::default() };
+    let (store, recovery) = MetaStore::open_on(data_dir.host.clone(), &data_dir.path.join("meta"), options)?;
+    if let Some(cut) = recovery.cut {
+        tracing::warn!(
+            path = %cut.path.display(),
+            position = cut.position,
+            bytes = cut.bytes,
+            "cut an unfinished metadata change: {}",
+            cut.reason
+        );
+    }
+    Ok(store)
+}

@@ -1,0 +1,95 @@
+//! Nodes that become brokers of a running cluster: those that ask to join, and this one when it is invited.
+
+use std::sync::{Arc, Mutex};
+
+use chronik_meta::Command;
+
+use crate::authority::{Authority, Store};
+use crate::context::{Context, Matter, lock};
+use crate::join::{self, Invitation, InviteAnswer, Invited, JoinRequest, Joined};
+use crate::message::{QuorumRole, kind};
+use crate::options::Restart;
+use crate::state::joining::{Assigned, Joining};
+use crate::submit::Submitter;
+
+pub(crate) struct Registrar {
+    pub(crate) context: Arc<Context>,
+    pub(crate) authority: Arc<Authority>,
+    pub(crate) submitter: Arc<Submitter>,
+    pub(crate) joining: Mutex<Joining>,
+}
+
+impl Registrar {
+    pub(crate) fn on_invite(&self, invitation: Invitation) -> InviteAnswer {
+        if let Store::Raft(_) = &self.authority.store {
+            return InviteAnswer::Refused(format!(
+                "this node is a voter of a Raft quorum (cluster {}): start it with `standalone` and an empty --data-dir to make it a follower",
+                self.context.cluster()
+            ));
+        }
+        let image = self.context.image();
+        let own = Invited {
+            node_id: self.context.me(),
+            keeps_id: self.context.registration.keeps_id,
+            cluster_id: self.context.cluster(),
+            image: &image,
+            follows: self.authority.role() == QuorumRole::Observer,
+        };
+        let answer = join::decide_invitation(&own, &invitation);
+        match &answer {
+            InviteAnswer::Joining => {
+                tracing::info!(
+                    "node {} at {} asks this node to follow it as node {} of cluster {}, and it does",
+                    invitation.leader,
+                    invitation.leader_address,
+                    invitation.node_id,
+                    invitation.cluster_id
+                );
+                (self.context.on_restart)(Restart::Follow(invitation));
+            }
+            InviteAnswer::Refused(problem) => {
+                self.context.problems.note(invitation.leader, Matter::Invitation, Some(problem.clone()));
+            }
+            InviteAnswer::Member => {}
+        }
+        answer
+    }
+
+    /// Gives a node its id and registers it, fenced. Forwards the request to the leader if needed.
+    ///
+    /// # Errors
+    /// The reason, for the operator of the node that asks.
+    pub(crate) async fn join(self: &Arc<Self>, request: JoinRequest) -> Result<Joined, String> {
+        let (context, cluster_id) = (&self.context, self.context.image().cluster_id());
+        if cluster_id.is_zero() {
+            return Err("this node has no cluster yet: ask again when its quorum has formed".to_owned());
+        }
+        if !self.authority.is_leader() {
+            let leader = self
+                .authority
+                .other_leader()
+                .ok_or("nobody leads the metadata now: ask again in a moment")?;
+            let response = context.call(leader, kind::JOIN, request.encode(), context.timing.request).await;
+            return Joined::decode(response.map_err(|error| error.to_string())?)
+                .map_err(|error| error.to_string());
+        }
+        let view = self.authority.view();
+        let Assigned { node_id, is_new } = {
+            let mut joining = lock(&self.joining);
+            joining.on_request(context.me(), &context.image(), &view.voters, &request)?
+        };
+        if is_new {
+            let JoinRequest { rack, endpoints, incarnation, directory, .. } = request;
+            let register = Command::RegisterBroker { id: node_id, rack, endpoints, incarnation, directory };
+            let (registrar, (sender, receiver)) = (Arc::clone(self), tokio::sync::oneshot::channel());
+            // The promise ends even if the caller has gone by then.
+            self.submitter.submit(vec![register], move |mut results| {
+                lock(&registrar.joining).on_registered(directory);
+                let _ = sender.send(results.pop());
+            });
+            let result = receiver.await.ok().flatten().unwrap_or(Err(chronik_meta::MetaError::Closed));
+            result.map_err(|error| error.to_string())?;
+        }
+        Ok(Joined { cluster_id, node_id, leader: view.leader, voters: view.voters })
+    }
+}

@@ -1,0 +1,241 @@
+//! Brings a voter into its quorum after a start: an empty one by [`Formation`], any other by [`Rejoin`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use chronik_base::NodeId;
+use chronik_raft::RaftNode;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use crate::authority::Authority;
+use crate::context::{Context, Matter, lock};
+use crate::generation::Forming;
+use crate::message::{self, Membership, MembershipAnswer, Probed, QuorumRole, Verdict, kind};
+use crate::state::formation::{Formation, Step};
+use crate::state::rejoin::{Participation, Rejoin, Report};
+use crate::submit::Submitter;
+
+/// The pauses between two rounds of probes while the node is in no quorum.
+const PAUSES_MS: [u64; 5] = [50, 100, 200, 500, 1000];
+
+/// The pause between two probes of a voter while this node rejoins.
+const REJOIN_PAUSE: Duration = Duration::from_millis(100);
+
+/// How often to check whether the listed nodes are voters.
+const LOOK: Duration = Duration::from_secs(1);
+
+pub(crate) struct Start {
+    pub(crate) context: Arc<Context>,
+    pub(crate) authority: Arc<Authority>,
+    pub(crate) submitter: Arc<Submitter>,
+    pub(crate) raft: RaftNode,
+    /// The node has discarded its log for a leader's history. Raft's `min_term` makes it safe to take part at once.
+    pub(crate) has_min_term: bool,
+}
+
+impl Start {
+    pub(crate) async fn run(self) {
+        if self.raft.is_initialized() {
+            self.rejoin().await;
+        } else {
+            self.form().await;
+        }
+        self.take_part();
+        self.raft.campaign().await;
+        self.context.problems.set_waiting(None);
+        self.context.turn();
+        if self.authority.read(|state| state.standing.quorum == Some(Forming::TakingIn)) {
+            self.watch_listed().await;
+        }
+        self.authority.change(|state| state.standing.quorum = Some(Forming::Formed));
+    }
+
+    fn take_part(&self) {
+        self.authority.takes_part.store(true, Ordering::Release);
+    }
+
+    fn listed(&self) -> impl Iterator<Item = NodeId> {
+        self.authority.listed.iter().map(|(node, _)| *node)
+    }
+
+    async fn rejoin(&self) {
+        let (context, voters) = (&self.context, self.raft.voters());
+        let mut rejoin =
+            Rejoin::new(context.me(), voters.keys().copied().collect(), context.image().offset());
+        let mut probes = JoinSet::new();
+        let probe = |probes: &mut JoinSet<_>, node, pause| {
+            let (context, authority) = (Arc::clone(context), Arc::clone(&self.authority));
+            probes.spawn(async move {
+                sleep(pause).await;
+                (node, report_of(&context, &authority, node).await)
+            });
+        };
+        let others: BTreeSet<NodeId> =
+            voters.into_keys().chain(self.listed()).filter(|node| *node != context.me()).collect();
+        for node in others {
+            probe(&mut probes, node, Duration::ZERO);
+        }
+        loop {
+            if self.authority.was_called.load(Ordering::Acquire) {
+                rejoin.on_called(context.now());
+            }
+            match rejoin.decide(context.now()) {
+                Participation::Campaigns => return,
+                Participation::Responds => self.take_part(),
+                Participation::None => {}
+            }
+            tokio::select! {
+                Some(Ok((node, report))) = probes.join_next() => {
+                    rejoin.on_report(node, report);
+                    probe(&mut probes, node, REJOIN_PAUSE);
+                }
+                () = sleep(REJOIN_PAUSE) => {}
+            }
+        }
+    }
+
+    async fn form(&self) {
+        let (context, problems) = (&self.context, &self.context.problems);
+        let mut formation = Formation::new(context.me(), context.cluster_id, &self.authority.listed);
+        if self.has_min_term {
+            self.take_part();
+        }
+        for round in 0.. {
+            let mut turns = context.turns.subscribe();
+            let heard = self.probe_all(self.listed()).await;
+            if self.raft.is_initialized() {
+                return;
+            }
+            match formation.on_probes(context.now(), &heard) {
+                Step::Begin => {
+                    self.take_part();
+                    match self.raft.initialize(self.authority.listed.iter().cloned().collect()).await {
+                        Ok(()) => return,
+                        Err(error) => problems.wait_outside(&format!("the quorum can't begin: {error}")),
+                    }
+                }
+                Step::Vote(why) => {
+                    self.take_part();
+                    problems.set_waiting(Some(why));
+                }
+                Step::Ask(nodes) => match self.ask_for_admission(nodes).await {
+                    Ok(()) => {
+                        formation.on_admitted(context.now());
+                        self.take_part();
+                    }
+                    Err(why) => self.wait(round, why),
+                },
+                Step::Register(leader) => {
+                    if let Err(error) = self.submitter.submit_to(leader, context.register_command()).await {
+                        self.wait(round, error.to_string());
+                    }
+                }
+                Step::Wait(why) => self.wait(round, why),
+                Step::StayOut(problem) => problems.wait_outside(&problem),
+            }
+            let pause = PAUSES_MS.get(round).or(PAUSES_MS.last()).copied().unwrap_or_default();
+            tokio::select! {
+                () = sleep(Duration::from_millis(pause)) => {}
+                _ = turns.changed() => {}
+            }
+            if self.raft.is_initialized() {
+                return;
+            }
+        }
+    }
+
+    /// Short waits are normal, and not logged.
+    fn wait(&self, round: usize, why: String) {
+        let before = lock(&self.context.problems.waiting).replace(why.clone());
+        if round == PAUSES_MS.len() || (round > PAUSES_MS.len() && before.as_ref() != Some(&why)) {
+            tracing::warn!("no quorum yet: {why}");
+        }
+    }
+
+    /// Asks the nodes of a quorum to admit this empty node.
+    async fn ask_for_admission(&self, mut nodes: Vec<NodeId>) -> Result<(), String> {
+        let (request, mut asked) = (Membership::TakeIn(self.context.me()), BTreeSet::new());
+        let mut problem = "the quorum has no leader now".to_owned();
+        while let Some(node) = nodes.pop() {
+            if !asked.insert(node) {
+                continue;
+            }
+            let call = (kind::MEMBERSHIP, self.context.timing.request);
+            match self.authority.request(node, call, |out| request.put(out), MembershipAnswer::get).await {
+                Ok(MembershipAnswer::Done) => return Ok(()),
+                Ok(MembershipAnswer::NotLeader(leader)) => nodes.extend(leader),
+                Ok(MembershipAnswer::Refused(why)) => problem = why,
+                Err(error) => problem = error.to_string(),
+            }
+        }
+        Err(problem)
+    }
+
+    /// On a node whose standalone metadata began the quorum: reports what keeps listed nodes out, until all vote.
+    async fn watch_listed(&self) {
+        loop {
+            let voters = self.raft.voters();
+            let heard = self.probe_all(self.listed().filter(|node| !voters.contains_key(node))).await;
+            for node in self.listed() {
+                self.context.problems.note(
+                    node,
+                    Matter::Vote,
+                    heard.get(&node).and_then(|probed| self.obstacle(probed)),
+                );
+            }
+            if self.listed().all(|node| voters.contains_key(&node)) {
+                return;
+            }
+            sleep(LOOK).await;
+        }
+    }
+
+    /// Why a listed node can't join this node's quorum.
+    fn obstacle(&self, probed: &Probed) -> Option<String> {
+        if !probed.cluster_id.is_zero() && probed.cluster_id != self.context.cluster() {
+            return Some(format!(
+                "it is listed as a voter, but has data of cluster {}, and this is cluster {}: start it with an empty --data-dir",
+                probed.cluster_id,
+                self.context.cluster()
+            ));
+        }
+        (probed.role != QuorumRole::Raft)
+            .then(|| "it is listed as a voter, but was not started with `raft-cluster`".to_owned())
+    }
+
+    /// Probes nodes, all at once.
+    async fn probe_all(&self, nodes: impl Iterator<Item = NodeId>) -> BTreeMap<NodeId, Probed> {
+        let mut calls = JoinSet::new();
+        for node in nodes.filter(|node| *node != self.context.me()) {
+            let authority = Arc::clone(&self.authority);
+            calls.spawn(async move { Some((node, authority.probe(node).await.ok()?)) });
+        }
+        let mut heard = BTreeMap::new();
+        while let Some(joined) = calls.join_next().await {
+            heard.extend(joined.ok().flatten());
+        }
+        heard
+    }
+}
+
+/// Compares histories with a voter. `None` if it doesn't respond.
+async fn report_of(context: &Context, authority: &Authority, node: NodeId) -> Option<Report> {
+    let probed = authority.probe(node).await.ok()?;
+    let request = message::request(authority.caller(), |_| {});
+    let (offset, conflicts) =
+        match authority.exchange(node, kind::PROBE, request, context.timing.session).await.ok()? {
+            Verdict::Served(offset, _) => (offset, false),
+            Verdict::Conflict(_) | Verdict::Diverged(_) | Verdict::Replaced => (0, true),
+        };
+    // A voter of an earlier era will discard its metadata, and its leader doesn't count.
+    let is_fenced = chronik_raft::era_of(probed.view.term) < chronik_raft::era_of(authority.term());
+    let is_ours = !is_fenced && (probed.cluster_id.is_zero() || probed.cluster_id == context.cluster());
+    Some(Report {
+        leader: probed.view.leader.filter(|_| is_ours),
+        offset: if is_ours { offset } else { 0 },
+        conflicts,
+    })
+}

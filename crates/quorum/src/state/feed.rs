@@ -1,0 +1,155 @@
+//! What a node that asks for the changes after an offset is sent: commands, or a snapshot in pieces.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use chronik_base::{Capacity, NodeId};
+use chronik_meta::{Image, MetaOffset};
+
+use crate::message::{Content, Fetch, View, Want};
+
+/// Bytes of a snapshot in one answer.
+const PIECE: Capacity = Capacity::new(1 << 20, 64);
+
+/// How long a snapshot is kept for an observer that is fetching it while the image goes on changing: 30 s.
+const SNAPSHOT_KEPT_MS: u64 = 30_000;
+
+/// How long an observer stays in the status after its last request: 30 s. It asks every 5 s at least.
+const OBSERVER_KEPT_MS: u64 = 30_000;
+
+/// An observer, from the side of the node that answers it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Seen {
+    /// The number of the last command that it has.
+    pub(crate) offset: MetaOffset,
+    /// When it last asked, on the monotonic clock in milliseconds.
+    pub(crate) at_ms: u64,
+}
+
+struct Snapshot {
+    generation: u64,
+    offset: MetaOffset,
+    bytes: Bytes,
+    used_ms: u64,
+}
+
+/// The metadata that a node can send.
+pub(crate) struct Source<'a> {
+    pub(crate) image: &'a Image,
+    /// The voter's generation that the image is from; `None` while it must not be sent.
+    pub(crate) generation: Option<u64>,
+    pub(crate) view: &'a View,
+    /// The commands after the asked offset, if they are still kept.
+    pub(crate) commands: Option<Vec<Bytes>>,
+}
+
+/// The observers of a node, and the snapshot that they share.
+#[derive(Default)]
+pub(crate) struct Feed {
+    observers: BTreeMap<NodeId, Seen>,
+    snapshot: Option<Snapshot>,
+    /// How many snapshots were made.
+    pub(crate) snapshots_made: u64,
+}
+
+impl Feed {
+    /// An observer has asked for what follows `offset`.
+    pub(crate) fn on_fetch(&mut self, now_ms: u64, from: NodeId, offset: MetaOffset) {
+        self.observers.insert(from, Seen { offset, at_ms: now_ms });
+    }
+
+    /// The observers that asked recently, with their progress. Those that ask another node now are forgotten.
+    pub(crate) fn observers(&mut self, now_ms: u64) -> BTreeMap<NodeId, Seen> {
+        self.observers.retain(|_, seen| now_ms.saturating_sub(seen.at_ms) < OBSERVER_KEPT_MS);
+        self.observers.clone()
+    }
+
+    /// The response to `fetch`; `None` if there is no news yet.
+    pub(crate) fn respond(&mut self, now_ms: u64, fetch: &Fetch, source: Source<'_>) -> Option<Content> {
+        let only_view = || (fetch.view != *source.view).then(|| Content::Commands(Vec::new()));
+        let Some(generation) = source.generation else { return only_view() };
+        // An image from the time of another voter may have changes that this one never had.
+        if fetch.want == Want::Changes && fetch.generation == generation {
+            if fetch.after >= source.image.offset() {
+                return only_view();
+            }
+            if let Some(commands) = source.commands {
+                return Some(Content::Commands(commands));
+            }
+        }
+        Some(self.piece(now_ms, fetch, source.image, generation))
+    }
+
+    /// A piece of the snapshot that the observer began with, or the first piece of a new one.
+    fn piece(&mut self, now_ms: u64, fetch: &Fetch, image: &Image, generation: u64) -> Content {
+        let position_in = |snapshot: &Snapshot| match fetch.want {
+            _ if snapshot.generation != generation => None,
+            Want::Rest { offset, position } => (snapshot.offset == offset).then_some(position),
+            // Another observer is fetching this one. It is good enough for this one too, unless this one is there
+            // already: then it lacks the changes since, and would be sent the same snapshot for ever.
+            Want::Changes | Want::Snapshot => {
+                let is_shared = snapshot.offset > fetch.after
+                    && snapshot.bytes.len() > PIECE.get()
+                    && now_ms.saturating_sub(snapshot.used_ms) < SNAPSHOT_KEPT_MS;
+                (snapshot.offset == image.offset() || is_shared).then_some(0)
+            }
+        };
+        let kept = self.snapshot.take().and_then(|snapshot| Some((position_in(&snapshot)?, snapshot)));
+        let (position, snapshot) = kept.unwrap_or_else(|| {
+            self.snapshots_made += 1;
+            (
+                0,
+                Snapshot {
+                    generation,
+                    offset: image.offset(),
+                    bytes: image.encode().into(),
+                    used_ms: now_ms,
+                },
+            )
+        });
+        let snapshot = self.snapshot.insert(Snapshot { used_ms: now_ms, ..snapshot });
+        let total = snapshot.bytes.len();
+        let begin = usize::try_from(position).unwrap_or(total).min(total);
+        Content::Snapshot {
+            offset: snapshot.offset,
+            total: total as u64,
+            position: begin as u64,
+            piece: snapshot.bytes.slice(begin..begin.saturating_add(PIECE.get()).min(total)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_meta::Command;
+
+    use super::*;
+
+    #[test]
+    fn a_snapshot_is_shared_only_if_it_helps() {
+        let mut image = Image::default();
+        for _ in 0..3 {
+            image.apply(&Command::AllocateProducerIds { count: 1 });
+        }
+        let offset_for = |after, generation| {
+            let bytes = vec![0; 2 * PIECE.get()].into();
+            let mut feed = Feed {
+                snapshot: Some(Snapshot { generation: 0, offset: 1, bytes, used_ms: 0 }),
+                ..Feed::default()
+            };
+            let fetch =
+                Fetch { after, generation: 0, view: View::default(), wait_ms: 0, want: Want::Changes };
+            match feed.respond(
+                0,
+                &fetch,
+                Source { image: &image, generation: Some(generation), view: &fetch.view, commands: None },
+            ) {
+                Some(Content::Snapshot { offset, .. }) => offset,
+                other => panic!("not a snapshot: {other:?}"),
+            }
+        };
+        assert_eq!(offset_for(0, 0), 1, "a new observer shares the snapshot that another one is fetching");
+        assert_eq!(offset_for(1, 0), 3, "this observer has it already");
+        assert_eq!(offset_for(0, 1), 3, "it is from before a promotion");
+    }
+}

@@ -1,0 +1,108 @@
+//! What a cluster lacks of a history that one of its nodes has to discard.
+
+use chronik_meta::{Command, Image};
+
+/// More epochs than a node's logs can be ahead of its metadata.
+pub(crate) const EPOCH_MARGIN: u32 = 10_000;
+
+/// The commands that keep the cluster from reusing the leader epochs and producer ids of `discarded`. Logs of that
+/// history would otherwise look like logs of this one.
+pub(crate) fn precautions(discarded: &Image, current: &Image) -> Vec<Command> {
+    let ahead = discarded.topics().flat_map(|old| {
+        let new = current.topic_by_id(&old.id);
+        old.partitions.iter().filter_map(move |(index, partition)| {
+            u32::try_from(partition.leader_epoch.checked_sub(new?.partitions.get(index)?.leader_epoch)?).ok()
+        })
+    });
+    let ids = discarded.next_producer_id().saturating_sub(current.next_producer_id());
+    let ids =
+        (ids > 0).then(|| Command::AllocateProducerIds { count: u32::try_from(ids).unwrap_or(u32::MAX) });
+    [Command::RaiseEpochs { by: ahead.max().unwrap_or(0).saturating_add(EPOCH_MARGIN) }]
+        .into_iter()
+        .chain(ids)
+        .collect()
+}
+
+/// How `current` differs from `discarded`, a line each. The cluster may also have made such a change on purpose since.
+pub(crate) fn differences(discarded: &Image, current: &Image) -> Vec<String> {
+    let mut lines = Vec::new();
+    for old in discarded.topics() {
+        let name = &old.name;
+        let Some(new) = current.topic_by_id(&old.id) else {
+            lines.push(format!("topic {name} (id {}) is missing, with its records", old.id));
+            continue;
+        };
+        if new.partitions.len() < old.partitions.len() {
+            lines.push(format!(
+                "topic {name} has {} partitions, and had {}",
+                new.partitions.len(),
+                old.partitions.len()
+            ));
+        }
+        if new.configs != old.configs {
+            lines.push(format!("topic {name} has other settings; it had {:?}", old.configs));
+        }
+    }
+    let added = current.topics().filter(|new| discarded.topic_by_id(&new.id).is_none());
+    lines.extend(
+        added.map(|new| format!("topic {} (id {}) exists; it is new, or had been deleted", new.name, new.id)),
+    );
+    let (old, new) = (discarded.security(), current.security());
+    let brokers_differ = |id| discarded.broker_configs(id) != current.broker_configs(id);
+    let others = [
+        (old.acls() != new.acls(), "the ACLs differ: review them with `chronik acl list`"),
+        (
+            !old.credentials().eq(new.credentials()),
+            "users or passwords differ: review them with `chronik user list`",
+        ),
+        (old.quotas() != new.quotas(), "the quotas differ"),
+        (
+            discarded.default_broker_configs() != current.default_broker_configs()
+                || discarded.brokers().any(|broker| brokers_differ(broker.id)),
+            "dynamic broker settings differ",
+        ),
+    ];
+    lines.extend(others.into_iter().filter(|(differs, _)| *differs).map(|(_, line)| line.to_owned()));
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_base::Uuid;
+
+    use super::*;
+
+    fn create(name: &str, id: u8) -> Command {
+        let (name, assignments) = (name.to_owned(), vec![vec![1]]);
+        Command::CreateTopic {
+            name,
+            id: Uuid([id; 16]),
+            created: 1,
+            assignments,
+            configs: Default::default(),
+        }
+    }
+
+    #[test]
+    fn the_cluster_moves_past_what_was_discarded() {
+        let mut current = Image::default();
+        current.apply(&create("both", 1));
+        let mut discarded = current.clone();
+        for command in [
+            create("late", 2),
+            Command::RaiseEpochs { by: 50_000 },
+            Command::AllocateProducerIds { count: 700 },
+        ] {
+            discarded.apply(&command);
+        }
+        let lines = differences(&discarded, &current);
+        assert!(matches!(&lines[..], [line] if line.starts_with("topic late ")), "{lines:?}");
+        for command in precautions(&discarded, &current) {
+            current.apply(&command);
+        }
+        assert_eq!(
+            (current.partition("both", 0).unwrap().leader_epoch, current.next_producer_id()),
+            (60_000, 700)
+        );
+    }
+}

@@ -1,0 +1,200 @@
+//! Who decides, where that is not Raft's to say: one voter and its followers.
+//!
+//! An operator may make a follower the voter. This raises the generation, which every call carries. So an earlier
+//! voter that returns hears of it, steps back, and follows.
+
+use chronik_base::NodeId;
+use chronik_raft::Mutant;
+
+use crate::generation::Standing;
+use crate::message::{QuorumRole, View};
+
+/// This node's role, and what it knows of the voter. Its owner stores `standing` whenever that changes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Promotion {
+    pub(crate) role: QuorumRole,
+    pub(crate) standing: Standing,
+    /// The last view that an observer got.
+    pub(crate) view: View,
+    /// This node has just become the voter, and its metadata have yet to get their new epochs.
+    pub(crate) is_taking_over: bool,
+}
+
+/// The effect of news about a later generation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Deposed {
+    Nobody,
+    /// This node was the voter, and follows from now on.
+    ThisNode,
+    /// The voter that this node followed.
+    Other(NodeId),
+}
+
+impl Promotion {
+    pub(crate) fn new(role: QuorumRole, standing: Standing) -> Self {
+        let view = View { generation: standing.generation, leader: standing.voter, ..View::default() };
+        Self { role, standing, view, is_taking_over: false }
+    }
+
+    fn observes(&self) -> bool {
+        self.role == QuorumRole::Observer
+    }
+
+    /// Whether other nodes may be sent this node's metadata. Not while it has yet to give up what only an earlier
+    /// voter decided, or to raise the epochs.
+    pub(crate) fn is_settled(&self) -> bool {
+        !self.is_taking_over && (!self.observes() || self.standing.data == self.standing.generation)
+    }
+
+    /// Makes this follower the voter. [`Promotion::on_taken_over`] completes that, or else the next start.
+    ///
+    /// # Errors
+    /// The reason, for the operator.
+    pub(crate) fn promote(&mut self, has_metadata: bool) -> Result<(), String> {
+        match self.role {
+            QuorumRole::Raft => {
+                return Err(
+                    "this node is a voter of a Raft quorum, which elects its leader by itself".to_owned()
+                );
+            }
+            QuorumRole::Voter => return Err("this node is the voter already".to_owned()),
+            QuorumRole::Observer => {}
+        }
+        let voters: Vec<NodeId> = self.view.voters.iter().map(|(node, _)| *node).collect();
+        if voters.len() > 1 {
+            return Err(format!(
+                "the voters are {voters:?}: they elect a leader by themselves as long as a majority of them lives; without one, see `chronik cluster recover`"
+            ));
+        }
+        if !has_metadata {
+            return Err("this node has no copy of the metadata yet".to_owned());
+        }
+        self.standing.generation += u64::from(!Mutant::NoGeneration.is_planted());
+        (self.standing.voter, self.standing.decides) = (None, Some(true));
+        (self.role, self.is_taking_over) = (QuorumRole::Voter, true);
+        Ok(())
+    }
+
+    /// The new epochs of the promotion to `generation` are stored.
+    pub(crate) fn on_taken_over(&mut self, generation: u64) {
+        self.is_taking_over = false;
+        self.standing.data = self.standing.data.max(generation);
+    }
+
+    /// Another voter decides in `generation`. If that is this node's own, both were promoted while neither heard of
+    /// the other. Then the lower id goes on in a new one. True if this node does.
+    pub(crate) fn on_rival(&mut self, is_lower: bool, generation: u64) -> bool {
+        let wins = self.role == QuorumRole::Voter
+            && !self.is_taking_over
+            && is_lower
+            && generation > 0
+            && generation == self.standing.generation;
+        if wins {
+            self.standing.generation += 1;
+            self.standing.data = self.standing.generation;
+        }
+        wins
+    }
+
+    /// `voter` knows `generation`.
+    pub(crate) fn on_generation(&mut self, voter: NodeId, generation: u64) -> Deposed {
+        if generation <= self.standing.generation {
+            return Deposed::Nobody;
+        }
+        self.standing.generation = generation;
+        let deposed = match self.role {
+            QuorumRole::Raft => {
+                // Whichever node was the voter, its metadata went into this quorum.
+                self.standing.data = generation;
+                return Deposed::Nobody;
+            }
+            QuorumRole::Observer => self.view.leader.map_or(Deposed::Nobody, Deposed::Other),
+            QuorumRole::Voter => {
+                (self.standing.decides, self.standing.sources) = (Some(false), vec![voter]);
+                Deposed::ThisNode
+            }
+        };
+        (self.role, self.standing.voter) = (QuorumRole::Observer, Some(voter));
+        self.view = View { leader: Some(voter), term: generation, generation, voters: Vec::new() };
+        deposed
+    }
+
+    /// A source of this observer has sent its view. One of an earlier term is ignored.
+    ///
+    /// # Errors
+    /// The source is of an earlier generation.
+    pub(crate) fn on_view(&mut self, view: &View) -> Result<(), String> {
+        let known = self.standing.generation;
+        if view.generation < known {
+            return Err(format!(
+                "it decides by generation {} of the voter, but there is generation {known}: another node was promoted while it was away",
+                view.generation
+            ));
+        }
+        if !self.observes() {
+            return Ok(());
+        }
+        if view.generation > known {
+            (self.standing.generation, self.standing.voter) = (view.generation, view.leader);
+        }
+        // Without a leader any term counts: a restored quorum starts again from an earlier one.
+        if (view.generation, view.term) >= (self.view.generation, self.view.term)
+            || self.view.leader.is_none()
+        {
+            self.view = view.clone();
+            if !view.voters.is_empty() {
+                self.standing.sources = view.voters.iter().map(|(node, _)| *node).collect();
+            }
+        }
+        Ok(())
+    }
+
+    /// This observer hears of another leader, or that none of its sources responds.
+    pub(crate) fn on_leader(&mut self, leader: Option<NodeId>) {
+        if self.observes() {
+            self.view.leader = leader;
+        }
+    }
+
+    /// This observer has stored a snapshot of `generation`.
+    pub(crate) fn on_snapshot(&mut self, generation: u64) {
+        if self.observes() {
+            self.standing.data = generation;
+        }
+    }
+
+    /// The nodes that an observer asks, best first.
+    pub(crate) fn sources(&self) -> Vec<NodeId> {
+        let leader = self.view.leader.into_iter().chain(self.standing.voter);
+        leader
+            .chain(self.view.voters.iter().map(|(node, _)| *node))
+            .chain(self.standing.sources.iter().copied())
+            .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn promoted() -> Promotion {
+        let mut node = Promotion::new(QuorumRole::Observer, Standing::default());
+        assert!(node.promote(false).is_err());
+        node.promote(true).unwrap();
+        assert!(!node.is_settled());
+        node.on_taken_over(1);
+        node
+    }
+
+    #[test]
+    fn of_two_promoted_nodes_the_lower_id_goes_on() {
+        let (mut lower, mut higher) = (promoted(), promoted());
+        assert!(!higher.on_rival(false, 1));
+        assert!(lower.on_rival(true, 1));
+        assert_eq!(higher.on_generation(2, lower.standing.generation), Deposed::ThisNode);
+        assert_eq!((higher.role, higher.sources()[0], higher.is_settled()), (QuorumRole::Observer, 2, false));
+        assert!(higher.on_view(&View { generation: 1, ..View::default() }).is_err());
+        higher.on_snapshot(2);
+        assert!(higher.is_settled());
+    }
+}

@@ -1,0 +1,77 @@
+//! Who is admitted to a Raft quorum, and who gets a vote.
+//!
+//! A voter that lost its disk has forgotten its vote and what it acknowledged. If it went on as before, committed
+//! changes could be lost. So an empty node accepts no call of Raft until it is admitted, and a former voter is
+//! admitted only after the others have removed it. It then joins like a new one: as a learner, which any leader
+//! promotes when it has caught up.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chronik_base::NodeId;
+use chronik_meta::Image;
+use chronik_raft::{Mutant, RaftStatus};
+
+use crate::context::{address_of, registered_at};
+
+/// A learner that lacks no more entries than this may become a voter.
+const CAUGHT_UP: u64 = 100;
+
+/// The response to an empty node that asks to be admitted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Admission {
+    /// It may take part as it is.
+    Admit,
+    /// Make it a learner first.
+    AddLearner,
+    /// Remove its vote, and make it a learner.
+    Replace,
+    /// Only the leader decides.
+    NotLeader,
+    Refuse(String),
+}
+
+/// Decides about the empty node `node`.
+pub(crate) fn admit(status: &RaftStatus, image: &Image, node: NodeId) -> Admission {
+    let is_voter = status.voters.contains_key(&node);
+    // With two voters every committed entry is on both, and an empty node can't win against the other one.
+    let is_partner =
+        is_voter && status.voters.len() == 2 && !status.changing && status.voters.contains_key(&status.node);
+    if is_partner || (is_voter && Mutant::EmptyVoterVotes.is_planted()) {
+        return Admission::Admit;
+    }
+    if !status.serving {
+        return match status.leader {
+            Some(_) => Admission::NotLeader,
+            None => Admission::Refuse(
+                "this node has no metadata, and only a majority of the other voters can admit it: start them, or, if their disks are lost, \
+                 run `chronik cluster recover` on the survivor (docs/runbooks/disaster-recovery.md)"
+                    .to_owned(),
+            ),
+        };
+    }
+    match image.broker(node) {
+        _ if status.learners.contains_key(&node) => Admission::Admit,
+        _ if !is_voter => Admission::AddLearner,
+        // One of the first voters, at its first start.
+        None => Admission::Admit,
+        Some(broker) if !broker.fenced => Admission::Refuse(format!(
+            "node id {node} is in use by a live broker at {}: if that process has ended, this one takes its place in a moment; otherwise use another --node-id",
+            address_of(&broker.endpoints)
+        )),
+        Some(_) => Admission::Replace,
+    }
+}
+
+/// The learners that get their votes now, with their addresses: those that run as brokers and have caught up.
+pub(crate) fn promotable(status: &RaftStatus, image: &Image, session: Duration) -> BTreeMap<NodeId, String> {
+    let is_ready = |node: NodeId| image.broker(node).is_some_and(|broker| broker.may_lead());
+    let current = status.followers.iter().filter(|other| {
+        status.learners.contains_key(&other.node)
+            && other.matched > 0
+            && other.lag <= CAUGHT_UP
+            && other.answered_ago.is_some_and(|ago| ago < session)
+            && is_ready(other.node)
+    });
+    current.map(|other| (other.node, registered_at(image, other.node).unwrap_or_default())).collect()
+}

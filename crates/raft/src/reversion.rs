@@ -1,0 +1,61 @@
+//! Recognises messages from another history. Raft itself assumes that there is only one, which is no longer true
+//! after a restore from snapshots or an offline recovery.
+
+use crate::types::LogId;
+
+/// The low bits of a term count elections. The high bits are its *era*, which only an offline recovery raises.
+/// Every Raft message and the stored vote carry a term, so both carry the era, and nodes of two eras never talk.
+const ERA_SHIFT: u32 = 32;
+
+/// The era of a term: 0 unless the quorum was recovered.
+pub fn era_of(term: u64) -> u64 {
+    term >> ERA_SHIFT
+}
+
+/// A term without its era, as it is shown to operators and clients.
+pub fn term_in_era(term: u64) -> u64 {
+    term & ((1 << ERA_SHIFT) - 1)
+}
+
+/// The term after `term`, in `era`.
+pub fn first_term_of(era: u32, term: u64) -> u64 {
+    u64::from(era) << ERA_SHIFT | term_in_era(term.saturating_add(1))
+}
+
+/// Whether a log that contains `theirs` lacks `committed`. `own` is this node's entry at the index of `theirs`, if
+/// it still has one.
+pub(crate) fn contradicts(committed: LogId, own: Option<LogId>, theirs: LogId) -> bool {
+    if theirs.index > committed.index {
+        return theirs.leader_id < committed.leader_id;
+    }
+    theirs.leader_id > committed.leader_id || own.is_some_and(|own| own != theirs)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::log_id;
+
+    #[test]
+    fn only_a_log_without_the_committed_entry_contradicts_it() {
+        let id = |term, index| log_id(term, 1, index);
+        for (own, theirs, expected) in [
+            (Some(id(3, 10)), id(3, 10), false),
+            (Some(id(2, 5)), id(2, 5), false),
+            (None, id(2, 5), false),
+            (Some(id(3, 11)), id(4, 11), false),
+            (Some(id(3, 10)), id(4, 10), true),
+            (None, id(4, 5), true),
+            (Some(id(3, 9)), id(2, 9), true),
+            (None, id(2, 11), true),
+        ] {
+            assert_eq!(contradicts(id(3, 10), own, theirs), expected, "{own:?} {theirs}");
+        }
+    }
+
+    #[test]
+    fn a_recovery_continues_the_visible_term() {
+        let term = first_term_of(7, first_term_of(2, 40));
+        assert_eq!((era_of(term), term_in_era(term)), (7, 42));
+    }
+}
