@@ -4,8 +4,6 @@
 //! `cargo xtask simulate --quorum` builds this with `--cfg simulation --cfg tokio_unstable`, which seeds the
 //! libraries and enables the mutants. In any other build a seed doesn't repeat exactly.
 
-#![recursion_limit = "256"]
-
 mod actions;
 mod checker;
 mod network;

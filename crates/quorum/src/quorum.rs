@@ -261,7 +261,7 @@ impl Quorum {
     /// # Errors
     /// The metadata leader can't be asked.
     pub async fn catch_up(&self) -> Result<(), MetaError> {
-        self.parts.submitter.catch_up().await
+        Box::pin(self.parts.submitter.catch_up()).await
     }
 
     /// The metadata leader, as far as this node knows.

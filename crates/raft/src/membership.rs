@@ -90,7 +90,8 @@ impl RaftNode {
             return Err(ChangeError::InProgress);
         }
         let timeout = core.timing.write_timeout;
-        let changed = tokio::time::timeout(timeout, core.raft.change_membership(change, false)).await;
+        let changed =
+            tokio::time::timeout(timeout, Box::pin(core.raft.change_membership(change, false))).await;
         match changed.map_err(|_| WriteError::TimedOut { waited_ms: timeout.as_millis() as u64 })? {
             Ok(_) => Ok(()),
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => {

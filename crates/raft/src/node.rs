@@ -217,7 +217,9 @@ impl RaftNode {
             return Ok(self.image().offset());
         }
         let timeout = core.timing.write_timeout;
-        match tokio::time::timeout(timeout, core.raft.ensure_linearizable(ReadPolicy::ReadIndex)).await {
+        // Boxed, or the types of its callers get too deep for the compiler.
+        let barrier = Box::pin(core.raft.ensure_linearizable(ReadPolicy::ReadIndex));
+        match tokio::time::timeout(timeout, barrier).await {
             Ok(Ok(_)) => Ok(self.image().offset()),
             Ok(Err(_)) => Err(writer::obstacle(core).unwrap_or(WriteError::NotLeader { leader: None })),
             Err(_) => Err(WriteError::TimedOut { waited_ms: timeout.as_millis() as u64 }),
