@@ -3,7 +3,7 @@
 use crate::shell;
 use crate::test_run::Outcome;
 use anyhow::Result;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
 
@@ -11,10 +11,17 @@ const SEEDS: u64 = 5_000;
 /// Within so many a mistake has to be found.
 const MUTANT_SEEDS: u64 = 2_000;
 
+const QUORUM_SEEDS: u64 = 2_000;
+/// The tests run so many of these with tiny capacities, which bring snapshots and purged logs.
+const TINY_QUORUM_SEEDS: u64 = 700;
+
 #[derive(clap::Args)]
 pub struct Args {
+    /// Simulates the real metadata quorum, with operator actions as faults, instead of replication.
+    #[arg(long)]
+    quorum: bool,
     /// How many seeds; with --mutants, within how many each mutant must be found. Without it: 5,000 seeds,
-    /// 2,000 for mutants.
+    /// 2,000 for mutants and for --quorum.
     #[arg(long)]
     seeds: Option<u64>,
     /// The first seed.
@@ -34,20 +41,30 @@ pub struct Args {
     mutant: Option<String>,
 }
 
-/// What the tests run of it, behind everything else that runs: 5,000 seeds, always the same ones, and each
+/// What the tests run of both simulations, behind everything else that runs: always the same seeds, and each
 /// mistake within 2,000.
 pub fn suite(binaries: &Path) -> Result<Vec<Outcome>> {
-    let simulation = binaries.join("chronik-sim");
+    let (replication, quorum) = (binaries.join("chronik-sim"), build_quorum()?);
+    let seeds = |from: u64, count: u64| {
+        vec!["--from".to_owned(), from.to_string(), "--seeds".to_owned(), count.to_string()]
+    };
+    let mutants = [vec!["--mutants".to_owned()], seeds(1, MUTANT_SEEDS)].concat();
+    let usual = QUORUM_SEEDS - TINY_QUORUM_SEEDS;
     let mut outcomes = Vec::new();
-    let (seeds, within) = (SEEDS.to_string(), MUTANT_SEEDS.to_string());
-    for (name, args) in [
-        ("simulation", ["--from", "1", "--seeds", &seeds].as_slice()),
-        ("simulated mistakes", ["--mutants", "--seeds", &within].as_slice()),
+    for (name, binary, args, is_tiny) in [
+        ("simulation", &replication, seeds(1, SEEDS), false),
+        ("simulated mistakes", &replication, mutants.clone(), false),
+        ("quorum simulation", &quorum, seeds(1, usual), false),
+        ("quorum simulation, tiny", &quorum, seeds(usual + 1, TINY_QUORUM_SEEDS), true),
+        ("quorum mutants", &quorum, mutants, false),
     ] {
         shell::step(name);
         let started = Instant::now();
-        let mut passed = 0;
-        let status = shell::lines(&mut shell::niced(Command::new(&simulation).args(args)), |line| {
+        let (mut passed, mut command) = (0, Command::new(binary));
+        command.args(args);
+        let mut command = shell::niced(&command);
+        command.envs(is_tiny.then_some(("TINY_CAPACITIES", "1")));
+        let status = shell::lines(&mut command, |line| {
             passed += passed_in(line);
             shell::line(format_args!("  {line}"));
         })?;
@@ -60,6 +77,20 @@ pub fn suite(binaries: &Path) -> Result<Vec<Outcome>> {
         });
     }
     Ok(outcomes)
+}
+
+/// Builds the quorum's simulation. Its flags seed tokio and openraft and enable the mutants, so it has a target
+/// directory of its own.
+fn build_quorum() -> Result<PathBuf> {
+    shell::step("building the quorum's simulation");
+    let target = shell::target_dir()?.join("quorum-sim");
+    let mut cargo = shell::cargo()?;
+    cargo
+        .args(["build", "--quiet", "--profile", "simulation", "-p", "chronik-quorum-sim", "--target-dir"])
+        .arg(&target);
+    cargo.env_remove("CARGO_ENCODED_RUSTFLAGS").env("RUSTFLAGS", "--cfg simulation --cfg tokio_unstable");
+    shell::run(&mut cargo)?;
+    Ok(target.join("simulation").join("chronik-quorum-sim"))
 }
 
 /// What a line of the simulation says has passed: one mistake that was found, or all seeds but those that
@@ -79,16 +110,26 @@ fn passed_in(line: &str) -> u64 {
 
 /// Builds the simulation with optimisation and runs it.
 pub fn run(args: &Args) -> Result<()> {
-    shell::step("building the simulation");
-    shell::run(shell::cargo()?.args(["build", "--quiet", "--release", "-p", "chronik-sim"]))?;
-    let mut command = Command::new(shell::target_dir()?.join("release").join("chronik-sim"));
+    let mut command = Command::new(if args.quorum {
+        build_quorum()?
+    } else {
+        shell::step("building the simulation");
+        shell::run(shell::cargo()?.args(["build", "--quiet", "--release", "-p", "chronik-sim"]))?;
+        shell::target_dir()?.join("release").join("chronik-sim")
+    });
     if let Some(seed) = args.seed {
         command.args(["--seed", &seed.to_string()]);
         if args.trace {
             command.arg("--trace");
         }
     } else {
-        let seeds = args.seeds.unwrap_or(if args.mutants { MUTANT_SEEDS } else { SEEDS });
+        let seeds = args.seeds.unwrap_or(if args.mutants {
+            MUTANT_SEEDS
+        } else if args.quorum {
+            QUORUM_SEEDS
+        } else {
+            SEEDS
+        });
         command.args(["--from", &args.from.to_string(), "--seeds", &seeds.to_string()]);
     }
     if args.mutants {

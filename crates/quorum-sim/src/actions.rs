@@ -8,9 +8,13 @@ use crate::checker::Licence;
 use crate::scenario::Cluster;
 use crate::world::{MachineId, Role, sleep_ms};
 
+/// Less than the lease, and more than two ticks of the network and a turn for each voter.
+const FAILOVER_MS: u64 = 300;
+
 #[derive(Clone, Copy, Debug)]
 enum Action {
     Nothing,
+    KillLeader,
     Wipe,
     RestoreOne,
     RestoreAll,
@@ -32,6 +36,7 @@ impl Cluster {
             (self.voters.len(), !self.observers.is_empty(), !self.is_standalone);
         let fitting = [
             (Nothing, true),
+            (KillLeader, voters > 2),
             (Wipe, voters > 1 || has_observers),
             (Wipe, voters > 2),
             (RestoreOne, voters > 1 || has_observers),
@@ -52,6 +57,7 @@ impl Cluster {
         self.world.log(format_args!("the operator's action: {action:?}"));
         match action {
             Nothing => self.faults(5).await,
+            KillLeader => self.kill_leader().await,
             Wipe => self.replace_disk().await,
             RestoreOne => self.restore_one().await,
             RestoreAll => self.restore_all().await,
@@ -64,6 +70,22 @@ impl Cluster {
             Recover => self.recover().await,
         }
         self.faults(3).await;
+    }
+
+    /// In a healthy cluster the voters must not wait for the lease of a leader whose process has ended.
+    async fn kill_leader(&self) {
+        let leader = || {
+            self.voters
+                .iter()
+                .copied()
+                .find(|voter| self.quorum(*voter).is_some_and(|quorum| quorum.is_leader()))
+        };
+        sleep_ms(self.world.within(3000..4000)).await;
+        leader().into_iter().for_each(|leader| self.world.kill(leader, Crash::Kill));
+        sleep_ms(FAILOVER_MS).await;
+        if leader().is_none() {
+            self.world.state().checker.fail(format!("there is no leader {FAILOVER_MS} ms after a kill"));
+        }
     }
 
     /// A member whose disk can be lost without losing the cluster.
@@ -169,7 +191,7 @@ impl Cluster {
         self.faults(3).await;
         self.converge().await;
         let deadline = world.now() + 30_000;
-        while let Some(why) = self.disagreement(&copies, &copies).await {
+        while let Err(why) = self.agreement(&copies, &copies).await {
             if world.now() > deadline {
                 world.state().checker.fail(format!("the copy does not converge: {why}"));
                 break;

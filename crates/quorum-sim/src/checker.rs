@@ -125,9 +125,10 @@ impl Checker {
         }
     }
 
-    /// All nodes have this image. From here on it is the one history again.
-    pub fn on_converged(&mut self, image: &Image) {
-        let lost = self.required.iter().filter(|topic| image.topic_by_id(topic).is_none()).count();
+    /// All nodes agree on this image, which was read after the topics `before` were acknowledged. From here on
+    /// there is one history again.
+    pub fn on_converged(&mut self, image: &Image, before: &[Uuid]) {
+        let lost = before.iter().filter(|topic| image.topic_by_id(topic).is_none()).count();
         if lost > 0 {
             self.fail(format!("{lost} acknowledged topics are lost, with the licence {:?}", self.licence));
         }

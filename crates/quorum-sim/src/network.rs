@@ -80,17 +80,8 @@ impl State {
                 continue;
             };
             let (dialler, peers) = (process.identity.incarnation, machine.peers.clone());
-            let voters = process
-                .quorum
-                .iter()
-                .flat_map(|quorum| quorum.status().voters)
-                .map(|voter| (voter.node, voter.address));
-            let known: Vec<_> = process
-                .known
-                .iter()
-                .cloned()
-                .chain(voters.filter(|(_, address)| !address.is_empty()))
-                .collect();
+            let former = process.quorum.iter().flat_map(|quorum| quorum.former_addresses());
+            let known: Vec<_> = process.known.iter().chain(former).cloned().collect();
             for (node, address) in process.book.routes(&known) {
                 let second = peers.iter().find(|(id, _)| *id == node).map(|(_, address)| address.clone());
                 for address in address.into_iter().chain(second) {

@@ -2,8 +2,10 @@
 //! faults end, and the cluster must converge.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use chronik_base::NodeId;
+use chronik_meta::Image;
 use chronik_quorum::Quorum;
 use chronik_simulated_disk::Crash;
 
@@ -169,7 +171,12 @@ impl Cluster {
     pub fn heal(&self) {
         self.world.state().network.heal();
         for machine in self.members() {
-            self.world.with(machine, |machine| machine.disk_delay_ms = 2);
+            self.world.with(machine, |machine| {
+                machine.disk_delay_ms = 2;
+                if !machine.volume.disk.is_stopped() {
+                    machine.volume.disk.stop_after(u64::from(u32::MAX));
+                }
+            });
             self.world.start(machine);
         }
     }
@@ -179,34 +186,34 @@ impl Cluster {
         let (world, deadline) = (&self.world, self.world.now() + CONVERGE_MS);
         world.log(format_args!("the faults end"));
         world.state().checker.is_quiet = true;
-        loop {
+        let (image, required) = loop {
             self.heal();
             sleep_ms(200).await;
-            match self.disagreement(&self.members(), &self.voters).await {
-                None => break,
-                Some(why) if world.now() >= deadline => {
+            let required = world.state().checker.required();
+            match self.agreement(&self.members(), &self.voters).await {
+                Ok(image) => break (image, required),
+                Err(why) if world.now() >= deadline => {
                     for quorum in self.members().into_iter().filter_map(|machine| self.quorum(machine)) {
                         tracing::info!("{:?}", quorum.status());
                     }
                     return world.state().checker.fail(format!("the cluster does not converge: {why}"));
                 }
-                Some(_) => {}
+                Err(_) => {}
             }
-        }
-        let image = self.quorum(self.voters[0]).map(|quorum| quorum.image()).unwrap_or_default();
+        };
         let mut state = world.state();
-        state.checker.on_converged(&image);
+        state.checker.on_converged(&image, &required);
         state.checker.is_quiet = false;
     }
 
-    /// Why these machines are not one healthy cluster with these voters.
-    pub async fn disagreement(&self, members: &[MachineId], voters: &[MachineId]) -> Option<String> {
+    /// The current image, if these machines are one healthy cluster with these voters; else why not.
+    pub async fn agreement(&self, members: &[MachineId], voters: &[MachineId]) -> Result<Arc<Image>, String> {
         let voters: BTreeSet<NodeId> = voters.iter().map(|machine| self.node(*machine)).collect();
         let (mut first, mut leader) = (None, None);
         for machine in members {
             let node = self.node(*machine);
             let Some(quorum) = self.quorum(*machine) else {
-                return Some(format!("node {node} does not run"));
+                return Err(format!("node {node} does not run"));
             };
             let (status, image) = (quorum.status(), quorum.image());
             let is_changing = status.raft.is_some_and(|raft| raft.is_changing);
@@ -227,9 +234,9 @@ impl Cluster {
                 }
                 None => continue,
             };
-            return Some(format!("node {node}: {why}"));
+            return Err(format!("node {node}: {why}"));
         }
-        let quorum = self.quorum(*members.last()?)?;
-        quorum.catch_up().await.err().map(|error| error.to_string())
+        let quorum = members.last().and_then(|machine| self.quorum(*machine)).ok_or("no node runs")?;
+        quorum.catch_up().await.map(|()| quorum.image()).map_err(|error| error.to_string())
     }
 }

@@ -172,7 +172,9 @@ impl Agent {
     /// Sends a heartbeat. Returns the pause before the next one; `None` if the next one is needed only after
     /// a change.
     async fn beat(self: &Arc<Self>, epoch: i64) -> Option<Duration> {
-        self.was_registered.store(true, Ordering::Release);
+        if !self.was_registered.swap(true, Ordering::AcqRel) {
+            self.context.problems.note(self.context.me(), Matter::Registration, None);
+        }
         let heartbeat = self.context.heartbeat(epoch);
         let leader = self.authority.leader()?;
         let answer = if leader == self.context.me() {

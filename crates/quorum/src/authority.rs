@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::{CallError, NodeId};
+use chronik_base::{CallError, NodeId, Uuid};
 use chronik_meta::{Image, MetaHandle, MetaOffset};
 use chronik_raft::{Mutant, RaftNode, era_of};
 
@@ -42,6 +42,8 @@ pub(crate) struct Authority {
     pub(crate) store: Store,
     /// The voters that this node was started with.
     pub(crate) listed: Vec<(NodeId, String)>,
+    /// The nodes in metadata that this start has discarded. Until it has others, it knows no more than these.
+    pub(crate) former_nodes: Vec<(NodeId, String)>,
     state: Mutex<Promotion>,
     /// Held while the state changes, on disk and then in memory. Readers don't wait for the disk.
     changing: Mutex<()>,
@@ -58,12 +60,14 @@ impl Authority {
         context: Arc<Context>,
         store: Store,
         listed: Vec<(NodeId, String)>,
+        former_nodes: Vec<(NodeId, String)>,
         state: Promotion,
     ) -> Self {
         Self {
             context,
             store,
             listed,
+            former_nodes,
             state: Mutex::new(state),
             changing: Mutex::default(),
             leaders: Mutex::default(),
@@ -277,20 +281,24 @@ impl Authority {
         );
         let probed = message::read(call.await.map_err(|error| error.to_string())?, Probed::get);
         let probed = probed.map_err(|error| unreadable(node, &error).to_string())?;
-        let is_replaced =
-            |raft: &RaftNode| raft.is_initialized() && era_of(probed.view.term) > era_of(raft.term());
-        if probed.cluster_id == self.context.cluster()
+        self.hear_term(node, probed.cluster_id, probed.view.term);
+        Ok(probed)
+    }
+
+    /// `node` knows `term`. A voter of an earlier era has been replaced by a recovery.
+    pub(crate) fn hear_term(&self, node: NodeId, cluster_id: Uuid, term: u64) {
+        let is_replaced = |raft: &RaftNode| raft.is_initialized() && era_of(term) > era_of(raft.term());
+        if cluster_id == self.context.cluster()
             && self.raft().is_some_and(is_replaced)
             && !Mutant::NoEras.is_planted()
         {
-            // Its own term may be a candidate's. The recovery wrote the first entry of the era.
-            let first = probed.view.term - chronik_raft::term_in_era(probed.view.term);
+            // The term may be a candidate's. Every log of the era has an entry of the recovery.
+            let era_start = term - chronik_raft::term_in_era(term);
             self.diverge(
-                Some(first),
+                Some(era_start),
                 &format!("node {node} belongs to a quorum that `chronik cluster recover` has rebuilt"),
             );
         }
-        Ok(probed)
     }
 
     pub(crate) fn is_diverged(&self) -> bool {

@@ -19,6 +19,9 @@ use crate::quorum::Parts;
 use crate::state::lineage::{Claim, Finding};
 use crate::wire::{MessageReader, WireError};
 
+/// How often a node that has connected is probed, until it responds.
+const GREETINGS: usize = 20;
+
 impl Parts {
     /// Responds to a call of the kinds 1 to 31.
     ///
@@ -229,13 +232,23 @@ impl Parts {
         context.turn();
         // The node may know that this one was replaced: as the voter, or with its whole quorum.
         let (shared, authority) = (Arc::clone(context), Arc::clone(&self.authority));
-        match self.authority.role() {
-            QuorumRole::Raft => context.spawn(async move { drop(authority.probe(node).await) }),
-            QuorumRole::Voter if context.image().broker(node).is_some() => context.spawn(async move {
-                promote::tell(&shared, &authority, node).await;
-            }),
-            QuorumRole::Voter | QuorumRole::Observer => {}
-        }
+        context.spawn(async move {
+            for _ in 0..GREETINGS {
+                let is_settled = match authority.role() {
+                    QuorumRole::Raft => authority.probe(node).await.is_ok(),
+                    QuorumRole::Voter if shared.image().broker(node).is_some() => {
+                        promote::tell(&shared, &authority, node).await
+                    }
+                    QuorumRole::Voter | QuorumRole::Observer => true,
+                };
+                if is_settled
+                    || lock(&shared.connections.last_event).get(&node) != Some(&PeerEvent::Connected)
+                {
+                    return;
+                }
+                tokio::time::sleep(shared.timing.session).await;
+            }
+        });
     }
 }
 

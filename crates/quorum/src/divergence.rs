@@ -9,12 +9,13 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use chronik_base::NodeId;
 use chronik_files::FileError;
 use chronik_meta::{Image, MetaError};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::context::{Context, DataDir};
+use crate::context::{Context, DataDir, registered_at};
 use crate::open::{open_store, set_aside};
 use crate::quorum::QuorumError;
 use crate::state::loss;
@@ -34,6 +35,16 @@ pub(crate) struct Discarded {
     /// The term of the leader whose history replaces them; `None` if this node must join like an empty one.
     pub(crate) term: Option<u64>,
     image: Image,
+}
+
+impl Discarded {
+    /// Its brokers, with their addresses.
+    pub(crate) fn nodes(&self) -> Vec<(NodeId, String)> {
+        self.image
+            .brokers()
+            .filter_map(|broker| Some((broker.id, registered_at(&self.image, broker.id)?)))
+            .collect()
+    }
 }
 
 /// The steps that involve the broker.

@@ -51,7 +51,8 @@ impl Follower<'_> {
     async fn step(&mut self) {
         let Self { context, authority, .. } = *self;
         // After a recovery the voters may be none of those that this node knows.
-        let brokers: Vec<NodeId> = context.image().brokers().map(|broker| broker.id).collect();
+        let former = authority.former_nodes.iter().map(|(node, _)| *node);
+        let brokers: Vec<NodeId> = context.image().brokers().map(|broker| broker.id).chain(former).collect();
         let voters = authority.read(Promotion::sources);
         let candidates = voters.iter().chain(&brokers).copied().filter(|node| *node != context.me());
         let (source, want) = match self.state.next(context.now(), candidates) {

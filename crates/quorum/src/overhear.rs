@@ -75,7 +75,7 @@ impl Overhearing {
                 self.context.now().saturating_sub(self.context.presence.answered_ms.load(Ordering::Acquire));
             let left = patience.saturating_sub(Duration::from_millis(silent_ms));
             if !left.is_zero() {
-                left_out_ms = None;
+                (left_out_ms, turn) = (None, 0);
                 self.listen(&mut ear, left).await;
                 continue;
             }
@@ -173,13 +173,13 @@ impl Overhearing {
         2 * voters.iter().filter(|(node, _)| may_be_there(node)).count() > voters.len()
     }
 
-    /// A voter that is neither this node nor the leader, in turn. After Raft has given the leader up, it
-    /// still counts as the leader that does not answer.
+    /// Another voter, in turn. The last leader comes last: it may have removed this node, and only it can say so.
     fn bystander(&self, turn: usize) -> Option<NodeId> {
         let view = self.authority.view();
         let silent = view.leader.or(lock(&self.authority.leaders).last[0]);
-        let is_one = |node: &NodeId| *node != self.context.me() && Some(*node) != silent;
-        let others: Vec<NodeId> = view.voters.iter().map(|(node, _)| *node).filter(is_one).collect();
+        let mut others: Vec<NodeId> =
+            view.voters.iter().map(|(node, _)| *node).filter(|node| *node != self.context.me()).collect();
+        others.sort_by_key(|node| Some(*node) == silent);
         others.get(turn.checked_rem(others.len())?).copied()
     }
 
@@ -209,6 +209,7 @@ impl Overhearing {
         // not heard of that, and whoever names another generation gets a snapshot instead of the news.
         let caller = Caller { cluster_id: fetched.cluster_id, generation: fetched.view.generation };
         self.authority.hear_generation(source, caller);
+        self.authority.hear_term(source, fetched.cluster_id, fetched.view.term);
         Ok((after, fetched))
     }
 

@@ -160,7 +160,8 @@ impl Quorum {
             Mode::Raft { voters } => voters,
             Mode::Single | Mode::Observer { .. } => Vec::new(),
         };
-        let authority = Arc::new(Authority::new(context.clone(), store, listed, state));
+        let former_nodes = discarded.as_ref().map(Discarded::nodes).unwrap_or_default();
+        let authority = Arc::new(Authority::new(context.clone(), store, listed, former_nodes, state));
         let submitter =
             Arc::new(Submitter::new(context.clone(), authority.clone(), options.upgrades_by_hand));
         let publisher = Arc::new(Publisher {
@@ -202,6 +203,7 @@ impl Quorum {
             voters: Arc::new(Voters {
                 context: context.clone(),
                 authority: authority.clone(),
+                controller: controller.clone(),
                 changing: Default::default(),
             }),
             registrar: Arc::new(Registrar {
@@ -233,6 +235,12 @@ impl Quorum {
     /// See [`Quorum::must_drop_replicas`].
     pub fn replicas_dropped(&self) {
         self.parts.repair.send_replace(Repair::Idle);
+    }
+
+    /// Where to look for the other nodes while this node has no image, because it has discarded its metadata.
+    pub fn former_addresses(&self) -> &[(NodeId, String)] {
+        let has_image = self.broker_epoch().is_some();
+        if has_image { &[] } else { &self.parts.authority.former_nodes }
     }
 
     /// This node's image.

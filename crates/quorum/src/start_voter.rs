@@ -63,8 +63,7 @@ impl Start {
 
     async fn rejoin(&self) {
         let (context, voters) = (&self.context, self.raft.voters());
-        let mut rejoin =
-            Rejoin::new(context.me(), voters.keys().copied().collect(), context.image().offset());
+        let mut rejoin = Rejoin::new(context.me(), voters.keys().copied().collect());
         let mut probes = JoinSet::new();
         let probe = |probes: &mut JoinSet<_>, node, pause| {
             let (context, authority) = (Arc::clone(context), Arc::clone(&self.authority));
@@ -82,7 +81,7 @@ impl Start {
             if self.authority.was_called.load(Ordering::Acquire) {
                 rejoin.on_called(context.now());
             }
-            match rejoin.decide(context.now()) {
+            match rejoin.decide(context.now(), context.image().offset()) {
                 Participation::Campaigns => return,
                 Participation::Responds => self.take_part(),
                 Participation::None => {}
@@ -103,9 +102,11 @@ impl Start {
         if self.has_min_term {
             self.take_part();
         }
+        let known: BTreeSet<NodeId> =
+            self.listed().chain(self.authority.former_nodes.iter().map(|(node, _)| *node)).collect();
         for round in 0.. {
             let mut turns = context.turns.subscribe();
-            let heard = self.probe_all(self.listed()).await;
+            let heard = self.probe_all(known.iter().copied()).await;
             if self.raft.is_initialized() {
                 return;
             }

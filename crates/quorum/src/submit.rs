@@ -418,7 +418,7 @@ impl Submitter {
         let address = address_of(&other.endpoints);
         let message = if other.directory != *directory {
             format!(
-                "node id {id} is in use by a live broker at {address} with another data directory: give one of them another --node-id"
+                "node id {id} is in use by a live broker at {address} with another data directory: if that process has ended, this one soon takes its place; else give one of them another --node-id"
             )
         } else if other.incarnation != *incarnation && !other.in_shutdown && address != address_of(endpoints)
         {

@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::authority::Authority;
 use crate::context::{Context, registered_at};
+use crate::controller::Controller;
 use crate::message::{self, Membership, MembershipAnswer, QuorumRole, kind};
 use crate::options::Restart;
 use crate::state::voters::{Admission, admit, promotable};
@@ -22,6 +23,7 @@ const LOOK: Duration = Duration::from_millis(50);
 pub(crate) struct Voters {
     pub(crate) context: Arc<Context>,
     pub(crate) authority: Arc<Authority>,
+    pub(crate) controller: Arc<Controller>,
     /// Changes are made one after the other.
     pub(crate) changing: tokio::sync::Mutex<()>,
 }
@@ -144,7 +146,12 @@ impl Voters {
             }
             sleep(LOOK).await;
             let _one_at_a_time = self.changing.lock().await;
-            let ready = promotable(&raft.status(), &raft.image(), self.context.timing.session);
+            let ready = promotable(
+                &raft.status(),
+                &raft.image(),
+                &self.controller.sessions(),
+                self.context.timing.session,
+            );
             if !ready.is_empty() {
                 match raft.promote(&ready).await {
                     Ok(()) => self.context.turn(),

@@ -106,7 +106,8 @@ impl Cluster {
                 if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
             }),
         });
-        self.peers.set_registrations(registrations.collect(), &self.first_peers);
+        let known = [&self.first_peers[..], self.metadata.quorum().former_addresses()].concat();
+        self.peers.set_registrations(registrations.collect(), &known);
     }
 
     /// The other brokers whose registered address is from before the cluster was copied or moved. A client that

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use chronik_base::NodeId;
 use chronik_meta::MetaOffset;
 
-/// Where there is no leader, a voter waits this long for missing or more current voters before it campaigns.
+/// A voter waits this long for missing or more current voters before it campaigns.
 const COLD_START_MS: u64 = 3000;
 
 /// A voter that is called and can't ask a majority takes part after this time: it may not know today's voters.
@@ -41,17 +41,16 @@ pub(crate) struct Report {
 pub(crate) struct Rejoin {
     node: NodeId,
     voters: Vec<NodeId>,
-    offset: MetaOffset,
     reports: BTreeMap<NodeId, Report>,
-    /// Since when a majority has reported.
-    majority_ms: Option<u64>,
+    /// Since when it responds.
+    responds_ms: Option<u64>,
     /// When this node first rejected a call of Raft.
     called_ms: Option<u64>,
 }
 
 impl Rejoin {
-    pub(crate) fn new(node: NodeId, voters: Vec<NodeId>, offset: MetaOffset) -> Self {
-        Self { node, voters, offset, reports: BTreeMap::new(), majority_ms: None, called_ms: None }
+    pub(crate) fn new(node: NodeId, voters: Vec<NodeId>) -> Self {
+        Self { node, voters, reports: BTreeMap::new(), responds_ms: None, called_ms: None }
     }
 
     /// A voter has responded, or failed to.
@@ -67,7 +66,8 @@ impl Rejoin {
         self.called_ms.get_or_insert(now_ms);
     }
 
-    pub(crate) fn decide(&mut self, now_ms: u64) -> Participation {
+    /// `offset` is that of this node's metadata now.
+    pub(crate) fn decide(&mut self, now_ms: u64, offset: MetaOffset) -> Participation {
         let has_leader = |report: &Report| report.leader.is_some_and(|leader| leader != self.node);
         let reports = || self.reports.values();
         if reports().any(|report| report.conflicts && has_leader(report)) {
@@ -76,15 +76,15 @@ impl Rejoin {
         }
         let heard =
             self.voters.iter().filter(|node| **node == self.node || self.reports.contains_key(node)).count();
-        let is_latest = heard == self.voters.len() && reports().all(|report| report.offset <= self.offset);
+        let is_complete = heard == self.voters.len() || reports().any(has_leader);
         let is_overdue = self.called_ms.is_some_and(|at| now_ms >= at + CALLED_MS);
-        if reports().any(has_leader) || is_latest || is_overdue {
+        if is_overdue || (is_complete && reports().all(|report| report.offset <= offset)) {
             return Participation::Campaigns;
         }
-        if 2 * heard <= self.voters.len() {
+        if !is_complete && 2 * heard <= self.voters.len() {
             return Participation::None;
         }
-        if now_ms >= *self.majority_ms.get_or_insert(now_ms) + COLD_START_MS {
+        if now_ms >= *self.responds_ms.get_or_insert(now_ms) + COLD_START_MS {
             Participation::Campaigns
         } else {
             Participation::Responds
@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     fn after(reports: &[(NodeId, Option<NodeId>, MetaOffset, bool)]) -> Rejoin {
-        let mut rejoin = Rejoin::new(1, vec![1, 2, 3], 10);
+        let mut rejoin = Rejoin::new(1, vec![1, 2, 3]);
         for &(node, leader, offset, conflicts) in reports {
             rejoin.on_report(node, Some(Report { leader, offset, conflicts }));
         }
@@ -106,31 +106,33 @@ mod tests {
 
     #[test]
     fn beside_a_leader_only_a_node_of_the_same_history_takes_part() {
-        assert_eq!(after(&[(2, Some(2), 50, false)]).decide(0), Participation::Campaigns);
+        let mut behind = after(&[(2, Some(2), 50, false)]);
+        assert_eq!(behind.decide(0, 10), Participation::Responds);
+        assert_eq!(behind.decide(1, 50), Participation::Campaigns);
         let mut diverged = after(&[(2, Some(3), 50, true)]);
         diverged.on_called(0);
-        assert_eq!(diverged.decide(60_000), Participation::None);
+        assert_eq!(diverged.decide(60_000, 10), Participation::None);
     }
 
     #[test]
     fn without_a_leader_the_latest_node_goes_first() {
         assert_eq!(
-            after(&[(2, None, 10, false), (3, Some(1), 4, false)]).decide(0),
+            after(&[(2, None, 10, false), (3, Some(1), 4, false)]).decide(0, 10),
             Participation::Campaigns
         );
         for reports in [&[(2, None, 10, false), (3, None, 11, false)][..], &[(2, None, 4, true)]] {
             let mut rejoin = after(reports);
-            assert_eq!(rejoin.decide(500), Participation::Responds);
-            assert_eq!(rejoin.decide(500 + COLD_START_MS), Participation::Campaigns);
+            assert_eq!(rejoin.decide(500, 10), Participation::Responds);
+            assert_eq!(rejoin.decide(500 + COLD_START_MS, 10), Participation::Campaigns);
         }
     }
 
     #[test]
     fn a_node_that_reaches_nobody_waits_until_it_is_called() {
         let mut rejoin = after(&[]);
-        assert_eq!(rejoin.decide(60_000), Participation::None);
+        assert_eq!(rejoin.decide(60_000, 10), Participation::None);
         rejoin.on_called(60_000);
-        assert_eq!(rejoin.decide(60_000 + CALLED_MS), Participation::Campaigns);
-        assert_eq!(Rejoin::new(1, vec![1], 0).decide(0), Participation::Campaigns);
+        assert_eq!(rejoin.decide(60_000 + CALLED_MS, 10), Participation::Campaigns);
+        assert_eq!(Rejoin::new(1, vec![1]).decide(0, 10), Participation::Campaigns);
     }
 }

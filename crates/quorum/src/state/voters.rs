@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_base::NodeId;
-use chronik_meta::Image;
+use chronik_meta::{Image, SessionStatus};
 use chronik_raft::{Mutant, RaftStatus};
 
 use crate::context::{address_of, registered_at};
@@ -64,8 +64,20 @@ pub(crate) fn admit(status: &RaftStatus, image: &Image, node: NodeId) -> Admissi
 }
 
 /// The learners that get their votes now, with their addresses: those that run as brokers and have caught up.
-pub(crate) fn promotable(status: &RaftStatus, image: &Image, session: Duration) -> BTreeMap<NodeId, String> {
-    let is_ready = |node: NodeId| image.broker(node).is_some_and(|broker| broker.may_lead());
+pub(crate) fn promotable(
+    status: &RaftStatus,
+    image: &Image,
+    sessions: &[SessionStatus],
+    session: Duration,
+) -> BTreeMap<NodeId, String> {
+    // A registration without heartbeats may be that of the node's old disk.
+    let is_heard = |node: NodeId| {
+        sessions.iter().any(|one| {
+            one.node == node && one.heard_ms_ago.is_some_and(|ago| u128::from(ago) < session.as_millis() / 2)
+        })
+    };
+    let is_ready =
+        |node: NodeId| image.broker(node).is_some_and(|broker| broker.may_lead()) && is_heard(node);
     let current = status.followers.iter().filter(|other| {
         status.learners.contains_key(&other.node)
             && other.matched > 0
