@@ -232,6 +232,11 @@ impl Quorum {
         drop(self.parts.repair.subscribe().wait_for(|step| *step == Repair::DropReplicas).await);
     }
 
+    /// True from the start of a node that has discarded its metadata until its replicas are dropped.
+    pub fn is_repairing(&self) -> bool {
+        self.parts.context.presence.is_repairing.load(Ordering::Acquire)
+    }
+
     /// See [`Quorum::must_drop_replicas`].
     pub fn replicas_dropped(&self) {
         self.parts.repair.send_replace(Repair::Idle);

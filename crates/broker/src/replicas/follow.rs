@@ -10,6 +10,7 @@ use chronik_log::AppendError;
 use chronik_replica::{Answer, Append, FollowerAction, FollowerError, FollowerState, StreamId, Subscription};
 
 use super::Replicas;
+use super::lost::Loss;
 use super::partition::Partition;
 use super::produce_wait::Wakers;
 use super::role::{Epochs, ReplicaRole};
@@ -30,6 +31,12 @@ pub(super) fn on_subscribed(replicas: &Arc<Replicas>, from: NodeId, payload: Byt
             }
             other => other,
         };
+        let loss = match answer {
+            Answer::Diverged { log_start, .. } => Some((Loss::Truncated, log_start)),
+            Answer::Reset { log_start } if replicas.lost.is_suspect(key) => Some((Loss::Dropped, log_start)),
+            // After any other reset the leader has the records, or has deleted them.
+            _ => None,
+        };
         match partition.on_answer(stream, answer, &mut wakers) {
             Ok(FollowerAction::Stream) => {
                 if partition.log.flushed_offset() < partition.log.log_end_offset() {
@@ -43,7 +50,7 @@ pub(super) fn on_subscribed(replicas: &Arc<Replicas>, from: NodeId, payload: Byt
                 later.push(key);
             }
             Ok(cut @ (FollowerAction::TruncateTo(_) | FollowerAction::ResetTo(_))) => {
-                cut_log(replicas, &partition, from, cut);
+                cut_log(replicas, &partition, from, cut, loss);
             }
             // It answers an earlier question.
             Err(_) => {}
@@ -56,10 +63,11 @@ pub(super) fn on_subscribed(replicas: &Arc<Replicas>, from: NodeId, payload: Byt
 }
 
 impl Replicas {
-    /// Whether the log is damaged and has to be copied from the leader again. Not while this node may be
-    /// elected: it counts as one that has these records.
+    /// Whether the log is damaged or of a discarded history, and has to be copied from the leader again. Not while
+    /// this node may be elected: it counts as one that has these records.
     fn is_to_be_restored(&self, partition: &Partition) -> bool {
-        partition.log.offline().is_some() && !self.is_eligible(partition, self.node.id)
+        (partition.log.offline().is_some() || self.lost.is_suspect(partition.key()))
+            && !self.is_eligible(partition, self.node.id)
     }
 
     /// Whether `node` may be elected leader as the metadata stand. True also if they don't know the
@@ -91,11 +99,19 @@ impl Replicas {
 }
 
 /// Cuts a log to where it agrees with its leader's. This waits for the disk, so it runs in a task of its own.
-/// The partition keeps its role until it is done.
-fn cut_log(replicas: &Arc<Replicas>, partition: &Arc<Partition>, leader: NodeId, cut: FollowerAction) {
+/// The partition keeps its role until it is done. `loss` is how committed records are reported, with the leader's log
+/// start offset.
+fn cut_log(
+    replicas: &Arc<Replicas>,
+    partition: &Arc<Partition>,
+    leader: NodeId,
+    cut: FollowerAction,
+    loss: Option<(Loss, i64)>,
+) {
     let (replicas, partition) = (replicas.clone(), partition.clone());
     tokio::task::spawn_blocking(move || {
-        let end = partition.log.log_end_offset();
+        let (start, end) = (partition.log.log_start_offset(), partition.log.log_end_offset());
+        let committed = replicas.lost.committed(&partition.log);
         let done = match cut {
             FollowerAction::ResetTo(offset) => {
                 tracing::info!(topic = %partition.topic, partition = partition.index, "its log (to {end}) begins anew at {offset}, to follow node {leader}");
@@ -112,7 +128,20 @@ fn cut_log(replicas: &Arc<Replicas>, partition: &Arc<Partition>, leader: NodeId,
         };
         let key = partition.key();
         match done {
-            Ok(()) => replicas.end_cut(&partition),
+            Ok(()) => {
+                let first = if let FollowerAction::TruncateTo(offset) = cut {
+                    replicas.lost.on_truncated(key, offset);
+                    offset
+                } else {
+                    replicas.lost.on_emptied(key);
+                    start
+                };
+                if let Some((loss, leaders_start)) = loss {
+                    let offsets = first.max(leaders_start)..end;
+                    replicas.report_loss(&partition, loss, offsets, committed, leader);
+                }
+                replicas.end_cut(&partition);
+            }
             Err(error) => {
                 replicas.following.tell(
                     &replicas,

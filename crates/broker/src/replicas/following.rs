@@ -107,7 +107,9 @@ impl Following {
 
     /// Asks for subscriptions to `wanted`; gives what has to be asked for again.
     fn subscribe(&self, replicas: &Replicas, wanted: Vec<PartitionKey>) -> Vec<PartitionKey> {
-        let Some(broker_epoch) = replicas.metadata.broker_epoch() else {
+        // A leader must not count records that are about to be dropped.
+        let is_repairing = replicas.metadata.quorum().is_repairing();
+        let Some(broker_epoch) = replicas.metadata.broker_epoch().filter(|_| !is_repairing) else {
             return wanted;
         };
         // If a leader took this replica for in sync, its producers would wait for a disk that takes no

@@ -1,6 +1,7 @@
 //! Brings the replicas in line with the metadata: partitions are opened, led, followed or dropped as it says.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use chronik_base::{ErrorCode, TopicId};
@@ -42,6 +43,17 @@ impl Replicas {
 
     /// The metadata changed from what the replicas follow to `image`.
     pub(crate) fn follow(self: &Arc<Self>, image: &Image, changes: &[TopicChange]) {
+        let everything;
+        let changes = if self.awaits_registration.load(Ordering::Acquire) {
+            if !self.role_context(image).is_registered {
+                return;
+            }
+            self.awaits_registration.store(false, Ordering::Release);
+            everything = Image::changed_partitions(&Image::default(), image);
+            &everything
+        } else {
+            changes
+        };
         let mut internal_changed = false;
         for change in changes {
             internal_changed |=
@@ -183,6 +195,7 @@ impl Replicas {
             RoleChange::None => {}
             RoleChange::Leads => {
                 self.counters.leader_elections.inc();
+                self.lost.trust(partition.key());
                 if partition.log.offline().is_some() {
                     self.yield_damaged(partition.key());
                 }

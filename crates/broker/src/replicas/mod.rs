@@ -9,6 +9,7 @@ mod appends;
 mod balancing;
 mod committed;
 mod counters;
+mod diverged;
 mod feed;
 mod fetch_wait;
 mod follow;
@@ -16,6 +17,7 @@ mod following;
 mod hosting;
 mod isr;
 mod lead;
+mod lost;
 mod marks;
 #[cfg(test)]
 mod message_tests;
@@ -36,6 +38,7 @@ mod wire;
 mod yielding;
 
 use std::collections::HashMap;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, RwLock, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -58,6 +61,7 @@ use balancing::Balancing;
 use feed::Feed;
 use following::Following;
 use isr::IsrChanges;
+use lost::LostRecords;
 use marks::Marks;
 use repair::Repairs;
 use storage::Storage;
@@ -95,6 +99,10 @@ pub struct Replicas {
     marks: Marks,
     waits: Waits,
     repairs: Repairs,
+    lost: LostRecords,
+    /// The metadata are replayed from their beginning beside existing logs. An old image must not delete a log that
+    /// the current one wants here, so no replica is opened before the image has this process's registration.
+    awaits_registration: AtomicBool,
     /// Held while leaderships are given up for a damaged log, and for a pause after that.
     yielding: Arc<tokio::sync::Mutex<()>>,
     /// Connections of followers, by number.
@@ -161,7 +169,11 @@ impl Replicas {
         metadata: Arc<Metadata>,
         peers: Peers,
     ) -> Arc<Self> {
+        let is_replaying = metadata.quorum().is_repairing()
+            || metadata.image().offset() == 0 && !opened.log.partitions().is_empty();
         let replicas = Arc::new(Self {
+            lost: LostRecords::open(&node.data_path),
+            awaits_registration: is_replaying.into(),
             topics: Topics::default(),
             counters: Counters::default(),
             storage: opened.storage,
@@ -193,6 +205,10 @@ impl Replicas {
         self.runtime.spawn(Marks::run(Arc::downgrade(self)));
         self.runtime.spawn(Waits::run(Arc::downgrade(self)));
         self.runtime.spawn(Repairs::run(Arc::downgrade(self)));
+        self.runtime.spawn(Self::keep_checkpointing(Arc::downgrade(self)));
+        if self.metadata.quorum().is_repairing() {
+            self.runtime.spawn(self.clone().drop_diverged());
+        }
         // The log reported that before anybody listened.
         if self.storage.is_full() {
             self.yield_while_full();
@@ -290,6 +306,9 @@ impl Replicas {
 
     /// Flushes and checkpoints the log. Waits for the disk.
     pub(crate) fn close(&self) -> Result<(), LogError> {
+        if let Err(error) = self.checkpoint_high_watermarks() {
+            tracing::warn!(%error, "failed to checkpoint the high watermarks");
+        }
         self.log.close()
     }
 

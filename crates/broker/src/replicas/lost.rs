@@ -1,0 +1,242 @@
+//! Reports committed records that a replica gives up, after a restore or an unclean election.
+//!
+//! A log does not store its high watermark, and a restored node has just started. So high watermarks are checkpointed
+//! in a file of their own. They only decide what is reported, never what is truncated.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, Weak};
+use std::time::Duration;
+
+use chronik_base::NodeId;
+use chronik_log::{PartitionKey, PartitionLog};
+use chronik_quorum::Host;
+
+use super::Replicas;
+use super::partition::Partition;
+use crate::ground::rate_limit::BurstLimit;
+use crate::ground::sync::Hold;
+
+const CHECKPOINT: &str = "high-watermarks.txt";
+const REPORT: &str = "lost-records.txt";
+/// The previous report, once it has reached [`REPORT_BYTES`].
+const OLD_REPORT: &str = "lost-records.old.txt";
+const REPORT_BYTES: u64 = 8 << 20;
+/// The default of Kafka's `replica.high.watermark.checkpoint.interval.ms`.
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
+/// The most log lines in five seconds. The report has all.
+const LOGGED: u64 = 20;
+
+/// What is remembered of a replica across restarts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Mark {
+    high_watermark: i64,
+    /// The log's latest epoch at that time. Records of later epochs have replaced those that were committed.
+    epoch: i32,
+    /// The log may have records of a discarded history.
+    is_suspect: bool,
+}
+
+type Marks = BTreeMap<PartitionKey, Mark>;
+
+/// How a replica gave up records.
+#[derive(Clone, Copy)]
+pub(super) enum Loss {
+    /// The leader doesn't have them.
+    Truncated,
+    /// The replica is copied again. The leader may have some of them.
+    Dropped,
+}
+
+/// The checkpoint and the report.
+pub(super) struct LostRecords {
+    directory: PathBuf,
+    marks: Mutex<Marks>,
+    /// What the checkpoint has. Held while it is written.
+    written: Mutex<Marks>,
+    /// Held while the report is written.
+    report: Mutex<()>,
+    log_lines: BurstLimit,
+}
+
+impl LostRecords {
+    /// Reads the checkpoint. What is missing or damaged only shortens the report.
+    pub(super) fn open(directory: &Path) -> Self {
+        let bytes = std::fs::read(directory.join(CHECKPOINT)).unwrap_or_default();
+        let marks: Marks = String::from_utf8_lossy(&bytes).lines().filter_map(parse).collect();
+        Self {
+            directory: directory.to_owned(),
+            written: Mutex::new(marks.clone()),
+            marks: Mutex::new(marks),
+            report: Mutex::default(),
+            log_lines: BurstLimit::new(LOGGED),
+        }
+    }
+
+    /// The offset below which this node knows the log's records to be committed.
+    pub(super) fn committed(&self, log: &PartitionLog) -> i64 {
+        let mark = self.marks.hold().get(&log.key()).copied();
+        committed(log, mark)
+    }
+
+    pub(super) fn is_suspect(&self, key: PartitionKey) -> bool {
+        self.marks.hold().get(&key).is_some_and(|mark| mark.is_suspect)
+    }
+
+    pub(super) fn suspect(&self, key: PartitionKey) {
+        self.marks.hold().entry(key).or_default().is_suspect = true;
+    }
+
+    /// The log is the partition's history from now on, because this node leads it.
+    pub(super) fn trust(&self, key: PartitionKey) {
+        self.marks.hold().entry(key).and_modify(|mark| mark.is_suspect = false);
+    }
+
+    /// The log was truncated to `offset`.
+    pub(super) fn on_truncated(&self, key: PartitionKey, offset: i64) {
+        self.marks.hold().entry(key).and_modify(|mark| mark.high_watermark = mark.high_watermark.min(offset));
+    }
+
+    /// The log was emptied.
+    pub(super) fn on_emptied(&self, key: PartitionKey) {
+        self.marks.hold().remove(&key);
+    }
+
+    fn append(&self, line: &str) -> std::io::Result<()> {
+        let _one_at_a_time = self.report.hold();
+        let path = self.directory.join(REPORT);
+        if std::fs::metadata(&path).is_ok_and(|file| file.len() >= REPORT_BYTES) {
+            std::fs::rename(&path, self.directory.join(OLD_REPORT))?;
+        }
+        std::fs::OpenOptions::new().create(true).append(true).open(path)?.write_all(line.as_bytes())
+    }
+}
+
+fn committed(log: &PartitionLog, mark: Option<Mark>) -> i64 {
+    let stored = mark.and_then(|mark| Some(mark.high_watermark.min(log.end_offset_for_epoch(mark.epoch)?.1)));
+    log.high_watermark().max(stored.unwrap_or(0)).min(log.log_end_offset())
+}
+
+fn parse(line: &str) -> Option<(PartitionKey, Mark)> {
+    let mut words = line.split(' ');
+    let key = PartitionKey { topic_id: words.next()?.parse().ok()?, partition: words.next()?.parse().ok()? };
+    let (high_watermark, epoch) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+    Some((key, Mark { high_watermark, epoch, is_suspect: words.next() == Some("suspect") }))
+}
+
+fn format((key, mark): (&PartitionKey, &Mark)) -> String {
+    let suspect = if mark.is_suspect { " suspect" } else { "" };
+    format!("{} {} {} {}{suspect}\n", key.topic_id, key.partition, mark.high_watermark, mark.epoch)
+}
+
+impl Replicas {
+    /// Reports that a replica gave up `offsets`, if any of them are below `committed`. Waits for the disk.
+    pub(super) fn report_loss(
+        &self,
+        partition: &Partition,
+        loss: Loss,
+        offsets: Range<i64>,
+        committed: i64,
+        leader: NodeId,
+    ) {
+        if committed <= offsets.start {
+            return;
+        }
+        let (topic, partition) = (&partition.topic, partition.index);
+        let (first_offset, last_committed_offset, last_offset) =
+            (offsets.start, committed - 1, offsets.end - 1);
+        let action = match loss {
+            Loss::Truncated => "truncated",
+            Loss::Dropped => "dropped",
+        };
+        let written = self.lost.append(&format!(
+            "time_ms={} action={action} topic={topic} partition={partition} first_offset={first_offset} \
+             last_committed_offset={last_committed_offset} last_offset={last_offset} leader={leader}\n",
+            self.node.wall_ms()
+        ));
+        let Some(suppressed) = self.lost.log_lines.allow(self.node.now_ms()) else { return };
+        let report = self.lost.directory.join(REPORT);
+        tracing::warn!(%topic, partition, first_offset, last_committed_offset, last_offset, %action, leader, suppressed, report = %report.display(), "discarded committed records to follow the leader");
+        if let Err(error) = written {
+            tracing::warn!(%error, report = %report.display(), "failed to write the report of lost records");
+        }
+    }
+
+    /// Writes the checkpoint if it has changed. Waits for the disk.
+    pub(super) fn checkpoint_high_watermarks(&self) -> Result<(), String> {
+        // A node that is alone follows nobody.
+        if self.settings.fixed.ephemeral || self.metadata.image().brokers().nth(1).is_none() {
+            return Ok(());
+        }
+        let mut written = self.lost.written.hold();
+        let mut next = Marks::new();
+        for log in self.log.partitions() {
+            let key = log.key();
+            let old = self.lost.marks.hold().get(&key).copied();
+            let epoch = log.latest_epoch().unwrap_or(-1);
+            let is_suspect = old.is_some_and(|mark| mark.is_suspect);
+            let mark = Mark { high_watermark: committed(&log, old), epoch, is_suspect };
+            if is_suspect || mark.high_watermark > log.log_start_offset() {
+                next.insert(key, mark);
+            }
+        }
+        if next != *written {
+            // An fsync would delay those of the log, and only a suspect must not be forgotten.
+            let fsync = next.values().any(|mark| mark.is_suspect);
+            let (path, text) =
+                (self.lost.directory.join(CHECKPOINT), next.iter().map(format).collect::<String>());
+            Host::default().replace(&path, text.as_bytes(), fsync).map_err(|error| error.to_string())?;
+            *written = next;
+        }
+        Ok(())
+    }
+
+    /// Runs until the node stops.
+    pub(super) async fn keep_checkpointing(replicas: Weak<Self>) {
+        loop {
+            tokio::time::sleep(CHECKPOINT_INTERVAL).await;
+            let Some(replicas) = replicas.upgrade().filter(|replicas| !replicas.node.is_closing()) else {
+                return;
+            };
+            if let Ok(Err(error)) =
+                tokio::task::spawn_blocking(move || replicas.checkpoint_high_watermarks()).await
+            {
+                tracing::debug!(%error, "failed to checkpoint the high watermarks");
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_base::Uuid;
+
+    use super::*;
+
+    #[test]
+    fn the_checkpoint_is_read_up_to_its_damage() {
+        let directory = tempfile::tempdir().unwrap();
+        let key = |partition| PartitionKey { topic_id: Uuid([7; 16]), partition };
+        let marks = Marks::from([
+            (key(0), Mark { high_watermark: 12, epoch: 3, is_suspect: false }),
+            (key(1), Mark { high_watermark: 0, epoch: -1, is_suspect: true }),
+        ]);
+        let text = marks.iter().map(format).collect::<String>() + "BwcH 2\0\0";
+        std::fs::write(directory.path().join(CHECKPOINT), text).unwrap();
+        assert_eq!(*LostRecords::open(directory.path()).marks.hold(), marks);
+    }
+
+    #[test]
+    fn a_full_report_is_rotated() {
+        let directory = tempfile::tempdir().unwrap();
+        let lost = LostRecords::open(directory.path());
+        let full = "x".repeat(usize::try_from(REPORT_BYTES).unwrap());
+        for text in [&full, &full, "a\n", "b\n"] {
+            lost.append(text).unwrap();
+        }
+        assert_eq!(std::fs::read_to_string(directory.path().join(REPORT)).unwrap(), "a\nb\n");
+        assert_eq!(std::fs::metadata(directory.path().join(OLD_REPORT)).unwrap().len(), REPORT_BYTES);
+    }
+}
