@@ -22,7 +22,7 @@ const FILE: &str = "addresses.txt";
 ///
 /// # Errors
 /// The data directory can't be read or written.
-pub fn mark_addresses_former(data_dir: &Path) -> Result<(), StartError> {
+pub(crate) fn mark_addresses_former(data_dir: &Path) -> Result<(), StartError> {
     let mut record = match read(data_dir)? {
         Some(record) => record,
         None => AddressRecord::initial(read_peers(data_dir)?),

@@ -25,6 +25,7 @@ mod memory;
 mod metrics;
 mod node;
 mod node_certificates;
+mod offline;
 mod otlp;
 mod owner;
 mod proxy_protocol;
@@ -44,7 +45,6 @@ mod stop_signal;
 mod tls;
 mod tls_records;
 
-pub use addresses::mark_addresses_former;
 pub use clock::SystemClock;
 pub use connection::{Connection, ConnectionLimits, Ending, REQUEST_OVERHEAD_BYTES};
 pub use control::{CoarseClock, Control, Phase};
@@ -52,6 +52,7 @@ pub use log_limit::LogLimit;
 pub use memory::RequestMemory;
 pub use metrics::{metric_sections, metrics_document};
 pub use node::{Kept, Node, RunningNode};
+pub use offline::StoppedNode;
 pub use owner::Owner;
 pub use registry::{
     ConnectionCounts, ConnectionLimit, ConnectionTimeouts, Expired, RegisteredConnection, Registry,

@@ -406,7 +406,7 @@ fn enough_descriptors(config: &NodeConfig) -> Result<u64, StartError> {
 
 /// Refuses a data directory of Kafka's: its files can't be read here, and Kafka would no longer start with
 /// foreign files beside its own.
-fn not_kafkas(path: &Path) -> Result<(), StartError> {
+pub(crate) fn not_kafkas(path: &Path) -> Result<(), StartError> {
     if path.join("meta.properties").is_file()
         && !["format", "journal"].iter().any(|own| path.join(own).exists())
     {

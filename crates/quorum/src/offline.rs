@@ -70,11 +70,19 @@ pub struct Recovery {
 /// # Errors
 /// The files can't be read or written, or there are no metadata.
 pub fn recover(data_dir: &DataDir, recovery: Recovery) -> Result<(), QuorumError> {
-    let StoredMetadata { mut image, term, .. } = read_metadata(data_dir)?;
+    let StoredMetadata { mut image, term, voters, .. } = read_metadata(data_dir)?;
     // The old quorum may have given out epochs and producer ids that this node has not heard of.
     image.apply(&Command::BeginEpoch { id: recovery.epoch_id });
     image.apply(&Command::RaiseEpochs { by: EPOCH_MARGIN });
     image.apply(&Command::AllocateProducerIds { count: PRODUCER_IDS * 1000 });
+    // Otherwise this node would leave each ISR when it registers again, in favour of nodes that are gone. The last
+    // one to be fenced stays in an ISR, so the former voters go first.
+    let others = image.brokers().filter(|broker| broker.id != recovery.node && !broker.fenced);
+    let mut others: Vec<_> = others.map(|broker| (broker.id, broker.epoch)).collect();
+    others.sort_by_key(|(id, _)| !voters.contains(id));
+    for (id, epoch) in others {
+        image.apply(&Command::FenceBroker { id, epoch });
+    }
     let seconds = u64::try_from(recovery.now_ms / 1000 - ERA_ZERO_S).unwrap_or_default();
     let era = u32::try_from(seconds.max(era_of(term) + 1)).unwrap_or(u32::MAX);
     let address = registered_at(&image, recovery.node).unwrap_or_default();

@@ -4,6 +4,7 @@ mod balance;
 mod cordon;
 mod drain;
 mod lag;
+mod offline;
 mod promote;
 mod rebalance;
 mod render;
@@ -39,7 +40,9 @@ Examples:
   chronik cluster rebalance --dry-run         what it would take to spread replicas and leaders evenly
   chronik cluster balance --mode dry-run      what the background balancer would move, and why
   chronik cluster promote --bootstrap-server hostB:9092
-                                              the only voter is gone for good: go on at hostB";
+                                              the only voter is gone for good: go on at hostB
+  chronik cluster recover --data-dir DIR      most voters are gone for good: what a recovery from here may lose
+  chronik cluster new-id --data-dir DIR       give a restored copy its own cluster id";
 
 /// Arguments of `chronik cluster`.
 #[derive(Args)]
@@ -96,6 +99,10 @@ enum Action {
     Balance(balance::BalanceArgs),
     /// Go on without voters that are gone for good, from the copy of the node that is asked
     Promote(promote::PromoteArgs),
+    /// Rebuild the metadata quorum from a stopped node's data directory, after losing a majority of the voters
+    Recover(offline::RecoverArgs),
+    /// Give a stopped node's data directory another cluster id
+    NewId(offline::NewIdArgs),
 }
 
 /// Runs the command.
@@ -115,6 +122,8 @@ pub fn run(args: &ClusterArgs) -> ExitCode {
             Action::Rebalance(args) => rebalance::run(connect, args).await,
             Action::Balance(args) => balance::run(connect, args).await,
             Action::Promote(args) => promote::run(connect, args).await,
+            Action::Recover(args) => offline::recover(args, connect.json),
+            Action::NewId(args) => offline::new_id(args, connect.json),
         }
     })
 }

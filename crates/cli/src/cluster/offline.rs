@@ -1,0 +1,214 @@
+//! `chronik cluster recover` and `new-id`: change the data directory of a node that is not running.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use chronik_base::{NodeId, Uuid};
+use chronik_meta::{IdentityRole, Image};
+use chronik_node::StoppedNode;
+use chronik_placement::listed;
+use chronik_status::count;
+use clap::Args;
+use serde::Serialize;
+
+use crate::output;
+
+/// The most partitions that the text names in one list. `--json` has all.
+const NAMED: usize = 20;
+
+#[derive(Args)]
+struct Directory {
+    /// The data directory. Its node must not be running
+    #[arg(long, value_name = "DIR", default_value = "./chronik-data")]
+    data_dir: PathBuf,
+}
+
+/// Arguments of `chronik cluster recover`.
+#[derive(Args)]
+pub struct RecoverArgs {
+    #[command(flatten)]
+    directory: Directory,
+    /// Do it. Without this, only what may be lost is shown
+    #[arg(long)]
+    voters_are_gone: bool,
+}
+
+/// Arguments of `chronik cluster new-id`.
+#[derive(Args)]
+pub struct NewIdArgs {
+    #[command(flatten)]
+    directory: Directory,
+    /// The new id, which every node of the cluster must get [default: a random one]
+    #[arg(long, value_name = "ID", value_parser = cluster_id, allow_hyphen_values = true)]
+    cluster_id: Option<Uuid>,
+}
+
+fn cluster_id(text: &str) -> Result<Uuid, String> {
+    match text.parse::<Uuid>() {
+        Ok(id) if id.is_zero() => {
+            Err("this id is reserved: omit --cluster-id to get a random one".to_owned())
+        }
+        parsed => parsed.map_err(|error| error.to_string()),
+    }
+}
+
+#[derive(Serialize)]
+struct AtRisk {
+    topic: String,
+    partition: i32,
+    replicas: Vec<NodeId>,
+    isr: Vec<NodeId>,
+}
+
+#[derive(Serialize)]
+struct Recovery {
+    done: bool,
+    node_id: NodeId,
+    cluster_id: String,
+    metadata_offset: u64,
+    committed_offset: u64,
+    former_voters: Vec<NodeId>,
+    partitions: usize,
+    not_in_sync: Vec<AtRisk>,
+    without_replica: Vec<AtRisk>,
+}
+
+/// The partitions whose replica on `node` is not in sync, and those without one.
+fn at_risk(image: &Image, node: NodeId) -> (Vec<AtRisk>, Vec<AtRisk>) {
+    let mut all = Vec::new();
+    for topic in image.topics() {
+        for (partition, state) in topic.partitions.iter() {
+            if !state.isr.contains(&node) && !state.eligible_leaders.contains(&node) {
+                let (replicas, isr) = (state.replicas.to_vec(), state.isr.to_vec());
+                all.push(AtRisk { topic: topic.name.to_string(), partition, replicas, isr });
+            }
+        }
+    }
+    all.into_iter().partition(|partition| partition.replicas.contains(&node))
+}
+
+/// Shows what a recovery from this directory may lose, and performs it if that is confirmed.
+pub fn recover(args: &RecoverArgs, json: bool) -> anyhow::Result<ExitCode> {
+    let node = StoppedNode::open(&args.directory.data_dir)?;
+    let (node_id, metadata) = (node.identity.node_id, &node.metadata);
+    let former_voters: Vec<NodeId> = metadata.voters.iter().copied().filter(|id| *id != node_id).collect();
+    if node.identity.role == IdentityRole::Standalone && former_voters.is_empty() {
+        anyhow::bail!("node {node_id} is a standalone node and has no quorum to recover: start it");
+    }
+    let (not_in_sync, without_replica) = at_risk(&metadata.image, node_id);
+    let recovery = Recovery {
+        done: args.voters_are_gone,
+        node_id,
+        cluster_id: metadata.image.cluster_id().to_string(),
+        metadata_offset: metadata.image.offset(),
+        committed_offset: metadata.committed,
+        former_voters,
+        partitions: metadata.image.partition_count(),
+        not_in_sync,
+        without_replica,
+    };
+    if recovery.done {
+        node.recover()?;
+    }
+    if json {
+        output::json(&recovery);
+    } else {
+        output::print(&recovery_text(&recovery));
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn recovery_text(recovery: &Recovery) -> String {
+    let Recovery { node_id, cluster_id, metadata_offset, committed_offset, .. } = recovery;
+    let is = if recovery.done { "is now" } else { "would become" };
+    let mut lines = vec![
+        format!("node {node_id} {is} the only voter of cluster {cluster_id}"),
+        format!(
+            "its metadata end at offset {metadata_offset}; later changes that only other nodes have are lost"
+        ),
+    ];
+    if committed_offset < metadata_offset {
+        lines.push(format!(
+            "the changes after offset {committed_offset} are not known to be committed, and take effect"
+        ));
+    }
+    let at_risk = recovery.not_in_sync.len() + recovery.without_replica.len();
+    lines.push(format!(
+        "by these metadata it is in sync for {} of {}",
+        recovery.partitions.saturating_sub(at_risk),
+        count(recovery.partitions as u64, "partition", "partitions")
+    ));
+    let lists = [
+        (
+            &recovery.not_in_sync,
+            "not in sync here; the latest records are lost unless an in-sync replica survives",
+        ),
+        (
+            &recovery.without_replica,
+            "without a replica here; all records are lost unless another replica survives",
+        ),
+    ];
+    for (partitions, meaning) in lists.into_iter().filter(|(partitions, _)| !partitions.is_empty()) {
+        lines
+            .push(format!("{} {meaning}:", count(partitions.len() as u64, "partition is", "partitions are")));
+        lines.extend(partitions.iter().take(NAMED).map(|AtRisk { topic, partition, replicas, isr }| {
+            format!("  {topic}-{partition}: replicas {}, ISR {}", listed(replicas), listed(isr))
+        }));
+        if partitions.len() > NAMED {
+            lines.push(format!("  and {} more, which --json lists", partitions.len() - NAMED));
+        }
+    }
+    if !recovery.former_voters.is_empty() {
+        lines.push(format!(
+            "former voters ({}) must not run where they can't reach node {node_id}: a majority of them would be a second cluster",
+            listed(&recovery.former_voters)
+        ));
+    }
+    lines.push(if recovery.done {
+        format!(
+            "next steps (docs/runbooks/disaster-recovery.md):\n  \
+             1. start node {node_id} with `chronik raft-cluster`, and with --peers naming it and the voters to come\n  \
+             2. for partitions that stay offline, run `chronik topic elect TOPIC --unclean` before an empty node joins\n  \
+             3. start the other voters with the same --peers"
+        )
+    } else {
+        "nothing was changed. Choose the surviving node with the highest offset, make sure that the other voters are \
+         stopped, then add --voters-are-gone"
+            .to_owned()
+    });
+    lines.join("\n") + "\n"
+}
+
+#[derive(Serialize)]
+struct NewId {
+    node_id: NodeId,
+    cluster_id: String,
+    previous_cluster_id: String,
+    other_nodes: Vec<NodeId>,
+}
+
+/// Gives the directory another cluster id.
+pub fn new_id(args: &NewIdArgs, json: bool) -> anyhow::Result<ExitCode> {
+    let node = StoppedNode::open(&args.directory.data_dir)?;
+    let (node_id, image) = (node.identity.node_id, &node.metadata.image);
+    let previous = node.identity.cluster_id.unwrap_or(image.cluster_id());
+    let other_nodes: Vec<NodeId> =
+        image.brokers().map(|broker| broker.id).filter(|id| *id != node_id).collect();
+    let id = node.set_cluster_id(args.cluster_id)?;
+    if json {
+        let (cluster_id, previous_cluster_id) = (id.to_string(), previous.to_string());
+        output::json(&NewId { node_id, cluster_id, previous_cluster_id, other_nodes });
+    } else if id == previous {
+        output::line(&format!("node {node_id} already belongs to cluster {id}; nothing was changed"));
+    } else {
+        output::line(&format!("node {node_id} now belongs to cluster {id} instead of {previous}"));
+        if !other_nodes.is_empty() {
+            output::line(&format!(
+                "before any node starts, run this for each other node ({}) that doesn't have the id yet:\n  \
+                 chronik cluster new-id --data-dir DIR --cluster-id {id}",
+                listed(&other_nodes)
+            ));
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}

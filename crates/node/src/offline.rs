@@ -1,0 +1,95 @@
+//! Changes to the data directory of a node that is not running: `chronik cluster recover` and `new-id`.
+
+use std::path::Path;
+
+use chronik_base::{Clock, Uuid};
+use chronik_log::DataDir;
+use chronik_meta::{Identity, IdentityRole};
+use chronik_quorum::{Recovery, StoredMetadata, read_metadata};
+
+use crate::addresses::mark_addresses_former;
+use crate::clock::SystemClock;
+use crate::membership::random_uuid;
+use crate::node::not_kafkas;
+use crate::start_error::StartError;
+
+/// The locked data directory of a node that is not running.
+pub struct StoppedNode {
+    directory: DataDir,
+    /// The contents of `node.toml`.
+    pub identity: Identity,
+    /// The node's metadata.
+    pub metadata: StoredMetadata,
+}
+
+impl StoppedNode {
+    /// Locks and reads a data directory.
+    ///
+    /// # Errors
+    /// A node runs on it, a newer version or Apache Kafka wrote it, or it has no identity or no metadata.
+    pub fn open(path: &Path) -> Result<Self, StartError> {
+        not_kafkas(path)?;
+        // Checked first, because the lock would leave a file in a wrong directory.
+        identity_of(path)?;
+        Self::read(DataDir::look(path)?)
+    }
+
+    fn read(directory: DataDir) -> Result<Self, StartError> {
+        let identity = identity_of(directory.path())?;
+        let metadata = read_metadata(&chronik_quorum::DataDir::at(directory.path()))?;
+        Ok(Self { directory, identity, metadata })
+    }
+
+    /// Raises the data format, as a start does: earlier versions may not understand what is written next.
+    fn for_writing(self) -> Result<Self, StartError> {
+        let path = self.directory.path().to_owned();
+        drop(self);
+        Self::read(DataDir::open(path)?)
+    }
+
+    /// Makes this node the only voter of a new quorum. It can be repeated after a crash.
+    ///
+    /// # Errors
+    /// The directory can't be read or written.
+    pub fn recover(self) -> Result<(), StartError> {
+        let Self { directory, mut identity, .. } = self.for_writing()?;
+        let recovery = Recovery {
+            node: identity.node_id,
+            now_ms: SystemClock::new().wall_ms(),
+            epoch_id: random_uuid(),
+        };
+        chronik_quorum::recover(&chronik_quorum::DataDir::at(directory.path()), recovery)?;
+        identity.role = IdentityRole::Voter;
+        Ok(identity.write(directory.path(), true)?)
+    }
+
+    /// Changes the cluster id to `wanted`, and returns it. Without one, it completes an interrupted change, or else
+    /// chooses a random id. A directory that has the id already stays as it is.
+    ///
+    /// # Errors
+    /// The directory can't be read or written.
+    pub fn set_cluster_id(self, wanted: Option<Uuid>) -> Result<Uuid, StartError> {
+        let stored = self.metadata.image.cluster_id();
+        let is_interrupted = self.identity.cluster_id.is_some_and(|id| id != stored);
+        let id = wanted.or(is_interrupted.then_some(stored)).unwrap_or_else(random_uuid);
+        if id == stored && self.identity.cluster_id == Some(id) {
+            return Ok(id);
+        }
+        let Self { directory, mut identity, .. } = self.for_writing()?;
+        mark_addresses_former(directory.path())?;
+        chronik_quorum::set_cluster_id(&chronik_quorum::DataDir::at(directory.path()), id)?;
+        // Written last: it marks the change as complete.
+        identity.cluster_id = Some(id);
+        identity.write(directory.path(), true)?;
+        Ok(id)
+    }
+}
+
+fn identity_of(path: &Path) -> Result<Identity, StartError> {
+    Identity::find(path)?.ok_or_else(|| {
+        StartError::Unusable(format!(
+            "{} is not the data directory of a node, because it has no node.toml: check --data-dir",
+            path.display()
+        ))
+    })
+}
