@@ -14,7 +14,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("chronik-config", &["chronik-access", "chronik-base"]),
     ("chronik-log", &["chronik-base", "chronik-files", "chronik-records"]),
     // For tests and tools: no crate of the product may use it.
-    ("chronik-simulated-disk", &["chronik-log"]),
+    ("chronik-simulated-disk", &["chronik-files"]),
     ("chronik-replica", &["chronik-base"]),
     ("chronik-meta", &["chronik-access", "chronik-base", "chronik-files"]),
     ("chronik-coordinator", &["chronik-base"]),
@@ -25,6 +25,10 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("chronik-peer", &["chronik-access", "chronik-auth", "chronik-base", "chronik-identity"]),
     ("chronik-raft", &["chronik-base", "chronik-files", "chronik-meta"]),
     ("chronik-quorum", &["chronik-base", "chronik-files", "chronik-meta", "chronik-raft"]),
+    (
+        "chronik-quorum-sim",
+        &["chronik-base", "chronik-identity", "chronik-meta", "chronik-quorum", "chronik-simulated-disk"],
+    ),
     (
         "chronik-sim",
         &[
@@ -227,6 +231,7 @@ pub const PURE: &[&str] = &[
     "chronik-config",
     "chronik-status",
     "chronik-metrics",
+    "chronik-identity",
 ];
 
 /// What a pure crate must not be able to call.

@@ -68,6 +68,11 @@ pub fn start_of_three(directory: &TempDir, first: u16, at: u16, further: &[Strin
 fn the_offsets_topic_waits_for_the_last_voter() {
     let directory = TempDir::new().unwrap();
     let first = free_ports(3).unwrap();
+    // Two of three nodes serve only in a cluster that grows from a standalone node.
+    let (listen, data_dir) = (format!("--listen=127.0.0.1:{first}"), directory.path().join("data-0"));
+    let alone = Node::start_command(chronik().args(["standalone", &listen, "--data-dir"]).arg(data_dir));
+    ok(&alone, &["topic", "create", "orders"]);
+    drop(alone);
     let mut nodes: Vec<Node> = (0..2).map(|at| start_of_three(&directory, first, at, &[])).collect();
     wait_for_status(&nodes[0], "two nodes", |status| {
         status["brokers"].as_array().is_some_and(|brokers| brokers.len() == 2)

@@ -6,20 +6,27 @@ use chronik_launch::free_ports;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::cluster::{is_well, ok, start_of_three, three_nodes_with, wait_for_status};
+use crate::cluster::{is_well, ok, start_of_three, wait_for_status};
 use crate::common::{Node, chronik, run, stderr};
 
 #[test]
 fn a_node_with_another_secret_stays_outside_until_its_file_is_right() {
     let directory = TempDir::new().unwrap();
     let file = |at: u16| directory.path().join(format!("secret-{at}"));
-    for (at, secret) in [(0, "shared"), (1, "shared"), (2, "mistyped")] {
-        fs::write(file(at), secret).unwrap();
-    }
-    let mut nodes = three_nodes_with(&directory, |at| {
-        vec!["--cluster-secret-file".to_owned(), file(at).display().to_string()]
-    });
-    let brokers = |status: &Value| status["brokers"].as_array().map(Vec::len);
+    (0..3).for_each(|at| fs::write(file(at), "shared").unwrap());
+    let first = free_ports(3).unwrap();
+    let start = |at: u16| {
+        start_of_three(&directory, first, at, &[format!("--cluster-secret-file={}", file(at).display())])
+    };
+    let mut nodes: Vec<Node> = (0..3).map(start).collect();
+    let brokers = |status: &Value| {
+        let all = status["brokers"].as_array()?;
+        Some(all.iter().filter(|broker| broker["fenced"] == false).count())
+    };
+    wait_for_status(&nodes[0], "three nodes", |status| brokers(status) == Some(3));
+    nodes.pop();
+    fs::write(file(2), "mistyped").unwrap();
+    nodes.push(start(2));
     wait_for_status(&nodes[0], "two nodes", |status| brokers(status) == Some(2));
     for node in [0, 2] {
         nodes[node].expect_log("node 3 has another secret than node 1");
