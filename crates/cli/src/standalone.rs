@@ -77,7 +77,8 @@ macro_rules! raft_cluster_examples {
 Examples:
   P=1@10.0.0.1:9092,2@10.0.0.2:9092,3@10.0.0.3:9092
   chronik raft-cluster --node-id 1 --listen 10.0.0.1:9092 --peers $P --data-dir /var/lib/chronik
-                                        and the same on the others, in any order, each with its own id and address
+                                        and the same on the others, in any order, each with its own id and address;
+                                        a new cluster starts when all nodes in --peers run
   chronik raft-cluster --node-id 4 --listen 10.0.0.4:9092 --join 10.0.0.1:9092 --data-dir /var/lib/chronik
                                         a further node, without a vote; `chronik cluster add-voter` gives it one
   chronik cluster status                what is wrong with the cluster, and what to do"

@@ -84,7 +84,8 @@ node_settings! {
     until_stdin_closes: bool = "until.stdin.closes", Kind::Bool, None, Some("false"), AtStart, Node;
 
     /// The voters of the cluster, each as ID@HOST:PORT, this node among them: the same on each of 2, 3 or 5
-    /// nodes. Once the cluster exists, `chronik cluster add-voter` and `remove-voter` change its voters. For
+    /// nodes. A new cluster starts only when all of them run and none has data. An empty node that finds a
+    /// cluster among them joins it as a voter. Only `chronik cluster remove-voter` removes a voter. For
     /// `chronik raft-cluster`.
     peers: Vec<Peer> = "peers", Kind::List(&[]), None, Some(""), AtStart, Cluster;
     /// Nodes of a cluster that runs, as HOST:PORT: this node follows it, without a vote. Any of its nodes

@@ -198,7 +198,7 @@ impl Start {
     fn obstacle(&self, probed: &Probed) -> Option<String> {
         if !probed.cluster_id.is_zero() && probed.cluster_id != self.context.cluster() {
             return Some(format!(
-                "it is listed as a voter, but has data of cluster {}, and this is cluster {}: start it with an empty --data-dir",
+                "it is listed as a voter, but has data of cluster {}, and this is cluster {}: correct `peers`, or, only if you don't need that node's data, start it with an empty --data-dir",
                 probed.cluster_id,
                 self.context.cluster()
             ));

@@ -31,13 +31,7 @@ impl ClusterStatus {
         problems.extend(self.no_quorum());
         problems.extend(self.offline());
         problems.extend(self.under_min_isr());
-        problems.extend(self.not_ready.as_ref().map(|reason| Problem {
-            severity: if self.storage.remedy.is_some() { Severity::Failing } else { Severity::AtRisk },
-            kind: Kind::NotReady,
-            what: format!("node {} doesn't serve everything: {reason}", self.node_id),
-            action: self.storage.remedy.clone().unwrap_or_else(|| wait_for(self.node_id)),
-            advice: if self.storage.remedy.is_some() { Advice::RepairDisk } else { Advice::Wait },
-        }));
+        problems.extend(self.not_serving());
         problems.extend(self.storage.damage(self.node_id));
         problems.extend(self.brokers.iter().filter_map(|broker| self.fenced(broker)));
         problems.extend(self.unregistered_voters());
@@ -49,6 +43,20 @@ impl ClusterStatus {
         problems.extend(self.notices());
         problems.sort_by_key(|problem| problem.severity);
         problems
+    }
+
+    fn not_serving(&self) -> Option<Problem> {
+        let reason = self.not_ready.as_deref()?;
+        let (severity, cause, advice, action) = match (&self.storage.remedy, advice(reason)) {
+            (Some(remedy), _) => (Severity::Failing, reason, Advice::RepairDisk, remedy.clone()),
+            // Waiting doesn't help a node that needs its operator.
+            (None, (cause, Some(remedy))) => {
+                (Severity::AtRisk, cause, Advice::RestartWithSettings, remedy.to_owned())
+            }
+            (None, _) => (Severity::AtRisk, reason, Advice::Wait, wait_for(self.node_id)),
+        };
+        let what = format!("node {} doesn't serve everything: {cause}", self.node_id);
+        Some(Problem { severity, kind: Kind::NotReady, what, action, advice })
     }
 
     /// Without a quorum, no advice may include a command that changes the metadata.
@@ -71,10 +79,15 @@ impl ClusterStatus {
             .collect();
         let start = format!("start {}", missing.join(", "));
         let own = self.broker(self.node_id).filter(|_| self.mode == Mode::Standalone);
+        let is_empty = self.cluster_id.is_none() && self.brokers.is_empty();
         let (advice, action) = match own {
             _ if missing.is_empty() => (
                 Advice::Inspect,
                 "wait if the nodes have just started; else see the logs of the voters".to_owned(),
+            ),
+            _ if is_empty => (
+                Advice::StartVoters,
+                format!("{start}; keep the data that is there, because the empty nodes join its cluster"),
             ),
             Some(own) if metadata.voters.len() == 1 => (
                 Advice::StartOrPromote,
@@ -90,16 +103,18 @@ impl ClusterStatus {
                 ),
             ),
         };
-        Some(Problem {
-            severity: Severity::Failing,
-            kind: Kind::NoQuorum,
-            what: format!(
+        let what = if is_empty {
+            format!(
+                "the metadata has no leader{reason}: node {} is empty, and in no cluster yet",
+                self.node_id
+            )
+        } else {
+            format!(
                 "the metadata has no leader{reason}: {needed} of {} are needed. Topics, settings and leaders can't change; partitions whose replicas are up go on",
                 count(metadata.voters.len() as u64, "voter", "voters")
-            ),
-            action,
-            advice,
-        })
+            )
+        };
+        Some(Problem { severity: Severity::Failing, kind: Kind::NoQuorum, what, action, advice })
     }
 
     /// True if the answering node, or one that it was merged with, reports that it doesn't reach `id`.
@@ -291,9 +306,9 @@ impl ClusterStatus {
         })
     }
 
-    /// True if the node was removed: it is neither a broker nor a voter, and there is a quorum that would
-    /// know it.
-    fn is_former(&self, id: NodeId) -> bool {
+    /// True if the node was removed or has not joined yet: it is neither a broker nor a voter, and there is a
+    /// quorum that would know it.
+    fn is_outside(&self, id: NodeId) -> bool {
         let is_voter = self.metadata.voters.iter().any(|voter| voter.id == id);
         self.metadata.leader.is_some() && !is_voter && self.broker(id).is_none()
     }
@@ -326,15 +341,16 @@ impl ClusterStatus {
         let problem = |((id, address, problem), mut from): ((Option<NodeId>, &str, &str), Vec<NodeId>)| {
             from.sort_unstable();
             from.dedup();
-            if let Some(id) = id.filter(|id| self.is_former(*id)) {
+            let is_foreign = problem.contains("belongs to cluster");
+            if let Some(id) = id.filter(|id| self.is_outside(*id) && !is_foreign) {
                 return Problem {
                     severity: Severity::Notice,
                     kind: Kind::UnreachablePeer,
                     what: format!(
-                        "node {id} at {address} takes no part any more, and is still looked for by {}",
+                        "node {id} at {address} is not a member of the cluster, but is in the peers of {}",
                         nodes(&from)
                     ),
-                    action: "remove it from peers on those nodes, and restart them one at a time".to_owned(),
+                    action: "if it is a new node, start it; if it was removed, remove it from peers on those nodes, and restart them one at a time".to_owned(),
                     advice: Advice::RemoveFromPeers,
                 };
             }

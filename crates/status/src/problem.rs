@@ -41,7 +41,11 @@ pub enum Advice {
     StartOrRemoveVoter,
     /// Start the node at an address, or correct the address.
     StartOrCorrectAddress,
-    /// Remove a former node from `peers`.
+    /// Restart a node with the mode or settings that a waiting node names.
+    RestartWithSettings,
+    /// Decide which of several clusters to keep.
+    CompareClusters,
+    /// Remove a former node from `peers`, or start it if it is new.
     RemoveFromPeers,
     /// Correct a node's advertised address.
     CorrectAdvertise,

@@ -61,8 +61,17 @@ pub(crate) fn nodes(ids: &[i32]) -> String {
 /// Splits a node's text about a peer (`nobody listens at A (connection refused): start the node there`) into
 /// the problem and the advice, if it has one.
 pub(crate) fn advice(problem: &str) -> (&str, Option<&str>) {
-    const BEGINNINGS: [&str; 8] =
-        ["start ", "correct ", "check ", "leave ", "give ", "upgrade ", "set ", "is the process "];
+    const BEGINNINGS: [&str; 9] = [
+        "start ",
+        "restart ",
+        "correct ",
+        "check ",
+        "leave ",
+        "give ",
+        "upgrade ",
+        "set ",
+        "is the process ",
+    ];
     let separators = problem.char_indices().filter(|(_, c)| matches!(c, ':' | ';'));
     for (at, _) in separators {
         let (what, rest) = problem.split_at(at);

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use chronik_base::NodeId;
 use chronik_client::{HttpError, Security, get_json};
-use chronik_status::{Advice, ClusterStatus, Kind, MetadataRole, Problem, Severity};
+use chronik_placement::listed;
+use chronik_status::{Advice, ClusterStatus, Kind, MetadataRole, Problem, Severity, count};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
@@ -61,8 +62,45 @@ pub type Answer<T> = Result<T, String>;
 pub async fn gather(security: &Security, servers: &[String], limit: Duration) -> anyhow::Result<View> {
     let (first, others) = first_answer(security, servers, limit).await?;
     let mut answers = ask_all(security, &others, "/v1/cluster/status", limit).await;
+    let asked = first.cluster_id.clone();
     answers.insert(first.node_id, (own_address(&first, servers), Ok(first)));
-    Ok(merge(answers))
+    let split = keep_one_cluster(asked, &mut answers);
+    let mut view = merge(answers);
+    view.status.problems.splice(..0, split);
+    view.status.problems.sort_by_key(|problem| problem.severity);
+    Ok(view)
+}
+
+/// Drops the responses of nodes outside the `asked` cluster, whose metadata can't be merged with its own. If there
+/// are any, returns a problem that says what each cluster holds.
+fn keep_one_cluster(
+    asked: Option<String>,
+    answers: &mut BTreeMap<NodeId, (String, Answer<ClusterStatus>)>,
+) -> Option<Problem> {
+    let mut clusters: BTreeMap<String, (Vec<NodeId>, u64)> = BTreeMap::new();
+    let mut kept = asked;
+    for (node, (_, answer)) in answers {
+        let Ok(ClusterStatus { cluster_id: Some(cluster), totals, .. }) = answer else { continue };
+        let (nodes, topics) = clusters.entry(cluster.clone()).or_default();
+        nodes.push(*node);
+        *topics = totals.topics.max(*topics);
+        if kept.get_or_insert_with(|| cluster.clone()) != cluster {
+            *answer = Err(format!("belongs to cluster {cluster}"));
+        }
+    }
+    let described = clusters.iter().map(|(cluster, (nodes, topics))| {
+        let noun = if nodes.len() == 1 { "node" } else { "nodes" };
+        format!("cluster {cluster} has {} on {noun} {}", count(*topics, "topic", "topics"), listed(nodes))
+    });
+    (clusters.len() > 1).then(|| Problem {
+        severity: Severity::AtRisk,
+        // A new kind would make the status unreadable for earlier versions of the command line.
+        kind: Kind::UnreachablePeer,
+        what: format!("the nodes belong to different clusters: {}", described.collect::<Vec<_>>().join("; ")),
+        action: "delete no data yet, because clients may have written to each: follow docs/runbooks/scaling.md#two-clusters"
+            .to_owned(),
+        advice: Advice::CompareClusters,
+    })
 }
 
 /// Asks one of `servers` for the nodes, then every node for `path`.

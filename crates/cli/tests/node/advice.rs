@@ -7,6 +7,7 @@ use chronik_status::{Advice, Problem};
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 
 use crate::fleet::{Fleet, wait_until};
+use crate::scaling::{grow_beside_a_standalone_node, keep_one_of_two_clusters};
 
 /// Declares one test for each kind of advice. The `match` makes a kind without a case a compile error.
 macro_rules! cases {
@@ -28,6 +29,8 @@ cases! {
     StartOrDecommission => decommission,
     StartOrRemoveVoter => remove_one_of_four_voters,
     StartOrCorrectAddress => start_a_follower,
+    RestartWithSettings => grow_beside_a_standalone_node,
+    CompareClusters => keep_one_of_two_clusters,
     RemoveFromPeers => remove_from_peers,
     CorrectAdvertise => correct_advertise,
     Wait => wait_for_a_start,
@@ -43,7 +46,7 @@ cases! {
 }
 
 /// Waits until the status gives this advice, and returns its text.
-fn advised(fleet: &Fleet, advice: Advice) -> String {
+pub fn advised(fleet: &Fleet, advice: Advice) -> String {
     let (mut action, mut shown) = (None, Vec::new());
     wait_until(&format!("{advice:?}"), || {
         let problems: Vec<Problem> =

@@ -29,6 +29,7 @@ mod rest_proxy_v3;
 mod rest_schemas;
 mod rolling;
 mod runbook;
+mod scaling;
 mod schema_checks;
 mod schema_values;
 mod schemas;
