@@ -18,6 +18,9 @@
 //! records it refused for that reason is told that there is no leader, and its connection ends: a client that
 //! has no other one would ask this node for ever. Others are answered as always, so that what is here can be
 //! read.
+//!
+//! A node that waits to join a cluster can't know which topics exist. It responds with `LEADER_NOT_AVAILABLE`
+//! and closes the connection, so that the client tries another bootstrap server.
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
@@ -88,6 +91,14 @@ pub(crate) fn handle(
         // minute.
         return call.spawn_response(async move {
             cluster.formed(FORMATION_WAIT).await;
+            if cluster.image().cluster_id().is_zero() {
+                let mut body = answer(&cluster, &request, &asked).body;
+                let unknown = ErrorCode::UnknownTopicOrPartition.code();
+                for topic in body.topics.iter_mut().filter(|topic| topic.error_code == unknown) {
+                    topic.error_code = ErrorCode::LeaderNotAvailable.code();
+                }
+                return answerer.last_frame(&body);
+            }
             let missing = asked.creation.allowed.iter().filter(|name| !is_internal(name)).cloned().collect();
             asked.asker.now().record(administration.create_missing_topics(missing).await);
             answerer.frame_of(&answer(&cluster, &request, &asked))

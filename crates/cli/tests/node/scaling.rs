@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use chronik_base::ErrorCode;
 use chronik_status::{Advice, ClusterStatus};
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::producer::{FutureProducer, FutureRecord};
 use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
 
 use crate::advice::advised;
-use crate::common::stdout;
+use crate::common::{is_closed, receive_frame, send_frame, stdout};
 use crate::fleet::{Fleet, wait_until};
 use crate::runbook::Runbook;
 
@@ -161,9 +162,19 @@ fn both_wait(fleet: &Fleet, reason: &str) {
     }
 }
 
+/// A client that is told `UNKNOWN_TOPIC_OR_PARTITION` stays with the node, and drops its records.
+fn assert_sends_clients_away(fleet: &Fleet, id: u16) {
+    let mut stream = fleet.nodes[&id].connect();
+    // Metadata version 0 for `orders`. Its response has no brokers, one topic and no partitions.
+    send_frame(&mut stream, b"\0\x03\0\0\0\0\0\x07\0\0\0\0\0\x01\0\x06orders");
+    let response = receive_frame(&mut stream);
+    assert_eq!(response[12..14], ErrorCode::LeaderNotAvailable.code().to_be_bytes(), "{response:?}");
+    assert!(is_closed(&mut stream));
+}
+
 pub fn grow_beside_a_standalone_node(advice: Advice) {
     let (fleet, orders) = one_node(true);
-    grow_to_three(fleet, orders, |fleet, _| {
+    grow_to_three(fleet, orders, |fleet, orders| {
         both_wait(fleet, "node 1 runs standalone");
         // Node 1 doesn't know the new nodes.
         let status = fleet.ok(&format!("cluster status --json --bootstrap-server {}", fleet.address(2)));
@@ -171,6 +182,9 @@ pub fn grow_beside_a_standalone_node(advice: Advice) {
         let advised = status.problems.iter().filter(|problem| problem.advice == advice);
         let restarts = advised.filter(|problem| problem.action.starts_with("restart it with `raft-cluster`"));
         assert_eq!(restarts.count(), 2, "{:#?}", status.problems);
+        assert_sends_clients_away(fleet, 2);
+        // The waiting nodes are among the bootstrap servers.
+        orders.write(fleet);
     });
 }
 
