@@ -1,0 +1,174 @@
+//! Follows `docs/runbooks/disaster-recovery.md`, and checks what the offline commands refuse.
+
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use crate::common::{run, stderr, stdout};
+use crate::fleet::{Fleet, wait_until};
+use crate::restore::{
+    assert_identical_replicas, cluster, file, on_node, power_off, records, start_nodes, use_coordinators,
+    wait_for_nodes,
+};
+use crate::runbook::Runbook;
+
+/// The name and checksum of every file but the lock.
+fn contents(directory: &Path) -> String {
+    let script = "find . -type f ! -name '*lock' -exec cksum {} + | sort";
+    stdout(&Command::new("sh").args(["-c", script]).current_dir(directory).output().unwrap())
+}
+
+/// Node 1 is in sync for `orders`, is behind for `lagging`, and has no replica of `scratch`.
+fn cluster_with_risks() -> Fleet {
+    let mut fleet = cluster();
+    fleet.produce("orders", "before\n");
+    fleet.topic_on("scratch", "2");
+    fleet.produce("scratch", "elsewhere\n");
+    fleet.topic_on("lagging", "2,3,1");
+    fleet.produce("lagging", "early\n");
+    fleet.crash(1);
+    fleet.fill_and_throttle("lagging");
+    fleet.start(1);
+    wait_until("only `lagging` is under-replicated", || {
+        fleet.nodes[&1].send("GET", "/health/ready", "", "").status == 200
+            && fleet.nodes[&1].send("GET", "/v1/cluster/status", "", "").json()["totals"]["under_replicated"]
+                == 1
+    });
+    fleet
+}
+
+/// Steps 2 to 5.
+fn recover_node_1(fleet: &mut Fleet) -> Runbook {
+    let mut book = Runbook::open("disaster-recovery");
+    let before = contents(&fleet.data_dir(1));
+    let plan = on_node(&mut book, fleet, 1).run("cluster recover");
+    for part in
+        ["would become the only voter", "lagging-0: replicas 2,3,1", "scratch-0: replicas 2,", "voters (2,3)"]
+    {
+        assert!(plan.contains(part) && !plan.contains("orders"), "{plan}");
+    }
+    assert_eq!(contents(&fleet.data_dir(1)), before);
+    assert!(book.run("--voters-are-gone").contains("next steps"));
+    start_nodes(&mut book, fleet, &[1]);
+    wait_until("node 1 serves", || fleet.nodes[&1].send("GET", "/health/ready", "", "").status == 200);
+    assert_eq!(records(fleet, "orders"), ["before"]);
+    fleet.produce("orders", "alone\n");
+    book.run("elect lagging");
+    fleet.unthrottle();
+    book
+}
+
+/// Steps 6 to 8.
+fn add_the_other_voters(mut book: Runbook, fleet: &mut Fleet) {
+    start_nodes(&mut book, fleet, &[2, 3]);
+    wait_until("they are back", || [2, 3].iter().all(|id| fleet.broker(*id)["fenced"] == false));
+    book.run("elect scratch");
+    wait_for_nodes(fleet, 3);
+    book.run("cluster status --wait");
+    book.run("rebalance");
+    fleet.produce("orders", "after\n");
+    assert_eq!(records(fleet, "orders"), ["before", "alone", "after"]);
+    assert_eq!(records(fleet, "lagging")[0], "early");
+    use_coordinators(fleet, "after", 2);
+}
+
+#[test]
+fn the_survivor_of_two_lost_disks_rebuilds_the_cluster() {
+    let mut fleet = cluster_with_risks();
+    power_off(&mut fleet);
+    [2, 3].into_iter().for_each(|id| fleet.wipe(id));
+    let book = recover_node_1(&mut fleet);
+    add_the_other_voters(book, &mut fleet);
+    assert!(records(&fleet, "scratch").is_empty());
+    assert_identical_replicas(&mut fleet, &["scratch"]);
+}
+
+#[test]
+fn old_disks_that_come_back_after_a_recovery_join_the_new_quorum() {
+    let mut fleet = cluster_with_risks();
+    fleet.crash(1);
+    fleet.ok("topic create late -p 1 -r 2");
+    fleet.produce("orders", "lost\n");
+    power_off(&mut fleet);
+    let book = recover_node_1(&mut fleet);
+    add_the_other_voters(book, &mut fleet);
+    assert_eq!(records(&fleet, "scratch"), ["elsewhere"]);
+    for id in [2, 3] {
+        assert!(file(&fleet, id, "lost-metadata.txt").contains("topic late "));
+    }
+    assert_identical_replicas(&mut fleet, &["scratch"]);
+}
+
+#[test]
+fn an_observer_can_become_the_only_voter() {
+    let mut fleet = Fleet::running(1, 2);
+    fleet.ok("topic create orders -p 1 -r 2");
+    fleet.produce("orders", "before\n");
+    power_off(&mut fleet);
+    let directory = fleet.data_dir(2);
+    // It is repeated, as after an interruption.
+    for former_voters in [json!([1]), json!([])] {
+        let output = run(&[
+            "cluster",
+            "recover",
+            "--json",
+            "--voters-are-gone",
+            "--data-dir",
+            directory.to_str().unwrap(),
+        ]);
+        let printed: Value = serde_json::from_slice(&output.stdout).unwrap();
+        assert_eq!((&printed["done"], &printed["former_voters"]), (&json!(true), &former_voters));
+    }
+    assert!(file(&fleet, 2, "node.toml").contains("role = \"voter\""));
+    fleet.launch("raft-cluster", 2, &[&format!("--peers=2@{}", fleet.address(2))]);
+    fleet.produce("orders", "after\n");
+    assert_eq!(records(&fleet, "orders"), ["before", "after"]);
+}
+
+#[test]
+fn the_offline_commands_refuse_what_they_must_not_change() {
+    let mut fleet = Fleet::new(1);
+    fleet.launch("standalone", 1, &[]);
+    let refuses = |words: &[&str], directory: &Path, cause: &str| {
+        let output = run(&[&["cluster"], words, &["--data-dir", directory.to_str().unwrap()]].concat());
+        assert!(
+            !output.status.success() && stderr(&output).contains(cause),
+            "{words:?}: {}",
+            stderr(&output)
+        );
+    };
+    let (recover, new_id) = (&["recover", "--voters-are-gone"][..], &["new-id"][..]);
+    let both_refuse = |directory: &Path, cause: &str| {
+        [recover, new_id].into_iter().for_each(|words| refuses(words, directory, cause));
+    };
+    let (directory, other) = (fleet.data_dir(1), fleet.data_dir(2));
+    both_refuse(&directory, "in use");
+    fleet.stop(1);
+    both_refuse(&other, "no node.toml");
+    std::fs::create_dir(&other).unwrap();
+    std::fs::write(other.join("meta.properties"), "").unwrap();
+    both_refuse(&other, "Apache Kafka");
+    assert_eq!(std::fs::read_dir(&other).unwrap().count(), 1);
+
+    let (before, format) = (contents(&directory), file(&fleet, 1, "format"));
+    refuses(recover, &directory, "standalone node");
+    refuses(&["new-id", "--cluster-id", "AAAAAAAAAAAAAAAAAAAAAA"], &directory, "reserved");
+    refuses(&["new-id", "--cluster-id", "short"], &directory, "short");
+    std::fs::write(directory.join("format"), "999\n").unwrap();
+    both_refuse(&directory, "999");
+    std::fs::write(directory.join("format"), &format).unwrap();
+    assert_eq!(contents(&directory), before);
+
+    // A change raises an earlier format, as a start does.
+    std::fs::write(directory.join("format"), "1\n").unwrap();
+    let id = "-T1uWl0PTtGwVfD1FhcSxA";
+    assert!(
+        run(&["cluster", "new-id", "--cluster-id", id, "--data-dir", directory.to_str().unwrap()])
+            .status
+            .success()
+    );
+    assert_eq!(file(&fleet, 1, "format"), format);
+    fleet.launch("standalone", 1, &[]);
+    assert_eq!(fleet.status()["cluster_id"], id);
+}
