@@ -49,7 +49,7 @@ use crate::transactions::Transactions;
 /// The first version whose clients know `LISTENER_NOT_FOUND`.
 const LISTENER_NOT_FOUND_FROM: i16 = 6;
 
-/// How long the first clients of a new cluster wait for its brokers.
+/// How long the first clients of a node wait until the cluster has admitted it.
 const FORMATION_WAIT: Duration = Duration::from_secs(3);
 
 pub(crate) fn handle(
@@ -86,9 +86,8 @@ pub(crate) fn handle(
     };
     let (cluster, administration) = (cluster.clone(), administration.clone());
     let (groups, transactions) = (groups.clone(), transactions.clone());
-    if !cluster.image().brokers().any(|other| !other.fenced) {
-        // A cluster that is just coming about: clients take an answer without brokers badly, some for half a
-        // minute.
+    if cluster.is_starting(FORMATION_WAIT) || !cluster.image().brokers().any(|other| !other.fenced) {
+        // Clients cache a response without brokers or leaders: librdkafka for up to 15 minutes.
         return call.spawn_response(async move {
             cluster.formed(FORMATION_WAIT).await;
             if cluster.image().cluster_id().is_zero() {

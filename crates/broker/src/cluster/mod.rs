@@ -39,6 +39,7 @@ pub(crate) struct Cluster {
     gone: Gone,
     /// Topics that were deleted a moment ago.
     deleted: Deleted,
+    started_ms: u64,
 }
 
 /// What the cluster depends on beside the metadata.
@@ -57,6 +58,7 @@ impl Cluster {
         options: ClusterOptions,
     ) -> Arc<Self> {
         let cluster = Arc::new(Self {
+            started_ms: node.now_ms(),
             node,
             metadata,
             peers,
@@ -121,6 +123,12 @@ impl Cluster {
     /// The metadata as they are now.
     pub(crate) fn image(&self) -> Arc<Image> {
         self.metadata.image()
+    }
+
+    /// Whether this node started less than `within` ago, and the cluster has not admitted it yet.
+    pub(crate) fn is_starting(&self, within: Duration) -> bool {
+        Duration::from_millis(self.node.now_ms().saturating_sub(self.started_ms)) < within
+            && self.metadata.quorum().not_ready().is_some()
     }
 
     /// Waits until the cluster is formed and has let this node in, for `most` at the longest.

@@ -273,3 +273,20 @@ fn a_cluster_moves_as_a_whole() {
     });
     ok(&nodes[2], &["topic", "describe", "orders"]);
 }
+
+/// Its stored metadata name no live leaders, and librdkafka would cache that for minutes.
+#[tokio::test]
+async fn a_restarted_node_holds_metadata_back_while_it_waits_for_its_cluster() {
+    let (directory, first) = (TempDir::new().unwrap(), free_ports(3).unwrap());
+    let nodes: Vec<_> = (0..3).map(|at| start_of_three(&directory, first, at, &[])).collect();
+    wait_for_status(&nodes[0], "three nodes and nothing wrong", is_well);
+    ok(&nodes[0], &["topic", "create", "orders"]);
+    drop(nodes);
+    let started = Instant::now();
+    let alone = start_of_three(&directory, first, 0, &[]);
+    // The wait is bounded: without a quorum, the node responds with what it has.
+    let options = Options { bootstrap: alone.bootstrap.clone(), ..Options::default() };
+    let client = Client::connect(options).await.unwrap();
+    client.topic("orders", false).await.unwrap();
+    assert!(started.elapsed() >= Duration::from_secs(3));
+}

@@ -74,6 +74,15 @@ impl Formation {
         if of_quorum().next().is_none() {
             return self.without_quorum(heard);
         }
+        let mut quorums = of_quorum().filter(|(_, probed)| !probed.cluster_id.is_zero());
+        if let Some((first, one)) = quorums.next()
+            && let Some((second, other)) = quorums.find(|(_, probed)| probed.cluster_id != one.cluster_id)
+        {
+            return Step::StayOut(format!(
+                "node {first} belongs to cluster {}, node {second} to cluster {}: this node joins neither; stop the node that doesn't belong here, or correct `peers`",
+                one.cluster_id, other.cluster_id
+            ));
+        }
         if self.admitted_ms.is_none_or(|at| now_ms >= at + ADMISSION_MS) {
             return Step::Ask(of_quorum().map(|(node, _)| *node).collect());
         }
@@ -204,6 +213,8 @@ mod tests {
     fn what_does_not_fit_is_named() {
         let Step::StayOut(problem) = step(1, Some(7), [formed(2, 8)]) else { panic!("it takes part") };
         assert!(problem.contains("node 2 to cluster"), "{problem}");
+        let Step::StayOut(problem) = step(1, None, [formed(2, 7), formed(3, 8)]) else { panic!("it joins") };
+        assert!(problem.contains("joins neither"), "{problem}");
         let Step::StayOut(problem) = step(1, None, [empty(2, &[1, 2])]) else { panic!("it takes part") };
         assert!(problem.contains("{1, 2}") && problem.contains("{1, 2, 3}"), "{problem}");
     }
