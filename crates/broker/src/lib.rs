@@ -55,6 +55,6 @@ pub use node_calls::BESIDE_BROKER;
 pub use on_behalf::OnBehalf;
 pub use outcome::{CloseReason, Outcome, Response};
 pub use peer_ear::{PeerAnswers, PeerEar};
-pub use replicas::{CommittedBounds, CommittedError, Replicas, STAGES, Traffic};
+pub use replicas::{CommittedBounds, CommittedError, Replicas, STAGES, Traffic, check_log_exists};
 pub use requests::{ProduceTrace, TraceSink};
 pub use shared_topic::{Bookmark, SharedRead, SharedTopic, SharedTopicError};

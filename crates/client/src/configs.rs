@@ -96,9 +96,10 @@ impl Client {
         let resource = AlterConfigsResource { resource_type, resource_name, configs };
         let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only };
         let answer = self.send(To::Controller, &request).await?;
-        answer
-            .responses
-            .iter()
-            .try_for_each(|result| of.check(result.error_code, result.error_message.as_deref()))
+        answer.responses.iter().try_for_each(|result| {
+            let is_denied = result.error_code == chronik_base::ErrorCode::ClusterAuthorizationFailed.code();
+            let remedy = is_denied.then_some("this needs the AlterConfigs operation on the cluster");
+            of.check(result.error_code, remedy.or(result.error_message.as_deref()))
+        })
     }
 }

@@ -208,7 +208,12 @@ impl fmt::Display for Refusal<'_> {
             None => write!(f, "error code {}", self.code)?,
         }
         match self.message {
-            Some(message) if !message.is_empty() => write!(f, " ({message})"),
+            Some(message)
+                if !message.is_empty()
+                    && ErrorCode::from_code(self.code).is_none_or(|error| error.name() != message) =>
+            {
+                write!(f, " ({message})")
+            }
             _ => Ok(()),
         }
     }

@@ -96,6 +96,13 @@ pub enum HttpError {
     },
 }
 
+impl HttpError {
+    /// Whether authentication or authorization failed.
+    pub fn is_denial(&self) -> bool {
+        matches!(self, Self::Authentication { .. } | Self::Refused { status: 401 | 403, .. })
+    }
+}
+
 /// Where something is served over HTTP.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpUrl {

@@ -13,6 +13,11 @@ pub struct IpRange {
 }
 
 impl IpRange {
+    /// Whether it has every address of its family.
+    pub(crate) fn is_everything(&self) -> bool {
+        self.host_bits == if self.network.is_ipv4() { 32 } else { 128 }
+    }
+
     /// Reads `ADDRESS` or `ADDRESS/PREFIX`.
     ///
     /// # Errors

@@ -147,6 +147,11 @@ impl Settings {
                 warnings.push(format!("{} ({source}) has no effect here: {why}", setting.name));
             }
         }
+        if config.proxy_protocol_trusted_addresses.iter().any(crate::ip_range::IpRange::is_everything) {
+            warnings.push(
+                "proxy.protocol.trusted.addresses includes every address, so any client can choose the host that ACLs and the audit log see: list only the proxies".to_owned(),
+            );
+        }
         if config.listeners.is_empty() {
             for name in ["inter.broker.listener.name", "controller.listener.names"] {
                 let source = self.source(name);

@@ -201,7 +201,7 @@ async fn safe_to_stop(
     if check.safe {
         return Ok(Json(check));
     }
-    let hint = "start the nodes that are down, and wait for their replicas; a partition with no replica to spare \
+    let hint = "`chronik cluster status` lists the nodes, and what is down or behind; a partition with no replica to spare \
                 needs a higher replication factor";
     Err(ApiError::new(StatusCode::CONFLICT, "not_safe_to_stop", check.reasons.join("; ")).hint(hint))
 }

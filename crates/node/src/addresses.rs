@@ -16,6 +16,8 @@ use crate::start_error::StartError;
 
 /// The file of the [`AddressRecord`].
 const FILE: &str = "addresses.txt";
+/// A larger file is damaged.
+const FILE_BYTES: u64 = 16 << 20;
 
 /// Marks every address that is stored in a data directory as former: from its next start on, the node neither
 /// dials it nor names it to clients, unless the settings name it. The node must not be running.
@@ -33,13 +35,18 @@ pub(crate) fn mark_addresses_former(data_dir: &Path) -> Result<(), StartError> {
 
 fn read(data_dir: &Path) -> Result<Option<AddressRecord>, StartError> {
     let path = data_dir.join(FILE);
-    let Some(bytes) = chronik_files::read(&path)? else { return Ok(None) };
-    let text = String::from_utf8_lossy(&bytes);
-    AddressRecord::parse(&text).map(Some).map_err(|line| {
+    let damaged = |cause: String| {
         StartError::Unusable(format!(
-            "{} has the invalid line {line:?}: restore the file, or delete it if this node is not part of a copy of a cluster",
+            "{} {cause}: restore the file, or delete it if this node is not part of a copy of a cluster",
             path.display()
         ))
+    };
+    if std::fs::metadata(&path).is_ok_and(|file| file.len() > FILE_BYTES) {
+        return Err(damaged(format!("is larger than {FILE_BYTES} bytes")));
+    }
+    let Some(bytes) = chronik_files::read(&path)? else { return Ok(None) };
+    AddressRecord::parse(&String::from_utf8_lossy(&bytes)).map(Some).map_err(|line| {
+        damaged(format!("has the invalid line {:?}", line.chars().take(100).collect::<String>()))
     })
 }
 
@@ -114,7 +121,10 @@ mod tests {
     #[test]
     fn a_damaged_record_stops_the_start() {
         let dir = tempfile::tempdir().unwrap();
-        std::fs::write(dir.path().join(FILE), "reloc").unwrap();
-        assert_eq!(read(dir.path()).unwrap_err().exit_code(), 17);
+        for length in [5, 1 << 20, 17 << 20] {
+            std::fs::write(dir.path().join(FILE), "x".repeat(length)).unwrap();
+            let error = read(dir.path()).unwrap_err();
+            assert!(error.exit_code() == 17 && error.to_string().len() < 400, "{length}");
+        }
     }
 }

@@ -120,6 +120,7 @@ impl Node {
         not_kafkas(&path)?;
         let durable = !config.ephemeral;
         let data_dir = if durable { DataDir::open(&path)? } else { DataDir::open_ephemeral(&path)? };
+        chronik_broker::check_log_exists(&path).map_err(StartError::Unusable)?;
         for warning in settings.warnings() {
             tracing::warn!("{warning}");
         }

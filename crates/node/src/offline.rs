@@ -31,6 +31,7 @@ impl StoppedNode {
         not_kafkas(path)?;
         // Checked first, because the lock would leave a file in a wrong directory.
         identity_of(path)?;
+        chronik_broker::check_log_exists(path).map_err(StartError::Unusable)?;
         Self::read(DataDir::look(path)?)
     }
 

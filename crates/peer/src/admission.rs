@@ -133,8 +133,9 @@ impl Admission {
             (_, None) => "another process".to_owned(),
         };
         let problem = format!(
-            "node id {node} is in use by {holder}, so the process on {} with directory id {} is rejected: leave the \
-             rejected process stopped, or start it with another node.id and an empty data directory",
+            "node id {node} is in use by {holder}, so the process on {} with directory id {} is rejected: if it is a \
+             copy, leave it stopped, or start it with another node.id and an empty data directory. If it is the original, keep \
+             its data, stop the other process, and start it again",
             peer.address.ip(),
             peer.hello.directory
         );

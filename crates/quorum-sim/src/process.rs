@@ -161,9 +161,9 @@ impl World {
             return quorum.close().await;
         }
         let repair = async {
-            quorum.must_drop_replicas().await;
+            quorum.must_distrust_replicas().await;
             self.state().checker.outcome.discarded += 1;
-            quorum.replicas_dropped();
+            quorum.replicas_distrusted();
         };
         tokio::join!(repair, self.use_quorum(incarnation, node, &quorum));
     }

@@ -3,7 +3,7 @@
 //! 1. It stores its image in `metadata.diverged`, and restarts.
 //! 2. The start sets its metadata aside, and renames that file to `metadata.discarded`.
 //! 3. The node gets the cluster's metadata and registers, but stays fenced. It reports what differs, has the cluster
-//!    skip the epochs and producer ids of the old history, and has its broker drop the replicas that others lead.
+//!    skip the epochs and producer ids of the old history, and has its broker distrust its replicas.
 //! 4. It removes the file. After a crash it repeats the step that it was in.
 
 use std::sync::Arc;
@@ -51,8 +51,8 @@ impl Discarded {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Repair {
     Idle,
-    /// The broker is to drop its replicas.
-    DropReplicas,
+    /// The broker is to distrust its replicas.
+    DistrustReplicas,
 }
 
 fn read(data_dir: &DataDir, name: &str) -> Result<Option<Discarded>, FileError> {
@@ -119,7 +119,7 @@ pub(crate) async fn repair(
         }
     }
     report(&context.data_dir, &discarded.image, &context.image());
-    step.send_replace(Repair::DropReplicas);
+    step.send_replace(Repair::DistrustReplicas);
     // The sender is right here.
     drop(step.subscribe().wait_for(|step| *step == Repair::Idle).await);
     let DataDir { host, path, durable } = &context.data_dir;

@@ -225,20 +225,20 @@ impl Quorum {
 
     /// Resolves when this node has discarded metadata of another history, and has those of its cluster. Its logs may
     /// have records of the discarded history under leader epochs that the cluster has used for others. So the owner
-    /// must drop the replicas that another node leads, and then call [`Quorum::replicas_dropped`]. The broker stays
+    /// must mark its replicas to be copied again, and then call [`Quorum::replicas_distrusted`]. The broker stays
     /// fenced until then.
-    pub async fn must_drop_replicas(&self) {
+    pub async fn must_distrust_replicas(&self) {
         // The sender lives as long as `self`.
-        drop(self.parts.repair.subscribe().wait_for(|step| *step == Repair::DropReplicas).await);
+        drop(self.parts.repair.subscribe().wait_for(|step| *step == Repair::DistrustReplicas).await);
     }
 
-    /// True from the start of a node that has discarded its metadata until its replicas are dropped.
+    /// True from the start of a node that has discarded its metadata until its replicas are marked.
     pub fn is_repairing(&self) -> bool {
         self.parts.context.presence.is_repairing.load(Ordering::Acquire)
     }
 
-    /// See [`Quorum::must_drop_replicas`].
-    pub fn replicas_dropped(&self) {
+    /// See [`Quorum::must_distrust_replicas`].
+    pub fn replicas_distrusted(&self) {
         self.parts.repair.send_replace(Repair::Idle);
     }
 

@@ -65,7 +65,7 @@ pub(super) fn on_subscribed(replicas: &Arc<Replicas>, from: NodeId, payload: Byt
 impl Replicas {
     /// Whether the log is damaged or of a discarded history, and has to be copied from the leader again. Not while
     /// this node may be elected: it counts as one that has these records.
-    fn is_to_be_restored(&self, partition: &Partition) -> bool {
+    pub(super) fn is_to_be_restored(&self, partition: &Partition) -> bool {
         (partition.log.offline().is_some() || self.lost.is_suspect(partition.key()))
             && !self.is_eligible(partition, self.node.id)
     }
@@ -248,15 +248,16 @@ pub(crate) enum FollowError {
 
 impl Partition {
     /// The subscription to ask the leader for, under the name `stream`; `None` where there is nothing to ask
-    /// for.
-    pub(super) fn subscribe(&self, stream: StreamId) -> Option<(NodeId, Subscription)> {
+    /// for. A log that is not trusted claims no flushed records, so that the leader counts none of them.
+    pub(super) fn subscribe(&self, stream: StreamId, is_trusted: bool) -> Option<(NodeId, Subscription)> {
         // After a cut the high watermark may go down here. Nobody waits for that, so there is nobody to wake.
         let (subscription, _) = self.change(&mut Wakers::default(), |state, _| {
             let ReplicaRole::Follower(follower) = &mut state.role else { return None };
             if state.is_cutting || follower.leader() < 0 || follower.state() != FollowerState::Idle {
                 return None;
             }
-            let subscription = follower.subscribe(stream, &Epochs(&self.log), self.log.flushed_offset());
+            let flushed = if is_trusted { self.log.flushed_offset() } else { 0 };
+            let subscription = follower.subscribe(stream, &Epochs(&self.log), flushed);
             Some((follower.leader(), subscription))
         });
         subscription

@@ -124,8 +124,10 @@ impl Following {
         let mut by_leader: HashMap<NodeId, Vec<(PartitionKey, Subscription)>> = HashMap::new();
         for key in wanted {
             let number = self.streams.fetch_add(1, Ordering::Relaxed);
-            if let Some(partition) = replicas.hosted(key)
-                && let Some((leader, subscription)) = partition.subscribe(StreamId { broker_epoch, number })
+            let Some(partition) = replicas.hosted(key) else { continue };
+            let is_trusted = !replicas.is_to_be_restored(&partition);
+            if let Some((leader, subscription)) =
+                partition.subscribe(StreamId { broker_epoch, number }, is_trusted)
             {
                 by_leader.entry(leader).or_default().push((key, subscription));
             }

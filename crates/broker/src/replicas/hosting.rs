@@ -165,6 +165,7 @@ impl Replicas {
                         // Groups can't rebalance or commit without it.
                         log.allow_reserve();
                     }
+                    self.lost.restore_high_watermark(&log);
                     let partition = Partition::new(name.clone(), index, log, settings);
                     *place = Some(partition.clone());
                     partition

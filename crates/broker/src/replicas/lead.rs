@@ -210,6 +210,10 @@ impl Partition {
             let ReplicaRole::Leader(leader) = &mut state.role else {
                 return Answer::Refused(SubscriptionRefusal::NotLeader);
             };
+            // This follower would discard its records, and an offline log can't replace them.
+            if subscription.flushed_end == 0 && subscription.log_end > 0 && self.log.offline().is_some() {
+                return Answer::Refused(SubscriptionRefusal::NotLeader);
+            }
             let anew_below = match follower.is_eligible {
                 true => i64::MIN,
                 false => {

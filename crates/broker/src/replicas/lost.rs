@@ -1,10 +1,11 @@
 //! Reports committed records that a replica gives up, after a restore or an unclean election.
 //!
 //! A log does not store its high watermark, and a restored node has just started. So high watermarks are checkpointed
-//! in a file of their own. They only decide what is reported, never what is truncated.
+//! in a file of their own. They decide what is reported, and what a restarted leader serves before it has enough in-sync
+//! replicas. They never decide what is truncated.
 
 use std::collections::BTreeMap;
-use std::io::Write;
+use std::io::{ErrorKind, Read, Write};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, Weak};
@@ -20,6 +21,8 @@ use crate::ground::rate_limit::BurstLimit;
 use crate::ground::sync::Hold;
 
 const CHECKPOINT: &str = "high-watermarks.txt";
+/// Enough for a million replicas.
+const CHECKPOINT_BYTES: u64 = 64 << 20;
 const REPORT: &str = "lost-records.txt";
 /// The previous report, once it has reached [`REPORT_BYTES`].
 const OLD_REPORT: &str = "lost-records.old.txt";
@@ -64,8 +67,11 @@ pub(super) struct LostRecords {
 impl LostRecords {
     /// Reads the checkpoint. What is missing or damaged only shortens the report.
     pub(super) fn open(directory: &Path) -> Self {
-        let bytes = std::fs::read(directory.join(CHECKPOINT)).unwrap_or_default();
-        let marks: Marks = String::from_utf8_lossy(&bytes).lines().filter_map(parse).collect();
+        let (marks, damage) = read_checkpoint(directory);
+        if let Some(error) = damage {
+            let file = directory.join(CHECKPOINT);
+            tracing::warn!(%error, file = %file.display(), "ignoring damaged high watermarks; a report of lost records may be incomplete");
+        }
         Self {
             directory: directory.to_owned(),
             written: Mutex::new(marks.clone()),
@@ -79,6 +85,14 @@ impl LostRecords {
     pub(super) fn committed(&self, log: &PartitionLog) -> i64 {
         let mark = self.marks.hold().get(&log.key()).copied();
         committed(log, mark)
+    }
+
+    /// Gives a log that was just opened the high watermark of the checkpoint.
+    pub(super) fn restore_high_watermark(&self, log: &PartitionLog) {
+        let stored = self.committed(log).min(log.flushed_offset());
+        if stored > log.high_watermark() {
+            log.set_high_watermark(stored);
+        }
     }
 
     pub(super) fn is_suspect(&self, key: PartitionKey) -> bool {
@@ -114,6 +128,44 @@ impl LostRecords {
     }
 }
 
+/// The valid lines of the checkpoint, and what is wrong with the rest.
+fn read_checkpoint(directory: &Path) -> (Marks, Option<String>) {
+    let mut bytes = Vec::new();
+    let read = std::fs::File::open(directory.join(CHECKPOINT))
+        .and_then(|file| file.take(CHECKPOINT_BYTES).read_to_end(&mut bytes));
+    let mut damage =
+        read.err().filter(|error| error.kind() != ErrorKind::NotFound).map(|error| error.to_string());
+    let mut marks = Marks::new();
+    for (at, line) in bytes.split(|byte| *byte == b'\n').enumerate().filter(|(_, line)| !line.is_empty()) {
+        match str::from_utf8(line).ok().and_then(parse) {
+            Some((key, mark)) => drop(marks.insert(key, mark)),
+            None => drop(damage.get_or_insert_with(|| format!("line {} is invalid", at + 1))),
+        }
+    }
+    (marks, damage)
+}
+
+/// Refuses a data directory that had committed records and has lost all files of its log. With its metadata it would
+/// still count as in sync, lead with empty logs, and make the other replicas truncate theirs.
+///
+/// # Errors
+/// The cause and the remedy.
+pub fn check_log_exists(directory: &Path) -> Result<(), String> {
+    let is_empty =
+        |name| std::fs::read_dir(directory.join(name)).map_or(true, |mut all| all.next().is_none());
+    // With the log's checkpoint, recovery knows what is missing, and takes those replicas offline.
+    let is_gone =
+        !directory.join("checkpoint").exists() && ["journal", "partitions"].into_iter().all(is_empty);
+    if !is_gone || read_checkpoint(directory).0.is_empty() {
+        return Ok(());
+    }
+    Err(format!(
+        "{} had records (see {CHECKPOINT}), but `checkpoint`, `journal` and `partitions` are missing or empty: restore them, or \
+         start the node with an empty data directory, so that it copies the other replicas (docs/runbooks/replace-a-node.md)",
+        directory.display()
+    ))
+}
+
 fn committed(log: &PartitionLog, mark: Option<Mark>) -> i64 {
     let stored = mark.and_then(|mark| Some(mark.high_watermark.min(log.end_offset_for_epoch(mark.epoch)?.1)));
     log.high_watermark().max(stored.unwrap_or(0)).min(log.log_end_offset())
@@ -122,7 +174,8 @@ fn committed(log: &PartitionLog, mark: Option<Mark>) -> i64 {
 fn parse(line: &str) -> Option<(PartitionKey, Mark)> {
     let mut words = line.split(' ');
     let key = PartitionKey { topic_id: words.next()?.parse().ok()?, partition: words.next()?.parse().ok()? };
-    let (high_watermark, epoch) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+    let high_watermark = words.next()?.parse().ok().filter(|offset| *offset >= 0)?;
+    let epoch = words.next()?.parse().ok()?;
     Some((key, Mark { high_watermark, epoch, is_suspect: words.next() == Some("suspect") }))
 }
 
@@ -225,7 +278,7 @@ mod tests {
         ]);
         let text = marks.iter().map(format).collect::<String>() + "BwcH 2\0\0";
         std::fs::write(directory.path().join(CHECKPOINT), text).unwrap();
-        assert_eq!(*LostRecords::open(directory.path()).marks.hold(), marks);
+        assert_eq!(read_checkpoint(directory.path()), (marks, Some("line 3 is invalid".to_owned())));
     }
 
     #[test]

@@ -62,6 +62,7 @@ use feed::Feed;
 use following::Following;
 use isr::IsrChanges;
 use lost::LostRecords;
+pub use lost::check_log_exists;
 use marks::Marks;
 use repair::Repairs;
 use storage::Storage;
@@ -207,7 +208,7 @@ impl Replicas {
         self.runtime.spawn(Repairs::run(Arc::downgrade(self)));
         self.runtime.spawn(Self::keep_checkpointing(Arc::downgrade(self)));
         if self.metadata.quorum().is_repairing() {
-            self.runtime.spawn(self.clone().drop_diverged());
+            self.runtime.spawn(self.clone().distrust_diverged());
         }
         // The log reported that before anybody listened.
         if self.storage.is_full() {

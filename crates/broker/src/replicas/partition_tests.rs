@@ -217,7 +217,7 @@ impl World {
             Event::Followed => {
                 self.stream += 1;
                 let stream = self.stream();
-                if partition.subscribe(stream).is_none() {
+                if partition.subscribe(stream, true).is_none() {
                     return;
                 }
                 let end = partition.log.log_end_offset();
@@ -345,7 +345,7 @@ fn a_follower_ends_a_cut_that_failed_although_the_leader_asks_for_none() {
     let mut world = after_a_failed(BACK_TO_1, true);
     world.stream += 1;
     let (stream, mut wakers) = (world.stream(), Wakers::default());
-    world.partition.subscribe(stream).unwrap();
+    world.partition.subscribe(stream, true).unwrap();
     let answer = Answer::Stream { high_watermark: 0, log_start: 0 };
     let action = world.partition.on_answer(stream, answer, &mut wakers).unwrap();
     assert_eq!(action, FollowerAction::TruncateTo(world.partition.log.log_end_offset()));
@@ -400,7 +400,7 @@ fn what_another_voter_has_decided_counts_in_earlier_epochs_too() {
             assert_eq!((world.partition.led_epoch(), world.partition.leader_epoch()), (None, epoch));
             world.stream += 1;
             let asked =
-                world.partition.subscribe(world.stream()).map(|(leader, asked)| (leader, asked.epoch));
+                world.partition.subscribe(world.stream(), true).map(|(leader, asked)| (leader, asked.epoch));
             assert_eq!(asked, Some((2, epoch)), "{before} led, {behind} epochs ago");
         }
     }
@@ -435,7 +435,7 @@ fn records_of_a_successor_are_not_taken_in_the_stream_of_a_replaced_leader() {
     for is_taken in [false, true] {
         world.stream += 1;
         let stream = world.stream();
-        partition.subscribe(stream).unwrap();
+        partition.subscribe(stream, true).unwrap();
         let answer = Answer::Stream { high_watermark: 0, log_start: 0 };
         partition.on_answer(stream, answer, &mut wakers).unwrap();
         let mut records = batch().to_vec();
@@ -452,7 +452,7 @@ fn what_was_committed_without_a_replica_goes_straight_to_its_segment() {
     world.happen(&Event::Metadata { leader: 2, is_new_epoch: true, both_in_sync: false });
     world.stream += 1;
     let (partition, stream, mut wakers) = (world.partition.clone(), world.stream(), Wakers::default());
-    partition.subscribe(stream).unwrap();
+    partition.subscribe(stream, true).unwrap();
     let (epoch, high_watermark) = (partition.leader_epoch(), 2);
     partition.on_answer(stream, Answer::Stream { high_watermark, log_start: 0 }, &mut wakers).unwrap();
     let mut journal_bytes_of = |base_offset: i64| {

@@ -3,7 +3,8 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use chronik_client::ConfigOwner;
+use chronik_base::NodeId;
+use chronik_client::{Client, ConfigOwner};
 use chronik_config::BalancerMode;
 use chronik_placement::listed;
 use chronik_status::{BalanceMove, BalanceReport, bytes, count, duration};
@@ -13,6 +14,11 @@ use clap::builder::PossibleValuesParser;
 use super::view;
 use crate::connect::ConnectArgs;
 use crate::output;
+
+const MODE: &str = "balancer.mode";
+
+/// Kafka's config source `DYNAMIC_BROKER_CONFIG`.
+const OWN_DYNAMIC: i8 = 2;
 
 /// The most planned changes that the table lists. `--json` has all.
 const ROWS_MAX: usize = 20;
@@ -28,8 +34,15 @@ pub struct BalanceArgs {
 /// Sets the mode if one is given, and prints the metadata leader's plan.
 pub async fn run(connect: &ConnectArgs, args: &BalanceArgs) -> anyhow::Result<ExitCode> {
     if let Some(mode) = &args.mode {
-        let set = [("balancer.mode".to_owned(), mode.clone())];
-        connect.connect_to_change().await?.alter_configs(ConfigOwner::AllBrokers, &set, &[], false).await?;
+        let client = connect.connect_to_change().await?;
+        client.alter_configs(ConfigOwner::AllBrokers, &[(MODE.to_owned(), mode.clone())], &[], false).await?;
+        let others = with_another_mode(&client, mode).await?;
+        anyhow::ensure!(
+            others.is_empty(),
+            "{MODE} is {mode} for all brokers, but these have their own value, which applies when they lead the metadata: {}. \
+             Delete it with `kafka-configs.sh --alter --entity-type brokers --entity-name ID --delete-config {MODE}`",
+            listed(&others)
+        );
     }
     // A balancer that was just switched on, or has just moved to another node, is in its first round.
     let deadline = Instant::now() + connect.timeout();
@@ -56,6 +69,20 @@ pub async fn run(connect: &ConnectArgs, args: &BalanceArgs) -> anyhow::Result<Ex
         output::print(&text(&report));
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// The running brokers whose own dynamic setting differs from `mode`.
+async fn with_another_mode(client: &Client, mode: &str) -> anyhow::Result<Vec<NodeId>> {
+    let mut others = Vec::new();
+    for broker in client.metadata(Some(&[]), false).await?.brokers {
+        // A broker that can't be asked doesn't keep the balancer from being switched.
+        let configs =
+            client.configs(ConfigOwner::Broker(broker.node_id), Some(&[MODE])).await.unwrap_or_default();
+        if configs.iter().any(|one| one.config_source == OWN_DYNAMIC && one.value.as_deref() != Some(mode)) {
+            others.push(broker.node_id);
+        }
+    }
+    Ok(others)
 }
 
 async fn leaders_report(connect: &ConnectArgs) -> anyhow::Result<BalanceReport> {

@@ -1,9 +1,11 @@
 //! `chronik cluster recover` and `new-id`: change the data directory of a node that is not running.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use chronik_base::{NodeId, Uuid};
+use chronik_log::PartitionKey;
+use chronik_log::offline::OfflineLogs;
 use chronik_meta::{IdentityRole, Image};
 use chronik_node::StoppedNode;
 use chronik_placement::listed;
@@ -71,31 +73,52 @@ struct Recovery {
     partitions: usize,
     not_in_sync: Vec<AtRisk>,
     without_replica: Vec<AtRisk>,
+    damaged: Vec<AtRisk>,
 }
 
-/// The partitions whose replica on `node` is not in sync, and those without one.
-fn at_risk(image: &Image, node: NodeId) -> (Vec<AtRisk>, Vec<AtRisk>) {
-    let mut all = Vec::new();
+/// The logs that a start would take offline.
+fn damaged_logs(directory: &Path) -> anyhow::Result<Vec<PartitionKey>> {
+    let (logs, _) = OfflineLogs::open(directory)?;
+    let mut keys = logs.partitions();
+    keys.retain(|key| logs.log(key).is_ok_and(|log| log.offline().is_some()));
+    Ok(keys)
+}
+
+/// The partitions whose replica on `node` is not in sync, those without one, and those whose replica is in `damaged`,
+/// which is sorted.
+fn at_risk(image: &Image, node: NodeId, damaged: &[PartitionKey]) -> [Vec<AtRisk>; 3] {
+    let (mut behind, mut elsewhere, mut offline) = (Vec::new(), Vec::new(), Vec::new());
     for topic in image.topics() {
         for (partition, state) in topic.partitions.iter() {
-            if !state.isr.contains(&node) && !state.eligible_leaders.contains(&node) {
-                let (replicas, isr) = (state.replicas.to_vec(), state.isr.to_vec());
-                all.push(AtRisk { topic: topic.name.to_string(), partition, replicas, isr });
-            }
+            let list = if !state.replicas.contains(&node) {
+                &mut elsewhere
+            } else if damaged.binary_search(&PartitionKey { topic_id: topic.id, partition }).is_ok() {
+                &mut offline
+            } else if !state.isr.contains(&node) && !state.eligible_leaders.contains(&node) {
+                &mut behind
+            } else {
+                continue;
+            };
+            let (replicas, isr) = (state.replicas.to_vec(), state.isr.to_vec());
+            list.push(AtRisk { topic: topic.name.to_string(), partition, replicas, isr });
         }
     }
-    all.into_iter().partition(|partition| partition.replicas.contains(&node))
+    [behind, elsewhere, offline]
 }
 
 /// Shows what a recovery from this directory may lose, and performs it if that is confirmed.
 pub fn recover(args: &RecoverArgs, json: bool) -> anyhow::Result<ExitCode> {
-    let node = StoppedNode::open(&args.directory.data_dir)?;
+    let directory = &args.directory.data_dir;
+    // Each locks the directory, and the node's errors say more.
+    drop(StoppedNode::open(directory)?);
+    let damaged = damaged_logs(directory)?;
+    let node = StoppedNode::open(directory)?;
     let (node_id, metadata) = (node.identity.node_id, &node.metadata);
     let former_voters: Vec<NodeId> = metadata.voters.iter().copied().filter(|id| *id != node_id).collect();
     if node.identity.role == IdentityRole::Standalone && former_voters.is_empty() {
         anyhow::bail!("node {node_id} is a standalone node and has no quorum to recover: start it");
     }
-    let (not_in_sync, without_replica) = at_risk(&metadata.image, node_id);
+    let [not_in_sync, without_replica, damaged] = at_risk(&metadata.image, node_id, &damaged);
     let recovery = Recovery {
         done: args.voters_are_gone,
         node_id,
@@ -106,6 +129,7 @@ pub fn recover(args: &RecoverArgs, json: bool) -> anyhow::Result<ExitCode> {
         partitions: metadata.image.partition_count(),
         not_in_sync,
         without_replica,
+        damaged,
     };
     if recovery.done {
         node.recover()?;
@@ -132,7 +156,7 @@ fn recovery_text(recovery: &Recovery) -> String {
             "the changes after offset {committed_offset} are not known to be committed, and take effect"
         ));
     }
-    let at_risk = recovery.not_in_sync.len() + recovery.without_replica.len();
+    let at_risk = recovery.not_in_sync.len() + recovery.without_replica.len() + recovery.damaged.len();
     lines.push(format!(
         "by these metadata it is in sync for {} of {}",
         recovery.partitions.saturating_sub(at_risk),
@@ -147,6 +171,7 @@ fn recovery_text(recovery: &Recovery) -> String {
             &recovery.without_replica,
             "without a replica here; all records are lost unless another replica survives",
         ),
+        (&recovery.damaged, "damaged here, and offline until another replica is elected"),
     ];
     for (partitions, meaning) in lists.into_iter().filter(|(partitions, _)| !partitions.is_empty()) {
         lines

@@ -53,11 +53,8 @@ fn metadata(status: &ClusterStatus) -> String {
         None => format!("without a leader since term {}", metadata.term),
     };
     let observers: Vec<NodeId> = metadata.observers.iter().map(|observer| observer.id).collect();
-    let observers = if observers.is_empty() {
-        String::new()
-    } else {
-        format!("; {} follow without a vote", listed(&observers))
-    };
+    let observers =
+        if observers.is_empty() { String::new() } else { format!("; observers {}", listed(&observers)) };
     let voters =
         if voters.is_empty() { "no voters known".to_owned() } else { format!("voters {}", listed(&voters)) };
     format!(

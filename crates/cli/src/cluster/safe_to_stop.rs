@@ -1,14 +1,15 @@
 //! `chronik cluster safe-to-stop`: whether the cluster stays available without a node.
 
+use std::io::IsTerminal;
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use chronik_base::NodeId;
 use chronik_client::{HttpError, Security, get_json};
 use chronik_status::StopCheck;
 use clap::Args;
 
-use super::status::{DEFAULT_WAIT, poll};
+use super::status::{DEFAULT_WAIT, DENIAL_GRACE, poll};
 use crate::connect::ConnectArgs;
 use crate::{output, typed};
 
@@ -27,7 +28,13 @@ pub struct SafeToStopArgs {
 pub async fn run(connect: &ConnectArgs, args: &SafeToStopArgs) -> anyhow::Result<ExitCode> {
     let (security, servers) = (connect.security()?, connect.servers()?);
     let request = async || check(&security, &servers, args.node, connect.http_limit()).await;
-    let check = poll(args.wait, request, |check| check.safe).await;
+    if args.wait.is_some() && std::io::stderr().is_terminal() {
+        output::note(&format!("waiting until node {} is safe to stop", args.node));
+    }
+    let started = Instant::now();
+    let is_done =
+        |(check, is_denied): &(StopCheck, bool)| check.safe || *is_denied && started.elapsed() > DENIAL_GRACE;
+    let (check, _) = poll(args.wait, request, is_done).await;
     if connect.json {
         output::json(&check);
     } else if check.safe {
@@ -38,19 +45,22 @@ pub async fn run(connect: &ConnectArgs, args: &SafeToStopArgs) -> anyhow::Result
     Ok(if check.safe { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// The verdict of the first server that has one.
-async fn check(security: &Security, servers: &[String], node: NodeId, limit: Duration) -> StopCheck {
+/// The verdict of the first server that has one, and whether every server denied the request.
+async fn check(security: &Security, servers: &[String], node: NodeId, limit: Duration) -> (StopCheck, bool) {
     let path = format!("/v1/cluster/safe-to-stop?node={node}");
-    let mut reasons = Vec::new();
+    let (mut reasons, mut denials) = (Vec::new(), 0);
     for server in servers {
         match get_json(security, server, &path, limit).await {
-            Ok(check) => return check,
+            Ok(check) => return (check, false),
             Err(HttpError::Refused { status: 409, message, .. }) => {
                 reasons = vec![message];
                 break;
             }
-            Err(error) => reasons.push(format!("the check failed: {error}")),
+            Err(error) => {
+                denials += usize::from(error.is_denial());
+                reasons.push(format!("the check failed: {error}"));
+            }
         }
     }
-    StopCheck { node_id: node, safe: false, reasons }
+    (StopCheck { node_id: node, safe: false, reasons }, denials == servers.len())
 }

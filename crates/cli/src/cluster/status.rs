@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use chronik_client::HttpError;
 use clap::Args;
 
 use super::render;
@@ -12,6 +13,9 @@ use crate::{output, typed};
 
 /// The time limit of `--wait` without a value.
 pub const DEFAULT_WAIT: &str = "2m";
+
+/// A denied request ends `--wait` after this time. Until then the node may be about to learn its users and ACLs.
+pub const DENIAL_GRACE: Duration = Duration::from_secs(5);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -30,7 +34,14 @@ pub struct StatusArgs {
 pub async fn run(connect: &ConnectArgs, args: &StatusArgs) -> anyhow::Result<ExitCode> {
     let (security, servers) = (connect.security()?, connect.servers()?);
     let gather = async || view::gather(&security, &servers, connect.http_limit()).await;
-    let view = poll(args.wait, gather, |view| view.as_ref().is_ok_and(View::is_healthy)).await?;
+    let started = Instant::now();
+    let is_done = |view: &anyhow::Result<View>| match view {
+        Ok(view) => view.is_healthy(),
+        Err(error) => {
+            error.downcast_ref().is_some_and(HttpError::is_denial) && started.elapsed() > DENIAL_GRACE
+        }
+    };
+    let view = poll(args.wait, gather, is_done).await?;
     if connect.json {
         output::json(&view);
     } else {

@@ -97,7 +97,8 @@ fn keep_one_cluster(
         // A new kind would make the status unreadable for earlier versions of the command line.
         kind: Kind::UnreachablePeer,
         what: format!("the nodes belong to different clusters: {}", described.collect::<Vec<_>>().join("; ")),
-        action: "delete no data yet, because clients may have written to each: follow docs/runbooks/scaling.md#two-clusters"
+        action: "delete no data yet, because clients may have written to each: follow docs/runbooks/scaling.md#two-clusters. \
+                 If they are one restored copy, stop them and give all the same id with `chronik cluster new-id --cluster-id`"
             .to_owned(),
         advice: Advice::CompareClusters,
     })
@@ -136,9 +137,9 @@ async fn first_answer(
     }
     // A node that rejects the request is reachable: its reason is the one to report.
     let is_rejection =
-        |error: &&HttpError| matches!(error, HttpError::Authentication { .. } | HttpError::Refused { .. });
-    if let Some(rejection) = failed.iter().find(is_rejection) {
-        anyhow::bail!("{rejection}");
+        |error: &HttpError| matches!(error, HttpError::Authentication { .. } | HttpError::Refused { .. });
+    if let Some(rejection) = failed.iter().position(is_rejection) {
+        return Err(failed.swap_remove(rejection).into());
     }
     anyhow::bail!(
         "no node answers: {}",

@@ -148,6 +148,17 @@ fn waits(report: &Value, text: &str) -> bool {
 }
 
 #[test]
+fn a_broker_with_its_own_mode_is_named() {
+    let fleet = crate::fleet::Fleet::running(3, 3);
+    for id in [2, 3] {
+        fleet.set(ConfigOwner::Broker(id), "balancer.mode", "on").unwrap();
+    }
+    crate::fleet::wait_until("both are named", || {
+        stderr(&fleet.attempt("cluster balance --mode off")).contains("metadata: 2,3.")
+    });
+}
+
+#[test]
 fn a_dry_run_moves_nothing_and_then_replicas_are_balanced_by_size() {
     let cluster = Cluster::start(3);
     // The counts are even, and the sizes are not.

@@ -100,6 +100,70 @@ fn old_disks_that_come_back_after_a_recovery_join_the_new_quorum() {
     assert_identical_replicas(&mut fleet, &["scratch"]);
 }
 
+/// The ISR is below `min.insync.replicas`, so the high watermark can't advance.
+#[test]
+fn the_survivor_serves_the_records_that_it_knows_to_be_committed() {
+    let mut fleet = cluster();
+    fleet.ok("topic alter orders --set min.insync.replicas=2");
+    fleet.produce("orders", "before\n");
+    wait_until("the high watermark is checkpointed", || !file(&fleet, 1, "high-watermarks.txt").is_empty());
+    power_off(&mut fleet);
+    let survivor = fleet.data_dir(1);
+    assert!(
+        run(&["cluster", "recover", "--voters-are-gone", "--data-dir", survivor.to_str().unwrap()])
+            .status
+            .success()
+    );
+    fleet.start(1);
+    wait_until("node 1 serves", || fleet.nodes[&1].send("GET", "/health/ready", "", "").status == 200);
+    assert_eq!(records(&fleet, "orders"), ["before"]);
+}
+
+#[test]
+fn returning_voters_keep_the_records_that_the_survivor_has_lost() {
+    let mut fleet = cluster();
+    fleet.produce("orders", "before\n");
+    [2, 3, 1].into_iter().for_each(|id| fleet.stop(id));
+    let survivor = fleet.data_dir(1);
+    std::fs::remove_dir_all(survivor.join("partitions")).unwrap();
+    let output = run(&["cluster", "recover", "--voters-are-gone", "--data-dir", survivor.to_str().unwrap()]);
+    assert!(
+        stdout(&output).contains("damaged here") && stdout(&output).contains("orders-0"),
+        "{}",
+        stdout(&output)
+    );
+
+    (1..=3).for_each(|id| fleet.start(id));
+    fleet.topic_on("later", "1");
+    wait_until("they are back", || [2, 3].iter().all(|id| fleet.broker(*id)["fenced"] == false));
+    fleet.ok("topic reassign later --replicas 0=1,2,3 --watch");
+    wait_until("all three vote", || fleet.status()["metadata"]["voters"].as_array().unwrap().len() == 3);
+    fleet.stop(1);
+    fleet.ok("topic elect orders --unclean");
+    assert_eq!(records(&fleet, "orders"), ["before"]);
+}
+
+#[test]
+fn a_node_without_the_files_of_its_log_does_not_start() {
+    let mut fleet = cluster();
+    fleet.produce("orders", "before\n");
+    [2, 3, 1].into_iter().for_each(|id| fleet.stop(id));
+    let directory = fleet.data_dir(1);
+    std::fs::remove_file(directory.join("checkpoint")).unwrap();
+    for name in ["journal", "partitions"] {
+        std::fs::remove_dir_all(directory.join(name)).unwrap();
+    }
+    let (listen, directory) = (fleet.address(1), directory.to_str().unwrap());
+    let peers = format!("1@{listen}");
+    for command in [
+        &["raft-cluster", "--node-id=1", "--listen", &listen, "--peers", &peers][..],
+        &["cluster", "recover"],
+    ] {
+        let output = run(&[command, &["--data-dir", directory]].concat());
+        assert!(!output.status.success() && stderr(&output).contains("had records"), "{}", stderr(&output));
+    }
+}
+
 #[test]
 fn an_observer_can_become_the_only_voter() {
     let mut fleet = Fleet::running(1, 2);

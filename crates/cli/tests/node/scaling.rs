@@ -150,6 +150,7 @@ fn grow_to_three(mut fleet: Fleet, mut orders: Orders, while_waiting: impl FnOnc
     wait_for(&mut book, "voters 1,2,3;");
     book.run("reassign orders");
     book.run("reassign __consumer_offsets");
+    book.run("cluster rebalance");
     fleet.crash(1);
     orders.check(&fleet);
 }
