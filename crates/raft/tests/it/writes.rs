@@ -173,8 +173,15 @@ async fn the_status_shows_what_is_going_on() {
     assert!(status.log_bytes > 0);
     let of = |id| status.followers.iter().find(|f| f.node == id).expect("a follower");
     assert!(of(away).lag >= 5, "{status:?}");
-    assert!(of(away).problem.as_ref().is_some_and(|problem| problem.contains("connection refused")));
     assert!(status.majority_answered_ago.is_some_and(|ago| ago < Duration::from_secs(1)));
+    // The call that the kill interrupted fails differently, and the next one follows a backoff.
+    eventually("the refusal is shown", || {
+        let status = cluster.nodes[&leader].status();
+        status.followers.iter().any(|f| {
+            f.node == away && f.problem.as_ref().is_some_and(|problem| problem.contains("connection refused"))
+        })
+    })
+    .await;
     cluster.start(away).await;
     eventually("it caught up", || {
         cluster.nodes[&leader].status().followers.iter().all(|f| f.lag == 0 && f.problem.is_none())
