@@ -98,6 +98,8 @@ def test_no_record_is_lost_after_an_abort_with_a_request_that_timed_out(name: st
         client.produce(topic, [b"1"], producer, partition=0)
         broker.process.send_signal(signal.SIGSTOP)
         try:
+            # On a busy machine the broker's threads run on for a moment, and would respond.
+            os.waitid(os.P_PID, broker.process.pid, os.WSTOPPED)
             producer.produce(topic, b"2", partition=0)
             # The client's only event is that it has closed the connection.
             until("a timeout", lambda: producer.poll(0.05))
