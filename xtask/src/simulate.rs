@@ -14,9 +14,6 @@ const MUTANT_SEEDS: u64 = 2_000;
 const QUORUM_SEEDS: u64 = 2_000;
 /// The tests run so many of these with tiny capacities, which bring snapshots and purged logs.
 const TINY_QUORUM_SEEDS: u64 = 700;
-/// A known fault that is not fixed yet: in a restored copy, two brokers are never fenced at their old addresses. The
-/// tests skip this seed. `TINY_CAPACITIES=1 cargo xtask simulate --quorum --seed 1804 --trace` shows it.
-const FAILING_QUORUM_SEED: u64 = 1_804;
 
 #[derive(clap::Args)]
 pub struct Args {
@@ -53,15 +50,12 @@ pub fn suite(binaries: &Path) -> Result<Vec<Outcome>> {
     };
     let mutants = [vec!["--mutants".to_owned()], seeds(1, MUTANT_SEEDS)].concat();
     let usual = QUORUM_SEEDS - TINY_QUORUM_SEEDS;
-    let before = FAILING_QUORUM_SEED - usual - 1;
-    let after = TINY_QUORUM_SEEDS - before;
     let mut outcomes = Vec::new();
     for (name, binary, args, is_tiny) in [
         ("simulation", &replication, seeds(1, SEEDS), false),
         ("simulated mistakes", &replication, mutants.clone(), false),
         ("quorum simulation", &quorum, seeds(1, usual), false),
-        ("quorum simulation, tiny", &quorum, seeds(usual + 1, before), true),
-        ("quorum simulation, tiny 2", &quorum, seeds(FAILING_QUORUM_SEED + 1, after), true),
+        ("quorum simulation, tiny", &quorum, seeds(usual + 1, TINY_QUORUM_SEEDS), true),
         ("quorum mutants", &quorum, mutants, false),
     ] {
         shell::step(name);

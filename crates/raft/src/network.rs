@@ -25,7 +25,7 @@ use crate::types::{Snapshot, SnapshotImage, TypeConfig, Vote, node_id};
 const PIECE: Capacity = Capacity::new(1 << 20, 64);
 
 /// The time limit for a piece of a snapshot. The last one is answered when the snapshot is on the other disk.
-const PIECE_TIMEOUT: Duration = Duration::from_secs(30);
+const PIECE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The time limit for entries, which the other node flushes before it responds. Heartbeats don't wait behind them.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(1);
@@ -151,6 +151,8 @@ impl RaftNetworkV2<TypeConfig> for Link {
         let bytes = encoded.map_err(|error| StreamingError::Network(NetworkError::new(&error)))?;
         let (length, crc) = (bytes.len() as u64, crc32c::crc32c(&bytes));
         let mut cancel = pin!(cancel);
+        // A lost piece stalls the follower for this long. A large snapshot gets a second more per MiB, to be installed.
+        let timeout = PIECE_TIMEOUT + Duration::from_secs(length >> 20);
         let mut position = 0;
         loop {
             let end = bytes.len().min(position + PIECE.get());
@@ -164,7 +166,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
             };
             let response: Result<SnapshotResponse<TypeConfig>, CallError> = tokio::select! {
                 closed = &mut cancel => return Err(StreamingError::Closed(closed)),
-                response = self.call(kind::SNAPSHOT, piece.encode(), PIECE_TIMEOUT) => response,
+                response = self.call(kind::SNAPSHOT, piece.encode(), timeout) => response,
             };
             let response = response.map_err(|error| StreamingError::Unreachable(Unreachable::new(&error)))?;
             position = end;
