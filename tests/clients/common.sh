@@ -130,7 +130,7 @@ go_tests() {
   counted '^ *--- PASS: ' '^ *--- FAIL: ' "$work/$suite.test" -test.v -test.timeout 580s "$@"
 }
 
-# rust_tests   compiles and runs the test rdkafka_client of crates/harness.
+# rust_tests   compiles and runs the test rdkafka_client of tools/chaos-harness.
 rust_tests() {
   need cargo "Rust"
   cd "$repo"

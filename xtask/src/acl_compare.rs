@@ -5,7 +5,7 @@ use crate::bench::servers::Server;
 use crate::compare::{Comparison, Prepared};
 use crate::shell;
 use anyhow::{Context, Result};
-use chronik_launch::{Node, chronik, free_address};
+use chronik_node_launcher::{Node, chronik, free_address};
 use std::fs;
 
 #[derive(clap::Args)]

@@ -4,7 +4,7 @@ use crate::bench::servers::Server;
 use crate::compare::{Comparison, Prepared};
 use crate::shell;
 use anyhow::Result;
-use chronik_launch::{Node, chronik, free_address};
+use chronik_node_launcher::{Node, chronik, free_address};
 
 #[derive(clap::Args)]
 pub struct Args {

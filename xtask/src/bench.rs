@@ -201,7 +201,7 @@ fn measure(args: &Args, rows: &[Row], results: &Results, plan: Plan, generator: 
     let has_three =
         rows.iter().any(|row| row.setup == Setup::ThreeNodes && row.sides.contains(&"floor-flush"));
     let floor_of_three = match takes_part("floor") && has_three {
-        true => Some(shell::build_release(&["chronik-floor"])?.join("chronik-floor")),
+        true => Some(shell::build_release(&["chronik-baseline-server"])?.join("chronik-baseline-server")),
         false => None,
     };
     let run = shell::target_dir()?.join("bench/run");

@@ -1,4 +1,4 @@
-//! The chaos test: builds release binaries and hands over to `chronik-harness`.
+//! The chaos test: builds release binaries and hands over to `chronik-chaos-harness`.
 
 use crate::demo::harness;
 use crate::shell;
@@ -58,7 +58,7 @@ pub struct Args {
 pub fn run(args: &Args) -> Result<()> {
     let is_without = |name: &str| args.without.iter().any(|without| without == name);
     let java = if is_without("java") { None } else { Some(java_class_path()?) };
-    let binaries = shell::build_release(&["chronik-cli", "chronik-harness"])?;
+    let binaries = shell::build_release(&["chronik-cli", "chronik-chaos-harness"])?;
     let svg = args.svg.clone().map_or_else(|| Ok(shell::target_dir()?.join("chaos.svg")), anyhow::Ok)?;
     let mut command = harness(&binaries, "chaos");
     command.args(["--minutes", &args.minutes.to_string(), "--nodes", &args.nodes.to_string()]);

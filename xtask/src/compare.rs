@@ -46,7 +46,14 @@ impl Comparison {
         let peers = Peers::find(shell::root()?.join(&self.peers), place)?;
         let peers = peers.context("there is nothing to compare with")?;
         shell::step(&format!("building chronik and {program}"));
-        shell::run(shell::cargo()?.args(["build", "--quiet", "-p", "chronik-cli", "-p", "chronik-compare"]))?;
+        shell::run(shell::cargo()?.args([
+            "build",
+            "--quiet",
+            "-p",
+            "chronik-cli",
+            "-p",
+            "chronik-kafka-comparison",
+        ]))?;
         let folder = target.join(program);
         if folder.exists() {
             fs::remove_dir_all(&folder).with_context(|| format!("emptying {}", folder.display()))?;

@@ -160,8 +160,11 @@ fn by_crate(json: &str, root: &Path) -> Result<BTreeMap<String, Lines>> {
     for file in export.data.iter().flat_map(|data| &data.files) {
         let path = file.filename.strip_prefix(root).unwrap_or(&file.filename);
         let parts: Vec<_> = path.iter().map(|part| part.to_string_lossy()).collect();
-        let folder =
-            if parts.first().is_some_and(|part| part == "crates") { parts.get(1) } else { parts.first() };
+        let folder = if parts.first().is_some_and(|part| part == "crates" || part == "tools") {
+            parts.get(1)
+        } else {
+            parts.first()
+        };
         let Some(folder) = folder else { continue };
         let generated = path.starts_with(GENERATED);
         let name = if generated { format!("{folder}, generated") } else { folder.to_string() };

@@ -1,4 +1,4 @@
-//! The demonstration and the crash test: both build release binaries and hand over to `chronik-harness`.
+//! The demonstration and the crash test: both build release binaries and hand over to `chronik-chaos-harness`.
 
 use crate::shell;
 use crate::test_run::Outcome;
@@ -42,7 +42,7 @@ pub struct CrashArgs {
 pub fn demo(args: &DemoArgs) -> Result<()> {
     // Names what is missing before a minute of compiling.
     let data = data_sets()?;
-    let binaries = shell::build_release(&["chronik-cli", "chronik-harness"])?;
+    let binaries = shell::build_release(&["chronik-cli", "chronik-chaos-harness"])?;
     let mut command = harness(&binaries, "demo");
     command.arg("--data").arg(data);
     if args.keep {
@@ -56,7 +56,7 @@ pub fn demo(args: &DemoArgs) -> Result<()> {
 
 /// `cargo xtask crash`
 pub fn crash(args: &CrashArgs) -> Result<()> {
-    let binaries = shell::build_release(&["chronik-cli", "chronik-harness"])?;
+    let binaries = shell::build_release(&["chronik-cli", "chronik-chaos-harness"])?;
     let mut command = harness(&binaries, if args.search { "index" } else { "crash" });
     command.arg("--rounds").arg(args.rounds.to_string());
     if let Some(seed) = args.seed {
@@ -87,9 +87,9 @@ pub fn crash_suite(binaries: &Path) -> Result<Outcome> {
     Ok(outcome)
 }
 
-/// A command of `chronik-harness`, which starts the `chronik` beside it.
+/// A command of `chronik-chaos-harness`, which starts the `chronik` beside it.
 pub fn harness(binaries: &Path, subcommand: &str) -> Command {
-    let mut command = Command::new(binaries.join("chronik-harness"));
+    let mut command = Command::new(binaries.join("chronik-chaos-harness"));
     command.arg(subcommand).arg("--broker").arg(binaries.join("chronik"));
     command
 }

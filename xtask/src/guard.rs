@@ -14,11 +14,11 @@ use std::process::{Command, Stdio};
 use std::time::Instant;
 
 /// The limits, a line for each path.
-const LIMITS: &str = "crates/guard/limits.txt";
+const LIMITS: &str = "tools/instruction-counts/limits.txt";
 /// What a new limit leaves above the count that it is made of.
 const ROOM: f64 = 1.10;
 /// The function whose instructions, with all that it calls, are counted.
-const COUNTED: &str = "*chronik_guard::counted*";
+const COUNTED: &str = "*chronik_instruction_counts::counted*";
 /// What may cost little: a path, the same without it, and by how many percent it may take more instructions.
 const PRICES: &[(&str, &str, f64)] = &[("request-with-acls", "request", 1.5)];
 const MISSING: &str = "valgrind is not installed (Debian's package valgrind)";
@@ -28,7 +28,7 @@ pub struct Args {
     /// Writes what was counted, plus 10 %, as the new limits.
     #[arg(long)]
     set: bool,
-    /// The binary of chronik-guard, built with the release profile (default: built here).
+    /// The binary of chronik-instruction-counts, built with the release profile (default: built here).
     #[arg(long, value_name = "PATH")]
     binary: Option<PathBuf>,
     /// Shows the atomic writes of each path instead, by function: what limits it on many cores.
@@ -83,7 +83,7 @@ pub fn run(args: &Args) -> Result<()> {
     }
     if counts.iter().any(|count| !count.is_within()) {
         bail!(
-            "a hot path takes more instructions than {LIMITS} allows; `callgrind_annotate` on a run of chronik-guard shows where, \
+            "a hot path takes more instructions than {LIMITS} allows; `callgrind_annotate` on a run of chronik-instruction-counts shows where, \
              `cargo xtask guard --set` takes the new counts where the price is meant"
         );
     }
@@ -96,7 +96,7 @@ pub fn suite(binaries: &Path) -> Result<Outcome> {
     let started = Instant::now();
     let mut outcome = Outcome { name: "instruction counts".to_owned(), ..Outcome::default() };
     if shell::is_installed("valgrind") {
-        let counts = count(Some(&binaries.join("chronik-guard")))?;
+        let counts = count(Some(&binaries.join("chronik-instruction-counts")))?;
         for count in &counts {
             shell::line(count.line());
             outcome.passed += u64::from(count.is_within());
@@ -126,11 +126,11 @@ fn dear(counts: &[Count]) -> Option<String> {
     })
 }
 
-/// The binary of chronik-guard: the one that was given, or a new one.
+/// The binary of chronik-instruction-counts: the one that was given, or a new one.
 fn binary(given: Option<&Path>) -> Result<PathBuf> {
     match given {
         Some(binary) => Ok(binary.to_owned()),
-        None => Ok(shell::build_release(&["chronik-guard"])?.join("chronik-guard")),
+        None => Ok(shell::build_release(&["chronik-instruction-counts"])?.join("chronik-instruction-counts")),
     }
 }
 
@@ -141,7 +141,7 @@ fn paths(binary: &Path) -> Result<Vec<(String, u64)>> {
         let (path, turns) = line.split_once(' ')?;
         Some((path.to_owned(), turns.parse().ok()?))
     };
-    list.lines().map(|line| path(line).context("reading the list of chronik-guard")).collect()
+    list.lines().map(|line| path(line).context("reading the list of chronik-instruction-counts")).collect()
 }
 
 fn count(given: Option<&Path>) -> Result<Vec<Count>> {
@@ -161,7 +161,9 @@ fn instructions(binary: &Path, path: &str) -> Result<u64> {
     // The counts are in what it prints; the profile is nobody's.
     let printed = callgrind(binary, path, Path::new("/dev/null"), &[])?;
     match collected(&printed) {
-        Some(0) | None => bail!("valgrind counted nothing in {COUNTED} of chronik-guard {path}:\n{printed}"),
+        Some(0) | None => {
+            bail!("valgrind counted nothing in {COUNTED} of chronik-instruction-counts {path}:\n{printed}")
+        }
         Some(instructions) => Ok(instructions),
     }
 }
@@ -177,7 +179,7 @@ fn callgrind(binary: &Path, path: &str, profile: &Path, options: &[&str]) -> Res
         .with_context(|| format!("starting valgrind on {}", binary.display()))?;
     let printed = String::from_utf8_lossy(&output.stderr).into_owned();
     if !output.status.success() {
-        bail!("valgrind on chronik-guard {path} ended with {}:\n{printed}", output.status);
+        bail!("valgrind on chronik-instruction-counts {path} ended with {}:\n{printed}", output.status);
     }
     Ok(printed)
 }

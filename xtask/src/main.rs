@@ -61,7 +61,7 @@ enum Command {
     Chaos(chaos::Args),
     /// Shows by crate which lines the unit, property and end-to-end tests reach.
     Coverage(coverage::Args),
-    /// Counts the instructions of the hot paths and holds them to crates/guard/limits.txt (needs valgrind).
+    /// Counts the instructions of the hot paths and holds them to tools/instruction-counts/limits.txt (needs valgrind).
     Guard(guard::Args),
     /// Compares the settings with those of an Apache Kafka.
     KafkaSettings(kafka_settings::Args),

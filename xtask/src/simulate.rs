@@ -44,7 +44,7 @@ pub struct Args {
 /// What the tests run of both simulations, behind everything else that runs: always the same seeds, and each
 /// mistake within 2,000.
 pub fn suite(binaries: &Path) -> Result<Vec<Outcome>> {
-    let (replication, quorum) = (binaries.join("chronik-sim"), build_quorum()?);
+    let (replication, quorum) = (binaries.join("chronik-replication-simulator"), build_quorum()?);
     let seeds = |from: u64, count: u64| {
         vec!["--from".to_owned(), from.to_string(), "--seeds".to_owned(), count.to_string()]
     };
@@ -86,11 +86,19 @@ fn build_quorum() -> Result<PathBuf> {
     let target = shell::target_dir()?.join("quorum-sim");
     let mut cargo = shell::cargo()?;
     cargo
-        .args(["build", "--quiet", "--profile", "simulation", "-p", "chronik-quorum-sim", "--target-dir"])
+        .args([
+            "build",
+            "--quiet",
+            "--profile",
+            "simulation",
+            "-p",
+            "chronik-quorum-simulator",
+            "--target-dir",
+        ])
         .arg(&target);
     cargo.env_remove("CARGO_ENCODED_RUSTFLAGS").env("RUSTFLAGS", "--cfg simulation --cfg tokio_unstable");
     shell::run(&mut cargo)?;
-    Ok(target.join("simulation").join("chronik-quorum-sim"))
+    Ok(target.join("simulation").join("chronik-quorum-simulator"))
 }
 
 /// What a line of the simulation says has passed: one mistake that was found, or all seeds but those that
@@ -114,8 +122,14 @@ pub fn run(args: &Args) -> Result<()> {
         build_quorum()?
     } else {
         shell::step("building the simulation");
-        shell::run(shell::cargo()?.args(["build", "--quiet", "--release", "-p", "chronik-sim"]))?;
-        shell::target_dir()?.join("release").join("chronik-sim")
+        shell::run(shell::cargo()?.args([
+            "build",
+            "--quiet",
+            "--release",
+            "-p",
+            "chronik-replication-simulator",
+        ]))?;
+        shell::target_dir()?.join("release").join("chronik-replication-simulator")
     });
     if let Some(seed) = args.seed {
         command.args(["--seed", &seed.to_string()]);

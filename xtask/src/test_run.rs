@@ -29,7 +29,8 @@ pub struct Args {
 
 /// What needs an optimised build. Without default features: optimising the whole broker takes ten minutes for the
 /// few seconds in which its instructions are counted.
-const OPTIMISED: (&[&str], &[&str]) = (&["chronik-sim", "chronik-guard"], &["--no-default-features"]);
+const OPTIMISED: (&[&str], &[&str]) =
+    (&["chronik-replication-simulator", "chronik-instruction-counts"], &["--no-default-features"]);
 
 /// Property tests run this many cases with `--fast` (256 otherwise).
 const FAST_PROPERTY_CASES: &str = "32";
@@ -37,7 +38,7 @@ const FAST_PROPERTY_CASES: &str = "32";
 /// So many lines of each failure are shown again at the end.
 const SHOWN_AGAIN: usize = 60;
 
-/// What the names of the tests in crates/harness that are a client suite begin with.
+/// What the names of the tests in tools/chaos-harness that are a client suite begin with.
 pub const CLIENT_SUITE: &str = "rdkafka_";
 
 /// The tests that run a second time with tiny internal capacities (`chronik_base::Capacity`): models, random

@@ -23,7 +23,7 @@ impl Certificates {
         if folder.exists() {
             fs::remove_dir_all(folder).with_context(|| format!("emptying {}", folder.display()))?;
         }
-        shell::output(chronik_launch::chronik(chronik).args(["tls", "dev", "--out"]).arg(folder))?;
+        shell::output(chronik_node_launcher::chronik(chronik).args(["tls", "dev", "--out"]).arg(folder))?;
         let file = |name: &str| folder.join(name);
         let made = Self {
             authority: file("ca.pem"),

@@ -4,7 +4,7 @@ use super::certificates::Certificates;
 use super::servers::{QUOTA_WINDOWS, Server};
 use crate::shell;
 use anyhow::{Context, Result, anyhow};
-use chronik_launch::free_ports;
+use chronik_node_launcher::free_ports;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};

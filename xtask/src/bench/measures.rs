@@ -36,7 +36,7 @@ pub struct Tools {
 impl Tools {
     /// A command of chronik-bench at a server, as the clients of a row connect.
     pub fn client(&self, subcommand: &str, row: &Row, server: &dyn Server) -> Command {
-        let mut command = chronik_launch::without_settings(Command::new(&self.generator));
+        let mut command = chronik_node_launcher::without_settings(Command::new(&self.generator));
         command.arg(subcommand);
         match server.tls().filter(|_| row.tls) {
             Some((address, authority)) => {
@@ -111,10 +111,10 @@ impl Tools {
     fn make_large_topics(&self, row: &Row, server: &dyn Server, count: u32) -> Result<()> {
         let partitions = if self.quick { PARTITIONS_OF_TOPIC / 10 } else { PARTITIONS_OF_TOPIC };
         for number in 0..count {
-            let mut command = chronik_launch::chronik(&self.chronik);
+            let mut command = chronik_node_launcher::chronik(&self.chronik);
             command.args(["topic", "create", &format!("large-{number}"), "-p", &partitions.to_string()]);
             command.args(["-r", &row.setup.nodes().to_string(), "--bootstrap-server", &server.bootstrap()]);
-            chronik_launch::output(&mut command)?;
+            chronik_node_launcher::output(&mut command)?;
         }
         Ok(())
     }
@@ -212,11 +212,11 @@ impl Tools {
     ) -> Result<()> {
         let started = Instant::now();
         loop {
-            let mut command = chronik_launch::chronik(&self.chronik);
+            let mut command = chronik_node_launcher::chronik(&self.chronik);
             command.args(["topic", "describe", &row.name, "--json", "--timeout", "5"]);
             command.args(["--bootstrap-server", &server.bootstrap()]);
             // A node that has just been killed may be the one that is asked; then it is asked again.
-            let printed = chronik_launch::output(&mut command).unwrap_or_default();
+            let printed = chronik_node_launcher::output(&mut command).unwrap_or_default();
             let mut all = Vec::new();
             collect_isrs(&serde_json::from_str(&printed).unwrap_or_default(), &mut all);
             if !all.is_empty() && all.iter().all(|isr| wanted(isr)) {

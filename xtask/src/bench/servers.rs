@@ -4,7 +4,7 @@ use super::certificates::Certificates;
 use super::matrix::Setup;
 use crate::shell;
 use anyhow::{Context, Result};
-use chronik_launch::{Node, chronik, free_address, free_ports};
+use chronik_node_launcher::{Node, chronik, free_address, free_ports};
 use std::fs::File;
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};

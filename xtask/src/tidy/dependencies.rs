@@ -26,11 +26,11 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("chronik-raft", &["chronik-base", "chronik-files", "chronik-meta"]),
     ("chronik-quorum", &["chronik-base", "chronik-files", "chronik-meta", "chronik-raft"]),
     (
-        "chronik-quorum-sim",
+        "chronik-quorum-simulator",
         &["chronik-base", "chronik-identity", "chronik-meta", "chronik-quorum", "chronik-simulated-disk"],
     ),
     (
-        "chronik-sim",
+        "chronik-replication-simulator",
         &[
             "chronik-base",
             "chronik-records",
@@ -186,7 +186,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "chronik-guard",
+        "chronik-instruction-counts",
         &[
             "chronik-base",
             "chronik-broker",
@@ -202,7 +202,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "chronik-compare",
+        "chronik-kafka-comparison",
         &[
             "chronik-access",
             "chronik-auth",
@@ -213,11 +213,11 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("chronik-charts", &[]),
-    ("chronik-launch", &[]),
-    ("chronik-bench", &["chronik-base", "chronik-charts", "chronik-client", "chronik-launch"]),
-    ("chronik-harness", &["chronik-client", "chronik-launch", "chronik-records"]),
-    ("chronik-floor", &["chronik-base", "chronik-protocol", "chronik-records"]),
-    ("xtask", &["chronik-launch"]),
+    ("chronik-node-launcher", &[]),
+    ("chronik-bench", &["chronik-base", "chronik-charts", "chronik-client", "chronik-node-launcher"]),
+    ("chronik-chaos-harness", &["chronik-client", "chronik-node-launcher", "chronik-records"]),
+    ("chronik-baseline-server", &["chronik-base", "chronik-protocol", "chronik-records"]),
+    ("xtask", &["chronik-node-launcher"]),
 ];
 
 /// Crates whose code is a function of its input.
@@ -268,7 +268,7 @@ pub fn arrows(metadata: &Metadata) -> Vec<String> {
 }
 
 fn is_tool(package: &Package) -> bool {
-    matches!(package.name.as_str(), "chronik-bench" | "chronik-harness" | "xtask")
+    matches!(package.name.as_str(), "chronik-bench" | "chronik-chaos-harness" | "xtask")
 }
 
 pub fn pure(metadata: &Metadata) -> Vec<String> {

@@ -45,7 +45,7 @@ struct File {
 impl Sources {
     pub fn load(root: &Path) -> Result<Self> {
         let mut paths = Vec::new();
-        for folder in ["crates", "xtask"] {
+        for folder in ["crates", "tools", "xtask"] {
             collect(&root.join(folder), &mut paths)?;
         }
         paths.sort();

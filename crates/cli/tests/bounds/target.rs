@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_access::{Pattern, Permission, ResourceKind};
 use chronik_base::Uuid;
-use chronik_launch::Node;
+use chronik_node_launcher::Node;
 use chronik_protocol::Str;
 use chronik_protocol::messages::create_acls::{AclCreation, CreateAclsRequest};
 use chronik_protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
@@ -67,7 +67,7 @@ impl Target {
         let secret = directory.path().join("chronik.toml");
         fs::write(&secret, format!("delegation.token.secret.key = \"{PASSWORD}-for-its-tokens\"")).unwrap();
         let binary = std::env::var("BOUNDS_BINARY").unwrap_or(env!("CARGO_BIN_EXE_chronik").to_owned());
-        let mut command = chronik_launch::chronik(&binary);
+        let mut command = chronik_node_launcher::chronik(&binary);
         command.args(["standalone", "--ephemeral", "--until-stdin-closes", "--listen=127.0.0.1:0"]).args([
             "--security=required",
             "--sasl-enabled-mechanisms=PLAIN,SCRAM-SHA-512,SCRAM-SHA-256",
@@ -90,10 +90,10 @@ impl Target {
         let cap = Rlimit { current: Some(MEMORY_CAP), maximum: Some(MEMORY_CAP) };
         prlimit(Pid::from_raw(node.pid().unwrap() as i32), Resource::Data, cap).unwrap();
 
-        let mut create = chronik_launch::chronik(&binary);
+        let mut create = chronik_node_launcher::chronik(&binary);
         create.args(["user", "create", USER, "--bootstrap-server", node.address(), "--user=admin"]);
         create.arg("--user-password-file").arg(&password).arg("--password-file").arg(&password);
-        chronik_launch::output(&mut create).unwrap();
+        chronik_node_launcher::output(&mut create).unwrap();
 
         let admin = Connection::open(node.address(), "admin");
         let mut target =

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use chronik_base::{Chunk, ErrorCode, Uuid};
-use chronik_launch::chronik;
+use chronik_node_launcher::chronik;
 use chronik_protocol::messages::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
 use chronik_protocol::messages::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ReassignablePartitionResponse,

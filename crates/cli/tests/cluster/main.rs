@@ -225,8 +225,8 @@ fn status_and_lag_over_http() {
 
 #[test]
 fn nobody_there_is_said_plainly() {
-    let free = chronik_launch::free_address().unwrap();
-    let output = chronik_launch::chronik(env!("CARGO_BIN_EXE_chronik"))
+    let free = chronik_node_launcher::free_address().unwrap();
+    let output = chronik_node_launcher::chronik(env!("CARGO_BIN_EXE_chronik"))
         .args(["cluster", "status", "--bootstrap-server", &free])
         .output()
         .unwrap();

@@ -109,7 +109,7 @@ fn offsets_of_groups_are_reset() {
 
 #[test]
 fn an_unreachable_cluster_is_named() {
-    let free = chronik_launch::free_address().unwrap();
+    let free = chronik_node_launcher::free_address().unwrap();
     let output = run(&["topic", "list", "--bootstrap-server", &free]);
     assert_eq!(output.status.code(), Some(1));
     assert!(stderr(&output).contains(&free), "{}", stderr(&output));

@@ -301,7 +301,7 @@ fn stopped_with_records() -> Fleet {
 /// A file size limit makes writes fail, also those to the file that receives standard error.
 fn restart_after_a_failed_write(advice: Advice) {
     let mut fleet = stopped_with_records();
-    let mut command = chronik_launch::without_settings(std::process::Command::new("sh"));
+    let mut command = chronik_node_launcher::without_settings(std::process::Command::new("sh"));
     command.args(["-c", r#"trap '' XFSZ; exec "$0" "$@""#, env!("CARGO_BIN_EXE_chronik"), "standalone"]);
     command.args(["--listen", &fleet.address(1), "--data-dir"]).arg(fleet.data_dir(1));
     let node = crate::common::Node::start_command(&mut command);

@@ -99,7 +99,7 @@ fn lines_of_the_log_are_objects_of_json_where_that_is_asked_for() {
 fn the_filter_of_the_log_knows_changes_by_their_own_name() {
     let mut node = Node::start(&["--ephemeral", "--log-level", "info,chronik_broker::audit=off"]);
     create(&node, "orders");
-    node.signal(chronik_launch::Signal::TERM);
+    node.signal(chronik_node_launcher::Signal::TERM);
     node.wait();
     let log = node.log_lines().join("\n");
     assert!(!log.contains("CreateTopics") && log.contains("stopped"), "{log}");

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use chronik_client::{Client, ConfigOwner, Options};
-use chronik_launch::{Signal, free_address};
+use chronik_node_launcher::{Signal, free_address};
 use serde_json::Value;
 use tempfile::TempDir;
 

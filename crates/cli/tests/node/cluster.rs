@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use chronik_client::{Client, Options, To};
-use chronik_launch::free_ports;
+use chronik_node_launcher::free_ports;
 use chronik_protocol::Str;
 use chronik_protocol::messages::create_acls::{AclCreation, CreateAclsRequest};
 use chronik_protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest};

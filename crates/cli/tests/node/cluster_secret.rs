@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use chronik_launch::free_ports;
+use chronik_node_launcher::free_ports;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -50,7 +50,8 @@ fn a_node_that_waits_to_join_takes_the_right_secret_when_it_comes() {
     let mut joins = chronik();
     joins.args(["standalone", "--join", &leader.bootstrap, "--cluster-secret-file", &wrong]);
     let address = format!("127.0.0.1:{}", free_ports(1).unwrap());
-    let mut joining = chronik_launch::Node::new(&joins, &address, &directory.path().join("joining")).unwrap();
+    let mut joining =
+        chronik_node_launcher::Node::new(&joins, &address, &directory.path().join("joining")).unwrap();
     joining.spawn().unwrap();
     let line = joining.wait_for_log("can't join the cluster").unwrap();
     assert!(line.contains("has another secret"), "{line}");
@@ -92,7 +93,7 @@ fn a_running_cluster_gets_inter_broker_authentication_in_two_rolling_restarts() 
         let flags: Vec<String> = flags.into_iter().map(str::to_owned).collect();
         for at in 0..3 {
             let mut node = nodes.remove(0);
-            node.signal(chronik_launch::Signal::TERM);
+            node.signal(chronik_node_launcher::Signal::TERM);
             node.wait();
             nodes.push(start_of_three(&directory, first, at, &flags));
             wait_for_status(&nodes[2], "three nodes, in sync", is_in_sync);
@@ -107,7 +108,7 @@ fn a_running_cluster_gets_inter_broker_authentication_in_two_rolling_restarts() 
     command.args(["standalone", "--join", &nodes[0].bootstrap]);
     let address = format!("127.0.0.1:{}", free_ports(1).unwrap());
     let mut joining =
-        chronik_launch::Node::new(&command, &address, &directory.path().join("joining")).unwrap();
+        chronik_node_launcher::Node::new(&command, &address, &directory.path().join("joining")).unwrap();
     joining.spawn().unwrap();
     joining.wait_for_log("does not prove that it knows the cluster's secret").unwrap();
 }

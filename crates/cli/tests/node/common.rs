@@ -6,12 +6,12 @@ use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
-use chronik_launch::Signal;
+use chronik_node_launcher::Signal;
 use tempfile::TempDir;
 
 /// The binary under test.
 pub fn chronik() -> Command {
-    chronik_launch::chronik(env!("CARGO_BIN_EXE_chronik"))
+    chronik_node_launcher::chronik(env!("CARGO_BIN_EXE_chronik"))
 }
 
 /// Runs the binary to its end.
@@ -52,7 +52,7 @@ impl Answer {
 
 /// A node that serves.
 pub struct Node {
-    node: chronik_launch::Node,
+    node: chronik_node_launcher::Node,
     pub bootstrap: String,
     /// Where an ephemeral node keeps its data; it is killed at the end of a test and can't remove them.
     _temp_dir: TempDir,
@@ -67,7 +67,7 @@ impl Node {
     /// Starts `command` and waits until it serves.
     pub fn start_command(command: &mut Command) -> Node {
         let temp_dir = tempfile::tempdir().unwrap();
-        let node = chronik_launch::Node::serving(command.env("TMPDIR", temp_dir.path())).unwrap();
+        let node = chronik_node_launcher::Node::serving(command.env("TMPDIR", temp_dir.path())).unwrap();
         Node { bootstrap: node.address().to_owned(), node, _temp_dir: temp_dir }
     }
 

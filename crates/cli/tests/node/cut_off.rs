@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use chronik_base::ErrorCode;
 use chronik_client::{Client, Options, To};
-use chronik_launch::Signal;
+use chronik_node_launcher::Signal;
 use chronik_protocol::Str;
 use chronik_protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use chronik_protocol::messages::find_coordinator::FindCoordinatorRequest;

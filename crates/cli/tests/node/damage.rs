@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use chronik_launch::free_ports;
+use chronik_node_launcher::free_ports;
 use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::TempDir;

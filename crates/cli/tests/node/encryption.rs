@@ -6,7 +6,7 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-use chronik_launch::free_ports;
+use chronik_node_launcher::free_ports;
 use serde_json::Value;
 use tempfile::TempDir;
 

@@ -6,7 +6,7 @@ use std::process::Output;
 use std::time::{Duration, Instant};
 
 use chronik_client::{Client, ClientError, ConfigOwner, Options};
-use chronik_launch::{Signal, free_ports};
+use chronik_node_launcher::{Signal, free_ports};
 use serde_json::Value;
 use tempfile::TempDir;
 

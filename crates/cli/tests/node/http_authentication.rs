@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use chronik_access::ScramMechanism;
 use chronik_client::{Client, Login, Mechanism, Options, Security, To};
-use chronik_launch::free_ports;
+use chronik_node_launcher::free_ports;
 use chronik_protocol::messages::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, ScramCredentialDeletion,
 };

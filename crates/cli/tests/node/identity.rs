@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use chronik_client::{Client, Options, To};
-use chronik_launch::{Signal, free_ports};
+use chronik_node_launcher::{Signal, free_ports};
 use chronik_protocol::Str;
 use chronik_protocol::messages::describe_cluster::DescribeClusterRequest;
 use chronik_protocol::messages::describe_quorum::DescribeQuorumRequest;

@@ -4,7 +4,7 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use chronik_launch::{Signal, free_ports};
+use chronik_node_launcher::{Signal, free_ports};
 use serde_json::Value;
 use tempfile::TempDir;
 

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use chronik_launch::free_ports;
+use chronik_node_launcher::free_ports;
 use tempfile::TempDir;
 
 use crate::cluster::{is_well, ok, wait_for_status};

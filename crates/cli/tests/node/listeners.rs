@@ -7,7 +7,7 @@ use chronik_client::protocol::messages::describe_cluster::DescribeClusterRequest
 use chronik_client::protocol::messages::find_coordinator::FindCoordinatorRequest;
 use chronik_client::protocol::{Str, messages::metadata::MetadataResponse};
 use chronik_client::{Client, Options, To};
-use chronik_launch::free_ports;
+use chronik_node_launcher::free_ports;
 use serde_json::Value;
 use tempfile::TempDir;
 

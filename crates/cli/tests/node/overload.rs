@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use chronik_auth::TlsSettings;
 use chronik_client::{Client, ClientError, Options};
-use chronik_launch::{Signal, free_ports};
+use chronik_node_launcher::{Signal, free_ports};
 use chronik_records::{BatchBuilder, BatchOptions};
 use tempfile::TempDir;
 
@@ -240,11 +240,11 @@ fn probes_are_served_while_a_node_waits_to_join() {
     command.args(["raft-cluster", "--node-id", "2", "--join", &seed]);
     command.arg("--tls-certificate").arg(folder.path().join("certs/node.pem"));
     command.arg("--tls-key").arg(folder.path().join("certs/node.key"));
-    let mut node = chronik_launch::Node::new(&command, &own, folder.path()).unwrap();
+    let mut node = chronik_node_launcher::Node::new(&command, &own, folder.path()).unwrap();
     node.spawn().unwrap();
     node.wait_for_log("can't join the cluster").unwrap();
     let _silent: Vec<_> = (0..300).map(|_| TcpStream::connect(&own).unwrap()).collect();
-    let get = |path| chronik_launch::get(&own, path, Duration::from_secs(30)).unwrap();
+    let get = |path| chronik_node_launcher::get(&own, path, Duration::from_secs(30)).unwrap();
     assert_eq!(get("/health/live"), (200, r#"{"status":"live"}"#.to_owned()));
     let (status, body) = get("/health/ready");
     assert!(status == 503 && body.contains(&format!("join the cluster at {seed}")), "{status} {body}");

@@ -5,7 +5,7 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 use std::thread;
 use std::time::Duration;
 
-use chronik_launch::free_address;
+use chronik_node_launcher::free_address;
 use tempfile::TempDir;
 
 use crate::cluster::{ok, wait_for_status};
@@ -157,7 +157,8 @@ fn a_starting_node_reads_the_header_and_joins_through_a_proxy() {
     let (home, first, second) = (TempDir::new().unwrap(), free_address().unwrap(), free_address().unwrap());
     let mut command = chronik();
     command.args(["standalone", TRUSTED, "127.0.0.1", "--join", &balancer(&first, "192.0.2.7")]);
-    let mut joining = chronik_launch::Node::new(&command, &second, &home.path().join("second")).unwrap();
+    let mut joining =
+        chronik_node_launcher::Node::new(&command, &second, &home.path().join("second")).unwrap();
     joining.spawn().unwrap();
     let probed = balancer(&second, "192.0.2.8");
     joining.wait_for_log("can't join").unwrap();

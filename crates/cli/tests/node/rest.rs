@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use chronik_client::{Client, Options};
-use chronik_launch::Signal;
+use chronik_node_launcher::Signal;
 
 use crate::common::{Node, stderr};
 use serde_json::{Value, json};

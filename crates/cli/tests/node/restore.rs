@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use chronik_client::{Client, ConfigOwner, Options, To};
-use chronik_launch::Signal;
+use chronik_node_launcher::Signal;
 use chronik_protocol::Str;
 use chronik_protocol::messages::add_partitions_to_txn::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
 use chronik_protocol::messages::end_txn::EndTxnRequest;

@@ -181,7 +181,7 @@ fn maintenance_keeps_leadership_away_across_restarts_and_elections() {
 fn the_cluster_lines_of_the_readme_work_when_pasted() {
     let readme = include_str!("../../../../README.md");
     let block = readme.split("```").find(|block| block.contains("chronik raft-cluster")).unwrap();
-    let first = chronik_launch::free_ports(3).unwrap();
+    let first = chronik_node_launcher::free_ports(3).unwrap();
     let mut book = Runbook::parse("README", &format!("```{block}```"));
     for at in 0..3 {
         book.set(&format!(":{}", 9092 + at), format!(":{}", first + at));
@@ -205,10 +205,11 @@ fn a_node_that_is_starting_is_not_in_sync() {
     let fleet = Fleet::new(1);
     let mut command = crate::common::chronik();
     command.args(["raft-cluster", "--node-id", "2", "--join", &fleet.address(1)]);
-    let mut node = chronik_launch::Node::new(&command, &fleet.address(2), &fleet.data_dir(2)).unwrap();
+    let mut node = chronik_node_launcher::Node::new(&command, &fleet.address(2), &fleet.data_dir(2)).unwrap();
     node.spawn().unwrap();
-    let probe =
-        || chronik_launch::get(&fleet.address(2), "/health/in-sync", std::time::Duration::from_secs(30));
+    let probe = || {
+        chronik_node_launcher::get(&fleet.address(2), "/health/in-sync", std::time::Duration::from_secs(30))
+    };
     wait_until("the probe responds", || {
         probe().is_some_and(|(status, body)| status == 503 && body.contains("not in sync"))
     });

@@ -153,7 +153,7 @@ impl Runbook {
         let servers = self.substitutions.get("localhost:9092").map_or("", String::as_str);
         std::fs::write(&properties, format!("bootstrap.servers={servers}\n")).unwrap();
         let binaries = Path::new(env!("CARGO_BIN_EXE_chronik")).parent().unwrap();
-        let mut shell = chronik_launch::without_settings(Command::new("sh"));
+        let mut shell = chronik_node_launcher::without_settings(Command::new("sh"));
         shell
             .arg("-c")
             // `Node::start_command` does not keep a command's working directory.

@@ -149,7 +149,7 @@ fn the_topic_is_in_confluents_format_and_survives_a_restart() {
     let written = stdout(&node.admin(&["consume", "_schemas"]));
     let value = r#"{"subject":"orders-value","version":1,"id":1,"schemaType":"AVRO","schema":"\"string\"","deleted":false}"#;
     assert!(written.contains(value), "{written}");
-    node.signal(chronik_launch::Signal::TERM);
+    node.signal(chronik_node_launcher::Signal::TERM);
     node.wait();
     // What another registry wrote counts as well.
     let node = Node::start(&data);

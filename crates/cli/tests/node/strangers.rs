@@ -12,7 +12,7 @@ use chronik_access::ScramMechanism;
 use chronik_auth::{ClientTls, Mechanism, Secret, Source, TlsSettings, TrustStore};
 use chronik_client::protocol::messages::metadata::MetadataRequest;
 use chronik_client::{Client, Login, Options, Security, To};
-use chronik_launch::Signal;
+use chronik_node_launcher::Signal;
 use rustls::{ClientConnection, StreamOwned};
 
 use crate::common::is_closed;

@@ -137,7 +137,7 @@ fn addresses_are_taken_as_they_are_pasted() {
     for address in [
         format!("PLAINTEXT://{}", node.bootstrap),
         format!("http://{}/", node.bootstrap),
-        format!("{}, {}", chronik_launch::free_address().unwrap(), node.bootstrap),
+        format!("{}, {}", chronik_node_launcher::free_address().unwrap(), node.bootstrap),
     ] {
         let output = run(&["topic", "list", "--bootstrap-server", &address]);
         assert!(output.status.success(), "{address}: {}", stderr(&output));

@@ -1,6 +1,10 @@
 //! A broker in the test's own process, asked without sockets.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "chronik-guard uses it, too, and ends by them")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "chronik-instruction-counts uses it, too, and ends by them"
+)]
 
 use std::os::fd::AsFd;
 use std::os::unix::fs::FileExt;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use chronik_client::{Client, Options, To};
-use chronik_launch::Signal;
+use chronik_node_launcher::Signal;
 use chronik_protocol::Str;
 use chronik_protocol::messages::add_partitions_to_txn::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
 use chronik_protocol::messages::end_txn::EndTxnRequest;

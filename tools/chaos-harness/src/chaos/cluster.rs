@@ -1,0 +1,278 @@
+//! The nodes together: how they are started, what they say of themselves, and the administration commands.
+
+use super::disk::Disk;
+use super::network::Network;
+use super::secured::Secured;
+use super::{Mode, TOPIC};
+use crate::admin;
+use anyhow::{Context, Result, bail};
+use chronik_node_launcher::{self as launch, Node, chronik, output};
+use rdkafka::ClientConfig;
+use serde_json::Value;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// How long a node may take for an answer over HTTP.
+const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+/// What a node copies at least, in bytes a second, while the clients and the other nodes share its processors.
+const COPIED_A_SECOND: u64 = 50 << 20;
+/// Room on a node's own file system; the run's data must fit beside the ballast that fills it.
+const DISK_MEGABYTES: u64 = 8192;
+
+/// All nodes of a run.
+pub struct Cluster {
+    pub nodes: Vec<Node>,
+    /// One for each node, or none. Behind the nodes: they have to end before their disks go.
+    pub disks: Vec<Disk>,
+    pub network: Network,
+    pub mode: Mode,
+    console: Console,
+}
+
+/// Runs `chronik` with administration commands, from any thread.
+#[derive(Clone)]
+pub struct Console {
+    pub binary: PathBuf,
+    pub bootstrap: String,
+    /// How it signs in, where it must.
+    pub secured: Option<Arc<Secured>>,
+    /// Whether clients have short timeouts instead of their defaults (`--tuned-clients`).
+    pub has_tuned_clients: bool,
+}
+
+impl Console {
+    /// Runs `chronik` with these arguments against the cluster.
+    pub fn command(&self, arguments: &[&str]) -> Result<String> {
+        let mut command = chronik(&self.binary);
+        command.args(arguments).args(["--bootstrap-server", &self.bootstrap]);
+        command.args(self.secured.iter().flat_map(|secured| secured.administrator()));
+        output(&mut command)
+    }
+}
+
+impl Cluster {
+    /// Nothing is started yet.
+    pub fn new(
+        binary: &Path,
+        home: &Path,
+        network: Network,
+        (mode, count): (Mode, usize),
+        is_secured: bool,
+        has_tuned_clients: bool,
+    ) -> Result<Self> {
+        let addresses: Vec<String> = (1..=count).map(|number| network.address(number)).collect();
+        let secured = is_secured.then(|| Secured::new(binary, home, &addresses)).transpose()?.map(Arc::new);
+        let node = |(number, address): (usize, &String)| {
+            let mut command = network.command(number, binary);
+            command.args(arguments(mode, number, &addresses));
+            command.args(secured.iter().flat_map(|secured| secured.settings(number)));
+            Node::new(&command, address, &home_of(home, number))
+        };
+        let nodes = (1..).zip(&addresses).map(node).collect::<Result<_>>()?;
+        let console =
+            Console { binary: binary.to_owned(), bootstrap: addresses.join(","), secured, has_tuned_clients };
+        Ok(Self { nodes, disks: Vec::new(), network, mode, console })
+    }
+
+    /// Gives each node a file system of its own; the reason if this machine doesn't allow that.
+    pub fn mount_disks(&mut self, home: &Path) -> Result<()> {
+        let mount = |number| Disk::mount(&home_of(home, number), DISK_MEGABYTES);
+        self.disks = (1..=self.nodes.len()).map(mount).collect::<Result<_>>()?;
+        Ok(())
+    }
+
+    /// Starts all nodes and waits until they serve.
+    pub fn start(&mut self) -> Result<()> {
+        self.nodes.iter_mut().try_for_each(Node::spawn)?;
+        self.nodes.iter_mut().try_for_each(Node::wait_ready)
+    }
+
+    /// The settings of every client: librdkafka's defaults, unless clients are tuned.
+    pub fn clients(&self) -> ClientConfig {
+        let mut config = ClientConfig::new();
+        config.set("bootstrap.servers", &self.console.bootstrap);
+        if self.console.has_tuned_clients {
+            config = admin::client_config(&self.console.bootstrap);
+            // A paused node sends nothing: only the client's own timeouts end the wait for it.
+            config
+                .set("socket.timeout.ms", "1500")
+                .set("socket.connection.setup.timeout.ms", "1500")
+                .set("topic.metadata.refresh.interval.ms", "500");
+        }
+        self.console.secured.iter().for_each(|secured| secured.sign_in(&mut config));
+        config
+    }
+
+    /// For administration beside what this thread does.
+    pub fn console(&self) -> &Console {
+        &self.console
+    }
+
+    /// Where a node is asked over HTTP, and as whom.
+    pub fn asked_at(&self, node: &Node) -> String {
+        self.console
+            .secured
+            .as_ref()
+            .map_or_else(|| node.address().to_owned(), |secured| secured.asks(node.address()))
+    }
+
+    pub fn node(&mut self, number: usize) -> Result<&mut Node> {
+        let count = self.nodes.len();
+        self.nodes.get_mut(number - 1).with_context(|| format!("node {number} of {count}"))
+    }
+
+    pub fn disk(&self, number: usize) -> Result<&Disk> {
+        self.disks.get(number - 1).with_context(|| format!("node {number} has no disk of its own"))
+    }
+
+    /// Waits until every node runs, knows every other as alive, and says that each partition is fully in
+    /// sync. A node that was emptied gets more time, by what it lacks. The error says what is missing.
+    pub fn wait_in_sync(&mut self, within: Duration) -> Result<Duration> {
+        let started = Instant::now();
+        let used = || self.disks.iter().map(Disk::used_bytes);
+        let to_copy = used().max().unwrap_or(0) - used().min().unwrap_or(0);
+        let within = within + Duration::from_secs(to_copy / COPIED_A_SECOND);
+        loop {
+            let missing = self.out_of_sync();
+            if missing.is_empty() {
+                return Ok(started.elapsed());
+            }
+            if started.elapsed() > within {
+                bail!("not in sync within {} s: {}", within.as_secs(), missing.join("; "));
+            }
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    }
+
+    /// What each node misses to being in sync with all others.
+    pub fn out_of_sync(&mut self) -> Vec<String> {
+        let count = self.nodes.len();
+        let mut missing = Vec::new();
+        let addresses: Vec<String> = self.nodes.iter().map(|node| self.asked_at(node)).collect();
+        for ((number, node), address) in (1..).zip(&mut self.nodes).zip(addresses) {
+            if let Err(error) = node.check_running() {
+                missing.push(format!("node {number}: {error:#}"));
+            } else if let Some(reason) = status(&address)
+                .map_or_else(|| Some("does not answer".to_owned()), |status| not_in_sync(&status, count))
+            {
+                missing.push(format!("node {number} says: {reason}"));
+            }
+        }
+        missing
+    }
+
+    /// Lines of the nodes' logs that should never be there.
+    pub fn panics(&self) -> Vec<String> {
+        let mut panics = Vec::new();
+        for (number, node) in (1..).zip(&self.nodes) {
+            let log = node.log();
+            let bad = log.lines().filter(|line| line.contains("panicked at"));
+            panics.extend(bad.map(|line| format!("node {number}: {line}")));
+        }
+        panics
+    }
+
+    /// Runs `chronik` with these arguments against the cluster.
+    pub fn command(&self, arguments: &[&str]) -> Result<String> {
+        self.console.command(arguments)
+    }
+
+    /// One digest for each partition of the topic on each node; the nodes must have ended.
+    pub fn digests(&self, topic_id: &str) -> Result<Vec<Vec<Value>>> {
+        let digest = |node: &Node| -> Result<Vec<Value>> {
+            let mut command = chronik(&self.console.binary);
+            command.args(["log", "digest", "--json", "--topic", topic_id, "--data-dir"]).arg(node.data_dir());
+            serde_json::from_str(&output(&mut command)?).context("reading the digests")
+        };
+        self.nodes.iter().map(digest).collect()
+    }
+
+    /// The id of the run's topic.
+    pub fn topic_id(&self) -> Result<String> {
+        let described: Value = serde_json::from_str(&self.command(&["topic", "describe", TOPIC, "--json"])?)?;
+        let topic = described.get(0).unwrap_or(&described);
+        let id = topic.get("id").or_else(|| topic.get("topic_id")).and_then(Value::as_str);
+        Ok(id.with_context(|| format!("no id in {described}"))?.to_owned())
+    }
+}
+
+fn home_of(home: &Path, number: usize) -> PathBuf {
+    home.join(format!("node-{number}"))
+}
+
+fn arguments(mode: Mode, number: usize, addresses: &[String]) -> Vec<String> {
+    let words = match mode {
+        Mode::Raft => {
+            let peers = (1..).zip(addresses).map(|(id, address)| format!("{id}@{address}"));
+            let peers = peers.collect::<Vec<_>>().join(",");
+            vec![
+                "raft-cluster".to_owned(),
+                "--node-id".to_owned(),
+                number.to_string(),
+                "--peers".to_owned(),
+                peers,
+            ]
+        }
+        Mode::Followers if number == 1 => {
+            let mut words = vec!["standalone".to_owned()];
+            let followers = addresses.get(1..addresses.len() - 1).unwrap_or_default().join(",");
+            if !followers.is_empty() {
+                words.extend(["--replication-followers".to_owned(), followers]);
+            }
+            words
+        }
+        // It asks for its place itself: with an empty disk it is never taken for a cluster of its own.
+        Mode::Followers if number == addresses.len() => {
+            let leader = addresses.first().cloned().unwrap_or_default();
+            vec!["standalone".to_owned(), "--join".to_owned(), leader]
+        }
+        Mode::Followers => vec!["standalone".to_owned()],
+    };
+    // Leaders go back on their own within a run, and files are left often.
+    let settings = [
+        "--leader-imbalance-check-interval-seconds",
+        "10",
+        "--checkpoint-interval-ms",
+        "2000",
+        "--log-cleaner-backoff-ms",
+        "500",
+    ];
+    words.into_iter().chain(settings.map(str::to_owned)).collect()
+}
+
+/// What a node says of the cluster.
+pub fn status(address: &str) -> Option<Value> {
+    serde_json::from_str(&launch::get(address, "/v1/cluster/status", ANSWER_WITHIN)?.1).ok()
+}
+
+/// A count from the status.
+pub fn total(status: &Value, name: &str) -> Option<u64> {
+    status.get("totals")?.get(name)?.as_u64()
+}
+
+fn not_in_sync(status: &Value, nodes: usize) -> Option<String> {
+    if let Some(reason) = status.get("not_ready").and_then(Value::as_str) {
+        return Some(format!("not ready: {reason}"));
+    }
+    let brokers = status.get("brokers").and_then(Value::as_array)?;
+    let fenced: Vec<_> = brokers
+        .iter()
+        .filter(|broker| broker.get("fenced").and_then(Value::as_bool) != Some(false))
+        .filter_map(|broker| broker.get("id"))
+        .collect();
+    if brokers.len() != nodes || !fenced.is_empty() {
+        return Some(format!(
+            "{} of {nodes} brokers are registered, of these fenced {fenced:?}",
+            brokers.len()
+        ));
+    }
+    for name in ["offline", "under_min_isr", "under_replicated", "reassigning"] {
+        let count = total(status, name)?;
+        if count > 0 {
+            let partitions = status.get("partitions").map(Value::to_string).unwrap_or_default();
+            return Some(format!("{count} partitions are {name}: {partitions:.600}"));
+        }
+    }
+    None
+}

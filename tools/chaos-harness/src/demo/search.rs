@@ -1,0 +1,66 @@
+//! The search at the end of the demonstration: a question about the flights, and whether the answer is right.
+
+use super::data::SourceRecord;
+use crate::search;
+use anyhow::{Context, Result, ensure};
+use chronik_node_launcher::{chronik, output};
+use serde::Deserialize;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+pub const TOPIC: &str = "flights";
+/// Short flights that were much too late: minutes, and miles.
+const DELAY: i64 = 180;
+const DISTANCE: i64 = 300;
+
+const INDEXED_WITHIN: Duration = Duration::from_secs(300);
+
+/// What the search came to.
+pub struct Found {
+    /// From switching search on to the last record's being found.
+    pub indexed_within: Duration,
+    pub indexed: usize,
+    pub count: usize,
+    pub took: Duration,
+}
+
+#[derive(Deserialize)]
+struct Flight {
+    delay: i64,
+    distance: i64,
+}
+
+/// Switches search on for the flights, which are there already, and asks.
+pub fn run(binary: &Path, bootstrap: &str, source: &[SourceRecord], topic: usize) -> Result<Found> {
+    let flights: Vec<Flight> = source
+        .iter()
+        .filter(|record| record.topic == topic)
+        .map(|record| serde_json::from_slice(&record.value).context("reading a flight"))
+        .collect::<Result<_>>()?;
+    let expected = flights.iter().filter(|flight| flight.delay > DELAY && flight.distance < DISTANCE).count();
+    let words = ["topic", "alter", TOPIC, "--set", "search.enabled=true", "--bootstrap-server", bootstrap];
+    output(chronik(binary).args(words)).context("switching search on")?;
+    let began = Instant::now();
+    loop {
+        let asked = Instant::now();
+        let answer = search::ask(bootstrap, TOPIC, &query());
+        let took = asked.elapsed();
+        match answer {
+            Ok(answer) if answer.is_of_all(flights.len()) => {
+                let count = answer.count;
+                ensure!(count == expected, "{} finds {count} flights, and there are {expected}", query());
+                let indexed_within = began.elapsed();
+                return Ok(Found { indexed_within, indexed: flights.len(), count, took });
+            }
+            // Until the setting has reached the index, the topic is not searched.
+            Err(error) if began.elapsed() > INDEXED_WITHIN => return Err(error),
+            _ => ensure!(began.elapsed() < INDEXED_WITHIN, "the flights are not all indexed"),
+        }
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+/// The query, as it is typed.
+pub fn query() -> String {
+    format!("delay:>{DELAY} AND distance:<{DISTANCE}")
+}

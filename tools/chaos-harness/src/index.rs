@@ -1,0 +1,251 @@
+//! The index test: a searched topic under load, `kill -9` at a random moment while it is indexed, a damaged
+//! file now and then, a restart, and a comparison of the index with everything that was sent.
+
+use crate::admin::{self, Topic};
+use crate::crash::Args;
+use crate::keyed::hear_until;
+use crate::progress;
+use crate::search::{self, Answer};
+use anyhow::{Context, Result, bail, ensure};
+use chronik_node_launcher::{Node, chronik, free_address};
+use rdkafka::ClientContext;
+use rdkafka::error::KafkaError;
+use rdkafka::message::{DeliveryResult, Message};
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer, ProducerContext};
+use serde::Serialize;
+use std::path::Path;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+const TOPIC: &str = "searched";
+const PARTITIONS: i32 = 3;
+/// Records are looked up one by one in each round: so many.
+const LOOKUPS: usize = 30;
+/// Longest time until the index has caught up, on a machine that has much else to do.
+const INDEXED_WITHIN: Duration = Duration::from_secs(120);
+
+#[derive(Serialize, Default)]
+struct Summary {
+    seed: u64,
+    rounds: u32,
+    kills: u32,
+    damaged_files: u32,
+    records: usize,
+    lookups: usize,
+    /// From the start's end until everything was found again.
+    indexed_ms_max: u128,
+    seconds: f64,
+}
+
+/// Runs the rounds; an error says where index and log differ.
+pub fn run(args: &Args) -> Result<bool> {
+    let seed = args.seed.unwrap_or_else(|| fastrand::u64(..));
+    eprintln!("index: seed {seed}, {} rounds", args.rounds);
+    let home = tempfile::Builder::new().prefix("chronik-index-").tempdir().context("making a directory")?;
+    let mut broker =
+        Node::new(chronik(&args.broker).arg("standalone"), &free_address()?, &home.path().join("broker"))?;
+    let mut summary = Summary { seed, ..Summary::default() };
+    if let Err(error) = rounds(args, seed, &mut broker, &mut summary) {
+        let kept = home.keep();
+        eprintln!("index: failed in round {}, repeat with --seed {seed}: {error:#}", summary.rounds);
+        eprintln!("index: data and the broker's log are kept in {}", kept.display());
+        return Ok(false);
+    }
+    if args.json {
+        println!("{}", serde_json::to_string(&summary)?);
+    } else {
+        println!(
+            "{} rounds, {} kills, {} damaged files: each time all {} records were found, at the latest {} ms after the start",
+            summary.rounds, summary.kills, summary.damaged_files, summary.records, summary.indexed_ms_max
+        );
+    }
+    Ok(true)
+}
+
+fn rounds(args: &Args, seed: u64, broker: &mut Node, summary: &mut Summary) -> Result<()> {
+    let started = Instant::now();
+    let mut random = fastrand::Rng::with_seed(seed);
+    let bar = progress::bar(args.rounds.into(), "{wide_bar} round {pos}/{len}  {msg}");
+    broker.start()?;
+    let settings = [("search.enabled", "true"), ("segment.bytes", "1048576")];
+    let topic = Topic { name: TOPIC, partitions: PARTITIONS, settings: &settings };
+    admin::create_topics(broker.address(), &[topic])?;
+    let mut load = Load::new(broker.address())?;
+    for round in 1..=args.rounds {
+        summary.rounds = round;
+        let before = load.sent;
+        load.send(round, Duration::from_millis(random.u64(50..800)));
+        broker.check_running()?;
+        broker.kill()?;
+        summary.kills += 1;
+        if random.u8(..) < 48 && damage(&broker.data_dir().join("search"), &mut random)? {
+            summary.damaged_files += 1;
+        }
+        // What was begun after a kill has to survive one, too.
+        while random.u8(..) < 90 {
+            broker.spawn()?;
+            std::thread::sleep(Duration::from_millis(random.u64(1..600)));
+            broker.kill()?;
+            summary.kills += 1;
+        }
+        broker.start()?;
+        let ready = Instant::now();
+        load.producer.flush(INDEXED_WITHIN).context("waiting for acknowledgements")?;
+        let index = Index { address: broker.address().to_owned() };
+        index.wait(load.sent)?;
+        summary.indexed_ms_max = summary.indexed_ms_max.max(ready.elapsed().as_millis());
+        index.expect_count(&format!("round:{round}"), load.sent - before)?;
+        let places = load.producer.context().places.lock().unwrap_or_else(PoisonError::into_inner);
+        for lookup in 0..LOOKUPS.min(load.sent) {
+            let among = if lookup % 2 == 0 && before < load.sent { before..load.sent } else { 0..load.sent };
+            let record = random.usize(among);
+            let Some(place) = places.get(record).copied().flatten() else {
+                bail!("record {record} was not acknowledged")
+            };
+            index.expect_at(record, place)?;
+            summary.lookups += 1;
+        }
+        summary.records = load.sent;
+        bar.set_message(format!("{} records", load.sent));
+        bar.inc(1);
+    }
+    bar.finish_and_clear();
+    summary.seconds = started.elapsed().as_secs_f64();
+    Ok(())
+}
+
+/// Changes a byte of a file below `folder`, or removes it; false if there is none.
+fn damage(folder: &Path, random: &mut fastrand::Rng) -> Result<bool> {
+    let mut files = Vec::new();
+    let mut folders = vec![folder.to_owned()];
+    while let Some(folder) = folders.pop() {
+        let Ok(entries) = std::fs::read_dir(&folder) else { continue };
+        for entry in entries {
+            let entry = entry?;
+            if entry.file_type()?.is_dir() { &mut folders } else { &mut files }.push(entry.path());
+        }
+    }
+    files.sort();
+    if files.is_empty() {
+        return Ok(false);
+    }
+    let file = files.swap_remove(random.usize(..files.len()));
+    let mut bytes = std::fs::read(&file).with_context(|| format!("reading {}", file.display()))?;
+    if bytes.is_empty() || random.bool() {
+        std::fs::remove_file(&file)
+    } else {
+        let at = random.usize(..bytes.len());
+        bytes[at] ^= 1 << random.u8(..8);
+        std::fs::write(&file, bytes)
+    }
+    .with_context(|| format!("damaging {}", file.display()))?;
+    Ok(true)
+}
+
+/// A partition and an offset.
+type Place = (i32, i64);
+
+/// Where each record came to lie.
+#[derive(Default)]
+struct Places {
+    places: Mutex<Vec<Option<Place>>>,
+}
+
+impl ClientContext for Places {
+    // A broker that goes away is what this test is about.
+    fn error(&self, _error: KafkaError, _reason: &str) {}
+}
+
+impl ProducerContext for Places {
+    type DeliveryOpaque = usize;
+
+    fn delivery(&self, result: &DeliveryResult<'_>, record: usize) {
+        if let Ok(message) = result
+            && let Some(place) = self.places.lock().unwrap_or_else(PoisonError::into_inner).get_mut(record)
+        {
+            *place = Some((message.partition(), message.offset()));
+        }
+    }
+}
+
+/// One idempotent producer: what it sent is in the log once, and nothing else is.
+struct Load {
+    producer: BaseProducer<Places>,
+    sent: usize,
+}
+
+impl Load {
+    fn new(bootstrap: &str) -> Result<Self> {
+        let mut config = admin::client_config(bootstrap);
+        config.set("enable.idempotence", "true").set("linger.ms", "2").set("message.timeout.ms", "120000");
+        let producer = config.create_with_context(Places::default()).context("making the producer")?;
+        Ok(Self { producer, sent: 0 })
+    }
+
+    /// Sends some 25,000 records a second for a while.
+    fn send(&mut self, round: u32, lasts: Duration) {
+        const BURST: usize = 50;
+        let started = Instant::now();
+        while started.elapsed() < lasts {
+            {
+                let mut places =
+                    self.producer.context().places.lock().unwrap_or_else(PoisonError::into_inner);
+                places.resize(self.sent + BURST, None);
+            }
+            for _ in 0..BURST {
+                let value = format!(
+                    "{{\"id\":\"r{}\",\"round\":{round},\"text\":\"sent in round {round} to be found again\"}}",
+                    self.sent
+                );
+                let record = BaseRecord::<(), str, usize>::with_opaque_to(TOPIC, self.sent)
+                    .partition((self.sent % PARTITIONS as usize) as i32)
+                    .payload(&value);
+                if self.producer.send(record).is_err() {
+                    // The queue is full; that is enough for a round.
+                    return;
+                }
+                self.sent += 1;
+            }
+            hear_until(&self.producer, Instant::now() + Duration::from_millis(2));
+        }
+    }
+}
+
+/// The index, as everybody sees it.
+struct Index {
+    address: String,
+}
+
+impl Index {
+    fn ask(&self, query: &str) -> Result<Answer> {
+        search::ask(&self.address, TOPIC, query)
+    }
+
+    /// Waits until the index says that it has all `records`.
+    fn wait(&self, records: usize) -> Result<()> {
+        let started = Instant::now();
+        loop {
+            let answer = self.ask("*")?;
+            if answer.is_of_all(records) {
+                ensure!(answer.count == records, "{} records are found of {records}", answer.count);
+                return Ok(());
+            }
+            let waited = started.elapsed();
+            ensure!(waited < INDEXED_WITHIN, "the index did not catch up within {} s", waited.as_secs());
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    }
+
+    fn expect_count(&self, query: &str, count: usize) -> Result<()> {
+        let found = self.ask(query)?.count;
+        ensure!(found == count, "{query} finds {found} records of {count}");
+        Ok(())
+    }
+
+    fn expect_at(&self, record: usize, place: Place) -> Result<()> {
+        let answer = self.ask(&format!("id:r{record}"))?;
+        let found: Vec<Place> = answer.hits.iter().map(|hit| (hit.partition, hit.offset)).collect();
+        ensure!(found == [place], "record {record} lies at {place:?}, and is found at {found:?}");
+        Ok(())
+    }
+}

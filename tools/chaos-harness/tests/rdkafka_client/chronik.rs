@@ -1,0 +1,18 @@
+//! The broker that all tests of this process share.
+
+use chronik_node_launcher::{Node, beside_this_test};
+use std::sync::OnceLock;
+
+/// Its address; another broker's, where BOOTSTRAP names one.
+pub fn bootstrap() -> &'static str {
+    static ADDRESS: OnceLock<String> = OnceLock::new();
+    // Never dropped: it ends with the process, as that closes its standard input.
+    static BROKER: OnceLock<Node> = OnceLock::new();
+    ADDRESS.get_or_init(|| {
+        std::env::var("BOOTSTRAP").unwrap_or_else(|_| {
+            let start = || Node::ephemeral(&beside_this_test().expect("the binary is there"));
+            let broker = BROKER.get_or_init(|| start().expect("the broker starts"));
+            broker.address().to_owned()
+        })
+    })
+}

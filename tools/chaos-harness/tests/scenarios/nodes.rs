@@ -1,0 +1,97 @@
+//! Nodes, alone or together, for the scenarios.
+
+use std::io::Write;
+use std::process::Stdio;
+use std::sync::LazyLock;
+use std::time::{Duration, Instant};
+
+use chronik_node_launcher::{Node, beside_this_test, free_ports, output};
+use tempfile::TempDir;
+
+/// Longest wait for anything, on a machine that has much else to do.
+pub const PATIENCE: Duration = Duration::from_secs(60);
+
+/// A command of the binary under test.
+pub fn command() -> std::process::Command {
+    static BINARY: LazyLock<std::path::PathBuf> = LazyLock::new(|| beside_this_test().unwrap());
+    chronik_node_launcher::chronik(&*BINARY)
+}
+
+/// Nodes on neighbouring ports, with their data in a directory that goes with them.
+pub struct Nodes {
+    pub nodes: Vec<Node>,
+    _home: TempDir,
+}
+
+impl Nodes {
+    /// A raft cluster; no node is started yet.
+    pub fn raft(count: u16, settings: &[&str]) -> Self {
+        Self::new(count, |at, addresses| {
+            let peers: Vec<String> =
+                (1..).zip(addresses).map(|(id, address)| format!("{id}@{address}")).collect();
+            let id = (at + 1).to_string();
+            let mode = ["raft-cluster", "--node-id", &id, "--peers", &peers.join(",")].map(str::to_owned);
+            mode.into_iter().chain(settings.iter().map(|&setting| setting.to_owned())).collect()
+        })
+    }
+
+    /// A standalone node (the first), which is to have followers on the ports behind it; no node is started
+    /// yet.
+    pub fn with_followers(followers: u16, settings: &[&str]) -> Self {
+        Self::new(followers + 1, |at, addresses| {
+            let mut args = vec!["standalone".to_owned()];
+            if at == 0 && followers > 0 {
+                args.extend(["--replication-followers".to_owned(), addresses[1..].join(",")]);
+            }
+            args.extend(settings.iter().map(|&setting| setting.to_owned()));
+            args
+        })
+    }
+
+    fn new(count: u16, args: impl Fn(usize, &[String]) -> Vec<String>) -> Self {
+        let home = tempfile::tempdir().unwrap();
+        let first = free_ports(count).unwrap();
+        let addresses: Vec<String> = (first..first + count).map(|port| format!("127.0.0.1:{port}")).collect();
+        let node = |(at, address): (usize, &String)| {
+            let home = home.path().join(format!("node-{}", at + 1));
+            Node::new(command().args(args(at, &addresses)), address, &home).unwrap()
+        };
+        Self { nodes: addresses.iter().enumerate().map(node).collect(), _home: home }
+    }
+
+    pub fn start(mut self) -> Self {
+        self.nodes.iter_mut().for_each(|node| node.spawn().unwrap());
+        self.nodes.iter_mut().for_each(|node| node.wait_ready().unwrap());
+        self
+    }
+
+    pub fn bootstrap(&self) -> String {
+        self.nodes.iter().map(Node::address).collect::<Vec<_>>().join(",")
+    }
+}
+
+/// Runs an administration command against a node.
+pub fn chronik(bootstrap: &str, words: &[&str]) {
+    output(command().args(words).args(["--bootstrap-server", bootstrap])).unwrap();
+}
+
+/// Runs a command that is to fail, with something to read, and gives what it says.
+pub fn refused(bootstrap: &str, words: &[&str], input: &str) -> String {
+    let mut command = command();
+    command.args(words).args(["--bootstrap-server", bootstrap]);
+    let piped = command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
+    let mut child = piped.spawn().unwrap();
+    child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
+    let output = child.wait_with_output().unwrap();
+    assert!(!output.status.success(), "{words:?} did not fail");
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
+/// Waits until `holds`, for a while.
+pub fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
+    let started = Instant::now();
+    while !holds() {
+        assert!(started.elapsed() < PATIENCE, "not within {PATIENCE:?}: {what}");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}

@@ -1,0 +1,104 @@
+//! One produce through the whole broker: from the frame to the answer, with and without access control lists.
+
+use crate::{Path, frames, log};
+use anyhow::{Result, bail};
+use broker::TestBroker;
+use bytes::Bytes;
+use chronik_broker::{ConnectionContext, Outcome};
+use chronik_protocol::messages::create_acls::{AclCreation, CreateAclsRequest};
+use chronik_protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest};
+use chronik_protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use chronik_protocol::{Request, Str};
+use std::sync::Arc;
+use tempfile::TempDir;
+use tokio::runtime::Runtime;
+
+#[path = "../../../crates/broker/tests/it/common/mod.rs"]
+#[allow(dead_code, reason = "the broker's tests need more of it")]
+mod broker;
+
+const TOPIC: &str = "guard";
+/// Topics come by name.
+const VERSION: i16 = 12;
+const EVERYBODY: &str = "User:ANONYMOUS";
+
+struct World {
+    node: TestBroker,
+    runtime: Runtime,
+}
+
+impl World {
+    fn start(directory: &TempDir, security: &str) -> Result<Self> {
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+        let node = runtime.block_on(TestBroker::start(directory.path(), &[("security", security)]));
+        Ok(Self { node, runtime })
+    }
+
+    fn ask<R: Request>(&self, version: i16, request: &R) {
+        self.runtime.block_on(self.node.ask(version, request));
+    }
+}
+
+/// A request of a client that nobody asks who it is.
+pub fn set_up() -> Result<Path> {
+    let directory = tempfile::tempdir()?;
+    let world = World::start(&directory, "open")?;
+    make_topic(&world);
+    path(directory, world)
+}
+
+/// The same where access control lists say what a client may do.
+pub fn set_up_with_acls() -> Result<Path> {
+    let directory = tempfile::tempdir()?;
+    let world = World::start(&directory, "open")?;
+    make_topic(&world);
+    let write = AclCreation {
+        resource_type: 2,
+        resource_name: Str::from(TOPIC),
+        principal: Str::from(EVERYBODY),
+        host: Str::from("*"),
+        operation: 4,
+        permission_type: 3,
+        ..AclCreation::default()
+    };
+    world.ask(3, &CreateAclsRequest { creations: vec![write] });
+    let World { node, runtime } = world;
+    runtime.block_on(node.stop());
+    let world = World::start(&directory, "mixed")?;
+    path(directory, world)
+}
+
+fn make_topic(world: &World) {
+    let topic = CreatableTopic {
+        name: Str::from(TOPIC),
+        num_partitions: 1,
+        replication_factor: 1,
+        ..CreatableTopic::default()
+    };
+    world.ask(7, &CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, validate_only: false });
+}
+
+/// Produces with `acks=0`: its outcome does not depend on how far the disk is.
+fn path(directory: TempDir, world: World) -> Result<Path> {
+    let request = ProduceRequest {
+        acks: 0,
+        timeout_ms: 30_000,
+        topic_data: vec![TopicProduceData {
+            name: Str::from(TOPIC),
+            partition_data: vec![PartitionProduceData { index: 0, records: Some(log::batch()?) }],
+            ..TopicProduceData::default()
+        }],
+        ..ProduceRequest::default()
+    };
+    let frame: Bytes = frames::of(VERSION, &request)?;
+    let connection = Arc::new(ConnectionContext::new("127.0.0.1:50000".parse()?, "127.0.0.1:9092".parse()?));
+    Ok(Box::new(move |_| {
+        // The whole of it belongs to the path.
+        let _directory = &directory;
+        match world.node.broker.handle(&connection, frame.clone()) {
+            Outcome::NoAnswer => Ok(()),
+            Outcome::Close(reason) => bail!("refused: {reason}"),
+            _ => bail!("a request without an answer has one"),
+        }
+    }))
+}

@@ -1,0 +1,199 @@
+//! Questions about topics, and about settings.
+
+use chronik_kafka_comparison::{ANY_VERSION, Topics};
+use chronik_protocol::Str;
+use chronik_protocol::messages::alter_configs::{self, AlterConfigsRequest};
+use chronik_protocol::messages::create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic};
+use chronik_protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest};
+use chronik_protocol::messages::delete_topics::{
+    DeleteTopicState, DeleteTopicsRequest, DeleteTopicsResponse,
+};
+use chronik_protocol::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
+use chronik_protocol::messages::describe_topic_partitions::{
+    DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, TopicRequest,
+};
+use chronik_protocol::messages::incremental_alter_configs::{self, IncrementalAlterConfigsRequest};
+use chronik_protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
+
+use super::{ASKED, MISSING, NEW, VICTIM};
+use crate::case::{Case, Seen};
+
+/// Types of resources that have settings.
+const TOPIC: i8 = 2;
+const BROKER: i8 = 4;
+const CLIENT_METRICS: i8 = 16;
+const GROUP: i8 = 32;
+/// Before this version Metadata creates every topic that is missing.
+const CREATION_IS_ASKED_FROM: i16 = 4;
+const METADATA_BY_ID_FROM: i16 = 12;
+/// The last version in which Metadata tells what may be done with the cluster.
+const METADATA_OF_CLUSTER: i16 = 10;
+const DELETE_BY_ID_FROM: i16 = 6;
+
+pub fn cases() -> Vec<Case> {
+    vec![
+        Case::new("named", CREATION_IS_ASKED_FROM..=i16::MAX, |_| metadata(Some(named(&ASKED))), described),
+        Case::new("by id", METADATA_BY_ID_FROM..=i16::MAX, |topics| metadata(Some(by_id(topics))), described),
+        Case::new("that creates", ANY_VERSION, create_on_the_way, |_, answer, seen| {
+            answer.topics.iter().for_each(|topic| seen.denial(NEW, topic.error_code));
+        }),
+        Case::new("all", 0..=METADATA_OF_CLUSTER, |_| metadata(None), described),
+        Case::new("named", ANY_VERSION, |_| partitions_of(&ASKED), partitions_described),
+        Case::new("all", ANY_VERSION, |_| partitions_of(&[]), partitions_described),
+        Case::new("", ANY_VERSION, create_topics, |_, answer, seen| {
+            for topic in answer.topics {
+                seen.code(&topic.name, topic.error_code);
+                seen.code(format!("settings of {}", topic.name), topic.topic_config_error_code);
+            }
+        }),
+        Case::new("by name", ANY_VERSION, delete_by_name, deleted),
+        Case::new("by id", DELETE_BY_ID_FROM..=i16::MAX, delete_by_id, deleted),
+        Case::new("", ANY_VERSION, create_partitions, |_, answer, seen| {
+            answer.results.iter().for_each(|topic| seen.code(&topic.name, topic.error_code));
+        }),
+        Case::new("", ANY_VERSION, describe_configs, |_, answer, seen| {
+            for one in answer.results {
+                seen.code(format!("{} {:?}", one.resource_type, one.resource_name), one.error_code);
+            }
+        }),
+        Case::new("", ANY_VERSION, alter_configs, |_, answer, seen| {
+            for one in answer.responses {
+                seen.code(format!("{} {:?}", one.resource_type, one.resource_name), one.error_code);
+            }
+        }),
+        Case::new("", ANY_VERSION, incremental_alter_configs, |_, answer, seen| {
+            for one in answer.responses {
+                let what = format!("{} {:?}", one.resource_type, one.resource_name);
+                // Groups and client metrics have settings in Kafka, and none here: who may set them is the
+                // same.
+                match matches!(one.resource_type, GROUP | CLIENT_METRICS) {
+                    true => seen.denial(what, one.error_code),
+                    false => seen.code(what, one.error_code),
+                }
+            }
+        }),
+    ]
+}
+
+fn named(names: &[&'static str]) -> Vec<MetadataRequestTopic> {
+    let topic = |name: &&'static str| MetadataRequestTopic {
+        name: Some(Str::from_static(name)),
+        ..Default::default()
+    };
+    names.iter().map(topic).collect()
+}
+
+fn by_id(topics: &Topics) -> Vec<MetadataRequestTopic> {
+    ASKED.map(|name| MetadataRequestTopic { name: None, topic_id: topics.id(name) }).into()
+}
+
+fn metadata(topics: Option<Vec<MetadataRequestTopic>>) -> MetadataRequest {
+    MetadataRequest {
+        topics,
+        allow_auto_topic_creation: false,
+        include_cluster_authorized_operations: true,
+        include_topic_authorized_operations: true,
+    }
+}
+
+fn described(topics: &Topics, answer: MetadataResponse, seen: &mut Seen) {
+    seen.item(format!("operations of the cluster: {:#b}", answer.cluster_authorized_operations));
+    for topic in answer.topics {
+        let name = topics.name(topic.name.as_deref().unwrap_or_default(), topic.topic_id);
+        seen.code(&name, topic.error_code);
+        seen.item(format!("operations of {name}: {:#b}", topic.topic_authorized_operations));
+    }
+}
+
+fn create_on_the_way(_: &Topics) -> MetadataRequest {
+    MetadataRequest { allow_auto_topic_creation: true, ..metadata(Some(named(&[NEW]))) }
+}
+
+fn partitions_of(names: &[&'static str]) -> DescribeTopicPartitionsRequest {
+    let topics = names.iter().map(|name| TopicRequest { name: Str::from_static(name) });
+    DescribeTopicPartitionsRequest { topics: topics.collect(), ..Default::default() }
+}
+
+fn partitions_described(topics: &Topics, answer: DescribeTopicPartitionsResponse, seen: &mut Seen) {
+    for topic in answer.topics {
+        let name = topics.name(topic.name.as_deref().unwrap_or_default(), topic.topic_id);
+        seen.code(&name, topic.error_code);
+        seen.item(format!("operations of {name}: {:#b}", topic.topic_authorized_operations));
+    }
+}
+
+fn create_topics(_: &Topics) -> CreateTopicsRequest {
+    let topic = |name| CreatableTopic {
+        name: Str::from_static(name),
+        num_partitions: 1,
+        replication_factor: 1,
+        ..Default::default()
+    };
+    CreateTopicsRequest { topics: ASKED.map(topic).into(), validate_only: true, ..Default::default() }
+}
+
+fn delete_by_name(_: &Topics) -> DeleteTopicsRequest {
+    let names = [VICTIM, MISSING[0], MISSING[1]].map(Str::from_static);
+    let topics = names.clone().map(|name| DeleteTopicState { name: Some(name), ..Default::default() });
+    DeleteTopicsRequest { topics: topics.into(), topic_names: names.into(), timeout_ms: 5_000 }
+}
+
+fn delete_by_id(topics: &Topics) -> DeleteTopicsRequest {
+    let by_id = |name| DeleteTopicState { name: None, topic_id: topics.id(name) };
+    let topics = [VICTIM, MISSING[0]].map(by_id).into();
+    DeleteTopicsRequest { topics, timeout_ms: 5_000, ..Default::default() }
+}
+
+fn deleted(topics: &Topics, answer: DeleteTopicsResponse, seen: &mut Seen) {
+    for topic in answer.responses {
+        let name = topics.name(topic.name.as_deref().unwrap_or_default(), topic.topic_id);
+        seen.code(name, topic.error_code);
+    }
+}
+
+fn create_partitions(_: &Topics) -> CreatePartitionsRequest {
+    let topic = |name| CreatePartitionsTopic { name: Str::from_static(name), count: 5, assignments: None };
+    CreatePartitionsRequest { topics: ASKED.map(topic).into(), timeout_ms: 5_000, validate_only: true }
+}
+
+/// Resources with settings, by type and name: topics, this node, all nodes.
+fn resources() -> impl Iterator<Item = (i8, &'static str)> {
+    let topics = ASKED.into_iter().map(|name| (TOPIC, name));
+    topics.chain([(BROKER, "1"), (BROKER, "")])
+}
+
+/// Resources that have settings in Kafka alone.
+fn elsewhere() -> impl Iterator<Item = (i8, &'static str)> {
+    ASKED.into_iter().map(|name| (GROUP, name)).chain([(CLIENT_METRICS, "some")])
+}
+
+fn describe_configs(_: &Topics) -> DescribeConfigsRequest {
+    let resource = |(resource_type, name)| DescribeConfigsResource {
+        resource_type,
+        resource_name: Str::from_static(name),
+        configuration_keys: Some(vec![Str::from_static("retention.ms")]),
+    };
+    let resources = resources().chain(elsewhere()).map(resource).collect();
+    DescribeConfigsRequest { resources, ..Default::default() }
+}
+
+fn alter_configs(_: &Topics) -> AlterConfigsRequest {
+    let resource = |(resource_type, name)| alter_configs::AlterConfigsResource {
+        resource_type,
+        resource_name: Str::from_static(name),
+        configs: Vec::new(),
+    };
+    // Kafka does not replace what was altered for all nodes.
+    let resources = resources().filter(|(_, name)| !name.is_empty()).map(resource).collect();
+    AlterConfigsRequest { resources, validate_only: true }
+}
+
+fn incremental_alter_configs(_: &Topics) -> IncrementalAlterConfigsRequest {
+    let resource = |(resource_type, name)| incremental_alter_configs::AlterConfigsResource {
+        resource_type,
+        resource_name: Str::from_static(name),
+        configs: Vec::new(),
+    };
+    let resources = resources().chain(elsewhere()).map(resource).collect();
+    IncrementalAlterConfigsRequest { resources, validate_only: true }
+}

@@ -1,0 +1,177 @@
+//! How two answers differ, by kind.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use chronik_kafka_comparison::only;
+use chronik_protocol::ApiKey;
+
+use crate::shown::{Line, NAMES};
+
+/// Longer values are no words that would tell one kind from another.
+const LONGEST_WORD: usize = 60;
+
+/// What one API answers differently: the same for all topics, partitions, groups and so on.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Kind {
+    pub api: ApiKey,
+    /// Where in the answer, see [`Line::list`]. Empty for the answer itself.
+    pub list: String,
+    /// What only Kafka says there.
+    pub kafka: Vec<String>,
+    /// What only Chronik says there.
+    pub chronik: Vec<String>,
+}
+
+impl fmt::Display for Kind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let said = |words: &[String]| if words.is_empty() { "nothing".to_owned() } else { words.join(", ") };
+        write!(f, "{}", self.api.name())?;
+        if !self.list.is_empty() {
+            write!(f, ", {}", self.list)?;
+        }
+        write!(f, ": Kafka says {}, Chronik {}", said(&self.kafka), said(&self.chronik))
+    }
+}
+
+/// What each server says of an element, and the other does not.
+#[derive(Default)]
+struct Element<'a> {
+    kafka: Vec<&'a Line>,
+    chronik: Vec<&'a Line>,
+}
+
+/// The kinds of differences between two answers. What is below an element that one server lacks, or has another
+/// error for, follows from that and is left out.
+pub fn differences(api: ApiKey, kafka: &[Line], chronik: &[Line]) -> BTreeSet<Kind> {
+    let mut elements: BTreeMap<&str, Element<'_>> = BTreeMap::new();
+    for line in only(kafka, chronik) {
+        elements.entry(&line.element).or_default().kafka.push(line);
+    }
+    for line in only(chronik, kafka) {
+        elements.entry(&line.element).or_default().chronik.push(line);
+    }
+    let has = |lines: &[Line], element: &str| lines.iter().any(|line| line.element == element);
+    let mut kinds = BTreeSet::new();
+    let mut decided: Vec<&str> = Vec::new();
+    for (name, Element { kafka: of_kafka, chronik: of_chronik }) in elements {
+        if decided.iter().any(|above| is_below(name, above)) {
+            continue;
+        }
+        let (in_kafka, in_chronik) = (has(kafka, name), has(chronik, name));
+        let mut lines = of_kafka.iter().chain(&of_chronik);
+        if !in_kafka || !in_chronik || lines.any(|line| is_error(line)) {
+            decided.push(name);
+        }
+        let list = of_kafka.first().or(of_chronik.first()).map(|line| line.list.clone());
+        kinds.insert(Kind {
+            api,
+            list: list.unwrap_or_default(),
+            kafka: words(&of_kafka, in_kafka, in_chronik),
+            chronik: words(&of_chronik, in_chronik, in_kafka),
+        });
+    }
+    kinds
+}
+
+/// Whether an element is part of another one. All are part of the answer, which has no name.
+fn is_below(element: &str, above: &str) -> bool {
+    let rest = element.strip_prefix(above);
+    rest.is_some_and(|rest| !rest.is_empty() && (above.is_empty() || rest.starts_with('.')))
+}
+
+fn is_error(line: &Line) -> bool {
+    line.field.ends_with("error_code")
+}
+
+/// What a server says of an element, without values that are others each time. Where it tells of an error, or of
+/// none, nothing else matters.
+fn words(lines: &[&Line], is_here: bool, is_there: bool) -> Vec<String> {
+    if !is_here {
+        return vec!["no entry".to_owned()];
+    }
+    let errors = lines.iter().filter(|line| is_error(line));
+    let mut words: Vec<String> = errors.map(|line| word(line)).collect();
+    if words.is_empty() && !is_there && lines.iter().all(|line| !line.field.is_empty()) {
+        return vec!["an entry".to_owned()];
+    }
+    if words.is_empty() {
+        words = lines.iter().map(|line| word(line)).collect();
+    }
+    words.sort();
+    words.dedup();
+    words
+}
+
+fn word(line: &Line) -> String {
+    let Line { field, value, .. } = line;
+    // -1 stands for nothing.
+    let is_number = value.parse::<f64>().is_ok() && value != "-1";
+    match value.as_str() {
+        value if field.is_empty() => value.to_owned(),
+        _ if NAMES.contains(&field.as_str()) => field.clone(),
+        _ if is_number => format!("{field}: a number"),
+        value if value.len() > LONGEST_WORD => format!("{field}: something else"),
+        value => format!("{field}: {value}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn line(element: &str, field: &str, value: &str) -> Line {
+        let list = element.split(['[', ']']).step_by(2).collect();
+        Line { element: element.to_owned(), list, field: field.to_owned(), value: value.to_owned() }
+    }
+
+    fn kinds(kafka: &[Line], chronik: &[Line]) -> Vec<String> {
+        differences(ApiKey::Fetch, kafka, chronik).iter().map(ToString::to_string).collect()
+    }
+
+    #[test]
+    fn a_kind_is_the_same_for_all_partitions() {
+        let answer = |codes: [&str; 3]| -> Vec<Line> {
+            let of = |(n, code): (usize, &&str)| {
+                let element = format!("topics[a].partitions[{n}]");
+                let offset = if *code == "NONE" { "3" } else { "-1" };
+                [line(&element, "error_code", code), line(&element, "offset", offset)]
+            };
+            codes.iter().enumerate().flat_map(of).collect()
+        };
+        let (kafka, chronik) = (answer(["NONE", "NONE", "NONE"]), answer(["GONE", "NONE", "GONE"]));
+        assert_eq!(
+            kinds(&kafka, &chronik),
+            ["Fetch, topics.partitions: Kafka says error_code: NONE, Chronik error_code: GONE"]
+        );
+        assert!(kinds(&kafka, &kafka).is_empty());
+    }
+
+    #[test]
+    fn what_follows_from_another_difference_is_no_kind() {
+        let partition = line("topics[a].partitions[0]", "leader", "1");
+        let kafka = [line("topics[a]", "error_code", "NONE"), partition.clone()];
+        let chronik = [line("topics[a]", "error_code", "GONE")];
+        assert_eq!(
+            kinds(&kafka, &chronik),
+            ["Fetch, topics: Kafka says error_code: NONE, Chronik error_code: GONE"]
+        );
+        let without = [line("topics[a]", "error_code", "NONE")];
+        assert_eq!(
+            kinds(&kafka, &without),
+            ["Fetch, topics.partitions: Kafka says an entry, Chronik no entry"]
+        );
+        let none = [Line::instead("no answer in time".to_owned())];
+        assert_eq!(kinds(&kafka, &none), ["Fetch: Kafka says no entry, Chronik no answer in time"]);
+    }
+
+    #[test]
+    fn values_count_only_where_they_are_words() {
+        let group = |state, offset| [line("groups[g]", "state", state), line("groups[g]", "offset", offset)];
+        let kind = "Fetch, groups: Kafka says offset: a number, Chronik offset: a number";
+        assert_eq!(kinds(&group("Empty", "3"), &group("Empty", "4")), [kind]);
+        let kind =
+            "Fetch, groups: Kafka says offset: -1, state: Empty, Chronik offset: a number, state: Dead";
+        assert_eq!(kinds(&group("Empty", "-1"), &group("Dead", "4")), [kind]);
+    }
+}

@@ -1,0 +1,153 @@
+//! Questions about quotas, and about where partitions are.
+
+use chronik_kafka_comparison::ANY_VERSION;
+use chronik_protocol::Str;
+use chronik_protocol::messages::alter_client_quotas::{
+    AlterClientQuotasRequest, QuotaChange, QuotaChanges, QuotaEntity,
+};
+use chronik_protocol::messages::alter_partition_reassignments::{
+    AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
+};
+use chronik_protocol::messages::describe_client_quotas::{DescribeClientQuotasRequest, QuotaComponent};
+use chronik_protocol::messages::elect_leaders::{ElectLeadersRequest, TopicPartitions};
+use chronik_protocol::messages::list_partition_reassignments::{
+    ListPartitionReassignmentsRequest, ListPartitionReassignmentsTopics,
+};
+use fastrand::Rng;
+
+use super::{TOPICS, name, pick, several, some};
+use crate::question::Question;
+use crate::world::World;
+
+const KINDS: [&str; 5] = ["user", "user", "client-id", "ip", "other"];
+const NAMES: [&str; 2] = ["alice", "bob"];
+const PARTITIONS: [i32; 5] = [0, 0, 1, 2, -1];
+
+/// Whom a quota is for. Kafka would ask the network for the address of anything else than an address.
+fn entity_name(world: &World, kind: &str, name: &str) -> Str {
+    if kind == "ip" { Str::from_static("10.9.8.7") } else { world.name(name) }
+}
+
+pub fn alter_quotas(random: &mut Rng) -> Question {
+    let entries = several(random, 2, |random| {
+        let entity = several(random, 2, |random| (pick(random, &KINDS), pick(random, &NAMES)));
+        let changes = several(random, 2, |random| QuotaChange {
+            key: pick(
+                random,
+                &[
+                    "producer_byte_rate",
+                    "consumer_byte_rate",
+                    "request_percentage",
+                    "controller_mutation_rate",
+                    "connection_creation_rate",
+                    "none",
+                ],
+            )
+            .into(),
+            value: pick(random, &[1e9, 1e9, 1e9, 1.5e9, 0.0, -1.0]),
+            remove: random.u8(..4) == 0,
+        });
+        (entity, changes)
+    });
+    let validate_only = random.u8(..5) == 0;
+    let make = move |world: &World| AlterClientQuotasRequest {
+        entries: entries
+            .iter()
+            .map(|(entity, changes)| QuotaChanges {
+                entity: entity
+                    .iter()
+                    .map(|(kind, name)| QuotaEntity {
+                        entity_type: (*kind).into(),
+                        entity_name: Some(entity_name(world, kind, name)),
+                    })
+                    .collect(),
+                ops: changes.clone(),
+            })
+            .collect(),
+        validate_only,
+    };
+    Question::new(ANY_VERSION, make, |_, _| {})
+}
+
+pub fn describe_quotas(random: &mut Rng) -> Question {
+    const EXACT: i8 = 0;
+    // Without any it would be about the quotas of all histories.
+    let components = some(random, 2, |random| (pick(random, &KINDS), pick(random, &NAMES)));
+    let strict = random.bool();
+    let make = move |world: &World| DescribeClientQuotasRequest {
+        components: components
+            .iter()
+            .map(|(kind, name)| QuotaComponent {
+                entity_type: (*kind).into(),
+                match_type: EXACT,
+                match_name: Some(entity_name(world, kind, name)),
+            })
+            .collect(),
+        strict,
+    };
+    Question::new(ANY_VERSION, make, |_, _| {})
+}
+
+pub fn reassign(random: &mut Rng) -> Question {
+    let topics = several(random, 2, |random| {
+        let partitions = several(random, 2, |random| ReassignablePartition {
+            partition_index: pick(random, &PARTITIONS),
+            replicas: pick(
+                random,
+                &[None, Some(vec![1]), Some(vec![1]), Some(vec![2]), Some(vec![1, 1]), Some(vec![])],
+            ),
+        });
+        (name(random, &TOPICS), partitions)
+    });
+    let allow_replication_factor_change = random.bool();
+    let make = move |world: &World| AlterPartitionReassignmentsRequest {
+        allow_replication_factor_change,
+        topics: topics
+            .iter()
+            .map(|(name, partitions)| ReassignableTopic {
+                name: world.name(name),
+                partitions: partitions.clone(),
+            })
+            .collect(),
+        ..Default::default()
+    };
+    Question::new(ANY_VERSION, make, |_, _| {})
+}
+
+pub fn reassignments(random: &mut Rng) -> Question {
+    let topics = (random.u8(..4) > 0).then(|| {
+        several(random, 2, |random| {
+            (name(random, &TOPICS), several(random, 2, |random| pick(random, &PARTITIONS)))
+        })
+    });
+    let topic = |world: &World, (name, partitions): &(&str, Vec<i32>)| ListPartitionReassignmentsTopics {
+        name: world.name(name),
+        partition_indexes: partitions.clone(),
+    };
+    let make = move |world: &World| ListPartitionReassignmentsRequest {
+        topics: topics.as_ref().map(|topics| topics.iter().map(|one| topic(world, one)).collect()),
+        ..Default::default()
+    };
+    Question::new(ANY_VERSION, make, |_, _| {})
+}
+
+pub fn elect(random: &mut Rng) -> Question {
+    let topics = several(random, 2, |random| {
+        (name(random, &TOPICS), several(random, 2, |random| pick(random, &PARTITIONS)))
+    });
+    let election_type = pick(random, &[0, 0, 1, 2]);
+    let make = move |world: &World| ElectLeadersRequest {
+        topic_partitions: Some(
+            topics
+                .iter()
+                .map(|(topic, partitions)| TopicPartitions {
+                    topic: world.name(topic),
+                    partitions: partitions.clone(),
+                })
+                .collect(),
+        ),
+        timeout_ms: 10_000,
+        election_type,
+    };
+    Question::new(ANY_VERSION, make, |_, _| {})
+}

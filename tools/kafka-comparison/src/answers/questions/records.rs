@@ -1,0 +1,359 @@
+//! Questions about records and offsets in topics.
+
+use bytes::Bytes;
+use chronik_base::{Chunk, Uuid};
+use chronik_kafka_comparison::ANY_VERSION;
+use chronik_protocol::messages::delete_records::{
+    DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
+};
+use chronik_protocol::messages::describe_producers::{self, DescribeProducersRequest};
+use chronik_protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use chronik_protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+use chronik_protocol::messages::offset_for_leader_epoch::{
+    OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
+use chronik_protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use chronik_records::{Batch, BatchBuilder, BatchOptions, Batches, Compression};
+use fastrand::Rng;
+
+use super::{TOPICS, TRANSACTIONS, any_topic, name, pick, several, some};
+use crate::question::Question;
+use crate::world::World;
+
+/// The last versions in which topics go by name.
+const PRODUCE_BY_NAME: i16 = 12;
+const FETCH_BY_NAME: i16 = 12;
+/// Some moment in 2023.
+const TIME: i64 = 1_700_000_000_000;
+const TIMES: [i64; 7] = [TIME, TIME, TIME + 5, TIME + 9, 0, -1, 32_503_680_000_000];
+const PARTITIONS: [i32; 7] = [0, 0, 0, 0, 1, 2, -1];
+const OFFSETS: [i64; 9] = [0, 0, 1, 2, 3, 5, -1, -2, 100];
+const EPOCHS: [i32; 6] = [-1, -1, -1, 0, 1, -2];
+
+/// Where the fields of a batch's header are.
+const LEADER_EPOCH: usize = 12;
+const MAGIC: usize = 16;
+const CRC: usize = 17;
+const ATTRIBUTES: usize = 22;
+const LAST_OFFSET_DELTA: usize = 26;
+const RECORD_COUNT: usize = 60;
+
+/// What is wrong with a batch.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Flaw {
+    None,
+    Crc,
+    Magic,
+    Codec,
+    Control,
+    LastOffset,
+    Count,
+    Epoch,
+    Offset,
+    CutShort,
+    Twice,
+    Empty,
+    Missing,
+}
+
+const FLAWS: [Flaw; 12] = [
+    Flaw::Crc,
+    Flaw::Magic,
+    Flaw::Codec,
+    Flaw::Control,
+    Flaw::LastOffset,
+    Flaw::Count,
+    Flaw::Epoch,
+    Flaw::Offset,
+    Flaw::CutShort,
+    Flaw::Twice,
+    Flaw::Empty,
+    Flaw::Missing,
+];
+
+/// A key or a value.
+type Text = Option<&'static str>;
+
+/// More than `max.message.bytes` of some topics.
+const LONG: &str = match std::str::from_utf8(&[b'v'; 350]) {
+    Ok(text) => text,
+    Err(_) => "",
+};
+
+/// A batch that is made when its producer is known.
+#[derive(Clone, Debug)]
+struct Recipe {
+    /// Each with its time, its key and its value.
+    records: Vec<(i64, Text, Text)>,
+    codec: Compression,
+    /// The producer, by how much its epoch is off, and the first sequence.
+    producer: Option<(usize, i16, i32)>,
+    transactional: bool,
+    flaw: Flaw,
+}
+
+impl Recipe {
+    fn random(random: &mut Rng, transactional: bool) -> Self {
+        const TEXTS: [Text; 5] = [None, Some(""), Some("x"), Some("key"), Some(LONG)];
+        let is_idempotent = transactional || random.u8(..3) == 0;
+        Self {
+            records: some(random, 3, |random| {
+                (pick(random, &TIMES), pick(random, &TEXTS[..4]), pick(random, &TEXTS))
+            }),
+            codec: pick(
+                random,
+                &[
+                    Compression::None,
+                    Compression::None,
+                    Compression::Gzip,
+                    Compression::Lz4,
+                    Compression::Zstd,
+                ],
+            ),
+            producer: is_idempotent.then(|| {
+                (
+                    random.usize(..3),
+                    pick(random, &[0, 0, 0, 0, 0, 1, -1]),
+                    pick(random, &[0, 0, 0, 1, 2, 3, 4]),
+                )
+            }),
+            transactional,
+            flaw: if random.u8(..6) == 0 { pick(random, &FLAWS) } else { Flaw::None },
+        }
+    }
+
+    fn bytes(&self, world: &World) -> Option<Bytes> {
+        let mut options = BatchOptions {
+            encoding: self.codec.into(),
+            transactional: self.transactional,
+            ..BatchOptions::default()
+        };
+        if let Some((n, off, sequence)) = self.producer {
+            let (id, epoch) = world.producer(n);
+            (options.producer_id, options.producer_epoch) = (id, epoch.saturating_add(off));
+            options.base_sequence = sequence;
+        }
+        let mut builder = BatchBuilder::new(options);
+        for (time, key, value) in &self.records {
+            builder.append(*time, key.map(str::as_bytes), value.map(str::as_bytes), &[]).ok()?;
+        }
+        let mut bytes = builder.finish().ok()?.to_vec();
+        let mut set = |at: usize, new: &[u8]| {
+            bytes.iter_mut().skip(at).zip(new).for_each(|(byte, new)| *byte = *new);
+        };
+        match self.flaw {
+            Flaw::None => {}
+            Flaw::Crc => set(CRC, &[1, 2, 3, 4]),
+            Flaw::Magic => set(MAGIC, &[1]),
+            Flaw::Codec => set(ATTRIBUTES, &[7]),
+            Flaw::Control => set(ATTRIBUTES, &[0x20]),
+            Flaw::LastOffset => set(LAST_OFFSET_DELTA, &[9]),
+            Flaw::Count => set(RECORD_COUNT, &[9]),
+            Flaw::Epoch => set(LEADER_EPOCH, &[0, 0, 0, 7]),
+            Flaw::Offset => set(0, &[0, 0, 0, 0, 0, 0, 0, 7]),
+            Flaw::CutShort => bytes.truncate(bytes.len() - 1),
+            Flaw::Twice => bytes.extend_from_within(..),
+            Flaw::Empty => return Some(Bytes::new()),
+            Flaw::Missing => return None,
+        }
+        if !matches!(self.flaw, Flaw::Crc | Flaw::Twice | Flaw::CutShort) {
+            let crc = crc32c::crc32c(bytes.get(CRC + 4..)?).to_be_bytes();
+            bytes.get_mut(CRC..CRC + 4)?.copy_from_slice(&crc);
+        }
+        Some(Bytes::from(bytes))
+    }
+}
+
+pub fn produce(random: &mut Rng) -> Question {
+    let transactional_id = (random.u8(..4) == 0).then(|| pick(random, &TRANSACTIONS));
+    let topics = several(random, 2, |random| {
+        let partitions = several(random, 2, |random| {
+            let transactional = transactional_id.is_some() != (random.u8(..15) == 0);
+            (pick(random, &PARTITIONS), Recipe::random(random, transactional))
+        });
+        (any_topic(random), partitions)
+    });
+    let records = format!(", records {topics:?}");
+    let acks = pick(random, &[-1, -1, -1, 1, 1, 2]);
+    let by_id = random.u8(..4) == 0;
+    let versions = if by_id { PRODUCE_BY_NAME + 1..=i16::MAX } else { 0..=PRODUCE_BY_NAME };
+    let make = move |world: &World| ProduceRequest {
+        transactional_id: transactional_id.map(|id| world.name(id)),
+        acks,
+        timeout_ms: 10_000,
+        topic_data: topics
+            .iter()
+            .map(|(name, partitions)| TopicProduceData {
+                name: world.name(name),
+                topic_id: if by_id { world.topic_id(name) } else { Uuid::ZERO },
+                partition_data: partitions
+                    .iter()
+                    .map(|(index, recipe)| PartitionProduceData {
+                        index: *index,
+                        records: recipe.bytes(world),
+                    })
+                    .collect(),
+            })
+            .collect(),
+    };
+    let mut question = Question::new(versions, make, |_, _| {});
+    question.records = records;
+    question
+}
+
+pub fn fetch(random: &mut Rng) -> Question {
+    let by_id = random.u8(..4) == 0;
+    let versions = if by_id { FETCH_BY_NAME + 1..=i16::MAX } else { 0..=FETCH_BY_NAME };
+    let topics = several(random, 2, |random| {
+        let partitions = several(random, 2, |random| FetchPartition {
+            partition: pick(random, &PARTITIONS),
+            current_leader_epoch: pick(random, &EPOCHS),
+            fetch_offset: pick(random, &OFFSETS),
+            partition_max_bytes: pick(random, &[1 << 20, 1 << 20, 1, 0]),
+            ..Default::default()
+        });
+        (name(random, &TOPICS), partitions)
+    });
+    let isolation_level = random.i8(0..2);
+    let max_bytes = pick(random, &[1 << 20, 1 << 20, 1]);
+    let make = move |world: &World| FetchRequest {
+        max_wait_ms: 0,
+        max_bytes,
+        isolation_level,
+        session_epoch: -1,
+        topics: topics
+            .iter()
+            .map(|(name, partitions)| FetchTopic {
+                topic: world.name(name),
+                topic_id: if by_id { world.topic_id(name) } else { Uuid::ZERO },
+                partitions: partitions.clone(),
+            })
+            .collect(),
+        ..Default::default()
+    };
+    Question::new(versions, make, |answer, world| {
+        for partition in answer.responses.iter_mut().flat_map(|topic| &mut topic.partitions) {
+            partition.records = partition.records.take().map(|records| in_words(&records, world));
+        }
+    })
+}
+
+/// The batches in words that are the same for both servers. What a server has sent of the next one is left out.
+fn in_words(records: &[Chunk], world: &World) -> Vec<Chunk> {
+    let sent = records.iter().flat_map(|chunk| match chunk {
+        Chunk::Bytes(bytes) => bytes.to_vec(),
+        Chunk::File(_) => Vec::new(),
+    });
+    let sent: Vec<u8> = sent.collect();
+    let batches = Batches::new(&sent).map_while(Result::ok);
+    batches.map(|batch| Chunk::Bytes(batch_in_words(&batch, world).into())).collect()
+}
+
+fn batch_in_words(batch: &Batch<'_>, world: &World) -> String {
+    let header = batch.header();
+    // Each server ends transactions at a time of its own.
+    let times = match header.attributes.is_control() {
+        true => "marker".to_owned(),
+        false => format!("times {} to {}", header.base_timestamp, header.max_timestamp),
+    };
+    format!(
+        "offsets {} to {}, leader epoch {}, {:?}, {times}, {} epoch {} sequence {}, {}{} records {}",
+        header.base_offset,
+        header.last_offset(),
+        header.partition_leader_epoch,
+        header.attributes,
+        world.producer_name(header.producer_id),
+        header.producer_epoch,
+        header.base_sequence,
+        if batch.verify_crc().is_ok() { "" } else { "wrong CRC, " },
+        header.record_count,
+        batch.record_bytes().escape_ascii()
+    )
+}
+
+pub fn list_offsets(random: &mut Rng) -> Question {
+    let topics = several(random, 2, |random| {
+        let partitions = several(random, 2, |random| ListOffsetsPartition {
+            partition_index: pick(random, &PARTITIONS),
+            current_leader_epoch: pick(random, &EPOCHS),
+            timestamp: pick(
+                random,
+                &[-1, -1, -2, -2, -3, -3, -4, -5, -6, -7, i64::MIN, 0, TIME, TIME + 5, TIME + 7, i64::MAX],
+            ),
+        });
+        (name(random, &TOPICS), partitions)
+    });
+    let isolation_level = random.i8(0..2);
+    let make = move |world: &World| ListOffsetsRequest {
+        replica_id: -1,
+        isolation_level,
+        topics: topics
+            .iter()
+            .map(|(name, partitions)| ListOffsetsTopic {
+                name: world.name(name),
+                partitions: partitions.clone(),
+            })
+            .collect(),
+        ..Default::default()
+    };
+    Question::new(ANY_VERSION, make, |_, _| {})
+}
+
+pub fn offsets_of_epochs(random: &mut Rng) -> Question {
+    let topics = several(random, 2, |random| {
+        let partitions = several(random, 3, |random| OffsetForLeaderPartition {
+            partition: pick(random, &PARTITIONS),
+            current_leader_epoch: pick(random, &EPOCHS),
+            leader_epoch: pick(random, &EPOCHS),
+        });
+        (name(random, &TOPICS), partitions)
+    });
+    let make = move |world: &World| OffsetForLeaderEpochRequest {
+        replica_id: -1,
+        topics: topics
+            .iter()
+            .map(|(name, partitions)| OffsetForLeaderTopic {
+                topic: world.name(name),
+                partitions: partitions.clone(),
+            })
+            .collect(),
+    };
+    Question::new(ANY_VERSION, make, |_, _| {})
+}
+
+pub fn delete(random: &mut Rng) -> Question {
+    let topics = several(random, 2, |random| {
+        let partitions = several(random, 2, |random| DeleteRecordsPartition {
+            partition_index: pick(random, &PARTITIONS),
+            offset: pick(random, &OFFSETS),
+        });
+        (any_topic(random), partitions)
+    });
+    let make = move |world: &World| DeleteRecordsRequest {
+        topics: topics
+            .iter()
+            .map(|(name, partitions)| DeleteRecordsTopic {
+                name: world.name(name),
+                partitions: partitions.clone(),
+            })
+            .collect(),
+        timeout_ms: 10_000,
+    };
+    Question::new(ANY_VERSION, make, |_, _| {})
+}
+
+pub fn describe_producers(random: &mut Rng) -> Question {
+    let topics = several(random, 2, |random| {
+        (name(random, &TOPICS), several(random, 3, |random| pick(random, &PARTITIONS)))
+    });
+    let make = move |world: &World| DescribeProducersRequest {
+        topics: topics
+            .iter()
+            .map(|(name, partition_indexes)| describe_producers::TopicRequest {
+                name: world.name(name),
+                partition_indexes: partition_indexes.clone(),
+            })
+            .collect(),
+    };
+    Question::new(ANY_VERSION, make, |_, _| {})
+}
