@@ -97,7 +97,7 @@ const INTRO: &[&str] = &[
 ];
 
 const CLOSING: &[&str] = &[
-    "To repeat it on your machine, with nothing else running (docs/benchmarking.md has the rest):",
+    "To repeat it on your machine, with nothing else running (docs/benchmarks/running.md has the rest):",
     "    cargo xtask bench --fresh",
 ];
 

@@ -1,4 +1,4 @@
-//! The broker's families of metrics: what each is called and what it means. `docs/metrics.md` is made of
+//! The broker's families of metrics: what each is called and what it means. `docs/reference/metrics.md` is made of
 //! these tables.
 
 use chronik_metrics::{Family, Section};

@@ -12,7 +12,7 @@ use crate::topic;
 /// node.
 const DECIDED_BY_QUORUM: [&str; 2] = ["min.insync.replicas", "unclean.leader.election.enable"];
 
-/// The page `docs/configuration.md`.
+/// The page `docs/reference/settings.md`.
 pub fn render_markdown() -> String {
     let mut page = String::from(HEAD);
     for chapter in Chapter::ALL.into_iter().filter(|chapter| *chapter != Chapter::Kafka) {

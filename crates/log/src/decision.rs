@@ -1,4 +1,4 @@
-//! What a start does about each thing that it finds. docs/storage-format.md has the same table.
+//! What a start does about each thing that it finds. docs/internals/storage-format.md has the same table.
 
 /// What is not as it should be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,9 +79,9 @@ mod tests {
     const DECISIONS: [(Decision, &str); 3] =
         [(Decision::Keep, "stays"), (Decision::Cut, "is cut"), (Decision::Offline, "goes offline")];
 
-    /// The cells of the table in docs/storage-format.md, row by row.
+    /// The cells of the table in docs/internals/storage-format.md, row by row.
     fn documented() -> Vec<Vec<String>> {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/storage-format.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/internals/storage-format.md");
         let text = std::fs::read_to_string(path).unwrap();
         let table = text.lines().skip_while(|line| !line.starts_with("| found |"));
         let rows = table.skip(2).take_while(|line| line.starts_with('|'));

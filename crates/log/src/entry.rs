@@ -1,4 +1,4 @@
-//! Entries of the journal: a header of 12 bytes, then a payload. `docs/storage-format.md` draws them.
+//! Entries of the journal: a header of 12 bytes, then a payload. `docs/internals/storage-format.md` draws them.
 
 use chronik_base::Uuid;
 use chronik_records::HEADER_SIZE;

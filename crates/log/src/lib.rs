@@ -2,7 +2,7 @@
 //!
 //! A small append is copied once, into the group that the next journal write carries; a checkpoint later
 //! moves it into its segment, in order, at the position that it was given when it was appended. A large
-//! append goes straight to its segment, and the journal gets a marker of it. `docs/storage-format.md`
+//! append goes straight to its segment, and the journal gets a marker of it. `docs/internals/storage-format.md`
 //! describes every byte on disk.
 //!
 //! Each part knows only those before it: `storage` (full, failed or fine), `queue` (what is to be written),

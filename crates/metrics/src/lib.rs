@@ -1,5 +1,5 @@
 //! Metrics. Each [`Family`] is declared once, with its name, kind, labels and meaning. Both the [`Page`] of
-//! metrics and `docs/metrics.md` are made from these declarations, so they always match.
+//! metrics and `docs/reference/metrics.md` are made from these declarations, so they always match.
 //!
 //! A page is OpenMetrics text. [`to_prometheus`] converts it to Prometheus' older text format.
 

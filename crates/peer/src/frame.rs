@@ -1,4 +1,4 @@
-//! The bytes of a frame: a header of fixed size, then the payload. `docs/peer-protocol.md` has the table.
+//! The bytes of a frame: a header of fixed size, then the payload. `docs/internals/peer-protocol.md` has the table.
 
 use bytes::Bytes;
 

@@ -2,7 +2,7 @@
 //!
 //! Node A dials B. The connection A→B carries A's calls and their answers, A's messages to B, and B's replies
 //! to those. For its own calls B dials A. [`Peers`] keeps these connections, dials again when they break, and
-//! reports the problem of each. `docs/peer-protocol.md` has the bytes.
+//! reports the problem of each. `docs/internals/peer-protocol.md` has the bytes.
 //!
 //! ```text
 //!  Transport::call, send ──► LinkShared (queue) ──►┐            ┌──► Handler::call, message, reply_message

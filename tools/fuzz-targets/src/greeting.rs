@@ -119,7 +119,7 @@ pub fn greeting(data: &[u8]) {
     assert!(!answer.windows(OWN.0.len()).any(|part| part == OWN.0), "the node says who it is");
 }
 
-/// The bytes of a frame, as `docs/peer-protocol.md` describes them.
+/// The bytes of a frame, as `docs/internals/peer-protocol.md` describes them.
 fn frame(frame_type: u8, payload: &[u8]) -> Vec<u8> {
     let length = u32::try_from(payload.len()).expect("inputs are short").to_be_bytes();
     let mut bytes = MAGIC.to_vec();

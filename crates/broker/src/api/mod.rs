@@ -2,7 +2,7 @@
 //!
 //! To add an API: write its message table in `crates/protocol/schemas/` and run `cargo xtask codegen`; write
 //! its handler in a file here, beginning with the versions, what it does, and what it leaves out; declare the
-//! file and give it a row in the table. ApiVersions, dispatch, metrics and `docs/compatibility.md` follow
+//! file and give it a row in the table. ApiVersions, dispatch, metrics and `docs/reference/compatibility.md` follow
 //! from the row, and it says whether the API belongs into the record of changes.
 
 mod acls;

@@ -7,7 +7,7 @@ use chronik_protocol::ApiKey;
 
 #[test]
 fn the_page_of_compatibility_names_what_is_served() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/compatibility.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/compatibility.md");
     let stored = std::fs::read_to_string(&path).unwrap();
     let made = with_part(&with_part(&stored, "served", &served()), "not served", &not_served());
     if std::env::var_os("UPDATE_DOCS").is_some() {
@@ -16,7 +16,7 @@ fn the_page_of_compatibility_names_what_is_served() {
     }
     assert!(
         stored == made,
-        "docs/compatibility.md is not what the table of APIs says: run `UPDATE_DOCS=1 cargo test -p chronik-broker --test it docs`"
+        "docs/reference/compatibility.md is not what the table of APIs says: run `UPDATE_DOCS=1 cargo test -p chronik-broker --test it docs`"
     );
 }
 

@@ -30,7 +30,7 @@ use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
-/// The kinds of the calls that the tests answer, see `docs/peer-protocol.md`.
+/// The kinds of the calls that the tests answer, see `docs/internals/peer-protocol.md`.
 const JOIN_TRANSACTION: u8 = 51;
 const WRITE_MARKERS: u8 = 52;
 /// How long a leader has to write a marker, before it is asked again.

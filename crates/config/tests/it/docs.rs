@@ -4,7 +4,7 @@ use std::path::Path;
 
 #[test]
 fn configuration_page_is_current() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/configuration.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/settings.md");
     let made = chronik_config::render_markdown();
     if std::env::var_os("UPDATE_DOCS").is_some() {
         std::fs::write(&path, &made).unwrap();
@@ -12,6 +12,6 @@ fn configuration_page_is_current() {
     let stored = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
         stored == made,
-        "docs/configuration.md is not what the tables say: run `UPDATE_DOCS=1 cargo test -p chronik-config --test it docs`"
+        "docs/reference/settings.md is not what the tables say: run `UPDATE_DOCS=1 cargo test -p chronik-config --test it docs`"
     );
 }

@@ -1,4 +1,4 @@
-//! A partition's producers at one moment, on their way to or from a checkpoint (`docs/storage-format.md`).
+//! A partition's producers at one moment, on their way to or from a checkpoint (`docs/internals/storage-format.md`).
 //!
 //! A checkpoint holds the snapshots of all its partitions until it is written. So a snapshot is delta-encoded, at
 //! about a quarter of its stored size, and is expanded only while it is written.

@@ -248,7 +248,7 @@ fn case(seed: u64) -> Result<(), TestCaseError> {
     let models = &mut *stories.1;
     // True while nothing was ever taken back from the end of a log. What a cut left behind in the files is
     // kept apart from the log by the checkpoint alone, so a lost one may bring it back
-    // (docs/storage-format.md says so).
+    // (docs/internals/storage-format.md says so).
     let mut uncut = true;
     for _ in 0..4 {
         let stop = random.below(400);

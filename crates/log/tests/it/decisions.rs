@@ -1,4 +1,4 @@
-//! What a start decides: the table in docs/storage-format.md, row by row, each with a log that it is about.
+//! What a start decides: the table in docs/internals/storage-format.md, row by row, each with a log that it is about.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -166,7 +166,7 @@ fn outcome(disk: &SimulatedDisk) -> &'static str {
 
 #[test]
 fn a_start_does_what_each_row_of_the_table_says() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/storage-format.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/internals/storage-format.md");
     let text = std::fs::read_to_string(path).unwrap();
     let table = text.lines().skip_while(|line| !line.starts_with("| found |"));
     let rows: Vec<&str> = table.skip(2).take_while(|line| line.starts_with('|')).collect();

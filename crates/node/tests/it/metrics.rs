@@ -1,4 +1,4 @@
-//! The metrics that a node shows, those in `docs/metrics.md`, and those that the rules and the dashboard in
+//! The metrics that a node shows, those in `docs/reference/metrics.md`, and those that the rules and the dashboard in
 //! `deploy/` use must be the same.
 
 use std::collections::BTreeSet;
@@ -37,7 +37,7 @@ fn line_names() -> BTreeSet<String> {
 
 #[test]
 fn metrics_page_is_current() {
-    let path = root().join("docs/metrics.md");
+    let path = root().join("docs/reference/metrics.md");
     let made = metrics_document();
     if std::env::var_os("UPDATE_DOCS").is_some() {
         std::fs::write(&path, &made).unwrap();
@@ -45,7 +45,7 @@ fn metrics_page_is_current() {
     let stored = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
         stored == made,
-        "docs/metrics.md is not what the tables say: run `UPDATE_DOCS=1 cargo test -p chronik-node --test it metrics`"
+        "docs/reference/metrics.md is not what the tables say: run `UPDATE_DOCS=1 cargo test -p chronik-node --test it metrics`"
     );
 }
 

@@ -108,7 +108,7 @@ fn relay(id: i32, target: &str, isolated: &Arc<AtomicI32>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let (address, target, isolated) = (listener.local_addr().unwrap(), target.to_owned(), isolated.clone());
     let serve = move |mut from: TcpStream| -> std::io::Result<()> {
-        // The frame header, three ids of 16 bytes, and the dialler's node id: see docs/peer-protocol.md.
+        // The frame header, three ids of 16 bytes, and the dialler's node id: see docs/internals/peer-protocol.md.
         let mut hello = [0; 84];
         from.read_exact(&mut hello)?;
         let dialler = i32::from_be_bytes(*hello.last_chunk().unwrap());

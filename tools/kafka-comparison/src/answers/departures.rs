@@ -1,4 +1,4 @@
-//! What Chronik answers differently on purpose. Each row has its reason in docs/compatibility.md.
+//! What Chronik answers differently on purpose. Each row has its reason in docs/reference/compatibility.md.
 
 use chronik_protocol::ApiKey;
 
@@ -6,7 +6,7 @@ use crate::differences::Kind;
 
 /// Differences that are no findings.
 pub struct Departure {
-    /// What differs, in the words of docs/compatibility.md.
+    /// What differs, in the words of docs/reference/compatibility.md.
     pub what: &'static str,
     /// Why it does, as it is there.
     pub why: &'static str,
@@ -89,14 +89,14 @@ mod tests {
 
     #[test]
     fn every_row_is_one_of_the_page_of_compatibility() {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/compatibility.md");
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/compatibility.md");
         let page = std::fs::read_to_string(path).unwrap();
         let (_, departures) = page.split_once("## Where it departs from Apache Kafka").unwrap();
         for Departure { what, why, .. } in DEPARTURES {
             let (begin, end) = (format!("| {what} |"), format!("| {why} |"));
             assert!(
                 departures.lines().any(|row| row.starts_with(&begin) && row.ends_with(&end)),
-                "docs/compatibility.md has no row {begin} ... {end}"
+                "docs/reference/compatibility.md has no row {begin} ... {end}"
             );
         }
     }

@@ -218,7 +218,7 @@ pub async fn raw_connection(node: &Node) -> TcpStream {
     TcpStream::connect(&node.address).await.unwrap()
 }
 
-/// Types of frames, as `docs/peer-protocol.md` numbers them.
+/// Types of frames, as `docs/internals/peer-protocol.md` numbers them.
 pub const HELLO: u8 = 1;
 pub const REFUSED: u8 = 2;
 pub const HEARTBEAT: u8 = 3;
