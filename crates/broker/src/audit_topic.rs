@@ -17,13 +17,13 @@ use tokio::task::JoinHandle;
 
 use crate::administration::automatic;
 use crate::audit::{Audit, Change, Packed};
-use crate::ground::random;
-use crate::ground::rate_limit::RateLimit;
 use crate::metadata::Metadata;
 use crate::node::Node;
 use crate::node_calls::APPEND_AUDIT;
 use crate::replicas::{Acks, ProduceWait, Replicas, Settled};
 use crate::settings::NodeSettings;
+use crate::util::random;
+use crate::util::rate_limit::RateLimit;
 
 /// How long one write may take.
 const WRITE_TIMEOUT_MS: i32 = 10_000;

@@ -6,16 +6,16 @@ use std::time::Instant;
 
 use chronik_protocol::{ApiKey, Encode, Str, response_frame};
 
-use crate::access::Asker;
+use crate::access::RequestContext;
 use crate::outcome::{Outcome, Response};
 
 /// A request whose header is read.
 pub(crate) struct Call<'a> {
     /// Who asks.
-    pub(crate) asker: Asker<'a>,
+    pub(crate) asker: RequestContext<'a>,
     pub(crate) version: i16,
     pub(crate) client_id: Option<Str>,
-    pub(crate) answerer: Answerer,
+    pub(crate) responder: Responder,
     /// When its frame was there.
     pub(crate) began: Instant,
     /// Whether there are quotas at all.
@@ -26,7 +26,7 @@ pub(crate) struct Call<'a> {
 
 /// What is needed to frame an answer; outlives the call.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Answerer {
+pub(crate) struct Responder {
     pub(crate) key: ApiKey,
     pub(crate) version: i16,
     pub(crate) correlation_id: i32,
@@ -38,7 +38,7 @@ pub(crate) struct Parting<B> {
     pub(crate) last: bool,
 }
 
-impl Answerer {
+impl Responder {
     /// The whole frame of an answer.
     pub(crate) fn frame(self, body: &impl Encode) -> Response {
         self.frame_in_version(body, self.version)
@@ -64,18 +64,18 @@ impl Answerer {
 impl Call<'_> {
     /// Answers at once.
     pub(crate) fn ready(&self, body: &impl Encode) -> Outcome {
-        Outcome::Ready(self.answerer.frame(body))
+        Outcome::Ready(self.responder.frame(body))
     }
 
     /// Answers at once, and ends the connection.
     pub(crate) fn last(&self, body: &impl Encode) -> Outcome {
-        Outcome::Ready(self.answerer.last_frame(body))
+        Outcome::Ready(self.responder.last_frame(body))
     }
 
     /// Answers when everything before it on the connection is answered. `answer` is called only then.
     pub(crate) fn in_turn<B: Encode>(&self, answer: impl FnOnce() -> Parting<B> + Send + 'static) -> Outcome {
-        let answerer = self.answerer;
-        Outcome::Pending(Box::pin(async move { answerer.frame_of(&answer()) }))
+        let responder = self.responder;
+        Outcome::Pending(Box::pin(async move { responder.frame_of(&answer()) }))
     }
 
     /// Answers when `work` ends. `work` runs in a task of its own.
@@ -83,19 +83,19 @@ impl Call<'_> {
         &self,
         work: impl Future<Output = B> + Send + 'static,
     ) -> Outcome {
-        let answerer = self.answerer;
-        self.spawn_response(async move { answerer.frame(&work.await) })
+        let responder = self.responder;
+        self.spawn_response(async move { responder.frame(&work.await) })
     }
 
     /// The same where the answer may be the connection's last one.
     pub(crate) fn spawn_response(&self, work: impl Future<Output = Response> + Send + 'static) -> Outcome {
-        let answerer = self.answerer;
+        let responder = self.responder;
         let task = tokio::spawn(work);
         Outcome::Pending(Box::pin(async move {
             match task.await {
                 Ok(response) => response,
                 Err(error) => {
-                    tracing::error!(api = answerer.key.name(), "a request ended without an answer: {error}");
+                    tracing::error!(api = responder.key.name(), "a request ended without an answer: {error}");
                     Response { close: true, ..Response::default() }
                 }
             }

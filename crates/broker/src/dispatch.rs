@@ -11,7 +11,7 @@ use chronik_protocol::{ApiKey, Reader, RequestHeader};
 
 use crate::access::ConnectionContext;
 use crate::api;
-use crate::call::{Answerer, Call};
+use crate::call::{Call, Responder};
 use crate::outcome::{CloseReason, Outcome};
 use crate::parts::Parts;
 use crate::requests::waits_by_design;
@@ -31,7 +31,7 @@ pub(crate) fn dispatch(parts: &Parts, connection: &Arc<ConnectionContext>, frame
     let Some((key, served)) = entry else {
         return close("unknown API", format!("api key {} is not served", header.api_key));
     };
-    let answerer = Answerer { key, version: header.api_version, correlation_id: header.correlation_id };
+    let responder = Responder { key, version: header.api_version, correlation_id: header.correlation_id };
     if !served.versions.contains(&header.api_version) {
         if key == ApiKey::ApiVersions {
             // ApiVersions is the only API that answers any version. It uses version 0, so that the client can
@@ -41,7 +41,7 @@ pub(crate) fn dispatch(parts: &Parts, connection: &Arc<ConnectionContext>, frame
                 api_keys: api::served_versions(),
                 ..ApiVersionsResponse::default()
             };
-            return Outcome::Ready(answerer.frame_in_version(&body, 0));
+            return Outcome::Ready(responder.frame_in_version(&body, 0));
         }
         return close(
             "unsupported version",
@@ -67,7 +67,7 @@ pub(crate) fn dispatch(parts: &Parts, connection: &Arc<ConnectionContext>, frame
         asker,
         version: header.api_version,
         client_id: header.client_id,
-        answerer,
+        responder,
         began,
         is_limited: parts.quotas.are_any(),
         wait_ms: Cell::new(0),
@@ -85,30 +85,30 @@ pub(crate) fn dispatch(parts: &Parts, connection: &Arc<ConnectionContext>, frame
 
 /// Counts how long the request takes.
 fn timed(parts: &Parts, call: &Call<'_>, outcome: Outcome) -> Outcome {
-    let (answerer, began) = (call.answerer, call.began);
+    let (responder, began) = (call.responder, call.began);
     match outcome {
-        Outcome::Pending(work) if answerer.key != ApiKey::Produce => {
+        Outcome::Pending(work) if responder.key != ApiKey::Produce => {
             let (requests, connection) = (parts.requests.clone(), call.asker.connection().clone());
             Outcome::Pending(Box::pin(async move {
                 let response = work.await;
-                if waits_by_design(answerer.key) {
-                    requests.answered_waiter(answerer, began);
+                if waits_by_design(responder.key) {
+                    requests.answered_waiter(responder, began);
                 } else {
-                    requests.answered(answerer, began, &connection);
+                    requests.answered(responder, began, &connection);
                 }
                 response
             }))
         }
-        Outcome::Later(work) if answerer.key != ApiKey::Produce => {
+        Outcome::Later(work) if responder.key != ApiKey::Produce => {
             let (requests, connection) = (parts.requests.clone(), call.asker.connection().clone());
             Outcome::Later(Box::pin(async move {
                 let outcome = work.await;
-                requests.answered(answerer, began, &connection);
+                requests.answered(responder, began, &connection);
                 outcome
             }))
         }
         Outcome::Ready(_) | Outcome::NoAnswer => {
-            parts.requests.answered(answerer, began, call.asker.connection());
+            parts.requests.answered(responder, began, call.asker.connection());
             outcome
         }
         // Produce requests that wait count their own time. A request that ends its connection has no answer.

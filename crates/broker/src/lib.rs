@@ -17,7 +17,6 @@ mod cluster;
 mod coordinators;
 mod dispatch;
 mod fetches;
-mod ground;
 mod groups;
 mod metadata;
 mod metric_families;
@@ -40,6 +39,7 @@ mod status;
 mod tokens;
 mod topic_names;
 mod transactions;
+mod util;
 
 pub use access::{
     Administrator, Admitted, ClientSoftware, ConnectionContext, HttpAsker, HttpProof, Listener, Passwords,
@@ -48,7 +48,6 @@ pub use access::{
 pub use api::served_apis;
 pub use audit::HttpChange;
 pub use broker::{Broker, BrokerError, BrokerOptions};
-pub use ground::random::uuid as random_uuid;
 pub use metadata::{INTERNAL_LISTENER, KAFKA_LISTENER, Membership, endpoint_name};
 pub use metric_families::METRIC_SECTIONS;
 pub use node_calls::BESIDE_BROKER;
@@ -58,3 +57,4 @@ pub use peer_ear::{PeerAnswers, PeerEar};
 pub use replicas::{CommittedBounds, CommittedError, Replicas, STAGES, Traffic, check_log_exists};
 pub use requests::{ProduceTrace, TraceSink};
 pub use shared_topic::{Bookmark, SharedRead, SharedTopic, SharedTopicError};
+pub use util::random::uuid as random_uuid;

@@ -14,11 +14,11 @@ use chronik_protocol::ApiKey;
 use prometheus_client::metrics::counter::Counter;
 
 use crate::access::ConnectionContext;
-use crate::call::Answerer;
-use crate::ground::rate_limit::RateLimit;
+use crate::call::Responder;
 use crate::metric_families as families;
 use crate::node::Node;
 use crate::replicas::{STAGES, Stages};
+use crate::util::rate_limit::RateLimit;
 
 /// Takes produce requests that were traced.
 pub trait TraceSink: Send + Sync + 'static {
@@ -108,31 +108,31 @@ impl Requests {
     }
 
     /// Counts an answer, and logs the request if it was slow.
-    pub(crate) fn answered(&self, answerer: Answerer, began: Instant, connection: &ConnectionContext) {
-        let took_us = self.count(answerer.key, began);
+    pub(crate) fn answered(&self, responder: Responder, began: Instant, connection: &ConnectionContext) {
+        let took_us = self.count(responder.key, began);
         if self.is_slow(took_us) {
-            self.log_slow(answerer, took_us, connection, None);
+            self.log_slow(responder, took_us, connection, None);
         }
     }
 
     /// The same for a request that may wait for as long as the client allows, such as a fetch. It is never
     /// slow.
-    pub(crate) fn answered_waiter(&self, answerer: Answerer, began: Instant) {
-        self.count(answerer.key, began);
+    pub(crate) fn answered_waiter(&self, responder: Responder, began: Instant) {
+        self.count(responder.key, began);
     }
 
     /// The same for a produce request that was acknowledged.
     pub(crate) fn produced(
         &self,
-        answerer: Answerer,
+        responder: Responder,
         began: Instant,
         connection: &ConnectionContext,
         stages: Option<&Stages>,
     ) {
-        let took_us = self.count(answerer.key, began);
+        let took_us = self.count(responder.key, began);
         let Some(stages) = stages else { return };
         if self.is_slow(took_us) {
-            self.log_slow(answerer, took_us, connection, Some(&Spent(stages.ends_us())));
+            self.log_slow(responder, took_us, connection, Some(&Spent(stages.ends_us())));
         }
         if let (true, Some(traces)) = (stages.is_traced(), self.traces.get()) {
             let began = SystemTime::now() - Duration::from_micros(took_us);
@@ -155,12 +155,12 @@ impl Requests {
 
     fn log_slow(
         &self,
-        answerer: Answerer,
+        responder: Responder,
         took_us: u64,
         connection: &ConnectionContext,
         spent: Option<&Spent>,
     ) {
-        if let Some(counted) = self.of(answerer.key) {
+        if let Some(counted) = self.of(responder.key) {
             counted.slow.inc();
         }
         if let Some(suppressed) = self.log_line.allow(self.node.now_ms()) {
@@ -169,8 +169,8 @@ impl Requests {
             tracing::warn!(
                 suppressed,
                 "slow request: {} version {} of {}{} took {}{} (slow.request.ms = {})",
-                answerer.key.name(),
-                answerer.version,
+                responder.key.name(),
+                responder.version,
                 connection.peer,
                 software.unwrap_or_default(),
                 Millis(took_us),

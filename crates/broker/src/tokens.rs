@@ -15,10 +15,10 @@ use chronik_config::NodeConfig;
 use chronik_meta::{Command, DelegationToken, Image};
 use chronik_peer::Peers;
 
-use crate::ground::random;
-use crate::ground::sync::Hold;
 use crate::metadata::Metadata;
 use crate::node::Node;
+use crate::util::random;
+use crate::util::sync::Hold;
 
 /// Tokens that one user may have made at a time. Everybody who signed in may make some, and all nodes keep
 /// them.

@@ -11,7 +11,7 @@ use chronik_base::Timestamp;
 
 use super::allowed::Allowed;
 use super::listener::Listener;
-use crate::ground::sync::Hold;
+use crate::util::sync::Hold;
 
 /// One client connection, shared by its requests.
 #[derive(Debug)]

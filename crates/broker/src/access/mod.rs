@@ -17,12 +17,12 @@ use chronik_metrics::Page;
 use chronik_protocol::ApiKey;
 
 use crate::audit::{Audit, By, Change};
-use crate::ground::rate_limit::BurstLimit;
-use crate::ground::sync::Hold;
 use crate::metadata::Metadata;
 use crate::node::Node;
 use crate::outcome::CloseReason;
 use crate::settings::NodeSettings;
+use crate::util::rate_limit::BurstLimit;
+use crate::util::sync::Hold;
 
 pub use connection::{ClientSoftware, ConnectionContext};
 pub use http::{Admitted, HttpAsker, HttpProof, Unwelcome};
@@ -53,7 +53,7 @@ pub(crate) struct Access {
 
 /// Who sent a request, and what they may do.
 #[derive(Clone, Copy)]
-pub(crate) struct Asker<'a> {
+pub(crate) struct RequestContext<'a> {
     access: &'a Arc<Access>,
     connection: &'a Arc<ConnectionContext>,
     key: ApiKey,
@@ -61,8 +61,8 @@ pub(crate) struct Asker<'a> {
     is_recorded_by_answer: bool,
 }
 
-/// An [`Asker`] that outlives the call.
-pub(crate) struct AskerLater {
+/// An [`RequestContext`] that outlives the call.
+pub(crate) struct OwnedRequestContext {
     access: Arc<Access>,
     connection: Arc<ConnectionContext>,
     key: ApiKey,
@@ -114,7 +114,7 @@ impl Access {
         self: &'a Arc<Self>,
         connection: &'a Arc<ConnectionContext>,
         key: ApiKey,
-    ) -> Result<Asker<'a>, CloseReason> {
+    ) -> Result<RequestContext<'a>, CloseReason> {
         let is_signing_in =
             || matches!(key, ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate);
         if self.has_users && !is_signing_in() {
@@ -140,7 +140,7 @@ impl Access {
                 return Err(CloseReason { kind: "the client did not sign in", detail });
             }
         }
-        Ok(Asker { access: self, connection, key, is_recorded_by_answer: false })
+        Ok(RequestContext { access: self, connection, key, is_recorded_by_answer: false })
     }
 
     /// Whether a client is served without signing in first.
@@ -175,10 +175,10 @@ impl Access {
     }
 }
 
-impl AskerLater {
+impl OwnedRequestContext {
     /// The same, as the handlers of requests have it.
-    pub(crate) fn now(&self) -> Asker<'_> {
-        Asker {
+    pub(crate) fn now(&self) -> RequestContext<'_> {
+        RequestContext {
             access: &self.access,
             connection: &self.connection,
             key: self.key,
@@ -187,10 +187,10 @@ impl AskerLater {
     }
 }
 
-impl<'a> Asker<'a> {
+impl<'a> RequestContext<'a> {
     /// Keeps it for later.
-    pub(crate) fn later(self) -> AskerLater {
-        AskerLater {
+    pub(crate) fn later(self) -> OwnedRequestContext {
+        OwnedRequestContext {
             access: self.access.clone(),
             connection: self.connection.clone(),
             key: self.key,

@@ -21,12 +21,12 @@ use tokio::sync::Semaphore;
 
 use super::Listener;
 use super::connection::{ConnectionContext, Exchange};
-use crate::ground::rate_limit::BurstLimit;
 use crate::metadata::Metadata;
 use crate::metric_families as families;
 use crate::node::Node;
 use crate::settings::NodeSettings;
 use crate::tokens::Tokens;
+use crate::util::rate_limit::BurstLimit;
 
 /// The answer of a node that is ending.
 const UNCHECKED: &str = "Authentication failed: it could not be checked. Try again";

@@ -4,8 +4,8 @@ use chronik_base::{ErrorCode, NodeId};
 use chronik_meta::{Assignments, Image, TooFewBrokers, place};
 use chronik_quorum::is_cordoned;
 
-use crate::ground::random;
 use crate::refusal::Refusal;
+use crate::util::random;
 
 /// The most partitions that one request may ask for. The node's own limit is usually lower; this one keeps a
 /// request for two thousand million partitions from being planned in memory.

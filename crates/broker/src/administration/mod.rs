@@ -17,12 +17,12 @@ use chronik_peer::Peers;
 use chronik_protocol::Str;
 
 use crate::audit::Change;
-use crate::ground::random;
 use crate::metadata::Metadata;
 use crate::node::Node;
 use crate::refusal::Refusal;
 use crate::settings::{Dynamic, NodeSettings};
 use crate::topic_names::is_reserved;
+use crate::util::random;
 
 pub(crate) use assignment::{
     automatic, automatic_uncordoned, check_cordons, check_manual, check_named, check_room,

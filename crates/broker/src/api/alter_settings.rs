@@ -10,7 +10,7 @@ use chronik_config::{HIDDEN, Kind, topic_setting};
 use chronik_meta::{Command, Image, MetaError};
 use chronik_protocol::{Encode, Str};
 
-use crate::access::Asker;
+use crate::access::RequestContext;
 use crate::administration::{Administration, GROUP, NO_TIMEOUT, Resource, TOPIC};
 use crate::audit::Change;
 use crate::call::Call;
@@ -97,7 +97,7 @@ fn is_overtaken(outcome: &Result<(), Refusal>) -> bool {
 
 /// The command for each resource, or why there is none.
 fn plan_all(
-    asker: Asker<'_>,
+    asker: RequestContext<'_>,
     administration: &Administration,
     wanted: &[impl Wanted],
 ) -> Vec<Result<Option<Command>, Refusal>> {
@@ -175,7 +175,7 @@ pub(super) fn setting_in_words(name: &str, sign: &str, value: Option<&str>) -> S
 
 /// Refuses those who may not see or alter (`operation`) the settings of a resource.
 pub(super) fn may_configure(
-    asker: Asker<'_>,
+    asker: RequestContext<'_>,
     operation: Operation,
     kind: i8,
     name: &str,

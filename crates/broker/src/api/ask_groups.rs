@@ -9,9 +9,9 @@ use chronik_protocol::{Encode, Str};
 use crate::access::ConnectionContext;
 use crate::call::Call;
 use crate::coordinators::{Answers, Kind};
-use crate::ground::text::arc;
 use crate::groups::Groups;
 use crate::outcome::{self, Outcome};
+use crate::util::text::arc;
 
 /// Asks the coordinators of groups; `into` makes the answer of theirs, which come in the order of the
 /// requests.
@@ -34,10 +34,10 @@ pub(super) fn answer<K: Kind, B: Encode + Send + 'static>(
         Answers::Ready(responses) => return call.ready(&into(responses)),
         Answers::Later(responses) => responses,
     };
-    let answerer = call.answerer;
+    let responder = call.responder;
     Outcome::Pending(Box::pin(async move {
         match responses.await {
-            Some(responses) => answerer.frame(&into(responses)),
+            Some(responses) => responder.frame(&into(responses)),
             None => outcome::Response { close: true, ..Default::default() },
         }
     }))

@@ -8,11 +8,11 @@ use chronik_coordinator::transactions::{ProducerIdAndEpoch, TransactionRequest, 
 use chronik_protocol::Encode;
 
 use super::ask_groups::answer;
-use crate::access::Asker;
+use crate::access::RequestContext;
 use crate::call::Call;
-use crate::ground::text::arc;
 use crate::outcome::Outcome;
 use crate::transactions::Transactions;
+use crate::util::text::arc;
 
 /// Asks the coordinator of one transactional id, which has to be on this node.
 pub(super) fn ask<B: Encode + Send + 'static>(
@@ -29,7 +29,7 @@ pub(super) fn ask<B: Encode + Send + 'static>(
 }
 
 /// Whether the asker may use a transactional id.
-pub(super) fn may_write(asker: Asker<'_>, transactional_id: &str) -> Result<(), ErrorCode> {
+pub(super) fn may_write(asker: RequestContext<'_>, transactional_id: &str) -> Result<(), ErrorCode> {
     match asker.may(Operation::Write, ResourceKind::TransactionalId, transactional_id) {
         true => Ok(()),
         false => Err(ErrorCode::TransactionalIdAuthorizationFailed),

@@ -6,9 +6,9 @@ use chronik_base::{ErrorCode, TopicId};
 use chronik_coordinator::{OffsetCommitPartition, OffsetCommitTopic, TopicErrors};
 use chronik_protocol::Str;
 
-use crate::access::Asker;
-use crate::ground::text::arc;
+use crate::access::RequestContext;
 use crate::replicas::Replicas;
+use crate::util::text::arc;
 
 /// A topic of the request.
 pub(super) struct Asked {
@@ -35,7 +35,7 @@ pub(super) struct Answer {
 /// What of a topic goes to the coordinator, and what is known of its answer. `refused` is why nothing may be
 /// committed at all.
 pub(super) fn sort(
-    asker: Asker<'_>,
+    asker: RequestContext<'_>,
     replicas: &Replicas,
     topic: Asked,
     by_id: bool,

@@ -33,12 +33,10 @@ use chronik_protocol::{ApiKey, Str};
 use chronik_records::{BatchHeader, Compression, RECORD_ISSUES_MAX, RecordError, validate_produce};
 
 use super::ask_transactions::{may_write, producer};
-use crate::access::{Asker, ConnectionContext};
-use crate::call::{Answerer, Call};
+use crate::access::{ConnectionContext, RequestContext};
+use crate::call::{Call, Responder};
 use crate::cluster::Cluster;
 use crate::cluster::{Address, LeaderHints};
-use crate::ground::sync::Hold;
-use crate::ground::text::arc;
 use crate::old_errors::code_in;
 use crate::outcome::{CloseReason, Outcome};
 use crate::replicas::{Acks, AppendTime, Partition, PartitionAppendError, Replicas, Topic};
@@ -46,6 +44,8 @@ use crate::replicas::{ProduceShare, ProduceWait, Settled};
 use crate::requests::Requests;
 use crate::schemas::{Checked, Named, Refusals, SchemaChecks};
 use crate::transactions::{Opened, Opening, Transactions};
+use crate::util::sync::Hold;
+use crate::util::text::arc;
 
 /// From this version on topics come by id.
 const BY_ID_FROM: i16 = 13;
@@ -77,7 +77,7 @@ pub(crate) fn handle(
         .map(|topic| find_topic(call.asker, replicas, topic, call.version))
         .collect();
     let producing = Producing {
-        answerer: call.answerer,
+        responder: call.responder,
         began: call.began,
         connection: call.asker.connection(),
         requests,
@@ -91,13 +91,13 @@ pub(crate) fn handle(
     match schemas.check(named_schemas(&request, &topics)) {
         Checked::Now(refusals) => producing.append_all(request, acks, topics, refusals),
         Checked::Later(refusals) => {
-            let (answerer, began, connection) = (call.answerer, call.began, producing.connection.clone());
+            let (responder, began, connection) = (call.responder, call.began, producing.connection.clone());
             let (requests, replicas, cluster) = (requests.clone(), replicas.clone(), cluster.clone());
             let transactions = transactions.clone();
             Outcome::Later(Box::pin(async move {
                 let refusals = refusals.await;
                 let producing = Producing {
-                    answerer,
+                    responder,
                     began,
                     connection: &connection,
                     requests: &requests,
@@ -135,7 +135,7 @@ fn named_schemas(request: &ProduceRequest, topics: &Topics) -> Vec<(usize, Named
 
 /// What is needed to append the batches of a request and to answer it.
 struct Producing<'a> {
-    answerer: Answerer,
+    responder: Responder,
     began: Instant,
     connection: &'a Arc<ConnectionContext>,
     requests: &'a Arc<Requests>,
@@ -159,7 +159,7 @@ impl Producing<'_> {
         topics: Topics,
         mut refusals: Refusals,
     ) -> Outcome {
-        let (version, replicas) = (self.answerer.version, self.replicas);
+        let (version, replicas) = (self.responder.version, self.replicas);
         let mut transaction = request.transactional_id.as_ref().map(|id| InTransaction {
             id: arc(id),
             joins: version >= JOINS_FROM,
@@ -239,12 +239,12 @@ impl Producing<'_> {
         acks: Acks,
         opened: Vec<(usize, Opened)>,
     ) -> Outcome {
-        let (answerer, version, arrived) = (self.answerer, self.answerer.version, self.began);
+        let (responder, version, arrived) = (self.responder, self.responder.version, self.began);
         if wait.opened() {
             tell_opened(&mut response, opened);
             settle_errors(&mut response, &wait, version);
             redirect(self.cluster, self.replicas, self.connection, &mut response, version);
-            return Outcome::Ready(answerer.frame(&response));
+            return Outcome::Ready(responder.frame(&response));
         }
         let connection = self.connection.clone();
         connection.keep(|| Handles {
@@ -258,14 +258,14 @@ impl Producing<'_> {
             Settled(wait.clone()).await;
             tell_opened(&mut response, opened);
             settle_errors(&mut response, &wait, version);
-            let Some(node) = connection.kept::<Handles>() else { return answerer.frame(&response) };
+            let Some(node) = connection.kept::<Handles>() else { return responder.frame(&response) };
             if let Some(began) = began {
                 let waited_us = u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX);
                 node.replicas.counters.ack_wait.observe_us(waited_us);
             }
             redirect(&node.cluster, &node.replicas, &connection, &mut response, version);
-            let answer = answerer.frame(&response);
-            node.requests.produced(answerer, arrived, &connection, wait.stages());
+            let answer = responder.frame(&response);
+            node.requests.produced(responder, arrived, &connection, wait.stages());
             answer
         }))
     }
@@ -288,7 +288,7 @@ fn unanswered(response: &ProduceResponse) -> Outcome {
 }
 
 fn find_topic(
-    asker: Asker<'_>,
+    asker: RequestContext<'_>,
     replicas: &Replicas,
     topic: &TopicProduceData,
     version: i16,

@@ -18,14 +18,14 @@ use std::time::Duration;
 use chronik_base::{ErrorCode, Uuid};
 use chronik_protocol::messages::fetch::{FetchRequest, FetchResponse};
 
-use crate::call::{Answerer, Call};
+use crate::call::{Call, Responder};
 use crate::fetches::{Consumer, Fetch, Fetches, Limits};
 use crate::fetches::{FINAL_EPOCH, INITIAL_EPOCH, PartitionRef, Session, TopicRef, Wanted};
-use crate::ground::sync::Hold;
 use crate::node::Node;
 use crate::outcome::{Outcome, Response};
 use crate::quotas::Quotas;
 use crate::replicas::{FetchWait, Moved};
+use crate::util::sync::Hold;
 
 pub(crate) fn handle(
     call: &Call<'_>,
@@ -50,15 +50,15 @@ pub(crate) fn handle(
             return call.ready(&FetchResponse { error_code: error.code(), ..FetchResponse::default() });
         }
     };
-    let answerer = call.answerer;
+    let responder = call.responder;
     if let Some(response) = fetch.attempt(max_wait.is_zero()) {
-        return Outcome::Ready(answerer.frame(&response));
+        return Outcome::Ready(responder.frame(&response));
     }
-    Outcome::Pending(Box::pin(wait(fetches.node.clone(), fetch, answerer, max_wait)))
+    Outcome::Pending(Box::pin(wait(fetches.node.clone(), fetch, responder, max_wait)))
 }
 
 /// Waits until there is enough, or for as long as the client wants to.
-async fn wait(node: Arc<Node>, fetch: Fetch, answerer: Answerer, max_wait: Duration) -> Response {
+async fn wait(node: Arc<Node>, fetch: Fetch, responder: Responder, max_wait: Duration) -> Response {
     let wait = Arc::new(FetchWait::default());
     let timeout = tokio::time::sleep(max_wait);
     tokio::pin!(timeout);
@@ -66,7 +66,7 @@ async fn wait(node: Arc<Node>, fetch: Fetch, answerer: Answerer, max_wait: Durat
         // First watch, then look: what comes in between is seen either way.
         fetch.watch(&wait);
         if let Some(response) = fetch.attempt(false) {
-            return answerer.frame(&response);
+            return responder.frame(&response);
         }
         if fetch.make_sure().await {
             continue;
@@ -80,10 +80,10 @@ async fn wait(node: Arc<Node>, fetch: Fetch, answerer: Answerer, max_wait: Durat
     }
     loop {
         if let Some(response) = fetch.attempt(true) {
-            return answerer.frame(&response);
+            return responder.frame(&response);
         }
         if !fetch.make_sure().await {
-            return answerer.frame(&FetchResponse::default());
+            return responder.frame(&FetchResponse::default());
         }
     }
 }

@@ -31,7 +31,7 @@ use chronik_protocol::messages::list_offsets::{
 };
 use chronik_protocol::{ApiKey, Str, decode_payload, encode_payload};
 
-use crate::access::Asker;
+use crate::access::RequestContext;
 use crate::call::Call;
 use crate::old_errors::code_in;
 use crate::outcome::Outcome;
@@ -116,7 +116,7 @@ pub(crate) fn answer_node(replicas: &Replicas, payload: Bytes) -> Result<Bytes, 
 }
 
 /// The topics that the client may not see.
-fn hidden(asker: Asker<'_>, request: &ListOffsetsRequest) -> BTreeSet<Str> {
+fn hidden(asker: RequestContext<'_>, request: &ListOffsetsRequest) -> BTreeSet<Str> {
     let names = request.topics.iter().map(|topic| &topic.name);
     names.filter(|name| !asker.may(Operation::Describe, ResourceKind::Topic, name)).cloned().collect()
 }

@@ -35,7 +35,7 @@ use chronik_protocol::messages::metadata::{
     MetadataResponsePartition, MetadataResponseTopic,
 };
 
-use crate::access::{Asker, AskerLater, Listener};
+use crate::access::{Listener, OwnedRequestContext, RequestContext};
 use crate::administration::Administration;
 use crate::call::{Call, Parting};
 use crate::cluster::Cluster;
@@ -67,7 +67,7 @@ pub(crate) fn handle(
     if let Some(topics) = &mut request.topics {
         keep_each_once(topics);
     }
-    let (version, answerer) = (call.version, call.answerer);
+    let (version, responder) = (call.version, call.responder);
     let mut creation = Creation::new(call.asker, missing(administration, &request, version));
     if call.is_limited {
         let count = usize::try_from(administration.settings().config.num_partitions).unwrap_or(0);
@@ -96,11 +96,11 @@ pub(crate) fn handle(
                 for topic in body.topics.iter_mut().filter(|topic| topic.error_code == unknown) {
                     topic.error_code = ErrorCode::LeaderNotAvailable.code();
                 }
-                return answerer.last_frame(&body);
+                return responder.last_frame(&body);
             }
             let missing = asked.creation.allowed.iter().filter(|name| !is_internal(name)).cloned().collect();
             asked.asker.now().record(administration.create_missing_topics(missing).await);
-            answerer.frame_of(&answer(&cluster, &request, &asked))
+            responder.frame_of(&answer(&cluster, &request, &asked))
         });
     }
     let (internal, missing): (Vec<Str>, Vec<Str>) =
@@ -129,7 +129,7 @@ pub(crate) fn handle(
                 topic.partitions.clear();
             }
         }
-        answerer.frame_of(&response)
+        responder.frame_of(&response)
     })
 }
 
@@ -148,7 +148,7 @@ fn keep_each_once(topics: &mut Vec<MetadataRequestTopic>) {
 
 /// Who asks, and for what.
 struct Asked {
-    asker: AskerLater,
+    asker: OwnedRequestContext,
     version: i16,
     topic_operations: bool,
     cluster_operations: bool,
@@ -164,7 +164,7 @@ struct Creation {
 }
 
 impl Creation {
-    fn new(asker: Asker<'_>, missing: Vec<Str>) -> Self {
+    fn new(asker: RequestContext<'_>, missing: Vec<Str>) -> Self {
         if missing.is_empty() || !asker.is_checked() {
             return Self { allowed: missing, denied: BTreeSet::new() };
         }

@@ -22,10 +22,10 @@ use super::commits::{self, Answered, Asked};
 use super::recorded::{Changes, by_error};
 use crate::audit::Change;
 use crate::call::Call;
-use crate::ground::text::arc;
 use crate::groups::Groups;
 use crate::outcome::Outcome;
 use crate::replicas::Replicas;
+use crate::util::text::arc;
 
 const BY_ID_FROM: i16 = 10;
 

@@ -26,12 +26,12 @@ use chronik_protocol::messages::offset_fetch::{
 
 use super::ask_groups::ask;
 use super::repeats::Repeats;
-use crate::access::Asker;
+use crate::access::RequestContext;
 use crate::call::Call;
-use crate::ground::text::{arc, text};
 use crate::groups::Groups;
 use crate::outcome::{Outcome, Response};
 use crate::replicas::Replicas;
+use crate::util::text::{arc, text};
 
 const GROUPS_FROM: i16 = 8;
 const BY_ID_FROM: i16 = 10;
@@ -89,7 +89,7 @@ pub(crate) fn handle(
     if own.is_empty() {
         return outcome;
     }
-    let (answerer, groups) = (call.answerer, groups.clone());
+    let (responder, groups) = (call.responder, groups.clone());
     made_sure(outcome, async move {
         if groups.still_coordinates(&own).await {
             return None;
@@ -99,7 +99,7 @@ pub(crate) fn handle(
             let error = refused.get(&group.group_id).copied().unwrap_or(ErrorCode::NotCoordinator);
             answer(asker.now(), &replicas, group, refuse(error), version)
         });
-        Some(answerer.frame(&whole(answers.collect(), version)))
+        Some(responder.frame(&whole(answers.collect(), version)))
     })
 }
 
@@ -177,7 +177,7 @@ fn wanted(
 }
 
 fn answer(
-    asker: Asker<'_>,
+    asker: RequestContext<'_>,
     replicas: &Replicas,
     group: OffsetFetchRequestGroup,
     response: coordinator::Response,

@@ -18,7 +18,7 @@ use chronik_protocol::messages::find_coordinator::{
     Coordinator, FindCoordinatorRequest, FindCoordinatorResponse,
 };
 
-use crate::access::Asker;
+use crate::access::RequestContext;
 use crate::call::{Call, Parting};
 use crate::cluster::{Address, Cluster};
 use crate::groups::Groups;
@@ -54,15 +54,15 @@ pub(crate) fn handle(
     };
     if is_there {
         let answer = answer(&places, call.asker, request, version, Ok(()));
-        return Outcome::Ready(call.answerer.frame_of(&answer));
+        return Outcome::Ready(call.responder.frame_of(&answer));
     }
-    let (asker, answerer) = (call.asker.later(), call.answerer);
+    let (asker, responder) = (call.asker.later(), call.responder);
     call.spawn_response(async move {
         let created = match request.key_type {
             GROUP => places.groups.create_topic().await,
             _ => places.transactions.create_topic().await,
         };
-        answerer.frame_of(&answer(&places, asker.now(), request, version, created))
+        responder.frame_of(&answer(&places, asker.now(), request, version, created))
     })
 }
 
@@ -75,7 +75,7 @@ struct Places {
 
 fn answer(
     places: &Places,
-    asker: Asker<'_>,
+    asker: RequestContext<'_>,
     request: FindCoordinatorRequest,
     version: i16,
     created: Result<(), ErrorCode>,
@@ -106,7 +106,7 @@ fn answer(
 
 fn find(
     places: &Places,
-    asker: Asker<'_>,
+    asker: RequestContext<'_>,
     key: Str,
     key_type: i8,
     created: Result<(), ErrorCode>,
@@ -146,7 +146,7 @@ fn find(
 }
 
 /// Where the leader of the partition is that a name belongs to.
-fn leader(places: &Places, asker: Asker<'_>, key_type: i8, name: &str) -> Option<Address> {
+fn leader(places: &Places, asker: RequestContext<'_>, key_type: i8, name: &str) -> Option<Address> {
     let (topic, partition) = match key_type {
         GROUP => (OFFSETS_TOPIC, places.groups.partition_of(name)?),
         _ => (TRANSACTIONS_TOPIC, places.transactions.partition_of(name)?),

@@ -14,10 +14,10 @@ use chronik_protocol::messages::join_group::{JoinGroupRequest, JoinGroupResponse
 
 use super::ask_groups::{ask, client_host};
 use crate::call::Call;
-use crate::ground::random;
-use crate::ground::text::{arc, text};
 use crate::groups::Groups;
 use crate::outcome::Outcome;
+use crate::util::random;
+use crate::util::text::{arc, text};
 
 pub(crate) fn handle(call: &Call<'_>, request: JoinGroupRequest, groups: &Arc<Groups>) -> Outcome {
     if !call.asker.may(Operation::Read, ResourceKind::Group, &request.group_id) {

@@ -10,9 +10,9 @@ use chronik_protocol::messages::heartbeat::{HeartbeatRequest, HeartbeatResponse}
 
 use super::ask_groups::ask;
 use crate::call::Call;
-use crate::ground::text::arc;
 use crate::groups::Groups;
 use crate::outcome::Outcome;
+use crate::util::text::arc;
 
 pub(crate) fn handle(call: &Call<'_>, request: HeartbeatRequest, groups: &Arc<Groups>) -> Outcome {
     if !call.asker.may(Operation::Read, ResourceKind::Group, &request.group_id) {

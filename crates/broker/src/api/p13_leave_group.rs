@@ -13,9 +13,9 @@ use chronik_protocol::messages::leave_group::{
 
 use super::ask_groups::{ask, shortened};
 use crate::call::Call;
-use crate::ground::text::{arc, text};
 use crate::groups::Groups;
 use crate::outcome::Outcome;
+use crate::util::text::{arc, text};
 
 const MEMBERS_FROM: i16 = 3;
 

@@ -11,9 +11,9 @@ use chronik_protocol::messages::sync_group::{SyncGroupRequest, SyncGroupResponse
 
 use super::ask_groups::ask;
 use crate::call::Call;
-use crate::ground::text::{arc, text};
 use crate::groups::Groups;
 use crate::outcome::Outcome;
+use crate::util::text::{arc, text};
 
 pub(crate) fn handle(call: &Call<'_>, request: SyncGroupRequest, groups: &Arc<Groups>) -> Outcome {
     if !call.asker.may(Operation::Read, ResourceKind::Group, &request.group_id) {

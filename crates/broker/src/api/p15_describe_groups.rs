@@ -16,9 +16,9 @@ use chronik_protocol::messages::describe_groups::{
 use super::ask_groups::{ask, group_error_message};
 use super::repeats::Repeats;
 use crate::call::Call;
-use crate::ground::text::{arc, text};
 use crate::groups::Groups;
 use crate::outcome::Outcome;
+use crate::util::text::{arc, text};
 
 pub(crate) fn handle(call: &Call<'_>, request: DescribeGroupsRequest, groups: &Arc<Groups>) -> Outcome {
     let (asked, asker) = (request.include_authorized_operations, call.asker.later());

@@ -12,9 +12,9 @@ use chronik_protocol::messages::list_groups::{ListGroupsRequest, ListGroupsRespo
 
 use super::ask_groups;
 use crate::call::Call;
-use crate::ground::text::{arc, text};
 use crate::groups::Groups;
 use crate::outcome::Outcome;
+use crate::util::text::{arc, text};
 
 const GROUP_TYPE: &str = "classic";
 

@@ -26,18 +26,18 @@ use chronik_protocol::messages::create_topics::{
 
 use super::alter_settings::setting_in_words;
 use super::recorded::{Changes, unless_checked_only};
-use crate::access::{Asker, AskerLater};
+use crate::access::{OwnedRequestContext, RequestContext};
 use crate::administration::Administration;
 use crate::administration::{automatic_uncordoned, check_cordons, check_manual, check_room};
 use crate::audit::Change;
 use crate::call::Call;
-use crate::ground::random;
 use crate::outcome::Outcome;
 use crate::quotas::Quotas;
 use crate::refusal::Refusal;
 use crate::replicas::Replicas;
 use crate::settings::Dynamic;
 use crate::topic_names::{is_internal, is_reserved};
+use crate::util::random;
 
 /// The most topics in one request. The response lists every setting of each, which takes 10 KB of memory. Kafka
 /// rejects a request with more partitions than this.
@@ -258,7 +258,7 @@ fn manual(topic: &CreatableTopic) -> Result<Assignments, Refusal> {
 }
 
 async fn create(
-    asker: &AskerLater,
+    asker: &OwnedRequestContext,
     administration: &Administration,
     replicas: &Replicas,
     planned: Planned,
@@ -298,7 +298,7 @@ async fn create(
 }
 
 fn answer(
-    asker: Asker<'_>,
+    asker: RequestContext<'_>,
     administration: &Administration,
     name: Str,
     plan: Result<Plan, Refusal>,

@@ -17,11 +17,11 @@ use chronik_protocol::messages::init_producer_id::{InitProducerIdRequest, InitPr
 
 use super::ask_transactions::{ask, may_write, producer};
 use crate::call::Call;
-use crate::ground::text::arc;
 use crate::old_errors::code_in;
 use crate::outcome::Outcome;
 use crate::producers::Producers;
 use crate::transactions::{Transactions, for_clients};
+use crate::util::text::arc;
 
 pub(crate) fn handle(
     call: &Call<'_>,

@@ -17,7 +17,7 @@ use chronik_protocol::messages::offset_for_leader_epoch::{
     OffsetForLeaderTopicResult,
 };
 
-use crate::access::Asker;
+use crate::access::RequestContext;
 use crate::call::Call;
 use crate::cluster::Cluster;
 use crate::outcome::Outcome;
@@ -57,7 +57,7 @@ fn not_reached(request: &OffsetForLeaderEpochRequest, replicas: &Replicas) -> Ve
 }
 
 fn answer(
-    asker: Asker<'_>,
+    asker: RequestContext<'_>,
     request: OffsetForLeaderEpochRequest,
     replicas: &Replicas,
     replaced: &BTreeSet<PartitionKey>,

@@ -22,12 +22,12 @@ use super::ask_groups::answer;
 use super::ask_transactions::{ask, may_write, producer};
 use crate::call::Call;
 use crate::coordinators::Answers;
-use crate::ground::text::{arc, text};
 use crate::old_errors::code_in;
 use crate::outcome::Outcome;
 use crate::replicas::Replicas;
 use crate::topic_names::is_internal;
 use crate::transactions::Transactions;
+use crate::util::text::{arc, text};
 
 /// From this version on it is for brokers.
 const FOR_BROKERS_FROM: i16 = 4;

@@ -11,12 +11,12 @@ use chronik_protocol::messages::add_offsets_to_txn::{AddOffsetsToTxnRequest, Add
 
 use super::ask_transactions::{may_write, producer};
 use crate::call::Call;
-use crate::ground::text::arc;
 use crate::groups::Groups;
 use crate::old_errors::code_in;
 use crate::outcome::Outcome;
 use crate::topic_names::OFFSETS_TOPIC;
 use crate::transactions::Transactions;
+use crate::util::text::arc;
 
 pub(crate) fn handle(
     call: &Call<'_>,

@@ -13,10 +13,10 @@ use chronik_protocol::messages::end_txn::{EndTxnRequest, EndTxnResponse};
 
 use super::ask_transactions::{ask, may_write, producer};
 use crate::call::Call;
-use crate::ground::text::arc;
 use crate::old_errors::code_in;
 use crate::outcome::Outcome;
 use crate::transactions::Transactions;
+use crate::util::text::arc;
 
 /// From this version on producers take a new epoch with each transaction.
 const BUMPS_FROM: i16 = 5;

@@ -17,11 +17,11 @@ use chronik_protocol::{decode_payload, encode_payload};
 
 use super::recorded::{Changes, by_error};
 use crate::call::Call;
-use crate::ground::text::arc;
 use crate::groups::Groups;
 use crate::outcome::Outcome;
 use crate::replicas::{Replicas, TransactionMarker};
 use crate::transactions::write_markers;
+use crate::util::text::arc;
 
 /// What is recorded.
 pub(crate) fn changes(request: &WriteTxnMarkersRequest) -> Option<Changes<WriteTxnMarkersResponse>> {

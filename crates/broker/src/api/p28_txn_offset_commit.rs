@@ -21,13 +21,13 @@ use chronik_protocol::messages::txn_offset_commit::{
 use super::ask_transactions::{may_write, producer};
 use super::commits::{self, Answered, Asked};
 use crate::call::Call;
-use crate::ground::text::arc;
 use crate::groups::Groups;
 use crate::old_errors::code_in;
 use crate::outcome::Outcome;
 use crate::replicas::Replicas;
 use crate::topic_names::OFFSETS_TOPIC;
 use crate::transactions::Transactions;
+use crate::util::text::arc;
 
 const BY_ID_FROM: i16 = 6;
 /// From this version on the offsets' partition joins the transaction by the commit.

@@ -23,7 +23,7 @@ use chronik_protocol::{ApiKey, Encode, Str, Writer};
 
 use super::alter_settings::may_configure;
 use super::repeats::Repeats;
-use crate::access::Asker;
+use crate::access::RequestContext;
 use crate::administration::Administration;
 use crate::administration::{BROKER, Resource};
 use crate::call::Call;
@@ -82,7 +82,7 @@ impl<F: Fn(&DescribeConfigsResource) -> DescribeConfigsResult> Encode for LazyRe
 }
 
 fn describe(
-    asker: Asker<'_>,
+    asker: RequestContext<'_>,
     administration: &Administration,
     image: &Image,
     wanted: &DescribeConfigsResource,

@@ -18,7 +18,7 @@ use crate::outcome::{CloseReason, Outcome, Response};
 use crate::parts::Parts;
 
 pub(crate) fn handle(call: &Call<'_>, request: SaslAuthenticateRequest, access: &Arc<Access>) -> Outcome {
-    let (access, connection, answerer) = (access.clone(), call.asker.connection().clone(), call.answerer);
+    let (access, connection, responder) = (access.clone(), call.asker.connection().clone(), call.responder);
     let Some(exchange) = connection.take_exchange() else {
         return call.ready(&refused(
             ErrorCode::IllegalSaslState,
@@ -27,13 +27,13 @@ pub(crate) fn handle(call: &Call<'_>, request: SaslAuthenticateRequest, access: 
     };
     Outcome::Later(Box::pin(async move {
         Outcome::Ready(match access.sign_in().step(&connection, exchange, request.auth_bytes).await {
-            Ok(answer) => answerer.frame(&SaslAuthenticateResponse {
+            Ok(answer) => responder.frame(&SaslAuthenticateResponse {
                 error_message: None,
                 auth_bytes: answer.bytes.into(),
                 session_lifetime_ms: answer.session_ms,
                 ..SaslAuthenticateResponse::default()
             }),
-            Err(message) => answerer.last_frame(&refused(ErrorCode::SaslAuthenticationFailed, &message)),
+            Err(message) => responder.last_frame(&refused(ErrorCode::SaslAuthenticationFailed, &message)),
         })
     }))
 }

@@ -17,9 +17,9 @@ use super::ask_groups::{ask, group_error_message};
 use super::recorded::Changes;
 use crate::audit::Change;
 use crate::call::Call;
-use crate::ground::text::{arc, text};
 use crate::groups::Groups;
 use crate::outcome::Outcome;
+use crate::util::text::{arc, text};
 
 /// What is recorded.
 pub(crate) fn changes(_request: &DeleteGroupsRequest) -> Option<Changes<DeleteGroupsResponse>> {

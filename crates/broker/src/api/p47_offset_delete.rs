@@ -17,10 +17,10 @@ use chronik_protocol::messages::offset_delete::{
 use super::ask_groups::ask;
 use super::recorded::{Changes, by_error};
 use crate::call::Call;
-use crate::ground::text::arc;
 use crate::groups::Groups;
 use crate::outcome::Outcome;
 use crate::replicas::Replicas;
+use crate::util::text::arc;
 
 /// What is recorded.
 pub(crate) fn changes(request: &OffsetDeleteRequest) -> Option<Changes<OffsetDeleteResponse>> {

@@ -15,7 +15,7 @@ use chronik_protocol::messages::describe_producers::{
 };
 
 use super::repeats::Repeats;
-use crate::access::Asker;
+use crate::access::RequestContext;
 use crate::call::Call;
 use crate::outcome::Outcome;
 use crate::refusal::Refusal;
@@ -44,7 +44,7 @@ pub(crate) fn handle(
 }
 
 /// Why none of a topic's partitions is described.
-fn refusal(asker: Asker<'_>, topic: &str) -> Option<ErrorCode> {
+fn refusal(asker: RequestContext<'_>, topic: &str) -> Option<ErrorCode> {
     if topic_name_problem(topic).is_some() {
         return Some(ErrorCode::InvalidTopicException);
     }

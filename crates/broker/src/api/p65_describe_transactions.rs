@@ -16,11 +16,11 @@ use chronik_protocol::messages::describe_transactions::{
 
 use super::ask_groups::answer;
 use super::repeats::Repeats;
-use crate::access::Asker;
+use crate::access::RequestContext;
 use crate::call::Call;
-use crate::ground::text::{arc, text};
 use crate::outcome::Outcome;
 use crate::transactions::Transactions;
+use crate::util::text::{arc, text};
 
 pub(crate) fn handle(
     call: &Call<'_>,
@@ -48,7 +48,11 @@ pub(crate) fn handle(
     })
 }
 
-fn describe(asker: Asker<'_>, id: &Str, response: Option<TransactionResponse>) -> DescribedTransaction {
+fn describe(
+    asker: RequestContext<'_>,
+    id: &Str,
+    response: Option<TransactionResponse>,
+) -> DescribedTransaction {
     let value = match response {
         Some(TransactionResponse::Describe(Ok(value))) => value,
         Some(TransactionResponse::Describe(Err(error))) => return refused(id, error),

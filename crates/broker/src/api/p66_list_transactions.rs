@@ -17,9 +17,9 @@ use regex::Regex;
 
 use super::ask_groups::answer;
 use crate::call::Call;
-use crate::ground::text::text;
 use crate::outcome::Outcome;
 use crate::transactions::Transactions;
+use crate::util::text::text;
 
 /// States of Kafka that no transaction is ever seen in here.
 const NEVER_SEEN: [&str; 2] = ["Dead", "PrepareEpochFence"];

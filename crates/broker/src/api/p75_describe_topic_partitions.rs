@@ -18,7 +18,7 @@ use chronik_protocol::messages::describe_topic_partitions::{
     DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
 
-use crate::access::Asker;
+use crate::access::RequestContext;
 use crate::call::Call;
 use crate::cluster::Cluster;
 use crate::cluster::{is_shown, offline_replicas};
@@ -51,7 +51,7 @@ pub(crate) fn handle(
 fn answer(
     image: &Image,
     request: &DescribeTopicPartitionsRequest,
-    asker: Option<Asker<'_>>,
+    asker: Option<RequestContext<'_>>,
 ) -> DescribeTopicPartitionsResponse {
     let (from, from_partition) = match &request.cursor {
         Some(cursor) => (&*cursor.topic_name, cursor.partition_index),
@@ -87,7 +87,7 @@ struct Piece<'a> {
     left: i32,
     topics: Vec<DescribeTopicPartitionsResponseTopic>,
     /// Without it, everybody may do everything.
-    asker: Option<Asker<'a>>,
+    asker: Option<RequestContext<'a>>,
 }
 
 impl Piece<'_> {

@@ -17,10 +17,10 @@ use chronik_access::{Operation, Principal, ResourceKind};
 use chronik_base::ErrorCode;
 use chronik_metrics::Page;
 
-use crate::ground::rate_limit::BurstLimit;
-use crate::ground::sync::Hold;
 use crate::metric_families as families;
 use crate::node::Node;
+use crate::util::rate_limit::BurstLimit;
+use crate::util::sync::Hold;
 pub(crate) use change::Change;
 pub(crate) use outbox::{Outbox, Packed};
 use record::Record;

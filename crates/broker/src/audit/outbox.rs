@@ -9,8 +9,8 @@ use chronik_base::Timestamp;
 use tokio::sync::Notify;
 
 use super::record::Record;
-use crate::ground::rate_limit::RateLimit;
-use crate::ground::sync::Hold;
+use crate::util::rate_limit::RateLimit;
+use crate::util::sync::Hold;
 
 /// The most bytes that wait: 8 MiB.
 const BYTES_MAX: usize = 8 << 20;

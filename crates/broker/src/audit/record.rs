@@ -6,7 +6,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use super::{By, Change};
-use crate::ground::random;
+use crate::util::random;
 
 #[derive(Debug, Serialize)]
 pub(crate) struct Record<'a> {

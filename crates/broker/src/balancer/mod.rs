@@ -26,12 +26,12 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use crate::audit::Audit;
-use crate::ground::sync::Hold;
 use crate::metadata::Metadata;
 use crate::metric_families as families;
 use crate::node::Node;
 use crate::replicas::Replicas;
 use crate::settings::NodeSettings;
+use crate::util::sync::Hold;
 use moves::{OwnMove, OwnMoves};
 use usage::{Meters, NodeUsage};
 

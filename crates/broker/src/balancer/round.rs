@@ -19,9 +19,9 @@ use super::snapshot::{Observed, policy, snapshot};
 use super::usage::WINDOW_INTERVALS;
 use super::{Balancer, BalancerParts, Request, Response};
 use crate::audit::Change;
-use crate::ground::sync::Hold;
 use crate::node_calls::BALANCE;
 use crate::settings::Dynamic;
+use crate::util::sync::Hold;
 
 /// How long a node may take to respond.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);

@@ -5,7 +5,7 @@ use std::sync::Mutex;
 
 use chronik_protocol::Str;
 
-use crate::ground::sync::Hold;
+use crate::util::sync::Hold;
 
 /// For so long a deletion is remembered, in milliseconds.
 const REMEMBERED_FOR_MS: u64 = 2_000;

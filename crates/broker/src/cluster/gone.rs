@@ -7,7 +7,7 @@ use std::sync::Mutex;
 use chronik_base::NodeId;
 use chronik_meta::Image;
 
-use crate::ground::sync::Hold;
+use crate::util::sync::Hold;
 
 /// How long clients are still told of a fenced broker, in milliseconds. librdkafka (2.12) drops a broker that
 /// is not in the answer any more, together with the partitions that it is just moving to another one. These

@@ -28,12 +28,12 @@ use chronik_protocol::Str;
 
 use crate::administration::automatic;
 use crate::audit::{Audit, Change};
-use crate::ground::random;
-use crate::ground::sync::Share;
 use crate::metadata::Metadata;
 use crate::node::Node;
 use crate::replicas::{Replicas, TopicWatcher};
 use crate::settings::NodeSettings;
+use crate::util::random;
+use crate::util::sync::Share;
 use timers::Timers;
 
 /// How long after its start a node of a new cluster waits for the other voters, before it makes the topic without

@@ -13,9 +13,9 @@ use chronik_records::{BatchBuilder, BatchOptions, BuildError};
 use tokio::sync::oneshot;
 
 use super::{Coordinators, Kind, Todo, Writer};
-use crate::ground::rate_limit::RateLimit;
-use crate::ground::sync::Hold;
 use crate::replicas::{Acks, Partition, ProduceWait, Settled};
+use crate::util::rate_limit::RateLimit;
+use crate::util::sync::Hold;
 
 /// How long a request waits for its coordinator to be loaded. After that it is answered
 /// `COORDINATOR_LOAD_IN_PROGRESS`, and the client asks again.

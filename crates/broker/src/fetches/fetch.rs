@@ -18,11 +18,11 @@ use chronik_replica::{FollowerLag, MemberState};
 
 use super::Fetches;
 use super::session::{PartitionRef, Session, Told, TopicRef, Wanted};
-use crate::access::{AskerLater, Listener};
+use crate::access::{Listener, OwnedRequestContext};
 use crate::cluster::{Address, LeaderHints, is_shown};
-use crate::ground::sync::Hold;
 use crate::old_errors::code_in;
 use crate::replicas::{FetchWait, Partition};
+use crate::util::sync::Hold;
 
 /// How much one fetch gives.
 #[derive(Clone, Copy, Debug)]
@@ -47,7 +47,7 @@ pub(crate) struct Consumer {
     /// The rack that it is in (`client.rack`); may be empty.
     pub(crate) rack: Str,
     /// Who it is, and what it may read.
-    pub(crate) asker: AskerLater,
+    pub(crate) asker: OwnedRequestContext,
 }
 
 /// A fetch under way.

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use chronik_metrics::Page;
 
 use crate::cluster::Cluster;
-use crate::ground::random;
-use crate::ground::rate_limit::RateLimit;
 use crate::metric_families as families;
 use crate::node::Node;
 use crate::replicas::Replicas;
 use crate::settings::NodeSettings;
+use crate::util::random;
+use crate::util::rate_limit::RateLimit;
 pub(crate) use fetch::{Consumer, Fetch, Limits};
 use session::SessionCache;
 pub(crate) use session::{FINAL_EPOCH, INITIAL_EPOCH, PartitionRef, Session, TopicRef, Wanted};

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use chronik_base::{ErrorCode, TopicId};
 use chronik_protocol::Str;
 
-use crate::ground::sync::Hold;
+use crate::util::sync::Hold;
 
 /// The epoch of a request that wants no session, or ends the one it names.
 pub(crate) const FINAL_EPOCH: i32 = -1;

@@ -8,7 +8,7 @@ use chronik_protocol::messages::group_records::{
 };
 use chronik_protocol::{DecodeError, decode_payload, encode_payload, payload_version};
 
-use crate::ground::text::{arc, text};
+use crate::util::text::{arc, text};
 
 const OFFSET_KEY_VERSION: i16 = 1;
 const GROUP_KEY_VERSION: i16 = 2;

@@ -5,8 +5,8 @@ use chronik_metrics::Page;
 use prometheus_client::metrics::counter::Counter;
 
 use super::Groups;
-use crate::ground::rate_limit::BurstLimit;
 use crate::metric_families as families;
+use crate::util::rate_limit::BurstLimit;
 
 /// The most log lines at a time. A node that ends takes many members along, and clients can join and leave
 /// without end.

@@ -9,8 +9,8 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use chronik_base::{NodeId, Transport};
 
 use super::Groups;
-use crate::ground::sync::Hold;
 use crate::node_calls::ASK_LAGS;
+use crate::util::sync::Hold;
 
 /// How far back they reach.
 const KEPT: Duration = Duration::from_secs(3600);

@@ -5,8 +5,8 @@ use chronik_coordinator::{LimitExceeded, Limits, Resource};
 use chronik_metrics::Page;
 use prometheus_client::metrics::counter::Counter;
 
-use crate::ground::rate_limit::RateLimit;
 use crate::metric_families as families;
+use crate::util::rate_limit::RateLimit;
 
 /// How a resource appears to operators.
 struct Names {

@@ -10,8 +10,8 @@ use chronik_base::{BoxFuture, Clock, NodeId, Transport, Uuid};
 use chronik_meta::{Command, Image, Results};
 use chronik_quorum::{Mode, OnRestart, PeerEvent, Quorum, QuorumError, QuorumOptions, Registration, Timing};
 
-use crate::ground::random;
-use crate::ground::sync::Hold;
+use crate::util::random;
+use crate::util::sync::Hold;
 
 /// How often somebody who waits for the metadata leader looks whether this node is cut off.
 const CUT_OFF_CHECK: Duration = Duration::from_millis(100);

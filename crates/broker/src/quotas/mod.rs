@@ -22,12 +22,12 @@ use chronik_metrics::Page;
 use chronik_protocol::{ApiKey, Str, set_throttle_time};
 use prometheus_client::metrics::counter::Counter;
 
-use crate::call::{Answerer, Call};
-use crate::ground::sync::Hold;
+use crate::call::{Call, Responder};
 use crate::metric_families as families;
 use crate::node::Node;
 use crate::outcome::{Outcome, Response};
 use crate::refusal::Refusal;
+use crate::util::sync::Hold;
 use limiter::{Limiter, Windows};
 use limits::Client;
 
@@ -94,7 +94,7 @@ impl Quotas {
         }
         self.limiter.hold().take(now_ms, key, who.client(), amount).map_err(|wait_ms| {
             // Producers and consumers ask for metadata by the connections of their records, which go on.
-            if call.answerer.key != ApiKey::Metadata {
+            if call.responder.key != ApiKey::Metadata {
                 call.wait_ms.set(call.wait_ms.get().max(wait_ms));
             }
             let message = "The throttling quota has been exceeded.";
@@ -149,14 +149,14 @@ impl Quotas {
         outcome: Outcome,
     ) -> Outcome {
         let who = Who::of(call);
-        let owes = call.answerer.key == ApiKey::Produce && {
+        let owes = call.responder.key == ApiKey::Produce && {
             let (now_ms, bytes) = (self.node.now_ms(), request_bytes as f64);
             self.limiter.hold().charge(now_ms, QuotaKey::ProducerByteRate, who.client(), bytes) > 0
         };
         let served = Served {
             quotas: self.clone(),
             who,
-            answerer: call.answerer,
+            responder: call.responder,
             owes,
             spent: call.began.elapsed(),
             wait_ms: call.wait_ms.get(),
@@ -174,7 +174,7 @@ impl Quotas {
 /// Whether the client knows the error of a quota (KIP-599). Topics that are created on the way are missing
 /// then.
 fn knows_refusal(call: &Call<'_>) -> bool {
-    match call.answerer.key {
+    match call.responder.key {
         ApiKey::CreateTopics => call.version >= 6,
         ApiKey::DeleteTopics => call.version >= 5,
         ApiKey::CreatePartitions => call.version >= 3,
@@ -202,7 +202,7 @@ impl Who {
 struct Served {
     quotas: Arc<Quotas>,
     who: Who,
-    answerer: Answerer,
+    responder: Responder,
     /// It wrote more than the client may produce now.
     owes: bool,
     /// Time of a processor.
@@ -244,7 +244,7 @@ impl Served {
     }
 
     fn answered(self, mut response: Response) -> Response {
-        let (now_ms, client, key) = (self.quotas.node.now_ms(), self.who.client(), self.answerer.key);
+        let (now_ms, client, key) = (self.quotas.node.now_ms(), self.who.client(), self.responder.key);
         let mut limiter = self.quotas.limiter.hold();
         let percent = self.spent.as_secs_f64() * 100.0;
         let request_ms = limiter.charge(now_ms, QuotaKey::RequestPercentage, client, percent);
@@ -259,7 +259,7 @@ impl Served {
         let wait_ms = self.wait_ms.max(bytes_ms).max(request_ms.min(self.quotas.request_wait_ms_max));
         if wait_ms > 0 {
             let wait_ms = i32::try_from(wait_ms).unwrap_or(i32::MAX);
-            set_throttle_time(&mut response.chunks, key, self.answerer.version, wait_ms);
+            set_throttle_time(&mut response.chunks, key, self.responder.version, wait_ms);
             response.hold_back_ms = wait_ms.unsigned_abs();
             self.quotas.held_back.inc();
             self.quotas.held_back_ms.inc_by(u64::from(response.hold_back_ms));

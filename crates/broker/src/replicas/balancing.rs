@@ -9,7 +9,7 @@ use chronik_log::PartitionKey;
 
 use super::Replicas;
 use super::throttle::Throttle;
-use crate::ground::sync::Share;
+use crate::util::sync::Share;
 
 /// See the module's documentation.
 pub(super) struct Balancing {

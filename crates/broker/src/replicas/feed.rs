@@ -21,8 +21,8 @@ use super::messages::NO_ROOM;
 use super::partition::Partition;
 use super::throttle::Throttle;
 use super::wire::{self, AppendHead, Marks};
-use crate::ground::rate_limit::RateLimit;
-use crate::ground::sync::Hold;
+use crate::util::rate_limit::RateLimit;
+use crate::util::sync::Hold;
 
 /// Bytes of record batches in one frame; a larger batch goes alone.
 const FRAME_BYTES: Capacity = Capacity::new(256 << 10, 200);

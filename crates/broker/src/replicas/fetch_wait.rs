@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll};
 
 use super::produce_wait::Wakers;
-use crate::ground::sync::{Hold, WakerSlot};
+use crate::util::sync::{Hold, WakerSlot};
 
 /// What one waiting fetch shares with the partitions that it watches.
 #[derive(Debug, Default)]

@@ -15,7 +15,7 @@ use super::partition::Partition;
 use super::produce_wait::Wakers;
 use super::role::{Epochs, ReplicaRole};
 use super::wire::{self, BadFrame, Marks, PartitionAck};
-use crate::ground::sync::Hold;
+use crate::util::sync::Hold;
 
 /// Answers of a leader to subscriptions.
 pub(super) fn on_subscribed(replicas: &Arc<Replicas>, from: NodeId, payload: Bytes) -> Result<(), BadFrame> {

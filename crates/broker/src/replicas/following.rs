@@ -19,8 +19,8 @@ use super::Replicas;
 use super::messages::NO_ROOM;
 use super::partition::Partition;
 use super::wire::{self, PartitionAck};
-use crate::ground::rate_limit::RateLimit;
-use crate::ground::sync::Hold;
+use crate::util::rate_limit::RateLimit;
+use crate::util::sync::Hold;
 
 /// What this node follows elsewhere.
 #[derive(Default)]

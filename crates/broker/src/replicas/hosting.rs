@@ -14,9 +14,9 @@ use super::partition::Partition;
 use super::produce_wait::Wakers;
 use super::role::{RoleChange, RoleContext};
 use super::topics::Topic;
-use crate::ground::sync::Hold;
 use crate::settings::{Dynamic, TopicSettings};
 use crate::topic_names::{OFFSETS_TOPIC, is_internal};
+use crate::util::sync::Hold;
 
 /// How long to wait for metadata that are known to be up to date, before logs without a topic are removed.
 const STRAY_WAIT: Duration = Duration::from_secs(3600);

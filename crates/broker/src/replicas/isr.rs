@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 
 use super::Replicas;
 use super::partition::Partition;
-use crate::ground::sync::Hold;
+use crate::util::sync::Hold;
 
 /// Proposals of one submission, at most.
 const PROPOSALS_MAX: Capacity = Capacity::new(1_000, 1);

@@ -16,7 +16,7 @@ use super::partition::{FeedOf, Partition};
 use super::produce_wait::{ProduceShare, Wakers};
 use super::role::{Epochs, ReplicaRole};
 use super::wire::{self, BadFrame, Marks};
-use crate::ground::sync::{Hold, Share};
+use crate::util::sync::{Hold, Share};
 
 /// Who asks for a subscription.
 #[derive(Clone, Copy)]

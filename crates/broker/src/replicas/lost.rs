@@ -17,8 +17,8 @@ use chronik_quorum::Host;
 
 use super::Replicas;
 use super::partition::Partition;
-use crate::ground::rate_limit::BurstLimit;
-use crate::ground::sync::Hold;
+use crate::util::rate_limit::BurstLimit;
+use crate::util::sync::Hold;
 
 const CHECKPOINT: &str = "high-watermarks.txt";
 /// Enough for a million replicas.

@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 
 use super::Replicas;
 use super::partition::Partition;
-use crate::ground::sync::Hold;
+use crate::util::sync::Hold;
 
 /// How long a follower waits for a new high watermark while no records are sent.
 const INTERVAL: Duration = Duration::from_millis(50);

@@ -8,7 +8,7 @@ use chronik_peer::{InboundLink, PeerInfo};
 
 use super::feed::Feed;
 use super::{Replicas, follow, lead, tail, wire};
-use crate::ground::sync::Share;
+use crate::util::sync::Share;
 
 /// The kinds of calls and messages from this one on are about replicas.
 pub(crate) const FIRST_KIND: u8 = wire::SUBSCRIBE;

@@ -53,10 +53,10 @@ use chronik_log::{
 use chronik_metrics::Page;
 use chronik_peer::Peers;
 
-use crate::ground::sync::Share;
 use crate::metadata::Metadata;
 use crate::node::Node;
 use crate::settings::{Dynamic, NodeSettings};
+use crate::util::sync::Share;
 use balancing::Balancing;
 use feed::Feed;
 use following::Following;

@@ -15,8 +15,8 @@ use super::feed::Feed;
 use super::fetch_wait::Watchers;
 use super::produce_wait::Wakers;
 use super::role::{ReplicaRole, RoleState};
-use crate::ground::sync::{Hold, Share};
 use crate::settings::TopicSettings;
+use crate::util::sync::{Hold, Share};
 
 /// A connection to a follower, and whether the high watermark waits for that: it is in sync, or is to be.
 #[derive(Clone)]

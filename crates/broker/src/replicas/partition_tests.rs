@@ -25,8 +25,8 @@ use super::message_tests;
 use super::partition::Partition;
 use super::produce_wait::{ProduceWait, Wakers};
 use super::role::{ReplicaRole, RoleChange, RoleContext};
-use crate::ground::sync::Hold;
 use crate::settings::TopicSettings;
+use crate::util::sync::Hold;
 
 struct Stopped;
 

@@ -10,7 +10,7 @@ use std::task::{Context, Poll, Waker};
 use chronik_base::ErrorCode;
 
 use super::stages::Stages;
-use crate::ground::sync::WakerSlot;
+use crate::util::sync::WakerSlot;
 
 /// What the partitions of one produce request still owe it.
 #[derive(Debug)]

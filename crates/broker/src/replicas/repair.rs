@@ -13,8 +13,8 @@ use tokio::task::spawn_blocking;
 
 use super::partition::Partition;
 use super::{Replicas, wire};
-use crate::ground::sync::Hold;
 use crate::node_calls::READ_FOR_REPAIR;
+use crate::util::sync::Hold;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause before failed repairs are tried again is ten times what the attempts took, within these bounds.

@@ -15,8 +15,8 @@ use super::appends::Flushed;
 use super::partition::Partition;
 use super::produce_wait::Wakers;
 use super::wire::PartitionAck;
-use crate::ground::rate_limit::RateLimit;
-use crate::ground::sync::Hold;
+use crate::util::rate_limit::RateLimit;
+use crate::util::sync::Hold;
 
 /// What the log tells.
 #[derive(Default)]

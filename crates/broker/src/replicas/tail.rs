@@ -10,7 +10,7 @@ use super::Replicas;
 use super::partition::Partition;
 use super::role::ReplicaRole;
 use super::wire::{self, BadFrame};
-use crate::ground::sync::Hold;
+use crate::util::sync::Hold;
 
 impl Replicas {
     /// Asks the leader for a flush, because a consumer waits here for records that only lack one. Does

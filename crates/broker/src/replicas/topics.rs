@@ -9,9 +9,9 @@ use chronik_protocol::Str;
 use crossbeam_utils::sync::ShardedLock;
 
 use super::partition::Partition;
-use crate::ground::sync::Share;
 use crate::settings::TopicSettings;
 use crate::topic_names::is_internal;
+use crate::util::sync::Share;
 
 /// One topic of the cluster. It is replaced as a whole when partitions come to this node or leave it; the
 /// partitions themselves stay.

@@ -11,8 +11,8 @@ use chronik_replica::{WaitCause, WaitingOn};
 use super::Replicas;
 use super::partition::Partition;
 use super::produce_wait::Wakers;
-use crate::ground::rate_limit::RateLimit;
-use crate::ground::sync::Hold;
+use crate::util::rate_limit::RateLimit;
+use crate::util::sync::Hold;
 
 /// How often these partitions are looked at. A timeout is answered at most so much late.
 const INTERVAL: Duration = Duration::from_millis(200);

@@ -10,7 +10,7 @@ use chronik_base::NodeId;
 use chronik_config::{NodeConfig, Settings};
 use chronik_meta::Image;
 
-use crate::ground::sync::Share;
+use crate::util::sync::Share;
 pub(crate) use topic::TopicSettings;
 
 /// The settings of this node.

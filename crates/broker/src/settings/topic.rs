@@ -7,8 +7,8 @@ use chronik_config::{CompressionType, NodeConfig, Settings, TimestampType, Topic
 use chronik_log::{CleanupPolicy, PartitionOptions};
 use chronik_records::{Compression, DEFAULT_MAX_DECOMPRESSED_BYTES, Encoding, ProduceRules};
 
-use crate::ground::random;
 use crate::schemas::{Named, SchemaRule};
+use crate::util::random;
 
 /// Settings of one topic, made once and shared by its partitions.
 #[derive(Debug)]

@@ -17,12 +17,12 @@ use chronik_peer::Peers;
 
 use crate::administration::automatic;
 use crate::audit::{Audit, Change};
-use crate::ground::random;
 use crate::metadata::Metadata;
 use crate::node::Node;
 use crate::node_calls::{APPEND_SHARED, READ_SHARED};
 use crate::replicas::Replicas;
 use crate::settings::NodeSettings;
+use crate::util::random;
 
 pub(crate) use lead::{append_for_node, read_for_node};
 

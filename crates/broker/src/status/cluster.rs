@@ -18,10 +18,10 @@ use chronik_status::{
 };
 
 use super::Status;
-use crate::ground::sync::Hold;
 use crate::metadata::{INTERNAL_LISTENER, KAFKA_LISTENER};
 use crate::replicas::Partition;
 use crate::topic_names::is_internal;
+use crate::util::sync::Hold;
 
 /// How long the status shows a process that was rejected because its node id is in use.
 const CONFLICT_SHOWN_FOR: Duration = Duration::from_secs(5 * 60);

@@ -12,11 +12,11 @@ use chronik_metrics::Page;
 use chronik_peer::Peers;
 use chronik_status::{DAMAGED_MAX, DamagedLog, StorageStatus};
 
-use crate::ground::sync::Hold;
 use crate::metadata::Metadata;
 use crate::node::Node;
 use crate::replicas::Replicas;
 use crate::settings::NodeSettings;
+use crate::util::sync::Hold;
 
 /// See the module's documentation.
 pub(crate) struct Status {

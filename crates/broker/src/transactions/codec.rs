@@ -11,7 +11,7 @@ use chronik_protocol::messages::transaction_records::{
 };
 use chronik_protocol::{DecodeError, decode_payload, encode_payload, payload_version};
 
-use crate::ground::text::{arc, text};
+use crate::util::text::{arc, text};
 
 const KEY_VERSION: i16 = 0;
 const VALUE_VERSION: i16 = 1;

@@ -19,10 +19,10 @@ use tokio::time::Instant;
 
 use super::{TransactionalIds, Transactions};
 use crate::coordinators::Shard;
-use crate::ground::text::{arc, text};
 use crate::groups::Groups;
 use crate::node_calls::WRITE_MARKERS;
 use crate::replicas::{ProduceWait, Replicas, Settled, TransactionMarker};
+use crate::util::text::{arc, text};
 
 /// The version of WriteTxnMarkers in which nodes ask each other.
 const VERSION: i16 = 2;

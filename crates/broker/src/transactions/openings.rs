@@ -19,10 +19,10 @@ use chronik_protocol::{decode_payload, encode_payload};
 use tokio::time::Instant;
 
 use super::Transactions;
-use crate::ground::sync::Hold;
-use crate::ground::text::{arc, text};
 use crate::node_calls::JOIN_TRANSACTION;
 use crate::replicas::{Acks, AppendTime, Partition, PartitionAppendError, ProduceShare};
+use crate::util::sync::Hold;
+use crate::util::text::{arc, text};
 
 /// The version of AddPartitionsToTxn in which nodes ask each other.
 const VERSION: i16 = 5;

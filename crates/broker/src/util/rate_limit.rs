@@ -3,7 +3,7 @@
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::ground::sync::Hold;
+use crate::util::sync::Hold;
 
 const INTERVAL_MS: u64 = 5_000;
 
