@@ -125,7 +125,7 @@ node_settings! {
     /// version can join. The metadata leader's setting counts, so set it alike on all nodes.
     features_upgrade: FeaturesUpgrade = "features.upgrade", Kind::Choice(FeaturesUpgrade::WORDS), None, Some("automatic"), AtStart, Cluster;
     /// The background balancer of a raft cluster: `off`, `dry-run` (it only plans) or `on`. It runs on the
-    /// metadata leader, so set the `balancer.*` settings for all brokers. See `docs/balancing.md`.
+    /// metadata leader, so set the `balancer.*` settings for all brokers. See `docs/guides/balancing.md`.
     balancer_mode: BalancerMode = "balancer.mode", Kind::Choice(BalancerMode::WORDS), None, Some("off"), Running, Cluster;
     /// What the balancer evens out: `disk` moves replicas by disk use, `leaders` moves leaders by load. With
     /// neither, it only re-replicates from dead nodes.

@@ -60,7 +60,7 @@ pub enum DialError {
     },
     /// A node of another cluster.
     #[error(
-        "{address} belongs to cluster {theirs}, this node to {ours}: a node can't be in two clusters; correct the address, or compare the clusters before you delete any data (docs/runbooks/scaling.md#two-clusters)"
+        "{address} belongs to cluster {theirs}, this node to {ours}: a node can't be in two clusters; correct the address, or compare the clusters before you delete any data (docs/guides/scaling.md#two-clusters)"
     )]
     OtherCluster {
         /// The address.

@@ -83,7 +83,7 @@ pub enum PlanError {
     },
     /// A reassignment that can't complete until a node is back.
     #[error(
-        "{topic}-{partition} can't be reassigned while node {node} is down: start it, or if it is gone for good, start a replacement with the same settings and an empty data directory (docs/runbooks/replace-a-node.md)"
+        "{topic}-{partition} can't be reassigned while node {node} is down: start it, or if it is gone for good, start a replacement with the same settings and an empty data directory (docs/guides/replace-a-node.md)"
     )]
     NoLeader {
         /// The topic.

@@ -92,7 +92,7 @@ impl From<FileError> for StartError {
 
 /// The advice for a damaged directory.
 const REMEDY: &str = "keep a copy of the data directory, and start the node with an empty one: it gets the metadata from the other voters \
-     (docs/runbooks/replace-a-node.md); if it was the only voter, restore a backup";
+     (docs/guides/replace-a-node.md); if it was the only voter, restore a backup";
 
 /// Why commands were not written, or possibly not written.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -206,7 +206,7 @@ async fn keys_that_others_spell_differently_are_replaced() {
 }
 
 /// `cargo test --release -p chronik-schema-registry -- --ignored --nocapture` shows what the registry alone
-/// takes. The figures in docs/schema-registry.md are those of a whole node.
+/// takes. The figures in docs/guides/schema-registry.md are those of a whole node.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "it measures"]
 async fn a_hundred_thousand_schemas() {

@@ -81,9 +81,9 @@ impl Search {
         let topic = self.find_searched(topic)?;
         let now_ms = now_ms();
         let query = parse(&request.q).map_err(|error| {
-            bad("bad_query", error.to_string())
-                .position(error.position as u64)
-                .hint("docs/search.md describes the query language; \"quotes\" take the meaning from signs")
+            bad("bad_query", error.to_string()).position(error.position as u64).hint(
+                "docs/guides/search.md describes the query language; \"quotes\" take the meaning from signs",
+            )
         })?;
         let order = match request.sort {
             Sort::Newest => Order::Newest,

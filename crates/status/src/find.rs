@@ -22,7 +22,7 @@ const VOTER_SILENT_MS: u64 = 5_000;
 /// The most topics that one command of an advice names.
 const TOPICS_MAX: usize = 10;
 
-const REPLACE_RUNBOOK: &str = "docs/runbooks/replace-a-node.md";
+const REPLACE_RUNBOOK: &str = "docs/guides/replace-a-node.md";
 
 impl ClusterStatus {
     /// What is wrong, the worst first. Empty for a healthy cluster.
@@ -99,7 +99,7 @@ impl ClusterStatus {
             _ => (
                 Advice::StartVoters,
                 format!(
-                    "{start}; if a majority of the voters lost their disks, follow docs/runbooks/disaster-recovery.md"
+                    "{start}; if a majority of the voters lost their disks, follow docs/guides/disaster-recovery.md"
                 ),
             ),
         };

@@ -93,7 +93,7 @@ fn one_node_down_is_told_once() {
             Severity::AtRisk,
             Kind::FencedBroker,
             "node 3 is down: nobody listens at 127.0.0.1:9094 (connection refused); it was last heard of 12 s ago; 3 replicas are there".to_owned(),
-            "start it; if it is gone for good, start a replacement with the same settings and an empty data directory (docs/runbooks/replace-a-node.md)".to_owned()
+            "start it; if it is gone for good, start a replacement with the same settings and an empty data directory (docs/guides/replace-a-node.md)".to_owned()
         )]
     );
 }

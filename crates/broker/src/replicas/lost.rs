@@ -161,7 +161,7 @@ pub fn check_log_exists(directory: &Path) -> Result<(), String> {
     }
     Err(format!(
         "{} had records (see {CHECKPOINT}), but `checkpoint`, `journal` and `partitions` are missing or empty: restore them, or \
-         start the node with an empty data directory, so that it copies the other replicas (docs/runbooks/replace-a-node.md)",
+         start the node with an empty data directory, so that it copies the other replicas (docs/guides/replace-a-node.md)",
         directory.display()
     ))
 }

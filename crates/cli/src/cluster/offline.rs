@@ -191,7 +191,7 @@ fn recovery_text(recovery: &Recovery) -> String {
     }
     lines.push(if recovery.done {
         format!(
-            "next steps (docs/runbooks/disaster-recovery.md):\n  \
+            "next steps (docs/guides/disaster-recovery.md):\n  \
              1. start node {node_id} with `chronik raft-cluster`, and with --peers naming it and the voters to come\n  \
              2. for partitions that stay offline, run `chronik topic elect TOPIC --unclean` before an empty node joins\n  \
              3. start the other voters with the same --peers"

@@ -97,7 +97,7 @@ fn keep_one_cluster(
         // A new kind would make the status unreadable for earlier versions of the command line.
         kind: Kind::UnreachablePeer,
         what: format!("the nodes belong to different clusters: {}", described.collect::<Vec<_>>().join("; ")),
-        action: "delete no data yet, because clients may have written to each: follow docs/runbooks/scaling.md#two-clusters. \
+        action: "delete no data yet, because clients may have written to each: follow docs/guides/scaling.md#two-clusters. \
                  If they are one restored copy, stop them and give all the same id with `chronik cluster new-id --cluster-id`"
             .to_owned(),
         advice: Advice::CompareClusters,

@@ -25,7 +25,8 @@ const METADATA_TOPIC: &str = "__cluster_metadata";
 const INTERNAL_LISTENER: &str = "INTERNAL";
 
 /// The remedy for a dead node that the cluster can't do without.
-pub const REPLACE: &str = "start a replacement with the same settings and an empty data directory (docs/runbooks/replace-a-node.md)";
+pub const REPLACE: &str =
+    "start a replacement with the same settings and an empty data directory (docs/guides/replace-a-node.md)";
 
 #[derive(Serialize)]
 struct Changed {

@@ -1,4 +1,4 @@
-//! Follows `docs/runbooks/disaster-recovery.md`, and checks what the offline commands refuse.
+//! Follows `docs/guides/disaster-recovery.md`, and checks what the offline commands refuse.
 
 use std::path::Path;
 use std::process::Command;

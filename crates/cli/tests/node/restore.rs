@@ -1,4 +1,4 @@
-//! Follows `docs/runbooks/backup-and-restore.md`.
+//! Follows `docs/guides/backup-and-restore.md`.
 
 use std::path::PathBuf;
 use std::process::Command;

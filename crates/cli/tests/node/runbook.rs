@@ -1,4 +1,4 @@
-//! Follows a runbook in `docs/runbooks/`: runs its commands in order, against real processes.
+//! Follows a runbook in `docs/guides/`: runs its commands in order, against real processes.
 //!
 //! Commands are the lines of code blocks that are unlabelled or labelled `sh`. Other blocks (`text`, `yaml`) are
 //! skipped. A test maps the page's example hosts and directories to its own, and then takes one command after the
@@ -37,9 +37,9 @@ pub struct Runbook {
 }
 
 impl Runbook {
-    /// Reads `docs/runbooks/NAME.md`.
+    /// Reads `docs/guides/NAME.md`.
     pub fn open(name: &str) -> Self {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../docs/runbooks/{name}.md"));
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../docs/guides/{name}.md"));
         Self::parse(name, &std::fs::read_to_string(path).unwrap())
     }
 

@@ -1,4 +1,4 @@
-//! Follows `docs/runbooks/scaling.md`, and checks records and committed offsets with librdkafka.
+//! Follows `docs/guides/scaling.md`, and checks records and committed offsets with librdkafka.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

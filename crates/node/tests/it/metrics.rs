@@ -87,7 +87,7 @@ fn rules_and_dashboard_ask_for_metrics_that_there_are() {
 #[test]
 fn the_docs_name_metrics_that_there_are() {
     let names = line_names();
-    for page in ["docs/operations.md", "docs/search.md", "docs/security.md"] {
+    for page in ["docs/operations.md", "docs/guides/search.md", "docs/security.md"] {
         let text = std::fs::read_to_string(root().join(page)).unwrap();
         let words = text.split(|c: char| !(c.is_ascii_alphanumeric() || c == '_'));
         // With one underscore it may be a crate, such as chronik_broker.

@@ -45,7 +45,7 @@ pub(crate) fn admit(status: &RaftStatus, image: &Image, node: NodeId) -> Admissi
             Some(_) => Admission::NotLeader,
             None => Admission::Refuse(
                 "this node has no metadata, and only a majority of the other voters can admit it: start them, or, if their disks are lost, \
-                 run `chronik cluster recover` on the survivor (docs/runbooks/disaster-recovery.md)"
+                 run `chronik cluster recover` on the survivor (docs/guides/disaster-recovery.md)"
                     .to_owned(),
             ),
         };

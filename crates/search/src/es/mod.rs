@@ -1,5 +1,5 @@
 //! A part of Elasticsearch's search API: reads requests, and answers in Elasticsearch's form.
-//! `docs/search.md` lists what is served.
+//! `docs/guides/search.md` lists what is served.
 //!
 //! [`object::object`] reads every object of a body, and the parameters of every URL. It refuses entries that
 //! no code has taken, and names them. So nothing in a request is silently ignored.

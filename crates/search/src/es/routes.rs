@@ -54,7 +54,7 @@ fn of_index(operation: Operation) -> Operation {
     shaped(operation.path::<String>("index", INDEX)).reads("index")
 }
 
-/// The most common parameters of a search. `docs/search.md` has the others.
+/// The most common parameters of a search. `docs/guides/search.md` has the others.
 fn search(operation: Operation) -> Operation {
     with_query(operation)
         .query::<u32>("size", "Hits at most; 10 if it is not said")

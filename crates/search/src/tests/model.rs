@@ -135,7 +135,7 @@ fn tokens(text: &str) -> Vec<String> {
     words.map(str::to_lowercase).collect()
 }
 
-/// A value without parts, as docs/search.md says that it is indexed.
+/// A value without parts, as docs/guides/search.md says that it is indexed.
 enum Leaf {
     Number(f64),
     Bool(bool),
