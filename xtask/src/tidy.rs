@@ -2,8 +2,10 @@
 
 mod dependencies;
 mod licence;
+mod links;
 mod modules;
 mod sources;
+mod words;
 
 use crate::crate_graph::Metadata;
 use crate::shell;
@@ -21,7 +23,8 @@ pub fn run() -> Result<()> {
     let optional: Vec<String> =
         metadata.features().filter(|feature| feature != dependencies::BRINGS_OPENSSL).collect();
     let with_all_features = Metadata::load(&optional)?;
-    let files = sources::Sources::load(&shell::root()?)?;
+    let root = shell::root()?;
+    let files = sources::Sources::load(&root)?;
     let findings = [
         Finding {
             rule: "crates depend only on what the arrows allow",
@@ -54,6 +57,19 @@ pub fn run() -> Result<()> {
         },
         Finding { rule: "hand-written files stay below 800 lines", offences: files.too_long() },
         Finding { rule: "every API file opens with the versions it serves", offences: files.api_headers() },
+        Finding { rule: "no retired word is used", offences: files.all().flat_map(words::retired).collect() },
+        Finding {
+            rule: "product types have specific names",
+            offences: files.product().flat_map(words::vague_types).collect(),
+        },
+        Finding {
+            rule: "log messages are constant",
+            offences: files.product().flat_map(words::variable_log_messages).collect(),
+        },
+        Finding {
+            rule: "links and references to pages resolve",
+            offences: files.all().flat_map(|file| links::broken(&root, file)).collect(),
+        },
     ];
     let mut failed = 0;
     for finding in &findings {

@@ -7,6 +7,9 @@ use std::path::{Path, PathBuf};
 
 const LINES: usize = 800;
 
+/// The file types that are checked.
+const EXTENSIONS: &[&str] = &["rs", "md", "js", "yml", "json"];
+
 /// Calls that only a shell around the pure crates may make.
 const IMPURE: &[&str] = &[
     "tokio::",
@@ -32,20 +35,29 @@ const PURE_EXCEPT: &[&str] =
 /// Every hand-written Rust file of the workspace.
 pub struct Sources {
     files: Vec<File>,
+    /// Markdown pages, alerts, dashboards and scripts.
+    texts: Vec<File>,
 }
 
-struct File {
-    /// Relative to the repository's top folder.
-    path: String,
-    text: String,
+pub(super) struct File {
+    /// Relative to the repository root.
+    pub(super) path: String,
+    pub(super) text: String,
     /// Belongs to tests: below a tests/ folder or declared under `#[cfg(test)]`.
-    of_tests: bool,
+    pub(super) is_test: bool,
+}
+
+impl File {
+    /// Returns the numbered lines of code, without comments and inline test items.
+    pub(super) fn product_lines(&self) -> Vec<(usize, &str)> {
+        product_lines(&self.text)
+    }
 }
 
 impl Sources {
     pub fn load(root: &Path) -> Result<Self> {
-        let mut paths = Vec::new();
-        for folder in ["crates", "tools", "xtask"] {
+        let mut paths = ["README.md", "CONTRIBUTING.md", "CHANGELOG.md"].map(|name| root.join(name)).to_vec();
+        for folder in ["crates", "tools", "xtask", "docs", "deploy"] {
             collect(&root.join(folder), &mut paths)?;
         }
         paths.sort();
@@ -53,14 +65,25 @@ impl Sources {
         for path in paths {
             let text = fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;
             let relative = path.strip_prefix(root).unwrap_or(&path).to_string_lossy().into_owned();
-            let of_tests = relative.split('/').any(|part| matches!(part, "tests" | "benches" | "examples"));
-            files.push(File { path: relative, text, of_tests });
+            let is_test = relative.split('/').any(|part| matches!(part, "tests" | "benches" | "examples"));
+            files.push(File { path: relative, text, is_test });
         }
         let test_modules: Vec<PathBuf> = files.iter().flat_map(test_modules).collect();
         for file in &mut files {
-            file.of_tests |= test_modules.iter().any(|module| Path::new(&file.path).starts_with(module));
+            file.is_test |= test_modules.iter().any(|module| Path::new(&file.path).starts_with(module));
         }
-        Ok(Self { files })
+        let (files, texts) = files.into_iter().partition(|file| file.path.ends_with(".rs"));
+        Ok(Self { files, texts })
+    }
+
+    /// Returns the Rust files and the other text files, without the data files of tests.
+    pub(super) fn all(&self) -> impl Iterator<Item = &File> {
+        self.files.iter().chain(self.texts.iter().filter(|file| !file.is_test))
+    }
+
+    /// Returns the Rust files that are compiled into the product.
+    pub(super) fn product(&self) -> impl Iterator<Item = &File> {
+        self.files.iter().filter(|file| !file.is_test && file.path.starts_with("crates/"))
     }
 
     pub fn impure(&self) -> Vec<String> {
@@ -89,7 +112,7 @@ impl Sources {
             file.path
                 .strip_prefix("crates/broker/src/api/p")
                 .is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()))
-                && !file.of_tests
+                && !file.is_test
         });
         api_files
             .filter(|file| {
@@ -104,7 +127,7 @@ impl Sources {
     /// What the modules of a crate are made of, for the rules between them.
     pub fn modules_of(&self, name: &str) -> Vec<Source> {
         let folder = format!("crates/{name}/src/");
-        let files = self.files.iter().filter(|file| !file.of_tests);
+        let files = self.files.iter().filter(|file| !file.is_test);
         files
             .filter_map(|file| {
                 let path = file.path.strip_prefix(&folder)?.to_owned();
@@ -117,7 +140,7 @@ impl Sources {
     /// Files of these crates that are compiled into the product.
     fn product_of<'a>(&'a self, crates: &'static [&'static str]) -> impl Iterator<Item = &'a File> {
         self.files.iter().filter(move |file| {
-            !file.of_tests && crates.iter().any(|name| file.path.starts_with(&format!("crates/{name}/src/")))
+            !file.is_test && crates.iter().any(|name| file.path.starts_with(&format!("crates/{name}/src/")))
         })
     }
 }
@@ -129,7 +152,8 @@ fn collect(folder: &Path, paths: &mut Vec<PathBuf>) -> Result<()> {
             if path.file_name().is_some_and(|name| name != "target") {
                 collect(&path, paths)?;
             }
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
+        } else if path.extension().is_some_and(|extension| EXTENSIONS.iter().any(|known| extension == *known))
+        {
             paths.push(path);
         }
     }
@@ -209,7 +233,7 @@ mod tests {
     use super::*;
 
     fn file(text: &str) -> File {
-        File { path: "crates/log/src/segment.rs".to_owned(), text: text.to_owned(), of_tests: false }
+        File { path: "crates/log/src/segment.rs".to_owned(), text: text.to_owned(), is_test: false }
     }
 
     #[test]
