@@ -35,7 +35,7 @@ pub fn docs() -> Result<()> {
     for package in metadata.members().filter(|package| of_broker.contains(&package.name.as_str())) {
         command.args(["--package", &package.name]);
     }
-    shell::run(shell::without_linter(&mut command))
+    shell::run(&mut command)
 }
 
 /// Runs each fuzz target for a while; a finding stops the run and stays in fuzz/artifacts.

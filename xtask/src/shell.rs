@@ -139,18 +139,12 @@ pub fn build_release_with(packages: &[&str], options: &[&str]) -> Result<PathBuf
 
 fn release_build(packages: &[&str], options: &[&str]) -> Result<Command> {
     let mut command = cargo()?;
-    // The linter leaves optimisations out.
-    without_linter(command.args(["build", "--quiet", "--release"]));
+    command.args(["build", "--quiet", "--release"]);
     for package in packages {
         command.args(["--package", package]);
     }
     command.args(options);
     Ok(command)
-}
-
-/// The cargo command with rustc as the compiler, also in CI, where the linter builds the tests.
-pub fn without_linter(cargo: &mut Command) -> &mut Command {
-    cargo.env_remove("RUSTC_WORKSPACE_WRAPPER")
 }
 
 /// The command, but it leaves the processors to everything else. Where `nice` is missing, it doesn't start.

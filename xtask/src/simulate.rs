@@ -53,24 +53,28 @@ pub fn suite(binaries: &Path) -> Result<Vec<Outcome>> {
     let mut outcomes = Vec::new();
     for (name, binary, args, is_tiny) in [
         ("simulation", &replication, seeds(1, SEEDS), false),
-        ("simulated mistakes", &replication, mutants.clone(), false),
+        ("simulation mutants", &replication, mutants.clone(), false),
         ("quorum simulation", &quorum, seeds(1, usual), false),
         ("quorum simulation, tiny", &quorum, seeds(usual + 1, TINY_QUORUM_SEEDS), true),
         ("quorum mutants", &quorum, mutants, false),
     ] {
         shell::step(name);
         let started = Instant::now();
-        let (mut passed, mut command) = (0, Command::new(binary));
+        let (mut mutants_caught, mut seeds, mut command) = (0, 0, Command::new(binary));
         command.args(args);
         let mut command = shell::niced(&command);
         command.envs(is_tiny.then_some(("TINY_CAPACITIES", "1")));
         let status = shell::lines(&mut command, |line| {
-            passed += passed_in(line);
+            mutants_caught += u64::from(line.starts_with("ok "));
+            seeds += passed_seeds(line);
             shell::line(format_args!("  {line}"));
         })?;
         outcomes.push(Outcome {
             name: name.to_owned(),
-            passed,
+            // Each mutant is a test, and so is a whole run of seeds.
+            passed: mutants_caught + u64::from(seeds > 0 && status.success()),
+            seeds,
+            note: if seeds > 0 { format!("{seeds} seeds") } else { String::new() },
             failed: u64::from(!status.success()),
             took: started.elapsed(),
             ..Outcome::default()
@@ -101,12 +105,10 @@ fn build_quorum() -> Result<PathBuf> {
     Ok(target.join("simulation").join("chronik-quorum-simulator"))
 }
 
-/// What a line of the simulation says has passed: one mistake that was found, or all seeds but those that
-/// failed.
-fn passed_in(line: &str) -> u64 {
+/// Returns the number of seeds that passed, if `line` is the summary of a run.
+fn passed_seeds(line: &str) -> u64 {
     let number = |text: &str| text.parse::<u64>().ok();
     match line.split(' ').collect::<Vec<_>>()[..] {
-        ["ok", ..] => 1,
         [seeds, "seeds", .., _, _] => {
             let failed =
                 line.split_once(" failed").and_then(|(before, _)| number(before.rsplit(' ').next()?));
@@ -161,10 +163,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_passed_is_read_from_what_is_printed() {
-        assert_eq!(passed_in("ok   reusing an epoch: caught by 6 of 7 seeds in 0.0 s"), 1);
-        assert_eq!(passed_in("5000 seeds from 1 on in 21.8 s: 2 failed; 7 acknowledgements, 9 reads"), 4_998);
-        assert_eq!(passed_in("       first by seed 3: t1-0: n3 leads in epoch 5"), 0);
-        assert_eq!(passed_in("seed 7 FAILED: t1-0"), 0);
+    fn passed_seeds_are_read_from_the_summary() {
+        assert_eq!(passed_seeds("ok   reusing an epoch: caught by 6 of 7 seeds in 0.0 s"), 0);
+        assert_eq!(
+            passed_seeds("5000 seeds from 1 on in 21.8 s: 2 failed; 7 acknowledgements, 9 reads"),
+            4_998
+        );
+        assert_eq!(passed_seeds("       first by seed 3: t1-0: n3 leads in epoch 5"), 0);
+        assert_eq!(passed_seeds("seed 7 FAILED: t1-0"), 0);
     }
 }

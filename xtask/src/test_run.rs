@@ -64,6 +64,8 @@ pub struct Outcome {
     pub passed: u64,
     pub failed: u64,
     pub skipped: u64,
+    /// Simulation seeds that passed. They are reported apart from the tests.
+    pub seeds: u64,
     pub took: Duration,
     pub note: String,
     /// The last lines about what failed. They are shown again at the end, where nobody has to look for them.
@@ -300,6 +302,10 @@ fn summary(outcomes: &[Outcome]) -> Result<()> {
         passed += outcome.passed;
         failed += outcome.failed;
         skipped += outcome.skipped;
+    }
+    let seeds: u64 = outcomes.iter().map(|outcome| outcome.seeds).sum();
+    if seeds > 0 {
+        writeln!(out, "{seeds} simulation seeds passed; each simulation run counts as one test")?;
     }
     writeln!(out, "{passed} passed, {failed} failed, {skipped} skipped").context("writing the summary")?;
     if failed > 0 {
