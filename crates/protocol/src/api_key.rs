@@ -1,4 +1,4 @@
-//! The API keys, by the names Kafka's protocol guide gives them.
+//! API keys, named as in Kafka's protocol guide.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -16,8 +16,8 @@ macro_rules! flexible {
 
 macro_rules! api_keys {
     ($($key:literal $name:ident $flexible:tt,)*) => {
-        /// An API of Kafka's protocol. The set is Kafka's; [`ApiKey::codec_versions`] has those that can be
-        /// decoded here.
+        /// An API of the Kafka protocol. The enum lists all of Kafka's APIs; [`ApiKey::codec_versions`] shows which of
+        /// them this crate can decode.
         #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
         #[repr(i16)]
         #[allow(missing_docs, reason = "the names are Kafka's own, documented in its protocol guide")]
@@ -26,10 +26,10 @@ macro_rules! api_keys {
         }
 
         impl ApiKey {
-            /// Every key, in the order of their numbers.
+            /// All keys, in numeric order.
             pub const ALL: &'static [ApiKey] = &[$(ApiKey::$name,)*];
 
-            /// The key that a number stands for, if Kafka has one.
+            /// Returns the key with the given numeric code, if Kafka defines one.
             pub const fn from_code(code: i16) -> Option<Self> {
                 match code {
                     $($key => Some(ApiKey::$name),)*
@@ -37,15 +37,15 @@ macro_rules! api_keys {
                 }
             }
 
-            /// The name in Kafka's documentation, for example `ListOffsets`.
+            /// Returns the name used in Kafka's documentation, for example `ListOffsets`.
             pub const fn name(self) -> &'static str {
                 match self {
                     $(ApiKey::$name => stringify!($name),)*
                 }
             }
 
-            /// The first version with compact lengths, tagged fields and header version 2 (KIP-482), if there
-            /// is one.
+            /// Returns the first flexible version, if any. Flexible versions use compact lengths, tagged fields and
+            /// header version 2 (KIP-482).
             pub const fn flexible_from(self) -> Option<i16> {
                 match self {
                     $(ApiKey::$name => flexible!($flexible),)*
@@ -154,12 +154,12 @@ api_keys! {
 }
 
 impl ApiKey {
-    /// The number on the wire.
+    /// Returns the numeric code used on the wire.
     pub const fn code(self) -> i16 {
         self as i16
     }
 
-    /// True if `version` has compact lengths, tagged fields and header version 2.
+    /// Returns true if `version` uses compact lengths, tagged fields and header version 2.
     pub const fn is_flexible(self, version: i16) -> bool {
         match self.flexible_from() {
             Some(first) => version >= first,
@@ -167,7 +167,7 @@ impl ApiKey {
         }
     }
 
-    /// The versions that this crate can decode and encode, if any. A broker may serve fewer.
+    /// Returns the versions that this crate can decode and encode, if any. A broker may serve fewer.
     pub const fn codec_versions(self) -> Option<RangeInclusive<i16>> {
         messages::codec_versions(self)
     }
@@ -176,7 +176,7 @@ impl ApiKey {
 impl TryFrom<i16> for ApiKey {
     type Error = i16;
 
-    /// The key of a number; a number without one comes back.
+    /// Converts a numeric code to its key. An unknown code is returned as the error.
     fn try_from(code: i16) -> Result<Self, i16> {
         Self::from_code(code).ok_or(code)
     }

@@ -1,120 +1,121 @@
-//! Why bytes are not the message they claim to be.
+//! Decoding errors.
 
 use crate::NotUtf8;
 
-/// Why a message could not be decoded. `field` is `Struct.field` as in the schema.
+/// The reason a message could not be decoded. `field` has the form `Struct.field`, as in the schema.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// The message ends before the field does.
+    /// The message ends in the middle of a field.
     #[error("{field} needs {needed} bytes but {remaining} remain")]
     Truncated {
-        /// Where it happened.
+        /// The field being decoded.
         field: &'static str,
-        /// Bytes that the field needs.
+        /// The number of bytes that the field needs.
         needed: usize,
-        /// Bytes that remain.
+        /// The number of bytes remaining.
         remaining: usize,
     },
-    /// A length or count below -1.
-    #[error("{field} has the length {length}; at least -1 (null) was expected")]
+    /// A length or count is below -1.
+    #[error("{field} has invalid length {length}; expected at least -1 (null)")]
     NegativeLength {
-        /// Where it happened.
+        /// The field being decoded.
         field: &'static str,
-        /// The length seen.
+        /// The decoded length.
         length: i32,
     },
-    /// Null where this version of the message does not allow it.
+    /// A field is null, but is not nullable in this version of the message.
     #[error("{field} is null, which this version does not allow")]
     Null {
-        /// Where it happened.
+        /// The field being decoded.
         field: &'static str,
     },
-    /// More elements than the bytes that remain could hold.
-    #[error("{field} claims {count} elements, but the {remaining} bytes that remain can hold {most} at most")]
+    /// An array declares more elements than the remaining bytes can hold.
+    #[error("{field} declares {count} elements, but the remaining {remaining} bytes can hold at most {most}")]
     CountBeyondFrame {
-        /// Where it happened.
+        /// The field being decoded.
         field: &'static str,
-        /// The count seen.
+        /// The declared element count.
         count: usize,
-        /// Bytes that remain.
+        /// The number of bytes remaining.
         remaining: usize,
-        /// Elements that would fit.
+        /// The maximum number of elements that would fit.
         most: usize,
     },
     /// A request has more array elements than `request.max.elements` allows.
     #[error(
-        "{field} has {count} elements (each counts as {weight}; more than 1 below long names), which takes the \
-         request over the {most} of request.max.elements; split the request, or raise the setting"
+        "{field} has {count} elements (each counts as {weight}; more than 1 when nested under long \
+         names), so the request exceeds request.max.elements ({most}); split the request or raise the \
+         setting"
     )]
     TooManyElements {
-        /// Where it happened.
+        /// The field being decoded.
         field: &'static str,
-        /// The elements of this array.
+        /// The number of elements in this array.
         count: usize,
-        /// What each of them counts for.
+        /// The weight of each element against the limit.
         weight: usize,
         /// The limit for the whole request.
         most: usize,
     },
-    /// The decoded structs would take more memory than one message may.
+    /// The decoded structs would exceed the per-message memory limit.
     #[error(
-        "{field} would take {needed} bytes of memory when decoded, {left} are left of the limit for one message \
-         (by default 64 MiB); send fewer elements in one request"
+        "decoding {field} needs {needed} bytes of memory, but only {left} remain of the per-message \
+         limit (default 64 MiB); send fewer elements per request"
     )]
     MemoryLimit {
-        /// Where it happened.
+        /// The field being decoded.
         field: &'static str,
-        /// Bytes of memory needed.
+        /// The memory needed, in bytes.
         needed: usize,
-        /// Bytes that are left of the limit.
+        /// The memory remaining under the limit, in bytes.
         left: usize,
     },
-    /// Text that is longer than a request may have it.
-    #[error("{field} is a text of {length} bytes; {most} at most are allowed")]
+    /// A string exceeds the maximum length allowed in a request.
+    #[error("{field} is a string of {length} bytes, which exceeds the maximum of {most}")]
     TextTooLong {
-        /// Where it happened.
+        /// The field being decoded.
         field: &'static str,
-        /// Its length in bytes.
+        /// The string's length in bytes.
         length: usize,
-        /// The most bytes that are allowed.
+        /// The maximum length in bytes.
         most: usize,
     },
-    /// Text that is not UTF-8.
+    /// A string is not valid UTF-8.
     #[error("{field} is {source}")]
     Utf8 {
-        /// Where it happened.
+        /// The field being decoded.
         field: &'static str,
-        /// What is wrong with it.
+        /// The underlying UTF-8 error.
         source: NotUtf8,
     },
-    /// A variable-length integer that does not end where it must.
+    /// A variable-length integer exceeds its maximum width.
     #[error("{field} has a variable-length integer of more than {bits} bits")]
     VarintTooLong {
-        /// Where it happened.
+        /// The field being decoded.
         field: &'static str,
-        /// The width of the integer.
+        /// The maximum width in bits.
         bits: u32,
     },
-    /// A tagged field that is longer than its content.
-    #[error("{field} has tag {tag} with {extra} bytes more than the field needs")]
+    /// A tagged field's declared size exceeds its content.
+    #[error("{field} has {extra} trailing bytes in tagged field {tag}")]
     TagTooLong {
-        /// Where it happened.
+        /// The field being decoded.
         field: &'static str,
         /// The tag.
         tag: u32,
-        /// Bytes left over.
+        /// The number of trailing bytes.
         extra: usize,
     },
-    /// A version that this codec does not have.
-    #[error("{message} has no version {version} here; known are {first} to {last}")]
+    /// The codec does not support this version.
+    #[error("unsupported version {version} of {message}; supported versions are {first} to {last}")]
     UnknownVersion {
         /// The message's name.
         message: &'static str,
-        /// The version seen.
+        /// The unsupported version.
         version: i16,
-        /// The first version known.
+        /// The lowest supported version.
         first: i16,
-        /// The last version known.
+        /// The highest supported version.
         last: i16,
     },
 }

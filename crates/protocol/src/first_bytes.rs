@@ -1,49 +1,50 @@
-//! Recognises the protocol of a connection by its first bytes, so that all protocols can share one port.
+//! Detects a connection's protocol from its first bytes, so that all protocols can share one port.
 
-/// Bytes that suffice to tell the protocols apart.
+/// The number of bytes that is sufficient to detect the protocol.
 pub const FIRST_BYTES: usize = 8;
 
-/// The least that a request holds: key, version, correlation id and a client id.
+/// The minimum size of a request: API key, version, correlation id and client id.
 const LEAST_FRAME: u32 = 10;
 
 /// The first byte of a TLS record that carries a handshake.
 const TLS_HANDSHAKE: u8 = 0x16;
 
-/// The first bytes of a connection from another Chronik node. Read as the length of a Kafka frame, they would
-/// be negative.
+/// The magic bytes that start a connection from another Chronik node. Interpreted as a Kafka frame length, they are
+/// negative.
 pub const PEER_MAGIC: [u8; 4] = [0xC7, b'C', b'H', b'K'];
 
-/// How the methods of HTTP begin, and the preface of HTTP/2.
+/// The prefixes of the HTTP methods and of the HTTP/2 preface.
 const HTTP: [&[u8; 4]; 11] =
     [b"GET ", b"POST", b"PUT ", b"HEAD", b"DELE", b"OPTI", b"PATC", b"QUER", b"CONN", b"TRAC", b"PRI "];
 
-/// What the first bytes of a connection say.
+/// The protocol detected from a connection's first bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FirstBytes {
-    /// Too few to tell yet; four suffice.
+    /// More bytes are needed; four are enough.
     TooFew,
-    /// A frame of Kafka's protocol.
+    /// A Kafka protocol frame.
     Kafka {
-        /// Bytes that follow the length, the limit at most.
+        /// The number of bytes that follow the length prefix. Never exceeds the limit.
         length: u32,
     },
-    /// A request of HTTP.
+    /// An HTTP request.
     Http,
-    /// A connection of another Chronik node.
+    /// A connection from another Chronik node.
     Peer,
-    /// The hello of a TLS client.
+    /// A TLS `ClientHello`.
     TlsClientHello,
-    /// Not a known protocol. Read as the length of a Kafka frame, the bytes would be this, which is above the
-    /// limit or too short for a header.
+    /// An unknown protocol. Interpreted as a Kafka frame length, the bytes either exceed the limit or are too small for
+    /// a header.
     Unknown {
-        /// The first four bytes as a frame's length.
+        /// The first four bytes, interpreted as a frame length.
         length: i32,
     },
 }
 
-/// Recognises the protocol by the first bytes of a connection ([`FIRST_BYTES`] suffice). `frame_max` is the
-/// limit for the length of a frame, in bytes. HTTP and TLS are never taken for a frame: read as lengths,
-/// their first bytes are above 352 MiB.
+/// Detects the protocol from the first bytes of a connection ([`FIRST_BYTES`] are enough).
+///
+/// `frame_max` is the maximum frame length in bytes. HTTP and TLS are never mistaken for a Kafka frame: interpreted as
+/// lengths, their first bytes exceed 352 MiB.
 pub fn first_bytes(bytes: &[u8], frame_max: u32) -> FirstBytes {
     let Some(first) = bytes.first_chunk::<4>() else { return FirstBytes::TooFew };
     if HTTP.contains(&first) {

@@ -1,4 +1,4 @@
-//! Whole frames: length, header, body.
+//! Framing: length prefix, header and body.
 
 use bytes::BytesMut;
 use chronik_base::Chunk;
@@ -6,7 +6,7 @@ use chronik_base::Chunk;
 use crate::messages::produce::ProduceResponse;
 use crate::{ApiKey, Decode, Encode, Reader, Request, RequestHeader, ResponseHeader, Str, Writer, messages};
 
-/// The frame with the answer to a request of `key` in `version`: its length, the header and `body`.
+/// Encodes the response frame (length, header and `body`) for a request of `key` at `version`.
 pub fn response_frame(key: ApiKey, version: i16, correlation_id: i32, body: &impl Encode) -> Vec<Chunk> {
     let mut w = Writer::new();
     w.i32(0);
@@ -16,8 +16,8 @@ pub fn response_frame(key: ApiKey, version: i16, correlation_id: i32, body: &imp
     w.into_chunks()
 }
 
-/// Writes into an answer that is made already how long its client is held back because of a quota (KIP-219).
-/// Answers that have no place for it stay as they are.
+/// Sets the quota throttle time in an already encoded response (KIP-219). Responses without a throttle time field are
+/// unchanged.
 pub fn set_throttle_time(frame: &mut Vec<Chunk>, key: ApiKey, version: i16, throttle_time_ms: i32) {
     if key == ApiKey::Produce {
         if let Some(changed) = throttled_produce(frame, version, throttle_time_ms) {
@@ -35,7 +35,7 @@ pub fn set_throttle_time(frame: &mut Vec<Chunk>, key: ApiKey, version: i16, thro
     *first = bytes.freeze();
 }
 
-/// In answers to Produce, what is before the time has no fixed length.
+/// Re-encodes a Produce response, in which the fields before the throttle time have a variable length.
 fn throttled_produce(frame: &[Chunk], version: i16, throttle_time_ms: i32) -> Option<Vec<Chunk>> {
     let [Chunk::Bytes(bytes)] = frame else { return None };
     let mut reader = Reader::new(bytes.slice(4.min(bytes.len())..));
@@ -46,7 +46,7 @@ fn throttled_produce(frame: &[Chunk], version: i16, throttle_time_ms: i32) -> Op
     Some(response_frame(ApiKey::Produce, version, header.correlation_id, &answer))
 }
 
-/// The frame with `request` in `version`: its length, the header and the request.
+/// Encodes the request frame (length, header and `request`) at `version`.
 pub fn request_frame<R: Request>(
     version: i16,
     correlation_id: i32,
@@ -104,7 +104,7 @@ mod tests {
         let wanted = OffsetDeleteResponse { throttle_time_ms: 1234, ..answer.clone() };
         assert_eq!(throttled(ApiKey::OffsetDelete, 0, &answer), wanted);
         let answer = HeartbeatResponse { error_code: 5, ..HeartbeatResponse::default() };
-        assert_eq!(throttled(ApiKey::Heartbeat, 0, &answer), answer, "version 0 has no place for it");
+        assert_eq!(throttled(ApiKey::Heartbeat, 0, &answer), answer, "version 0 has no throttle time field");
         assert_eq!(throttled(ApiKey::Heartbeat, 4, &answer).throttle_time_ms, 1234);
     }
 }

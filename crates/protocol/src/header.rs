@@ -1,22 +1,22 @@
-//! The headers before every request and every answer.
+//! Request and response headers.
 
 use crate::{ApiKey, Decode, DecodeError, Encode, Reader, Str, Writer};
 
 /// The header of a request: version 1, or 2 (with tagged fields) for flexible versions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequestHeader {
-    /// The API's number. Kafka need not have such an API.
+    /// The API key, which may be one that Kafka does not define.
     pub api_key: i16,
     /// The version of the request that follows.
     pub api_version: i16,
-    /// A number of the client's choice that the answer repeats.
+    /// A client-chosen number that the response echoes.
     pub correlation_id: i32,
-    /// The name that the client gives itself.
+    /// The client-supplied client id.
     pub client_id: Option<Str>,
 }
 
 impl RequestHeader {
-    /// The API, if Kafka has it.
+    /// Returns the API key, if Kafka defines it.
     pub fn key(&self) -> Option<ApiKey> {
         ApiKey::from_code(self.api_key)
     }
@@ -25,16 +25,16 @@ impl RequestHeader {
         self.key().is_some_and(|key| key.is_flexible(self.api_version))
     }
 
-    /// Reads a header. Its first fields say which form it has. The request's body follows.
+    /// Decodes a header, whose leading fields determine its version. The request body follows.
     ///
     /// # Errors
-    /// The bytes are not a header.
+    /// The bytes are not a valid header.
     pub fn decode(r: &mut Reader) -> Result<Self, DecodeError> {
         let header = Self {
             api_key: r.i16("RequestHeader.api_key")?,
             api_version: r.i16("RequestHeader.api_version")?,
             correlation_id: r.i32("RequestHeader.correlation_id")?,
-            // KIP-511: this field has the classic form in every version, so that a broker can answer an
+            // KIP-511: this field uses the classic encoding in every version, so that a broker can respond to an
             // ApiVersions request of an unknown version.
             client_id: r.nullable_string(false, "RequestHeader.client_id")?,
         };
@@ -42,7 +42,7 @@ impl RequestHeader {
         Ok(header)
     }
 
-    /// Writes the header in the form that its API and version ask for.
+    /// Encodes the header in the format that its API and version require.
     pub fn encode(&self, w: &mut Writer) {
         w.i16(self.api_key);
         w.i16(self.api_version);
@@ -52,16 +52,16 @@ impl RequestHeader {
     }
 }
 
-/// The header of an answer: version 0, or 1 (with tagged fields) for flexible versions. The answer to
-/// ApiVersions always has version 0, because the client doesn't know yet what the broker supports (KIP-511).
+/// The header of a response: version 0, or 1 (with tagged fields) for flexible versions. An ApiVersions response always
+/// uses version 0, because the client does not yet know what the broker supports (KIP-511).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ResponseHeader {
-    /// The number of the request that is answered.
+    /// The correlation id of the corresponding request.
     pub correlation_id: i32,
 }
 
 impl ResponseHeader {
-    /// The header's version for the answer to `key` in `version`.
+    /// Returns the response header version for `key` at `version`.
     pub const fn version(key: ApiKey, version: i16) -> i16 {
         (key.is_flexible(version) && !matches!(key, ApiKey::ApiVersions)) as i16
     }

@@ -1,7 +1,7 @@
-//! The Kafka wire protocol: codec, generated messages, framing.
+//! The Kafka wire protocol: codec, generated messages and framing.
 //!
-//! Decoding is limited by the remaining bytes and by a limit on memory. Strings and records share the frame's
-//! memory and are never copied. The structs in [`messages`] are generated from the tables in `schemas`.
+//! Decoding is bounded by the remaining bytes and by a memory limit. Strings and records share the frame's buffer and
+//! are never copied. The structs in [`messages`] are generated from the tables in `schemas`.
 
 mod api_key;
 mod error;
@@ -26,32 +26,32 @@ pub use writer::Writer;
 
 use std::ops::RangeInclusive;
 
-/// What can be read from the wire.
+/// A value that can be decoded from the wire format.
 pub trait Decode: Sized {
-    /// Reads one value in the form of `version`.
+    /// Decodes one value at `version`.
     ///
     /// # Errors
-    /// The bytes are not such a value, or there is no such version.
+    /// The bytes are malformed, or the version is unsupported.
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError>;
 }
 
-/// What can be written to the wire.
+/// A value that can be encoded in the wire format.
 pub trait Encode {
-    /// Writes the value in the form of `version`. Fields that this version doesn't have are dropped. If it
-    /// doesn't allow null, an empty value is written instead.
+    /// Encodes the value at `version`. Fields that do not exist in this version are omitted. A null in a field that is
+    /// not nullable in this version is encoded as an empty value.
     fn encode(&self, writer: &mut Writer, version: i16);
 }
 
-/// A whole message or payload: it has versions of its own.
+/// A top-level message or payload, which has its own version range.
 pub trait Versioned {
     /// The versions that can be decoded and encoded.
     const VERSIONS: RangeInclusive<i16>;
 }
 
-/// A request, which names its API and the answer that belongs to it.
+/// A request, with its API key and response type.
 pub trait Request: Encode + Decode + Versioned {
-    /// The API.
+    /// The API key.
     const KEY: ApiKey;
-    /// The answer to it.
+    /// The response type.
     type Response: Encode + Decode + Versioned;
 }

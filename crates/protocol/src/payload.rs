@@ -1,19 +1,19 @@
-//! Payloads of records and of group members. Each begins with its version, in 16 bits.
+//! Versioned payloads of records and group members. Each starts with a 16-bit version.
 
 use bytes::Bytes;
 
 use crate::{Decode, DecodeError, Encode, Reader, Versioned, Writer};
 
-/// Writes `payload` behind its version, for example the key of a record in `__consumer_offsets`.
+/// Encodes `payload` prefixed with its version, for example the key of a record in `__consumer_offsets`.
 pub fn encode_payload(payload: &impl Encode, version: i16) -> Bytes {
     let mut w = Writer::new();
     w.i16(version);
     payload.encode(&mut w, version);
-    // A payload holds no file range, so there always are bytes.
+    // A payload never contains a file range, so `into_bytes` always succeeds.
     w.into_bytes().unwrap_or_default()
 }
 
-/// The version of a payload. For a key in `__consumer_offsets` it tells the kind of the key.
+/// Returns the version of a payload. For a key in `__consumer_offsets`, the version identifies the key type.
 ///
 /// # Errors
 /// [`DecodeError::Truncated`].
@@ -21,21 +21,23 @@ pub fn payload_version(bytes: &Bytes) -> Result<i16, DecodeError> {
     Reader::new(bytes.clone()).i16("payload.version")
 }
 
-/// Reads a payload, and returns it with its version.
+/// Decodes a payload and returns it with its version.
 ///
 /// # Errors
-/// The bytes are not such a payload; [`DecodeError::UnknownVersion`] if the codec lacks its version.
+/// The payload is malformed, or [`DecodeError::UnknownVersion`] if the codec does not support its version.
 pub fn decode_payload<T: Decode + Versioned>(bytes: Bytes) -> Result<(i16, T), DecodeError> {
     let mut r = Reader::new(bytes);
     let version = r.i16("payload.version")?;
     Ok((version, T::decode(&mut r, version)?))
 }
 
-/// Reads a member's subscription or assignment. A later version than the codec has is read as the last known
-/// one: the consumer protocol only appends fields, so that old members understand new ones.
+/// Decodes a member's subscription or assignment.
+///
+/// A version newer than the codec supports is decoded as the latest known version. The consumer protocol only appends
+/// fields, so that old members can understand new ones.
 ///
 /// # Errors
-/// The bytes are not such a payload; [`DecodeError::UnknownVersion`] if its version is below 0.
+/// The payload is malformed, or [`DecodeError::UnknownVersion`] if its version is negative.
 pub fn decode_member_payload<T: Decode + Versioned>(bytes: Bytes) -> Result<(i16, T), DecodeError> {
     let mut r = Reader::new(bytes);
     let version = r.i16("payload.version")?;

@@ -1,5 +1,5 @@
-//! Reads the wire's primitive types from one frame. It never reserves memory for more than the remaining
-//! bytes can hold.
+//! Decodes the protocol's primitive types from one frame. Never allocates for more elements than the remaining bytes
+//! can hold.
 
 use std::mem::size_of;
 
@@ -8,26 +8,27 @@ use chronik_base::Uuid;
 
 use crate::{DecodeError, Str};
 
-/// The memory limit for the structs of one message, in bytes. [`Reader::with_memory_limit`] sets another one.
+/// The default memory limit for the decoded structs of one message, in bytes. [`Reader::with_memory_limit`] overrides
+/// it.
 pub const DECODED_MEMORY_LIMIT: usize = 64 << 20;
 
-/// The longest text in a request, in bytes.
+/// The maximum length of a string in a request, in bytes.
 const REQUEST_TEXT_MAX: usize = i16::MAX as usize;
 
-/// The longest value of a setting in a request, in bytes: enough for the throttled replicas of 100,000
-/// partitions. A list takes up to 30 times its length in memory while it is parsed.
+/// The maximum length of a config value in a request, in bytes: enough for the throttled replicas of 100,000
+/// partitions. Parsing a list takes up to 30 times its length in memory.
 pub const CONFIG_VALUE_MAX: usize = 4 << 20;
 
-/// An element of a request counts once more for each this many bytes of a string above it.
+/// A request element's weight grows by one for every this many bytes of a string in an enclosing struct.
 const BYTES_PER_ELEMENT: usize = 256;
 
-/// An array reserves memory for this many elements at once. Longer ones grow as their elements are read.
+/// The maximum number of array elements to preallocate. Longer arrays grow as their elements are decoded.
 const RESERVED_AT_ONCE: usize = 1024;
 
-/// A position in one frame (or in the bytes of one record).
+/// A cursor over one frame, or over the bytes of one record.
 ///
-/// Strings and byte fields share the frame's memory. `flexible` chooses between the compact lengths of
-/// KIP-482 and the classic ones. `field` is the name for errors.
+/// Strings and byte fields share the frame's buffer. `flexible` selects the compact lengths of KIP-482 instead of the
+/// classic ones. `field` is the name reported in errors.
 #[derive(Debug)]
 pub struct Reader {
     bytes: Bytes,
@@ -35,10 +36,10 @@ pub struct Reader {
     end: usize,
     memory_left: usize,
     text_max: usize,
-    /// The array elements that the message may have, and those that are left of them.
+    /// The message's array element limit, and the remaining budget.
     elements_max: usize,
     elements_left: usize,
-    /// What an element counts for: one, and more for the long strings of the structs around it.
+    /// The weight of one element: 1, plus extra for long strings in the enclosing structs.
     element_weight: usize,
 }
 
@@ -58,12 +59,12 @@ macro_rules! integers {
 }
 
 impl Reader {
-    /// Reads from the start of `bytes`.
+    /// Creates a reader at the start of `bytes`.
     pub fn new(bytes: Bytes) -> Self {
         Self::with_memory_limit(bytes, DECODED_MEMORY_LIMIT)
     }
 
-    /// The same, with another limit on the memory of the decoded structs, in bytes.
+    /// Creates a reader with a custom memory limit for the decoded structs, in bytes.
     pub fn with_memory_limit(bytes: Bytes, limit: usize) -> Self {
         let end = bytes.len();
         Self {
@@ -78,19 +79,18 @@ impl Reader {
         }
     }
 
-    /// Treats the rest as the body of a client's request, with at most `elements_max` elements in all of its
-    /// arrays (`request.max.elements`). An element takes a few bytes on the wire, and hundreds while it is
-    /// handled.
+    /// Treats the remaining bytes as the body of a client request, with at most `elements_max` elements across all of
+    /// its arrays (`request.max.elements`). An element takes a few bytes on the wire, but hundreds while it is handled.
     ///
-    /// Handlers look up, compare and store a name once for each element below it, such as a group id for each
-    /// partition. So an element counts once more for every 256 bytes of each string that precedes it in the
-    /// structs around it, which bounds that product in every API.
+    /// Handlers look up, compare and store a name once for each element nested under it, such as a group id for each
+    /// partition. To bound that product in every API, an element's weight grows by one for every 256 bytes of each
+    /// string that precedes it in the enclosing structs.
     ///
-    /// As in Kafka, strings have at most 32,767 bytes in every version.
+    /// As in Kafka, strings are limited to 32,767 bytes in every version.
     #[inline]
     pub fn limit_request(&mut self, elements_max: usize) {
         self.text_max = REQUEST_TEXT_MAX;
-        // The limit on elements bounds it.
+        // The element limit already bounds memory use.
         self.memory_left = usize::MAX;
         (self.elements_max, self.elements_left, self.element_weight) = (elements_max, elements_max, 1);
     }
@@ -100,13 +100,13 @@ impl Reader {
         self.text_max = CONFIG_VALUE_MAX;
     }
 
-    /// Bytes not yet read.
+    /// Returns the number of unread bytes.
     #[inline]
     pub fn remaining(&self) -> usize {
         self.end - self.position
     }
 
-    /// Takes what was not yet read, without a copy.
+    /// Consumes the unread bytes without copying.
     pub fn rest(&mut self) -> Bytes {
         let rest = self.bytes.slice(self.position..self.end);
         self.position = self.end;
@@ -128,17 +128,17 @@ impl Reader {
     }
 
     integers! {
-        i8 i8, "Reads 8 bits.";
-        u8 u8, "Reads 8 bits without a sign.";
-        i16 i16, "Reads 16 bits.";
-        u16 u16, "Reads 16 bits without a sign.";
-        i32 i32, "Reads 32 bits.";
-        u32 u32, "Reads 32 bits without a sign.";
-        i64 i64, "Reads 64 bits.";
-        f64 f64, "Reads a floating point number of 64 bits.";
+        i8 i8, "Reads a signed 8-bit integer.";
+        u8 u8, "Reads an unsigned 8-bit integer.";
+        i16 i16, "Reads a signed 16-bit integer.";
+        u16 u16, "Reads an unsigned 16-bit integer.";
+        i32 i32, "Reads a signed 32-bit integer.";
+        u32 u32, "Reads an unsigned 32-bit integer.";
+        i64 i64, "Reads a signed 64-bit integer.";
+        f64 f64, "Reads a 64-bit floating-point number.";
     }
 
-    /// Reads a boolean: any byte but 0 is true.
+    /// Reads a boolean. Any non-zero byte is true.
     ///
     /// # Errors
     /// [`DecodeError::Truncated`].
@@ -177,7 +177,7 @@ impl Reader {
         Err(DecodeError::VarintTooLong { field, bits: 32 })
     }
 
-    /// Reads a length or count as it lies on the wire; `None` is null.
+    /// Reads a raw length or count. Returns `None` for null.
     #[inline]
     fn length(
         &mut self,
@@ -209,7 +209,7 @@ impl Reader {
         Ok(slice)
     }
 
-    /// Reads text that may be null.
+    /// Reads a nullable string.
     ///
     /// # Errors
     /// [`DecodeError::Truncated`], [`DecodeError::NegativeLength`], [`DecodeError::TextTooLong`],
@@ -229,16 +229,16 @@ impl Reader {
         Str::from_utf8(slice).map(Some).map_err(|source| DecodeError::Utf8 { field, source })
     }
 
-    /// Reads text.
+    /// Reads a string.
     ///
     /// # Errors
-    /// As [`Reader::nullable_string`]; and [`DecodeError::Null`].
+    /// Those of [`Reader::nullable_string`], and [`DecodeError::Null`].
     #[inline]
     pub fn string(&mut self, flexible: bool, field: &'static str) -> Result<Str, DecodeError> {
         self.nullable_string(flexible, field)?.ok_or(DecodeError::Null { field })
     }
 
-    /// Reads bytes that may be null. They share the frame's memory.
+    /// Reads a nullable byte field, which shares the frame's buffer.
     ///
     /// # Errors
     /// [`DecodeError::Truncated`], [`DecodeError::NegativeLength`].
@@ -252,19 +252,19 @@ impl Reader {
         self.slice(length, field).map(Some)
     }
 
-    /// Reads bytes. They share the frame's memory.
+    /// Reads a byte field, which shares the frame's buffer.
     ///
     /// # Errors
-    /// As [`Reader::nullable_bytes`]; and [`DecodeError::Null`].
+    /// Those of [`Reader::nullable_bytes`], and [`DecodeError::Null`].
     #[inline]
     pub fn bytes(&mut self, flexible: bool, field: &'static str) -> Result<Bytes, DecodeError> {
         self.nullable_bytes(flexible, field)?.ok_or(DecodeError::Null { field })
     }
 
-    /// Reads an array that may be null, of elements that take at least `least` bytes each.
+    /// Reads a nullable array whose elements take at least `least` bytes each.
     ///
     /// # Errors
-    /// Those of the elements; and [`DecodeError::CountBeyondFrame`], [`DecodeError::TooManyElements`],
+    /// Any error from decoding an element, [`DecodeError::CountBeyondFrame`], [`DecodeError::TooManyElements`],
     /// [`DecodeError::MemoryLimit`].
     #[inline]
     pub fn nullable_array<T>(
@@ -298,10 +298,10 @@ impl Reader {
         Ok(Some(elements))
     }
 
-    /// Reads an array of elements that take at least `least` bytes each.
+    /// Reads an array whose elements take at least `least` bytes each.
     ///
     /// # Errors
-    /// As [`Reader::nullable_array`]; and [`DecodeError::Null`].
+    /// Those of [`Reader::nullable_array`], and [`DecodeError::Null`].
     #[inline]
     pub fn array<T>(
         &mut self,
@@ -313,7 +313,7 @@ impl Reader {
         self.nullable_array(flexible, least, field, element)?.ok_or(DecodeError::Null { field })
     }
 
-    /// Reads the byte before a struct that may be null: true if the struct follows.
+    /// Reads the presence byte of a nullable struct. Returns true if the struct follows.
     ///
     /// # Errors
     /// [`DecodeError::Truncated`].
@@ -322,13 +322,13 @@ impl Reader {
         self.i8(field).map(|byte| byte >= 0)
     }
 
-    /// Reads the tagged fields at the end of a struct (KIP-482). `known` gets a tag. It reads the field and
-    /// returns true, or returns false without reading, and then the field is skipped. Only flexible versions
-    /// have such fields.
+    /// Reads the tagged fields at the end of a struct (KIP-482). Only flexible versions have them.
+    ///
+    /// `known` is called with each tag. It either reads the field and returns true, or returns false without reading,
+    /// in which case the field is skipped.
     ///
     /// # Errors
-    /// Those of `known`; [`DecodeError::Truncated`], [`DecodeError::VarintTooLong`],
-    /// [`DecodeError::TagTooLong`].
+    /// Any error from `known`, [`DecodeError::Truncated`], [`DecodeError::VarintTooLong`], [`DecodeError::TagTooLong`].
     #[inline]
     pub fn tagged(
         &mut self,
@@ -344,7 +344,7 @@ impl Reader {
             if size > remaining {
                 return Err(DecodeError::Truncated { field, needed: size, remaining });
             }
-            // The field may not read past its own size.
+            // Prevent the field from reading past its declared size.
             let outer_end = std::mem::replace(&mut self.end, self.position + size);
             let read = known(self, tag);
             let tag_end = std::mem::replace(&mut self.end, outer_end);
@@ -357,16 +357,16 @@ impl Reader {
         Ok(())
     }
 
-    /// Skips the tagged fields at the end of a struct without known ones.
+    /// Skips the tagged fields at the end of a struct that defines no tags.
     ///
     /// # Errors
-    /// As [`Reader::tagged`].
+    /// Those of [`Reader::tagged`].
     #[inline]
     pub fn skip_tags(&mut self, flexible: bool, field: &'static str) -> Result<(), DecodeError> {
         self.tagged(flexible, field, |_, _| Ok(false))
     }
 
-    /// Checks that a message has this version.
+    /// Checks that the codec supports this version of a message.
     ///
     /// # Errors
     /// [`DecodeError::UnknownVersion`].

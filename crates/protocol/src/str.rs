@@ -1,4 +1,4 @@
-//! Text in a frame: UTF-8 that is checked once, and shares the frame's memory.
+//! Zero-copy strings: validated UTF-8 that shares the frame's buffer.
 
 use std::borrow::Borrow;
 use std::fmt;
@@ -7,18 +7,18 @@ use std::ops::Deref;
 
 use bytes::Bytes;
 
-/// A string that shares the memory of the frame it was read from. Cloning it costs a reference count.
+/// A string that shares the buffer of the frame it was decoded from. Cloning increments a reference count.
 ///
-/// It keeps its whole frame in memory. So copy a string that outlives the request (a member's id, a topic's
-/// name in a table), with [`Str::detached`] or into a `String`.
+/// A `Str` keeps its whole frame alive. Copy any string that outlives the request (a member id, a topic name in a map)
+/// with [`Str::detached`] or into a `String`.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Str(Bytes);
 
-/// The bytes are not UTF-8.
+/// The bytes are not valid UTF-8.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("not UTF-8 after the first {valid_up_to} bytes")]
 pub struct NotUtf8 {
-    /// How many bytes from the start are good.
+    /// The length of the valid prefix, in bytes.
     pub valid_up_to: usize,
 }
 
@@ -26,15 +26,15 @@ impl Str {
     /// The empty string.
     pub const EMPTY: Str = Str(Bytes::new());
 
-    /// A string that lives as long as the program.
+    /// Wraps a static string.
     pub const fn from_static(text: &'static str) -> Self {
         Self(Bytes::from_static(text.as_bytes()))
     }
 
-    /// Checks `bytes` and takes them without a copy.
+    /// Validates `bytes` and wraps them without copying.
     ///
     /// # Errors
-    /// [`NotUtf8`] if they are not UTF-8.
+    /// [`NotUtf8`] if the bytes are not valid UTF-8.
     pub fn from_utf8(bytes: Bytes) -> Result<Self, NotUtf8> {
         match std::str::from_utf8(&bytes) {
             Ok(_) => Ok(Self(bytes)),
@@ -42,19 +42,19 @@ impl Str {
         }
     }
 
-    /// The text.
+    /// Returns the string slice.
     pub fn as_str(&self) -> &str {
-        // The bytes were checked at the start and can't change, so this can't fail. For names of a few bytes,
-        // checking again costs less than a cache miss, and avoids unsafe code.
+        // The bytes were validated on construction and are immutable, so this cannot fail. For short names,
+        // revalidating costs less than a cache miss and avoids unsafe code.
         std::str::from_utf8(&self.0).unwrap_or_default()
     }
 
-    /// The bytes of the text, shared.
+    /// Returns the underlying shared bytes.
     pub fn as_bytes(&self) -> &Bytes {
         &self.0
     }
 
-    /// A copy that no longer shares (and so no longer keeps alive) the frame.
+    /// Returns a copy that does not share the frame's buffer, and so does not keep it alive.
     pub fn detached(&self) -> Self {
         Self(Bytes::copy_from_slice(&self.0))
     }
@@ -82,7 +82,7 @@ impl Borrow<str> for Str {
 
 impl Hash for Str {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        // As `str` hashes, so that maps keyed by `Str` can be asked with a `&str`.
+        // Hash like `str`, so that maps keyed by `Str` can be queried with a `&str`.
         self.as_str().hash(state);
     }
 }
@@ -111,7 +111,7 @@ impl From<std::sync::Arc<str>> for Str {
     }
 }
 
-/// `Arc<str>` as an owner of bytes.
+/// Wraps an `Arc<str>` as a byte owner.
 fn text_owner(text: std::sync::Arc<str>) -> impl AsRef<[u8]> + Send + 'static {
     struct Owner(std::sync::Arc<str>);
     impl AsRef<[u8]> for Owner {

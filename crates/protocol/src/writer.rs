@@ -1,27 +1,26 @@
-//! Writes the wire's primitive types into pieces that can go to a socket directly.
+//! Encodes the protocol's primitive types into chunks that can be written directly to a socket.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use chronik_base::{Chunk, Uuid};
 
 use crate::Str;
 
-/// Bytes from which on a piece is appended by reference instead of being copied.
+/// The size in bytes from which a chunk is appended by reference instead of being copied.
 const BY_REFERENCE: usize = 1024;
 
-/// Room that a writer reserves when it is made, in bytes: most answers fit.
+/// A writer's initial capacity in bytes, which is enough for most responses.
 const CAPACITY: usize = 256;
 
-/// The longest text of the classic form, in bytes.
+/// The maximum length of a string in the classic encoding, in bytes.
 const CLASSIC_STRING_MAX: usize = i16::MAX as usize;
 
-/// Collects a message. Small values are written into a buffer. Large byte fields and file ranges become
-/// pieces of their own, without a copy. `flexible` chooses between the compact lengths of KIP-482 and the
-/// classic ones.
+/// Builds a message as a list of chunks. Small values are buffered. Large byte fields and file ranges become separate
+/// chunks, without copying. `flexible` selects the compact lengths of KIP-482 instead of the classic ones.
 #[derive(Debug)]
 pub struct Writer {
-    /// The first piece. It stays changeable after further pieces were added, for the frame's length.
+    /// The first chunk. It stays mutable after later chunks are added, so that the frame length can be patched in.
     head: Option<BytesMut>,
-    /// Finished pieces. If there is a head, the first of them is only its placeholder.
+    /// The finished chunks. If `head` is set, the first entry is a placeholder for it.
     done: Vec<Chunk>,
     done_length: usize,
     tail: BytesMut,
@@ -46,38 +45,38 @@ macro_rules! integers {
 }
 
 impl Writer {
-    /// An empty writer.
+    /// Creates an empty writer.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// An empty writer with room for `bytes` bytes of small values.
+    /// Creates an empty writer with capacity for `bytes` bytes of small values.
     pub fn with_capacity(bytes: usize) -> Self {
         Self { head: None, done: Vec::new(), done_length: 0, tail: BytesMut::with_capacity(bytes) }
     }
 
-    /// Bytes written so far, including those of file ranges.
+    /// Returns the number of bytes written so far, including file ranges.
     #[inline]
     pub fn len(&self) -> usize {
         self.done_length + self.tail.len()
     }
 
-    /// True if nothing was written.
+    /// Returns true if nothing has been written.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
     integers! {
-        i8 i8, put_i8, "Writes 8 bits.";
-        i16 i16, put_i16, "Writes 16 bits.";
-        u16 u16, put_u16, "Writes 16 bits without a sign.";
-        i32 i32, put_i32, "Writes 32 bits.";
-        u32 u32, put_u32, "Writes 32 bits without a sign.";
-        i64 i64, put_i64, "Writes 64 bits.";
-        f64 f64, put_f64, "Writes a floating point number of 64 bits.";
+        i8 i8, put_i8, "Writes a signed 8-bit integer.";
+        i16 i16, put_i16, "Writes a signed 16-bit integer.";
+        u16 u16, put_u16, "Writes an unsigned 16-bit integer.";
+        i32 i32, put_i32, "Writes a signed 32-bit integer.";
+        u32 u32, put_u32, "Writes an unsigned 32-bit integer.";
+        i64 i64, put_i64, "Writes a signed 64-bit integer.";
+        f64 f64, put_f64, "Writes a 64-bit floating-point number.";
     }
 
-    /// Writes a truth value.
+    /// Writes a boolean.
     #[inline]
     pub fn bool(&mut self, value: bool) {
         self.tail.put_u8(u8::from(value));
@@ -89,7 +88,7 @@ impl Writer {
         self.tail.put_slice(&value.0);
     }
 
-    /// Writes an unsigned integer in variable length.
+    /// Writes an unsigned variable-length integer.
     #[inline]
     pub fn uvarint(&mut self, mut value: u32) {
         while value > 0x7f {
@@ -99,8 +98,8 @@ impl Writer {
         self.tail.put_u8(value as u8);
     }
 
-    /// Writes the length of bytes or the count of an array; `None` is null. Real lengths are far below 2³¹,
-    /// because everything is in memory or in a frame. A larger one would be written as 2³¹-2.
+    /// Writes a byte length or an array count; `None` encodes null. Real lengths are far below 2³¹, because all data is
+    /// in memory or in a frame. A larger length would be clamped to 2³¹-2.
     #[inline]
     pub fn length(&mut self, flexible: bool, length: Option<usize>) {
         let length = length.map(|n| n.min(i32::MAX as usize - 1) as i32);
@@ -111,7 +110,8 @@ impl Writer {
         }
     }
 
-    /// Writes text. The classic form holds at most 32,767 bytes; longer text is cut between two characters.
+    /// Writes a string. The classic encoding holds at most 32,767 bytes, so a longer string is truncated at a character
+    /// boundary.
     #[inline]
     pub fn string(&mut self, flexible: bool, value: &Str) {
         let bytes = value.as_bytes();
@@ -128,7 +128,7 @@ impl Writer {
         }
     }
 
-    /// Writes text that may be null.
+    /// Writes a nullable string.
     #[inline]
     pub fn nullable_string(&mut self, flexible: bool, value: Option<&Str>) {
         match value {
@@ -138,14 +138,14 @@ impl Writer {
         }
     }
 
-    /// Writes bytes.
+    /// Writes a byte field.
     #[inline]
     pub fn bytes(&mut self, flexible: bool, value: &Bytes) {
         self.length(flexible, Some(value.len()));
         self.put(value);
     }
 
-    /// Writes bytes that may be null.
+    /// Writes a nullable byte field.
     #[inline]
     pub fn nullable_bytes(&mut self, flexible: bool, value: Option<&Bytes>) {
         match value {
@@ -154,7 +154,7 @@ impl Writer {
         }
     }
 
-    /// Writes the pieces of a byte field, which may be null.
+    /// Writes a nullable byte field that consists of chunks.
     pub fn chunks(&mut self, flexible: bool, value: Option<&[Chunk]>) {
         self.length(flexible, value.map(|chunks| chunks.iter().map(Chunk::len).sum()));
         for chunk in value.unwrap_or_default() {
@@ -162,7 +162,7 @@ impl Writer {
         }
     }
 
-    /// Appends bytes as they are: small ones are copied, large ones shared.
+    /// Appends raw bytes. Small buffers are copied and large ones are shared.
     #[inline]
     pub fn put(&mut self, bytes: &Bytes) {
         if bytes.len() < BY_REFERENCE {
@@ -172,7 +172,7 @@ impl Writer {
         }
     }
 
-    /// Appends a piece as it is.
+    /// Appends a raw chunk.
     pub fn chunk(&mut self, chunk: &Chunk) {
         match chunk {
             Chunk::Bytes(bytes) => self.put(bytes),
@@ -201,7 +201,7 @@ impl Writer {
         }
     }
 
-    /// Ends a struct without tagged fields. Only flexible versions say so.
+    /// Ends a struct that has no tagged fields. Writes nothing unless the version is flexible.
     #[inline]
     pub fn no_tags(&mut self, flexible: bool) {
         if flexible {
@@ -209,7 +209,7 @@ impl Writer {
         }
     }
 
-    /// Writes one tagged field: its tag, its size and what `field` writes.
+    /// Writes one tagged field: the tag, the size, and the output of `field`.
     pub fn tagged(&mut self, tag: u32, field: impl FnOnce(&mut Writer)) {
         let mut inner = Writer::with_capacity(64);
         field(&mut inner);
@@ -220,8 +220,8 @@ impl Writer {
         }
     }
 
-    /// Writes the number of the following bytes into the first four bytes: the length of a frame. Does
-    /// nothing if the message did not begin with four small bytes.
+    /// Patches the frame length (the number of bytes that follow) into the first four bytes. Does nothing unless the
+    /// message starts with four buffered bytes.
     pub fn patch_frame_length(&mut self) {
         let length = (self.len().saturating_sub(4)).min(i32::MAX as usize) as u32;
         let first = match &mut self.head {
@@ -234,7 +234,7 @@ impl Writer {
         }
     }
 
-    /// The pieces, in order.
+    /// Returns the chunks in order.
     pub fn into_chunks(mut self) -> Vec<Chunk> {
         if self.done.is_empty() {
             return if self.tail.is_empty() { Vec::new() } else { vec![Chunk::Bytes(self.tail.freeze())] };
@@ -246,7 +246,7 @@ impl Writer {
         self.done
     }
 
-    /// The whole message in one piece. `None` if it has a file range, whose bytes are not in memory.
+    /// Returns the whole message as one buffer, or `None` if it contains a file range, whose bytes are not in memory.
     pub fn into_bytes(self) -> Option<Bytes> {
         let length = self.len();
         let mut chunks = self.into_chunks();

@@ -1,4 +1,4 @@
-//! Whole frames, byte by byte, as clients and brokers put them on the wire.
+//! Byte-exact tests of whole frames, as clients and brokers send them.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use chronik_protocol::messages::produce::{
 };
 use chronik_protocol::{ApiKey, Decode, Reader, RequestHeader, Str, request_frame, response_frame};
 
-/// Bytes of hexadecimal digits; spaces are for the reader.
+/// Parses hexadecimal digits, ignoring spaces.
 fn hex(text: &str) -> Vec<u8> {
     let digits: Vec<u8> = text.bytes().filter(|byte| !byte.is_ascii_whitespace()).collect();
     digits.chunks(2).map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap()).collect()
@@ -68,7 +68,7 @@ fn a_request_for_metadata() {
     );
     let all = MetadataRequest { topics: None, ..Default::default() };
     assert_eq!(flat(&request_frame(1, 2, None, &all)), hex("0000000e 0003 0001 00000002 ffff ffffffff"));
-    // Version 0 cannot say null: an empty list stands for all topics there.
+    // Version 0 cannot encode null, so an empty list means all topics.
     assert_eq!(flat(&request_frame(0, 2, None, &all)), hex("0000000e 0003 0000 00000002 ffff 00000000"));
 }
 

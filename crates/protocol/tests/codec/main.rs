@@ -1,7 +1,7 @@
-//! Compares the codec with an independent one, kafka-protocol, and feeds it bytes that are not messages.
+//! Compares the codec with an independent implementation, kafka-protocol, and feeds it malformed input.
 //!
-//! An interpreter of the schema tables makes random messages ([`wire`]). Both codecs must decode the same
-//! bytes and encode them unchanged. So each can read what the other writes.
+//! An interpreter of the schema tables generates random messages ([`wire`]). Both codecs must decode the same bytes and
+//! re-encode them unchanged, which shows that each can read what the other writes.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test may end by panicking")]
 
@@ -22,10 +22,10 @@ use proptest::prelude::*;
 use schema::{Block, Role, Schema};
 use wire::Random;
 
-/// Reads a message of a version, writes it again, and counts the unread bytes.
+/// Decodes a message at a version and re-encodes it. Also returns the number of unread bytes.
 type ReadAndWrite<E> = fn(Bytes, i16) -> Result<(Vec<u8>, usize), E>;
 
-/// One message type: how to read the bytes and write them again, here and there.
+/// One message type, with its round-trip function in each codec.
 struct Case {
     module: &'static str,
     name: &'static str,
@@ -76,7 +76,7 @@ fn cases() -> Vec<Case> {
     all
 }
 
-/// The tables, by module.
+/// Returns the schema tables, by module.
 fn schemas() -> Vec<Schema> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("schemas");
     let mut schemas = Vec::new();
@@ -120,7 +120,7 @@ fn every_message_of_the_tables_is_tested() {
 
 #[test]
 fn versions_known_to_both_are_many() {
-    // The oracle ends with Kafka 4.1. All messages that it and the tables have are compared.
+    // The reference codec stops at Kafka 4.1. Every message known to both it and the tables is compared.
     let both: usize = cases()
         .iter()
         .map(|case| case.versions.clone().filter(|version| case.their_versions.contains(version)).count())
@@ -155,7 +155,7 @@ proptest! {
                 match random.below(3) {
                     0 => bytes[at] = random.next() as u8,
                     1 => bytes[at] ^= 1 << random.below(8),
-                    // A huge count or length in both forms.
+                    // A huge count or length, in both encodings.
                     _ => {
                         let end = bytes.len().min(at + 5);
                         bytes[at..end].copy_from_slice(&[0xff, 0xff, 0xff, 0xff, 0x07][..end - at]);
@@ -234,7 +234,7 @@ fn huge_counts_in_eight_bytes_are_refused_at_once() {
                 for at in 0..=4 {
                     let mut bytes = vec![0; 8];
                     bytes[at..at + 4].copy_from_slice(&pattern);
-                    // Whatever it is taken for, eight bytes hold at most eight elements.
+                    // However they are interpreted, eight bytes hold at most eight elements.
                     let _ = (case.ours)(Bytes::from(bytes), version);
                 }
             }

@@ -1,8 +1,8 @@
-//! Random messages as bytes, made from the schema tables without the generated code.
+//! Generates random encoded messages from the schema tables, without using the generated code.
 
 use super::schema::{Block, Field, Schema, Struct, Type, Versions};
 
-/// A stream of random numbers (splitmix64): the same seed gives the same messages.
+/// A deterministic random number generator (splitmix64). The same seed produces the same messages.
 pub struct Random(pub u64);
 
 impl Random {
@@ -19,7 +19,7 @@ impl Random {
     }
 }
 
-/// One message of `block` in `version`.
+/// Generates one message of `block` at `version`.
 pub fn message(schema: &Schema, block: &Block, version: i16, random: &mut Random) -> Vec<u8> {
     let flexible = block.flexible.is_some_and(|first| version >= first);
     let mut wire = Wire { schema, version, flexible, random, out: Vec::new() };
@@ -76,7 +76,7 @@ impl Wire<'_> {
         self.value(&field.kind, false);
     }
 
-    /// A value that differs from every default, because only such values are written with a tag.
+    /// Writes a non-default value, because a tagged field with its default value is omitted.
     fn tagged_value(&mut self, field: &Field) {
         assert!(field.null.is_none() || matches!(field.kind, Type::String | Type::Array(_)));
         self.value(&field.kind, true);
@@ -110,7 +110,7 @@ impl Wire<'_> {
                 self.out.extend_from_slice(text.as_bytes());
             }
             Type::Bytes | Type::Records => {
-                // Now and then beyond the size from which pieces are passed on by reference.
+                // Occasionally exceed the size from which chunks are passed by reference.
                 let length = least + if self.random.below(8) == 0 { 3000 } else { self.random.below(20) };
                 self.length(length as usize, false);
                 for _ in 0..length {
@@ -120,8 +120,8 @@ impl Wire<'_> {
             Type::Struct(name) => {
                 let body = self.schema.find(name).unwrap();
                 if substantial {
-                    // Structs with a tag consist of numbers and text, and none of their fields may have its
-                    // default.
+                    // Tagged structs contain only numbers and strings, and none of their fields may have its default
+                    // value.
                     for field in &body.fields {
                         if field.versions.contains(self.version) {
                             self.value(&field.kind, true);
@@ -145,7 +145,7 @@ impl Wire<'_> {
     fn number(&mut self, width: usize, substantial: bool) {
         let mut bytes = self.random.next().to_be_bytes();
         if substantial {
-            // Neither 0 nor -1 nor a maximum.
+            // Avoid 0, -1 and the maximum.
             bytes[8 - width] = 1 + (bytes[8 - width] & 0x3f);
         }
         self.out.extend_from_slice(&bytes[8 - width..]);
