@@ -4,7 +4,7 @@
 pub const FIRST_BYTES: usize = 8;
 
 /// The minimum size of a request: API key, version, correlation id and client id.
-const LEAST_FRAME: u32 = 10;
+const MIN_FRAME_LENGTH: u32 = 10;
 
 /// The first byte of a TLS record that carries a handshake.
 const TLS_HANDSHAKE: u8 = 0x16;
@@ -58,7 +58,7 @@ pub fn first_bytes(bytes: &[u8], frame_max: u32) -> FirstBytes {
     }
     let length = i32::from_be_bytes(*first);
     match u32::try_from(length) {
-        Ok(length) if (LEAST_FRAME..=frame_max).contains(&length) => FirstBytes::Kafka { length },
+        Ok(length) if (MIN_FRAME_LENGTH..=frame_max).contains(&length) => FirstBytes::Kafka { length },
         _ => FirstBytes::Unknown { length },
     }
 }
@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn protocols_are_told_apart() {
+    fn detects_each_protocol() {
         let limit = 100 << 20;
         assert_eq!(first_bytes(b"GE", limit), FirstBytes::TooFew);
         assert_eq!(first_bytes(b"GET /hea", limit), FirstBytes::Http);

@@ -29,8 +29,8 @@ pub fn set_throttle_time(frame: &mut Vec<Chunk>, key: ApiKey, version: i16, thro
     let Some(Chunk::Bytes(first)) = frame.first_mut().filter(|_| version >= from) else { return };
     let header = if ResponseHeader::version(key, version) == 0 { 8 } else { 9 };
     let mut bytes = BytesMut::from(std::mem::take(first));
-    if let Some(place) = bytes.get_mut(header + before..).and_then(|rest| rest.first_chunk_mut::<4>()) {
-        *place = throttle_time_ms.to_be_bytes();
+    if let Some(field) = bytes.get_mut(header + before..).and_then(|rest| rest.first_chunk_mut::<4>()) {
+        *field = throttle_time_ms.to_be_bytes();
     }
     *first = bytes.freeze();
 }
@@ -41,9 +41,9 @@ fn throttled_produce(frame: &[Chunk], version: i16, throttle_time_ms: i32) -> Op
     let mut reader = Reader::new(bytes.slice(4.min(bytes.len())..));
     let header =
         ResponseHeader::decode(&mut reader, ResponseHeader::version(ApiKey::Produce, version)).ok()?;
-    let answer = ProduceResponse::decode(&mut reader, version).ok()?;
-    let answer = ProduceResponse { throttle_time_ms, ..answer };
-    Some(response_frame(ApiKey::Produce, version, header.correlation_id, &answer))
+    let response = ProduceResponse::decode(&mut reader, version).ok()?;
+    let response = ProduceResponse { throttle_time_ms, ..response };
+    Some(response_frame(ApiKey::Produce, version, header.correlation_id, &response))
 }
 
 /// Encodes the request frame (length, header and `request`) at `version`.
@@ -83,28 +83,32 @@ mod tests {
     }
 
     #[test]
-    fn the_time_is_written_where_the_answer_has_it() {
+    fn throttle_time_is_patched_into_the_response() {
         for version in [3, 9, 13] {
-            let mut answer = ProduceResponse {
+            let mut response = ProduceResponse {
                 responses: vec![TopicProduceResponse::default(); 2],
                 ..ProduceResponse::default()
             };
             if version == 13 {
-                answer.node_endpoints = vec![NodeEndpoint { node_id: 3, ..NodeEndpoint::default() }];
+                response.node_endpoints = vec![NodeEndpoint { node_id: 3, ..NodeEndpoint::default() }];
             }
-            let wanted = ProduceResponse { throttle_time_ms: 1234, ..answer.clone() };
-            assert_eq!(throttled(ApiKey::Produce, version, &answer), wanted);
+            let expected = ProduceResponse { throttle_time_ms: 1234, ..response.clone() };
+            assert_eq!(throttled(ApiKey::Produce, version, &response), expected);
         }
         for version in [4, 12] {
-            let answer = FetchResponse::default();
-            let changed = throttled(ApiKey::Fetch, version, &answer);
+            let response = FetchResponse::default();
+            let changed = throttled(ApiKey::Fetch, version, &response);
             assert_eq!((changed.throttle_time_ms, changed.error_code), (1234, 0));
         }
-        let answer = OffsetDeleteResponse { error_code: 5, ..OffsetDeleteResponse::default() };
-        let wanted = OffsetDeleteResponse { throttle_time_ms: 1234, ..answer.clone() };
-        assert_eq!(throttled(ApiKey::OffsetDelete, 0, &answer), wanted);
-        let answer = HeartbeatResponse { error_code: 5, ..HeartbeatResponse::default() };
-        assert_eq!(throttled(ApiKey::Heartbeat, 0, &answer), answer, "version 0 has no throttle time field");
-        assert_eq!(throttled(ApiKey::Heartbeat, 4, &answer).throttle_time_ms, 1234);
+        let response = OffsetDeleteResponse { error_code: 5, ..OffsetDeleteResponse::default() };
+        let expected = OffsetDeleteResponse { throttle_time_ms: 1234, ..response.clone() };
+        assert_eq!(throttled(ApiKey::OffsetDelete, 0, &response), expected);
+        let response = HeartbeatResponse { error_code: 5, ..HeartbeatResponse::default() };
+        assert_eq!(
+            throttled(ApiKey::Heartbeat, 0, &response),
+            response,
+            "version 0 has no throttle time field"
+        );
+        assert_eq!(throttled(ApiKey::Heartbeat, 4, &response).throttle_time_ms, 1234);
     }
 }

@@ -88,7 +88,7 @@ mod tests {
     use bytes::Bytes;
 
     #[test]
-    fn the_form_follows_the_version() {
+    fn header_format_depends_on_the_version() {
         for (key, version, length) in
             [(ApiKey::Fetch, 11, 12), (ApiKey::Fetch, 12, 13), (ApiKey::SaslHandshake, 1, 12)]
         {
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_key_still_gives_its_correlation() {
+    fn an_unknown_key_still_yields_its_correlation_id() {
         let bytes = Bytes::from_static(&[0x7f, 0, 0, 3, 0, 0, 0, 9, 0xff, 0xff]);
         let header = RequestHeader::decode(&mut Reader::new(bytes)).unwrap();
         assert_eq!((header.key(), header.correlation_id, header.client_id), (None, 9, None));

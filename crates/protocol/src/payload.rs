@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn a_subscription_of_the_future_is_understood() {
+    fn decodes_a_subscription_of_a_newer_version() {
         let subscription =
             ConsumerProtocolSubscription { topics: vec![Str::from("t")], ..Default::default() };
         let mut bytes = encode_payload(&subscription, 3).to_vec();

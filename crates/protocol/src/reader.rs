@@ -23,7 +23,7 @@ pub const CONFIG_VALUE_MAX: usize = 4 << 20;
 const BYTES_PER_ELEMENT: usize = 256;
 
 /// The maximum number of array elements to preallocate. Longer arrays grow as their elements are decoded.
-const RESERVED_AT_ONCE: usize = 1024;
+const MAX_PREALLOCATED_ELEMENTS: usize = 1024;
 
 /// A cursor over one frame, or over the bytes of one record.
 ///
@@ -290,7 +290,7 @@ impl Reader {
             return Err(DecodeError::MemoryLimit { field, needed, left: self.memory_left });
         };
         self.memory_left = left;
-        let mut elements = Vec::with_capacity(count.min(RESERVED_AT_ONCE));
+        let mut elements = Vec::with_capacity(count.min(MAX_PREALLOCATED_ELEMENTS));
         for _ in 0..count {
             elements.push(element(self)?);
             self.element_weight = weight;
@@ -431,7 +431,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_of_requests_have_a_limit_in_both_forms() {
+    fn request_strings_are_limited_in_both_encodings() {
         let text = |length: usize| {
             let mut writer = crate::Writer::new();
             writer.string(true, &Str::from("a".repeat(length)));
@@ -463,7 +463,7 @@ mod tests {
     }
 
     #[test]
-    fn elements_count_more_below_long_names() {
+    fn elements_weigh_more_under_long_names() {
         // Topics, each with the length of its name and the number of its partitions.
         let read = |topics: &[(usize, usize)]| {
             let mut writer = crate::Writer::new();

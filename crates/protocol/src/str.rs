@@ -158,7 +158,7 @@ mod tests {
     use std::collections::HashMap;
 
     #[test]
-    fn maps_answer_to_plain_text() {
+    fn maps_can_be_queried_by_str() {
         let mut map = HashMap::new();
         map.insert(Str::from("orders"), 1);
         assert_eq!(map.get("orders"), Some(&1));
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_utf8_is_refused() {
+    fn invalid_utf8_is_rejected() {
         assert_eq!(Str::from_utf8(Bytes::from_static(b"ab\xff")), Err(NotUtf8 { valid_up_to: 2 }));
     }
 }

@@ -273,7 +273,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn large_pieces_are_shared_and_the_prefix_counts_them() {
+    fn large_chunks_are_shared_and_counted_in_the_length_prefix() {
         let large = Bytes::from(vec![7u8; 4096]);
         let mut w = Writer::new();
         w.i32(0);
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn classic_text_is_cut_at_a_character() {
+    fn classic_strings_are_truncated_at_a_character_boundary() {
         let text = Str::from("é".repeat(20_000));
         let mut w = Writer::new();
         w.string(false, &text);

@@ -45,7 +45,7 @@ fn the_first_request_of_a_modern_client() {
 }
 
 #[test]
-fn the_answer_about_versions_has_the_old_header() {
+fn api_versions_response_uses_header_version_0() {
     let response = ApiVersionsResponse {
         api_keys: vec![ApiVersion { api_key: 18, min_version: 0, max_version: 4 }],
         ..Default::default()
@@ -85,7 +85,7 @@ fn records_of_a_produce_request_are_not_copied() {
 }
 
 #[test]
-fn an_answer_to_a_produce_request() {
+fn a_produce_response() {
     let response = ProduceResponse {
         responses: vec![TopicProduceResponse {
             topic_id: Uuid([7; 16]),
@@ -107,7 +107,7 @@ fn an_answer_to_a_produce_request() {
 }
 
 #[test]
-fn a_fetched_file_range_stays_one() {
+fn a_fetched_file_range_is_not_copied() {
     let file = Arc::new(std::io::stdin());
     let range = FileRange { file, position: 4096, length: 1 << 20 };
     let response = FetchResponse {

@@ -173,7 +173,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 6, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_message_cut_short_is_an_error_at_every_byte(seed in any::<u64>()) {
+    fn a_truncated_message_is_an_error_at_every_byte(seed in any::<u64>()) {
         for_each(seed, |case, version, bytes, _| {
             let bytes = Bytes::from(bytes);
             for end in 0..bytes.len() {
@@ -185,7 +185,7 @@ proptest! {
 }
 
 #[test]
-fn group_records_come_back_as_they_were() {
+fn group_records_round_trip() {
     use chronik_protocol::messages::group_records::*;
     let schemas = schemas();
     let schema = schemas.iter().find(|schema| schema.module == "group_records").unwrap();
@@ -226,7 +226,7 @@ fn unknown_versions_are_errors() {
 }
 
 #[test]
-fn huge_counts_in_eight_bytes_are_refused_at_once() {
+fn huge_counts_in_eight_bytes_are_rejected_immediately() {
     let started = std::time::Instant::now();
     for case in cases() {
         for version in case.versions.clone() {
