@@ -1,4 +1,4 @@
-//! One entry of an access control list.
+//! A single ACL binding.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -12,14 +12,14 @@ use crate::resource::{CLUSTER_NAME, Pattern, ResourceKind};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[repr(i8)]
 pub enum Permission {
-    /// It wins over any that allows.
+    /// Takes precedence over any allow.
     Deny = 2,
-    /// See [`Permission::Deny`].
+    /// Applies unless a [`Permission::Deny`] matches.
     Allow = 3,
 }
 
 impl Permission {
-    /// The permission of a code; `None` for codes that are none (0 is "unknown", 1 "any").
+    /// Parses a wire code. Returns `None` for invalid codes, including 0 ("unknown") and 1 ("any").
     pub fn from_code(code: i8) -> Option<Self> {
         match code {
             2 => Some(Permission::Deny),
@@ -28,35 +28,35 @@ impl Permission {
         }
     }
 
-    /// The code on the wire.
+    /// Returns the wire code.
     pub fn code(self) -> i8 {
         self as i8
     }
 }
 
-/// What a principal may or may not do with some resources, from some hosts.
+/// Allows or denies a principal an operation on matching resources, from matching hosts.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Acl {
-    /// The kind of the resources.
+    /// The resource type.
     pub kind: ResourceKind,
-    /// Which of them.
+    /// The resource name pattern.
     pub pattern: Pattern,
-    /// Whom it is about; `User:*` is everybody.
+    /// The principal; `User:*` matches all principals.
     pub principal: Principal,
     /// The client's IP address or a CIDR range (KIP-1276), as text; `*` is any.
     pub host: String,
-    /// What they do.
+    /// The operation.
     pub operation: Operation,
-    /// Whether they may.
+    /// Allow or deny.
     pub permission: Permission,
 }
 
-/// Why an ACL can't be created. The words are Kafka's.
+/// Why an ACL is invalid. The messages match Kafka's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AclProblem {
-    /// Its resources have no name.
+    /// The resource name is empty.
     NoName,
-    /// The cluster has another name.
+    /// The name of the cluster resource is not `kafka-cluster`.
     NotTheCluster,
     /// The host is empty.
     NoHost,
@@ -64,7 +64,7 @@ pub enum AclProblem {
     InvalidCidr {
         /// The host, truncated to 64 characters.
         host: String,
-        /// Which part of it is invalid.
+        /// Why the range is invalid.
         reason: &'static str,
     },
 }
@@ -85,13 +85,13 @@ impl fmt::Display for AclProblem {
 impl std::error::Error for AclProblem {}
 
 impl Acl {
-    /// Whether it can be created. Stored ACLs are not validated again.
+    /// Validates a new ACL. Stored ACLs are not validated again.
     ///
     /// # Errors
-    /// Why not.
+    /// Returns the first check that fails.
     pub fn check(&self) -> Result<(), AclProblem> {
         match self.pattern.name() {
-            // In this order, as in Kafka.
+            // Same order of checks as in Kafka.
             name if self.kind == ResourceKind::Cluster && name != CLUSTER_NAME => {
                 Err(AclProblem::NotTheCluster)
             }
@@ -104,14 +104,14 @@ impl Acl {
         }
     }
 
-    /// Whether it is about `principal`, coming from `host`.
+    /// Returns whether the ACL applies to `principal` connecting from `host`.
     pub(crate) fn is_about(&self, principal: &Principal, host: IpAddr) -> bool {
         (self.principal == *principal || self.principal.is_everybody()) && host::matches(self.address(), host)
     }
 
-    /// The address from which they come. In the lists of Kafka, one that only the same link knows has the interface
-    /// with it: `fe80:0:0:0:0:0:0:7%eth0`. Clients are known without theirs. So what is denied is denied by every
-    /// interface, and what is allowed by one is not allowed by the others.
+    /// Returns the host to match against. In Kafka's ACLs a link-local address includes the interface:
+    /// `fe80:0:0:0:0:0:0:7%eth0`. Our client addresses have no interface. So a deny applies on every interface, and an
+    /// allow for one interface does not extend to the others.
     fn address(&self) -> &str {
         match (self.permission, self.host.split_once('%')) {
             (Permission::Deny, Some((address, _))) if address.contains(':') => address,
@@ -119,7 +119,7 @@ impl Acl {
         }
     }
 
-    /// Whether it decides about `operation`.
+    /// Returns whether the ACL applies to `operation`.
     pub(crate) fn decides(&self, operation: Operation) -> bool {
         match self.permission {
             Permission::Allow => self.operation.implies(operation),

@@ -1,4 +1,4 @@
-//! All ACLs of a cluster, and what follows from them.
+//! The ACLs of a cluster, and authorization against them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -10,30 +10,30 @@ use crate::operation::Operation;
 use crate::principal::Principal;
 use crate::resource::{Pattern, ResourceKind};
 
-/// What holds beside the ACLs.
+/// Authorizer settings that apply in addition to the ACLs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rules {
-    /// They may do everything (`super.users`).
+    /// Principals that are allowed every operation (`super.users`).
     pub super_users: BTreeSet<Principal>,
-    /// Everybody may use a resource that no ACL is about (`allow.everyone.if.no.acl.found`).
+    /// Allows all principals to use a resource that no ACL matches (`allow.everyone.if.no.acl.found`).
     pub allow_without_acl: bool,
 }
 
-/// The answer to "may they?", with its reason.
+/// An authorization result, with its reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decision<'a> {
-    /// Yes: a super user.
+    /// Allowed: the principal is a super user.
     SuperUser,
-    /// What this ACL says.
+    /// Allowed or denied by this ACL.
     ByAcl(&'a Acl),
-    /// No ACL is about the resource: yes, if [`Rules::allow_without_acl`].
+    /// No ACL matches the resource: allowed if [`Rules::allow_without_acl`].
     WithoutAcl(bool),
-    /// No: there are ACLs about the resource, and none allows it.
+    /// Denied: the resource has ACLs, and none allows the operation.
     NotAllowed,
 }
 
 impl Decision<'_> {
-    /// Whether they may.
+    /// Returns whether the operation is allowed.
     pub fn is_allowed(self) -> bool {
         match self {
             Decision::SuperUser => true,
@@ -44,7 +44,7 @@ impl Decision<'_> {
     }
 }
 
-/// ACLs by the resources that they are about. Authorization allocates nothing.
+/// ACLs indexed by resource pattern. Authorization does not allocate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Acls {
     /// By resource type and [`Pattern::code`]. No inner map or set is empty.
@@ -55,13 +55,13 @@ pub struct Acls {
 type ByName = BTreeMap<String, BTreeSet<Acl>>;
 
 impl Acls {
-    /// Adds one. False if it is there already.
+    /// Adds an ACL. Returns false if it already exists.
     pub fn insert(&mut self, acl: Acl) -> bool {
         let by_name = self.by_pattern.entry((acl.kind, acl.pattern.code())).or_default();
         by_name.entry(acl.pattern.name().to_owned()).or_default().insert(acl)
     }
 
-    /// Removes one. False if it is not there.
+    /// Removes an ACL. Returns false if it does not exist.
     pub fn remove(&mut self, acl: &Acl) -> bool {
         let (key, name) = ((acl.kind, acl.pattern.code()), acl.pattern.name());
         let Some(by_name) = self.by_pattern.get_mut(&key) else { return false };
@@ -76,33 +76,33 @@ impl Acls {
         removed
     }
 
-    /// Whether it is there.
+    /// Returns whether the ACL exists.
     pub fn contains(&self, acl: &Acl) -> bool {
         self.named(acl.kind, acl.pattern.code(), acl.pattern.name()).is_some_and(|acls| acls.contains(acl))
     }
 
-    /// Every ACL, in a fixed order.
+    /// Iterates over all ACLs in a deterministic order.
     pub fn iter(&self) -> impl Iterator<Item = &Acl> {
         self.by_pattern.values().flat_map(ByName::values).flatten()
     }
 
-    /// How many there are.
+    /// Returns the number of ACLs.
     pub fn len(&self) -> usize {
         self.by_pattern.values().flat_map(ByName::values).map(BTreeSet::len).sum()
     }
 
-    /// True if there is none.
+    /// Returns whether there are no ACLs.
     pub fn is_empty(&self) -> bool {
         self.by_pattern.is_empty()
     }
 
-    /// Those that a filter finds.
+    /// Returns the ACLs that match `filter`.
     pub fn find<'a>(&'a self, filter: &'a AclFilter) -> impl Iterator<Item = &'a Acl> {
         self.iter().filter(|acl| filter.finds(acl))
     }
 
-    /// Whether `principal`, coming from `host`, may do `operation` with the resource `name`. An ACL that
-    /// denies wins over all that allow.
+    /// Authorizes `principal`, connecting from `host`, for `operation` on the resource `name`. A deny takes precedence
+    /// over any allow.
     pub fn decide(
         &self,
         rules: &Rules,
@@ -133,7 +133,7 @@ impl Acls {
         }
     }
 
-    /// The ACLs that are about a resource: those with its name, with a beginning of it, and with `*`.
+    /// Returns the ACLs that match a resource: literal, prefixed and wildcard (`*`).
     fn about(&self, kind: ResourceKind, name: &str) -> impl Iterator<Item = &Acl> {
         let literal = self.named(kind, Pattern::LITERAL, name);
         let wildcard = self.named(kind, Pattern::LITERAL, "*").filter(|_| name != "*");
@@ -164,8 +164,8 @@ impl Acls {
         std::iter::from_fn(next).flatten()
     }
 
-    /// Whether `principal` may do `operation` with any resource of a kind at all. As in Kafka, only ACLs for
-    /// the operation itself and for all operations count.
+    /// Returns whether `principal` is authorized for `operation` on at least one resource of a type. As in Kafka, only
+    /// ACLs for the operation itself and for all operations count.
     pub fn decide_for_any(
         &self,
         rules: &Rules,
@@ -174,8 +174,7 @@ impl Acls {
         operation: Operation,
         kind: ResourceKind,
     ) -> bool {
-        // Kafka asks for a resource of this name first, for the sake of super users and of resources without
-        // an ACL.
+        // Kafka first authorizes a resource of this name, to cover super users and resources without an ACL.
         if self.decide(rules, principal, host, operation, kind, "hardcode").is_allowed() {
             return true;
         }
@@ -190,7 +189,7 @@ impl Acls {
         if denies_literal("*") {
             return false;
         }
-        // What is allowed counts unless something denies all of it.
+        // An allow counts unless a deny covers its whole pattern.
         let mut allowed = self.iter().filter(|acl| acl.kind == kind && applies(acl, Permission::Allow));
         allowed.any(|acl| match &acl.pattern {
             pattern if pattern.is_everything() => true,

@@ -1,9 +1,9 @@
-//! What is kept of a user's password: enough to check it, not enough to know it (RFC 5802).
+//! Stored SCRAM credentials, which can verify a password but do not reveal it (RFC 5802).
 
 use std::fmt;
 use std::str::FromStr;
 
-/// A mechanism of SCRAM, with Kafka's code for it.
+/// A SCRAM mechanism, with Kafka's wire code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[repr(i8)]
 pub enum ScramMechanism {
@@ -14,20 +14,20 @@ pub enum ScramMechanism {
 }
 
 impl ScramMechanism {
-    /// Both, in the order of the codes.
+    /// Both mechanisms, ordered by code.
     pub const ALL: [ScramMechanism; 2] = [ScramMechanism::Sha256, ScramMechanism::Sha512];
 
-    /// The mechanism of a code; `None` for codes that are none (0 is "unknown").
+    /// Parses a wire code. Returns `None` for invalid codes, including 0 ("unknown").
     pub fn from_code(code: i8) -> Option<Self> {
         Self::ALL.into_iter().find(|mechanism| mechanism.code() == code)
     }
 
-    /// The code on the wire.
+    /// Returns the wire code.
     pub fn code(self) -> i8 {
         self as i8
     }
 
-    /// The name that SASL has for it.
+    /// Returns the SASL mechanism name.
     pub fn name(self) -> &'static str {
         match self {
             ScramMechanism::Sha256 => "SCRAM-SHA-256",
@@ -35,7 +35,7 @@ impl ScramMechanism {
         }
     }
 
-    /// Bytes of its hashes.
+    /// Returns the hash length in bytes.
     pub fn hash_bytes(self) -> usize {
         match self {
             ScramMechanism::Sha256 => 32,
@@ -58,16 +58,16 @@ impl FromStr for ScramMechanism {
     }
 }
 
-/// The verifier of a password. Whoever has it can check passwords, and guess at them, so it is never shown.
+/// A password verifier. It permits offline password guessing, so it is never printed.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ScramCredential {
-    /// Random bytes that went into the hash.
+    /// The random salt.
     pub salt: Vec<u8>,
-    /// How often it was hashed.
+    /// The iteration count.
     pub iterations: u32,
-    /// Checks the client's proof.
+    /// Verifies the client's proof.
     pub stored_key: Vec<u8>,
-    /// Makes the server's signature.
+    /// Computes the server's signature.
     pub server_key: Vec<u8>,
 }
 

@@ -1,25 +1,25 @@
-//! Which ACLs somebody asks for, or wants to remove. A part that is `None` stands for any.
+//! Filters that select ACLs to describe or delete. A field that is `None` matches any value.
 
 use crate::acl::{Acl, Permission};
 use crate::operation::Operation;
 use crate::principal::Principal;
 use crate::resource::{Pattern, ResourceKind};
 
-/// Which patterns a filter finds.
+/// The patterns that a filter matches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum PatternFilter {
-    /// Those with that name, of both kinds.
+    /// Literal and prefixed patterns with the given name.
     Any,
-    /// Those that are about the resource of that name: the literal one, `*`, and prefixes of it.
+    /// Patterns that match the named resource: literal, `*` and prefixed.
     Match,
-    /// The literal one with that name.
+    /// The literal pattern with the given name.
     Literal,
-    /// The prefixed one with that name.
+    /// The prefixed pattern with the given name.
     Prefixed,
 }
 
 impl PatternFilter {
-    /// The filter of a code on the wire; `None` for 0, "unknown", and for codes that are none.
+    /// Parses a wire code. Returns `None` for invalid codes, including 0 ("unknown").
     pub fn from_code(code: i8) -> Option<Self> {
         match code {
             1 => Some(PatternFilter::Any),
@@ -31,27 +31,27 @@ impl PatternFilter {
     }
 }
 
-/// See the module's description.
+/// Selects ACLs. A field that is `None` matches any value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AclFilter {
-    /// The kind of resource.
+    /// The resource type.
     pub kind: Option<ResourceKind>,
     /// How names are compared.
     pub pattern: PatternFilter,
-    /// The name.
+    /// The resource name.
     pub name: Option<String>,
-    /// The principal, as the ACL has it.
+    /// The principal, compared literally.
     pub principal: Option<Principal>,
-    /// The host, as the ACL has it.
+    /// The host, compared literally.
     pub host: Option<String>,
-    /// The operation, as the ACL has it.
+    /// The operation, compared literally.
     pub operation: Option<Operation>,
-    /// Whether it allows or denies.
+    /// Allow or deny.
     pub permission: Option<Permission>,
 }
 
 impl AclFilter {
-    /// Finds every ACL.
+    /// Matches every ACL.
     pub const EVERYTHING: AclFilter = AclFilter {
         kind: None,
         pattern: PatternFilter::Any,
@@ -62,7 +62,7 @@ impl AclFilter {
         permission: None,
     };
 
-    /// Whether `acl` is one of those.
+    /// Returns whether the filter matches `acl`.
     pub fn finds(&self, acl: &Acl) -> bool {
         fn is<T: PartialEq>(wanted: &Option<T>, found: &T) -> bool {
             wanted.as_ref().is_none_or(|wanted| wanted == found)

@@ -5,8 +5,8 @@ use std::net::IpAddr;
 /// The bits of `::ffff:0:0/96`, which precede the IPv4 address in an IPv4-mapped IPv6 address.
 const MAPPED_PREFIX_BITS: u32 = 96;
 
-/// Whether the host of an ACL matches a client's address. Text that is no address or range, such as a host name
-/// or a stored `10.0.0.0/33`, matches nothing.
+/// Returns whether the host of an ACL matches a client's address. Text that is not an address or range, such as a host
+/// name or a stored `10.0.0.0/33`, matches nothing.
 pub(crate) fn matches(pattern: &str, client: IpAddr) -> bool {
     let client = client.to_canonical();
     if pattern.contains('/') {
@@ -33,7 +33,7 @@ impl Cidr {
         };
         let is_valid = |bits: &u32| *bits <= max_bits && !length.starts_with('+');
         let prefix_bits = length.parse().ok().filter(is_valid).ok_or(invalid_length)?;
-        // IPv4 clients are known by their IPv4 address, also on an IPv6 socket.
+        // IPv4 clients are identified by their IPv4 address, even on an IPv6 socket.
         Ok(match (address.to_canonical(), prefix_bits.checked_sub(MAPPED_PREFIX_BITS)) {
             (address @ IpAddr::V4(_), Some(prefix_bits)) => Self { address, prefix_bits },
             _ => Self { address, prefix_bits },

@@ -1,5 +1,5 @@
-//! Who may do what: principals, access control lists (ACLs), and the decision. The rules and the numbers on
-//! the wire are those of Apache Kafka's standard authorizer.
+//! Authorization: principals, access control lists (ACLs) and their evaluation. The semantics and wire codes are those
+//! of Apache Kafka's standard authorizer.
 
 mod acl;
 mod acls;

@@ -1,10 +1,10 @@
-//! What can be done with a resource.
+//! ACL operations.
 
 use std::fmt;
 
 macro_rules! operations {
     ($($code:literal $name:ident $text:literal $doc:literal;)+) => {
-        /// An operation, with Kafka's code for it.
+        /// An ACL operation, with Kafka's wire code.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
         #[repr(i8)]
         pub enum Operation {
@@ -12,10 +12,10 @@ macro_rules! operations {
         }
 
         impl Operation {
-            /// Every operation, in the order of the codes.
+            /// All operations, ordered by code.
             pub const ALL: &'static [Operation] = &[$(Operation::$name,)+];
 
-            /// The operation of a code; `None` for codes that are none (0 is "unknown", 1 "any").
+            /// Parses a wire code. Returns `None` for invalid codes, including 0 ("unknown") and 1 ("any").
             pub fn from_code(code: i8) -> Option<Self> {
                 match code {
                     $($code => Some(Operation::$name),)+
@@ -23,7 +23,7 @@ macro_rules! operations {
                 }
             }
 
-            /// As Kafka's tools write it, for example `DescribeConfigs`.
+            /// Returns the name that Kafka's tools use, for example `DescribeConfigs`.
             pub fn name(self) -> &'static str {
                 match self {
                     $(Operation::$name => $text,)+
@@ -35,29 +35,29 @@ macro_rules! operations {
 
 operations! {
     2 Everything "All" "In an ACL, every operation.";
-    3 Read "Read" "Fetch records; be a member of a group.";
+    3 Read "Read" "Fetch records; join a group.";
     4 Write "Write" "Produce records.";
     5 Create "Create" "Create topics.";
     6 Delete "Delete" "Delete topics, records, groups.";
-    7 Alter "Alter" "Change topics, ACLs, users, the quorum.";
-    8 Describe "Describe" "See that it is there, and how it is.";
-    9 ClusterAction "ClusterAction" "What only nodes of the cluster do.";
-    10 DescribeConfigs "DescribeConfigs" "See settings.";
-    11 AlterConfigs "AlterConfigs" "Change settings.";
+    7 Alter "Alter" "Alter topics, ACLs, users, the quorum.";
+    8 Describe "Describe" "List a resource and read its metadata.";
+    9 ClusterAction "ClusterAction" "Send inter-broker requests.";
+    10 DescribeConfigs "DescribeConfigs" "Read configs.";
+    11 AlterConfigs "AlterConfigs" "Alter configs.";
     12 IdempotentWrite "IdempotentWrite" "Get an id for an idempotent producer.";
     13 CreateTokens "CreateTokens" "Create delegation tokens for a user.";
-    14 DescribeTokens "DescribeTokens" "See the delegation tokens of a user.";
-    15 TwoPhaseCommit "TwoPhaseCommit" "Take part in a transaction of somebody else (KIP-939).";
+    14 DescribeTokens "DescribeTokens" "Describe the delegation tokens of a user.";
+    15 TwoPhaseCommit "TwoPhaseCommit" "Participate in an externally coordinated transaction (KIP-939).";
 }
 
 impl Operation {
-    /// The code on the wire.
+    /// Returns the wire code.
     pub fn code(self) -> i8 {
         self as i8
     }
 
-    /// Whether an ACL that allows this operation allows `wanted`. Who may do something with a resource may
-    /// also see it. An ACL that denies is for its own operation only.
+    /// Returns whether an ACL that allows this operation also allows `wanted`. Permission to act on a resource implies
+    /// permission to describe it. A deny applies only to its own operation.
     pub(crate) fn implies(self, wanted: Operation) -> bool {
         use Operation::{Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Everything, Read, Write};
         match wanted {

@@ -1,19 +1,19 @@
-//! Who asks.
+//! Principals.
 
 use std::fmt;
 use std::str::FromStr;
 
-/// The kind of principals that users are.
+/// The principal type of users.
 const USER: &str = "User";
 
-/// Somebody who asks, as ACLs name them: `User:alice`.
+/// A client identity, as named in ACLs: `User:alice`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Principal {
     kind: String,
     name: String,
 }
 
-/// A text that is no principal.
+/// A string that is not a valid principal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PrincipalProblem(String);
 
@@ -26,27 +26,27 @@ impl fmt::Display for PrincipalProblem {
 impl std::error::Error for PrincipalProblem {}
 
 impl Principal {
-    /// The user of that name.
+    /// Returns the principal `User:<name>`.
     pub fn user(name: impl Into<String>) -> Self {
         Self { kind: USER.to_owned(), name: name.into() }
     }
 
-    /// Somebody who did not authenticate.
+    /// Returns the principal of unauthenticated clients.
     pub fn anonymous() -> Self {
         Self::user("ANONYMOUS")
     }
 
-    /// For example `User`.
+    /// Returns the principal type, for example `User`.
     pub fn kind(&self) -> &str {
         &self.kind
     }
 
-    /// For example `alice`.
+    /// Returns the name, for example `alice`.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// True for `User:*`, which in an ACL stands for everybody.
+    /// Returns true for `User:*`, which in an ACL matches all principals.
     pub fn is_everybody(&self) -> bool {
         self.kind == USER && self.name == "*"
     }

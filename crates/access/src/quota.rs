@@ -1,4 +1,4 @@
-//! Limits on what users, clients and addresses may use (KIP-13, KIP-546, KIP-599, KIP-612).
+//! Quotas for users, client ids and IP addresses (KIP-13, KIP-546, KIP-599, KIP-612).
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,17 +13,17 @@ macro_rules! names {
         }
 
         impl $type {
-            /// Every one, in a fixed order: its place is its number in the metadata.
+            /// All variants, in a fixed order: the index is the variant's code in the metadata.
             pub const ALL: &'static [$type] = &[$($type::$name,)+];
 
-            /// As it is called on the wire.
+            /// Returns the wire name.
             pub fn name(self) -> &'static str {
                 match self {
                     $($type::$name => $text,)+
                 }
             }
 
-            /// The one of that name.
+            /// Parses a wire name.
             pub fn from_name(name: &str) -> Option<Self> {
                 Self::ALL.iter().copied().find(|one| one.name() == name)
             }
@@ -38,38 +38,38 @@ macro_rules! names {
 }
 
 names! {
-    /// What a quota can be for.
+    /// The entity type of a quota.
     EntityKind {
-        /// A user who signed in.
+        /// An authenticated user.
         User = "user",
-        /// What a client calls itself.
+        /// A client id.
         ClientId = "client-id",
-        /// An address.
+        /// An IP address.
         Ip = "ip",
     }
 }
 
 names! {
-    /// What a quota limits.
+    /// The quantity that a quota limits.
     QuotaKey {
-        /// Bytes produced in a second.
+        /// Bytes produced per second.
         ProducerByteRate = "producer_byte_rate",
-        /// Bytes fetched in a second.
+        /// Bytes fetched per second.
         ConsumerByteRate = "consumer_byte_rate",
-        /// Time of one processor, in percent.
+        /// Percentage of one CPU's time.
         RequestPercentage = "request_percentage",
-        /// Topics and partitions that are created or deleted in a second.
+        /// Topics and partitions created or deleted per second.
         ControllerMutationRate = "controller_mutation_rate",
-        /// Connections that are made in a second.
+        /// New connections per second.
         ConnectionCreationRate = "connection_creation_rate",
     }
 }
 
-/// Whom a quota is for: a user, a client id, or both at once; or an address. `None` is the default for all
-/// that have no quota of their own.
+/// The subject of a quota: a user, a client id, both, or an IP address. `None` is the default for entities without
+/// their own quota.
 pub type QuotaEntity = BTreeMap<EntityKind, Option<String>>;
 
-/// A limit. Two are the same if their bits are.
+/// A quota value. Equality is bitwise.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Limit(u64);
 

@@ -1,13 +1,13 @@
-//! What ACLs are about.
+//! ACL resource types and patterns.
 
 use std::fmt;
 
 use crate::operation::Operation;
 
-/// The name of the one resource of the kind [`ResourceKind::Cluster`].
+/// The name of the only resource of type [`ResourceKind::Cluster`].
 pub const CLUSTER_NAME: &str = "kafka-cluster";
 
-/// A kind of resource, with Kafka's code for it.
+/// A resource type, with Kafka's wire code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[repr(i8)]
 pub enum ResourceKind {
@@ -26,7 +26,7 @@ pub enum ResourceKind {
 }
 
 impl ResourceKind {
-    /// Every kind, in the order of the codes.
+    /// All resource types, ordered by code.
     pub const ALL: &'static [ResourceKind] = &[
         ResourceKind::Topic,
         ResourceKind::Group,
@@ -36,17 +36,17 @@ impl ResourceKind {
         ResourceKind::User,
     ];
 
-    /// The kind of a code; `None` for codes that are none (0 is "unknown", 1 "any").
+    /// Parses a wire code. Returns `None` for invalid codes, including 0 ("unknown") and 1 ("any").
     pub fn from_code(code: i8) -> Option<Self> {
         Self::ALL.iter().copied().find(|kind| kind.code() == code)
     }
 
-    /// The code on the wire.
+    /// Returns the wire code.
     pub fn code(self) -> i8 {
         self as i8
     }
 
-    /// As Kafka's tools write it, for example `TransactionalId`.
+    /// Returns the name that Kafka's tools use, for example `TransactionalId`.
     pub fn name(self) -> &'static str {
         match self {
             ResourceKind::Topic => "Topic",
@@ -58,7 +58,7 @@ impl ResourceKind {
         }
     }
 
-    /// The operations that there are on it.
+    /// Returns the operations that apply to this resource type.
     pub fn operations(self) -> &'static [Operation] {
         use Operation::{
             Alter, AlterConfigs, ClusterAction, Create, CreateTokens, Delete, Describe, DescribeConfigs,
@@ -85,29 +85,29 @@ impl fmt::Display for ResourceKind {
     }
 }
 
-/// Which resources of a kind an ACL is about.
+/// The resource names that an ACL matches.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Pattern {
-    /// The one of that name; `*` is all of them.
+    /// Exactly this name; `*` matches all.
     Literal(String),
-    /// Those whose names begin so.
+    /// Names with this prefix.
     Prefixed(String),
 }
 
 impl Pattern {
-    /// The code of literal patterns on the wire.
+    /// The wire code of literal patterns.
     pub const LITERAL: i8 = 3;
-    /// The code of prefixed patterns on the wire.
+    /// The wire code of prefixed patterns.
     pub const PREFIXED: i8 = 4;
 
-    /// The name, or its beginning.
+    /// Returns the name or prefix.
     pub fn name(&self) -> &str {
         match self {
             Pattern::Literal(name) | Pattern::Prefixed(name) => name,
         }
     }
 
-    /// The code on the wire.
+    /// Returns the wire code.
     pub fn code(&self) -> i8 {
         match self {
             Pattern::Literal(_) => Self::LITERAL,
@@ -115,12 +115,12 @@ impl Pattern {
         }
     }
 
-    /// True for the literal `*`.
+    /// Returns true for the literal `*`.
     pub fn is_everything(&self) -> bool {
         matches!(self, Pattern::Literal(name) if name == "*")
     }
 
-    /// Whether it is about the resource of that name.
+    /// Returns whether the pattern matches the resource `name`.
     pub fn matches(&self, name: &str) -> bool {
         match self {
             Pattern::Literal(own) => own == name || own == "*",

@@ -1,16 +1,16 @@
-//! What a request over HTTP wants.
+//! The permissions that HTTP routes require.
 
-/// What somebody who asks over HTTP must be allowed to do.
+/// The permission that an HTTP request requires.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Wanted {
-    /// Nothing yet: whoever is served at all is let in, and the handler asks for more.
+    /// Authentication only: any accepted caller passes, and the handler does further authorization.
     Entry,
-    /// See how the cluster is.
+    /// Describe the cluster.
     SeeCluster,
-    /// Change the cluster.
+    /// Alter the cluster.
     ChangeCluster,
     /// Read these topics.
     ReadTopics(Vec<String>),
-    /// Read every topic that there is.
+    /// Read all topics.
     ReadAllTopics,
 }

@@ -21,7 +21,7 @@ pub(crate) enum Encoding {
 }
 
 impl Curve {
-    /// The length of a coordinate in bytes.
+    /// Returns the length of a coordinate in bytes.
     pub(crate) fn coordinate_len(self) -> usize {
         match self {
             Self::P256 => 32,
@@ -30,7 +30,7 @@ impl Curve {
         }
     }
 
-    /// Whether the owner of `point`, a public key in SEC 1 encoding, signed `message`.
+    /// Verifies a signature of `message` with `point`, a public key in SEC 1 encoding.
     pub(crate) fn verifies(
         self,
         point: &[u8],

@@ -1,12 +1,12 @@
-//! Who somebody is: SASL for clients and servers, passwords, and TLS. Nothing here opens a socket.
+//! Authentication: client and server SASL, passwords, and TLS. This crate opens no sockets.
 //!
-//! # A client signs in
+//! # SASL
 //! ```
 //! use chronik_access::{Principal, ScramCredential, ScramMechanism};
 //! use chronik_auth::{Credentials, Mechanism, SaslClient, SaslServer, Secret, Step};
 //! use chronik_auth::{credential_of, random_salt};
 //!
-//! /// What the metadata know of passwords.
+//! /// A credential store with one user.
 //! struct OnlyAlice(ScramCredential);
 //!
 //! impl Credentials for OnlyAlice {
@@ -36,11 +36,11 @@
 //! # Ok(())
 //! # }
 //! ```
-//! - An [`AuthError`] has two texts: `to_client`, in Kafka's words, and its `Display` for the node's own log.
-//! - [`SaslServer::session_max_ms`] and [`SaslServer::again`] are for sessions that end (KIP-368).
-//! - [`check_password`] is for HTTP's Basic, and [`Bearers::check`] for its Bearer.
-//! - For OAUTHBEARER, [`Credentials::bearers`] gives a [`Bearers`]. Whoever owns it fetches the provider's
-//!   keys whenever [`Bearers::keys_due`] says so.
+//! - An [`AuthError`] has two texts: `to_client`, which matches Kafka's, and its `Display` for the node's log.
+//! - [`SaslServer::session_max_ms`] and [`SaslServer::again`] implement re-authentication (KIP-368).
+//! - [`check_password`] is for HTTP Basic authentication, and [`Bearers::check`] for Bearer.
+//! - For OAUTHBEARER, [`Credentials::bearers`] returns a [`Bearers`]. Its owner fetches the provider's
+//!   keys whenever [`Bearers::keys_due`] returns true.
 //!
 //! # TLS
 //! ```no_run
@@ -53,20 +53,20 @@
 //!     ServerTls { identity, trust: None, client_auth: ClientAuth::None, protocols: Protocols::default() };
 //! let tls = Live::new(settings, now_ms)?;
 //!
-//! // For each connection, `config.for_client` says what `tokio_rustls::LazyConfigAcceptor` goes on with.
+//! // For each connection, `config.for_client` selects the configuration for `tokio_rustls::LazyConfigAcceptor`.
 //! let config = tls.current().config.clone();
-//! // Every few seconds. An error is for the log: what was read before stays.
+//! // Call this every few seconds. Log any error: the previous configuration stays in use.
 //! let _changed = tls.refresh(now_ms)?;
-//! // Who a client is that showed a certificate (`ServerConnection::peer_certificates`).
+//! // Maps a client certificate to a principal (`ServerConnection::peer_certificates`).
 //! let rules: PrincipalRules = "RULE:^CN=(.*?),.*$/$1/L,DEFAULT".parse()?;
 //! # Ok(())
 //! # }
 //! ```
-//! [`LinkTls`] is for both sides of a connection where either may begin. Certificates say who is there, or SCRAM
-//! over it, with a [`Binding`].
+//! [`LinkTls`] serves both ends of an inter-broker connection. Peers authenticate with certificates, or with
+//! SCRAM and a channel [`Binding`].
 //!
-//! [`Loaded`] also has the dates of the certificates, and warnings for the log. [`ClientTls`] is the same for
-//! those who connect.
+//! [`Loaded`] also holds the validity periods of the certificates, and warnings for the log. [`ClientTls`] is the
+//! client-side equivalent.
 
 mod bearer;
 mod ecdsa;

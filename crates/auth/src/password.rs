@@ -1,4 +1,4 @@
-//! Passwords, and what is kept of them (RFC 5802).
+//! Password hashing and stored credentials (RFC 5802).
 
 use std::num::NonZeroU32;
 
@@ -8,37 +8,37 @@ use zeroize::Zeroizing;
 
 use crate::sasl::hashes;
 
-/// A password that is hashed less often is refused, as in Kafka.
+/// Lower iteration counts are rejected, as in Kafka.
 pub const MIN_ITERATIONS: u32 = 4096;
-/// More would let a client keep a node busy (KIP-554).
+/// Higher iteration counts would let a client exhaust a node's CPU (KIP-554).
 pub const MAX_ITERATIONS: u32 = 16384;
-/// What Kafka's tools use unless told otherwise.
+/// The default of Kafka's tools.
 pub const DEFAULT_ITERATIONS: u32 = 4096;
 
-/// A password that can't be taken.
+/// Why a password is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PasswordProblem {
-    /// Hashed too rarely or too often.
-    #[error("{0} iterations: give {MIN_ITERATIONS} to {MAX_ITERATIONS}")]
+    /// The iteration count is out of range.
+    #[error("invalid iteration count {0}: use {MIN_ITERATIONS} to {MAX_ITERATIONS}")]
     Iterations(u32),
-    /// Nothing at all.
+    /// The password is empty.
     #[error("the password is empty")]
     Empty,
-    /// Without a salt, equal passwords look equal.
+    /// The salt is empty, so equal passwords would have equal hashes.
     #[error("the salt is empty")]
     NoSalt,
-    /// Not a hash of that mechanism.
-    #[error("a salted password of {mechanism} has {} bytes, and this has {found}", mechanism.hash_bytes())]
+    /// The hash has the wrong length for the mechanism.
+    #[error("a salted password for {mechanism} must be {} bytes, but is {found}", mechanism.hash_bytes())]
     Length {
-        /// The mechanism that it should be for.
+        /// The requested mechanism.
         mechanism: ScramMechanism,
-        /// Its bytes.
+        /// The actual length in bytes.
         found: usize,
     },
 }
 
-/// What to keep of a password. The password is taken byte by byte: like Kafka, and unlike the RFC, this does
-/// not normalise it. Takes milliseconds.
+/// Derives the stored credential from a password. Like Kafka, and unlike the RFC, this uses the raw bytes without
+/// normalization. Takes milliseconds.
 pub fn credential_of(
     password: &str,
     mechanism: ScramMechanism,
@@ -49,7 +49,7 @@ pub fn credential_of(
     credential_of_salted(salted.expose(), mechanism, iterations, salt)
 }
 
-/// A password as clients hash it for `AlterUserScramCredentials`. Takes milliseconds.
+/// Hashes a password as clients do for `AlterUserScramCredentials`. Takes milliseconds.
 pub fn salted_password(
     password: &str,
     mechanism: ScramMechanism,
@@ -63,17 +63,17 @@ pub fn salted_password(
     Ok(SaltedPassword(hashes::salted_password(mechanism, password, salt, rounds)))
 }
 
-/// A hashed password. Whoever has it can sign in, so it is never shown, and overwritten when it is dropped.
+/// A hashed password. It is sufficient to authenticate, so it is never printed, and is zeroed on drop.
 pub struct SaltedPassword(Zeroizing<Vec<u8>>);
 
 impl SaltedPassword {
-    /// The bytes themselves, for the one place that needs them.
+    /// Returns the raw bytes. Use only where they are required.
     pub fn expose(&self) -> &[u8] {
         &self.0
     }
 }
 
-/// What to keep of a password that the client has hashed already, as in `AlterUserScramCredentials`.
+/// Derives the stored credential from a password that the client has hashed, as in `AlterUserScramCredentials`.
 pub fn credential_of_salted(
     salted_password: &[u8],
     mechanism: ScramMechanism,
@@ -93,7 +93,7 @@ pub fn credential_of_salted(
     })
 }
 
-/// Whether this is the password that the credential was made of. Takes milliseconds.
+/// Verifies a password against a credential. Takes milliseconds.
 pub fn is_password_of(password: &str, credential: &ScramCredential, mechanism: ScramMechanism) -> bool {
     let Some(rounds) = NonZeroU32::new(credential.iterations) else { return false };
     let salted = hashes::salted_password(mechanism, password, &credential.salt, rounds);

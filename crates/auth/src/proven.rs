@@ -1,5 +1,5 @@
-//! Passwords that were right. Checking one takes milliseconds on purpose, which is too much for clients that
-//! come back all the time, and for HTTP, where each request brings its password.
+//! A cache of verified passwords. Verification deliberately takes milliseconds, which is too slow for clients that
+//! reconnect often, and for HTTP, where every request carries the password.
 
 use std::collections::HashSet;
 use std::sync::{LazyLock, Mutex, PoisonError};
@@ -9,17 +9,17 @@ use ring::hmac;
 
 use crate::random::random_bytes;
 
-/// More are not remembered: then it begins again.
+/// The cache is cleared when it reaches this size.
 const MAX_PASSWORDS: usize = 10_000;
 
-/// Remembers a password together with its credential, so a new password ends what was known of the old one.
-/// What it keeps says nothing without a key that never leaves this process.
+/// Caches a password together with its credential, so a password change invalidates the entry. Entries reveal nothing
+/// without a key that never leaves this process.
 pub(crate) struct Proven {
     key: hmac::Key,
     signatures: Mutex<HashSet<Vec<u8>>>,
 }
 
-/// Those of this process.
+/// The process-wide cache.
 pub(crate) static PROVEN: LazyLock<Proven> = LazyLock::new(|| Proven {
     key: hmac::Key::new(hmac::HMAC_SHA256, &random_bytes()),
     signatures: Mutex::default(),
@@ -42,7 +42,7 @@ impl Proven {
 
     fn sign(&self, password: &str, credential: &ScramCredential) -> Vec<u8> {
         let mut context = hmac::Context::with_key(&self.key);
-        // It has a fixed length for each mechanism, and differs for each salt.
+        // The stored key has a fixed length per mechanism, and differs for each salt.
         context.update(&credential.stored_key);
         context.update(&credential.stored_key.len().to_le_bytes());
         context.update(password.as_bytes());

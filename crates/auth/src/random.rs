@@ -1,22 +1,21 @@
-//! Random texts for salts and nonces.
+//! Random strings for salts and nonces.
 
 use std::thread;
 
 use ring::rand::{SecureRandom, SystemRandom};
 
-/// The digits of Java's numbers in base 36, which is what Kafka's salts and nonces are.
+/// Java's base-36 digits, which Kafka uses for salts and nonces.
 const DIGITS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
 
 /// 129 random bits in base 36.
 pub(crate) const TEXT_BYTES: usize = 25;
 
-/// A new salt for a password. It looks like the ones that Kafka's tools make.
+/// Generates a password salt in the format that Kafka's tools use.
 pub fn random_salt() -> Vec<u8> {
     text_of(&random_bytes()).into_bytes()
 }
 
-/// A text that nobody can guess, for one exchange.
-/// A name that nobody can guess.
+/// Generates an unguessable identifier.
 pub fn random_id() -> String {
     text_of(&random_bytes())
 }
@@ -25,18 +24,18 @@ pub(crate) fn random_nonce() -> String {
     text_of(&random_bytes())
 }
 
-/// Random bytes from the operating system.
+/// Returns random bytes from the operating system.
 pub(crate) fn random_bytes() -> [u8; 32] {
     let mut bytes = [0; 32];
-    // This can fail on old systems alone, while too many files are open. Going on without random bytes would
-    // let others foresee what must be secret.
+    // This can fail only on old systems, while too many files are open. Continuing without random bytes would make
+    // secrets predictable.
     while SystemRandom::new().fill(&mut bytes).is_err() {
         thread::yield_now();
     }
     bytes
 }
 
-/// Random bytes as a number in base 36, without a zero in front.
+/// Formats random bytes as a base-36 number without a leading zero.
 pub(crate) fn text_of(bytes: &[u8; 32]) -> String {
     let digit = |byte: u8, from: u8| char::from(DIGITS[usize::from(from + byte % (36 - from))]);
     let first = bytes.first().map(|byte| digit(*byte, 1));

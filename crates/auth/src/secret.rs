@@ -1,21 +1,21 @@
-//! Texts that must not be seen.
+//! Secret strings.
 
 use std::fmt;
 
 use ring::hmac;
 use zeroize::Zeroizing;
 
-/// A password, token or key in memory. It is never shown, and overwritten when it is dropped.
+/// A password, token or key in memory. It is never printed, and is zeroed on drop.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Secret(Zeroizing<String>);
 
 impl Secret {
-    /// The text itself, for the one place that needs it.
+    /// Returns the plain text. Use only where it is required.
     pub fn expose(&self) -> &str {
         &self.0
     }
 
-    /// A key that follows from the secret, another one for each purpose. It does not give the secret away.
+    /// Derives a separate key for each `purpose`. The key does not reveal the secret.
     pub fn key_for(&self, purpose: &str) -> [u8; 32] {
         let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, self.0.as_bytes()), purpose.as_bytes());
         let mut key = [0; 32];

@@ -1,7 +1,6 @@
-//! Texts of strangers, as the node's log may have them.
+//! Sanitizes untrusted text for the node's log.
 
-/// The text in quotes, on one line and not too long: whoever sends it may want to fill the log, or to fake a
-/// line of it.
+/// Quotes, escapes and truncates `text`, so that a client cannot flood the log or forge a log line.
 pub(crate) fn shown(text: &str) -> String {
     const MAX_CHARS: usize = 100;
     match text.char_indices().nth(MAX_CHARS) {

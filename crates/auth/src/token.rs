@@ -1,5 +1,4 @@
-//! What signs in with a delegation token (KIP-48): an HMAC that follows from the token's identifier and a
-//! key. So nobody has to keep it.
+//! Delegation token secrets (KIP-48). The HMAC is derived from the token id and a key, so it need not be stored.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -13,26 +12,26 @@ use crate::password::{DEFAULT_ITERATIONS, PasswordProblem, credential_of};
 pub struct TokenKey(hmac::Key);
 
 impl TokenKey {
-    /// The key for this secret. With the same secret, Apache Kafka gives a token the same HMAC.
+    /// Derives the key from a secret. Given the same secret, Apache Kafka computes the same HMAC for a token.
     pub fn new(secret: &[u8]) -> Self {
         Self(hmac::Key::new(hmac::HMAC_SHA512, secret))
     }
 
-    /// The HMAC of the token with that identifier. In Base64 it is the token's password.
+    /// Returns the HMAC of a token id. Its Base64 encoding is the token's password.
     pub fn hmac(&self, id: &str) -> Vec<u8> {
         hmac::sign(&self.0, id.as_bytes()).as_ref().to_vec()
     }
 
-    /// Whether this is the HMAC of that token. Takes as long for a nearly right one.
+    /// Verifies the HMAC of a token in constant time.
     pub fn is_hmac_of(&self, hmac: &[u8], id: &str) -> bool {
         hmac::verify(&self.0, id.as_bytes(), hmac).is_ok()
     }
 }
 
-/// What checks a token that signs in with this HMAC. Takes milliseconds.
+/// Derives the SCRAM credential of a token from its HMAC. Takes milliseconds.
 ///
 /// # Errors
-/// There is no salt.
+/// Fails if the salt is empty.
 pub fn credential_of_token(
     hmac: &[u8],
     mechanism: ScramMechanism,

@@ -1,28 +1,28 @@
-//! Bars side by side in categories, for things that have names and no order.
+//! Grouped bar charts for unordered categories.
 
 use std::fmt::Write;
 
 use crate::frame::{BOTTOM, HEIGHT, LEFT, RIGHT, WIDTH, colour, head, picture, round_up, text, y_of};
 use crate::{escape, short};
 
-/// A chart of bars, side by side for each category. A missing value leaves a gap.
+/// A bar chart with one group of bars per category. A missing value leaves a gap.
 #[derive(Clone, Debug, Default)]
 pub struct Bars {
-    /// What it shows.
+    /// The chart title.
     pub title: String,
-    /// What the height is, with its unit.
+    /// The y axis label, with its unit.
     pub y_title: String,
-    /// Whose bars they are, in the order within each category.
+    /// The series names, in their order within each category.
     pub names: Vec<String>,
     /// The categories: a name, and a value for each of `names`.
     pub categories: Vec<(String, Vec<Option<f64>>)>,
 }
 
-/// Width of a category at least, so that its name fits below it.
+/// The minimum width of a category, so that its label fits.
 const CATEGORY_WIDTH: f64 = 96.0;
 
 impl Bars {
-    /// As a picture of its own.
+    /// Renders the chart as a standalone SVG image.
     pub fn svg(&self) -> String {
         let width = (LEFT + RIGHT + CATEGORY_WIDTH * self.categories.len() as f64).max(WIDTH);
         let values = self.categories.iter().flat_map(|(_, values)| values).flatten();

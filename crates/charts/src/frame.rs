@@ -1,4 +1,4 @@
-//! What every chart has: colours, titles, the scale of the y axis, the legend.
+//! Elements common to all charts: colours, titles, the y axis and the legend.
 
 use std::fmt::Write;
 
@@ -11,14 +11,14 @@ pub(crate) const RIGHT: f64 = 20.0;
 pub(crate) const TOP: f64 = 52.0;
 pub(crate) const BOTTOM: f64 = 46.0;
 const COLOURS: [&str; 6] = ["#1f6f8b", "#c25b2a", "#5b8c3a", "#7a5195", "#8a6d1d", "#4d4d4d"];
-/// Width of a letter of the legend, about.
+/// The approximate width of a character in the legend.
 const LETTER: f64 = 6.0;
 
 pub(crate) fn colour(index: usize) -> &'static str {
     COLOURS.get(index % COLOURS.len()).copied().unwrap_or("#4d4d4d")
 }
 
-/// The picture around panels of one size.
+/// Wraps equally sized panels in an SVG document.
 pub(crate) fn picture(width: f64, height: f64, content: &str) -> String {
     format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" width=\"{width}\" \
@@ -36,7 +36,7 @@ pub(crate) fn text(out: &mut String, x: f64, y: f64, anchor: &str, content: &str
     );
 }
 
-/// Titles, the lines of the y axis with their numbers, and who is who.
+/// Draws the titles, the labelled grid lines of the y axis, and the legend.
 pub(crate) fn head(
     out: &mut String,
     width: f64,
@@ -76,7 +76,7 @@ pub(crate) fn y_of(value: f64, y_high: f64) -> f64 {
     TOP + plot_height - value / y_high * plot_height
 }
 
-/// The next 1, 2, 4 or 8 times a power of ten: quarters of it are round numbers.
+/// Rounds up to 1, 2, 4 or 8 times a power of ten, so that quarters are round numbers.
 pub(crate) fn round_up(value: f64) -> f64 {
     if value <= 0.0 {
         return 1.0;

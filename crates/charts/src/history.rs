@@ -1,4 +1,4 @@
-//! Small charts of the recent past, for pages that style them.
+//! Small time series charts, styled by the embedding page.
 
 use std::fmt::Write;
 
@@ -10,27 +10,27 @@ const HEIGHT: f64 = 150.0;
 const LEFT: f64 = 58.0;
 const TOP: f64 = 12.0;
 const BOTTOM: f64 = 22.0;
-/// Lines across, each with its number.
+/// The number of labelled grid intervals.
 const STEPS: u32 = 2;
 
-/// Values over time, up to now.
+/// A time series chart that ends at the current time.
 #[derive(Clone, Debug)]
 pub struct History<'a> {
-    /// What it shows, for those who can't see it.
+    /// The title, for screen readers.
     pub title: &'a str,
-    /// How far back it reaches, in seconds.
+    /// The time range, in seconds.
     pub seconds: f64,
-    /// A value as people read it.
+    /// Formats a value for display.
     pub unit: fn(f64) -> String,
     /// Points are (seconds before now, value), the oldest first. A gap in time is a gap in the line.
     pub series: &'a [Series],
-    /// Points that are further apart than this have a gap between them, in seconds.
+    /// The line is interrupted between points more than this many seconds apart.
     pub gap: f64,
 }
 
 impl History<'_> {
-    /// An SVG element. Colours are the page's: it has the classes `grid`, `mark` and `line line-0`,
-    /// `line line-1`, ….
+    /// Renders an SVG element. The page supplies colours through the classes `grid`, `mark` and `line line-0`, `line
+    /// line-1`, ….
     pub fn svg(&self) -> String {
         let values = self.series.iter().flat_map(|series| &series.points).map(|point| point.1);
         let top = round_up(values.fold(0.0, f64::max));
@@ -67,7 +67,7 @@ impl History<'_> {
             let mut last = f64::INFINITY;
             for (before, value) in &series.points {
                 let (x, y) = (x_of(*before), y_of(*value));
-                // A line that goes nowhere is a dot, so that a value between two gaps is seen.
+                // A zero-length line renders as a dot, which keeps a value between two gaps visible.
                 let _ = match last - before > self.gap {
                     true => write!(path, "M{x:.1} {y:.1}h0"),
                     false => write!(path, "L{x:.1} {y:.1}"),

@@ -1,6 +1,6 @@
-//! Charts as SVG, and a page of them on which series can be switched on and off, for the project's reports.
+//! SVG charts, and an HTML page of charts with series that can be toggled, for the project's reports.
 //!
-//! Nothing here does I/O: figures in, text out. A chart is readable on light and dark pages, and by itself.
+//! This crate does no I/O. Charts are legible standalone, and on light and dark pages.
 
 mod bars;
 mod frame;
@@ -13,7 +13,7 @@ pub use history::History;
 pub use lines::{Axis, Chart, Series, svg};
 pub use page::{Page, Part};
 
-/// A number as a person writes it on an axis: `950`, `1.5k`, `12M`.
+/// Formats a number for an axis label: `950`, `1.5k`, `12M`.
 pub fn short(value: f64) -> String {
     let trimmed = |value: f64, unit: &str| {
         let text = format!("{value:.1}");
@@ -27,7 +27,7 @@ pub fn short(value: f64) -> String {
     }
 }
 
-/// Text as it stands in XML and HTML.
+/// Escapes text for XML and HTML.
 pub fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }

@@ -1,4 +1,4 @@
-//! Line charts, two panels in a row.
+//! Line charts, two panels per row.
 
 use std::fmt::Write;
 
@@ -8,44 +8,44 @@ use crate::{escape, short};
 /// One panel.
 #[derive(Clone, Debug, Default)]
 pub struct Chart {
-    /// What it shows.
+    /// The chart title.
     pub title: String,
-    /// What x is, with its unit.
+    /// The x axis label, with its unit.
     pub x_title: String,
-    /// What y is, with its unit.
+    /// The y axis label, with its unit.
     pub y_title: String,
-    /// How x is divided.
+    /// The scale of the x axis.
     pub x_axis: Axis,
     /// The lines, in the order of the legend.
     pub series: Vec<Series>,
 }
 
-/// How an axis is divided.
+/// The scale of an axis.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Axis {
-    /// Each factor takes the same length; values below 1 stand at its start.
+    /// Logarithmic; values below 1 are drawn at the start.
     #[default]
     Logarithmic,
-    /// Each difference takes the same length.
+    /// Linear.
     Linear,
 }
 
 /// One line.
 #[derive(Clone, Debug, Default)]
 pub struct Series {
-    /// Whose it is; empty where there is only one.
+    /// The series name; empty if there is only one series.
     pub name: String,
-    /// Points in the order of x.
+    /// Points, ordered by x.
     pub points: Vec<(f64, f64)>,
 }
 
 const COLUMNS: usize = 2;
-/// More marks than this would run into each other.
+/// More ticks than this would overlap.
 const MARKS_MAX: usize = 8;
-/// Lines of more points are drawn without a dot on each.
+/// Lines with more points are drawn without markers.
 const DOTS_MAX: usize = 24;
 
-/// A picture of all panels.
+/// Renders all panels as one SVG image.
 pub fn svg(charts: &[Chart]) -> String {
     let (rows, columns) = (charts.len().div_ceil(COLUMNS), charts.len().clamp(1, COLUMNS));
     let mut panels = String::new();
@@ -58,7 +58,7 @@ pub fn svg(charts: &[Chart]) -> String {
     picture(WIDTH * columns as f64, HEIGHT * rows as f64, &panels)
 }
 
-/// From the values of x to places in the panel.
+/// Maps x values to positions in the panel.
 struct Scale {
     axis: Axis,
     low: f64,
@@ -72,7 +72,7 @@ impl Scale {
             Axis::Logarithmic => {
                 let low = all().fold(f64::INFINITY, f64::min).max(1.0);
                 let low = if low.is_finite() { low } else { 1.0 };
-                // One point alone still needs an axis.
+                // A single point still needs an axis.
                 let high = all().fold(low, f64::max);
                 Self { axis: chart.x_axis, low, high: if high > low { high } else { low * 10.0 } }
             }
@@ -92,7 +92,7 @@ impl Scale {
         LEFT + part * (WIDTH - LEFT - RIGHT)
     }
 
-    /// Where numbers stand on the axis.
+    /// Returns the tick values.
     fn marks(&self, chart: &Chart) -> Vec<f64> {
         let mut marks: Vec<f64> =
             chart.series.iter().flat_map(|series| &series.points).map(|point| point.0).collect();

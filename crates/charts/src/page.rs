@@ -1,4 +1,4 @@
-//! One HTML page that holds everything it needs: style, pictures, and a script that switches series.
+//! A self-contained HTML page: style, images, and a script that toggles series.
 
 use std::fmt::Write;
 
@@ -7,15 +7,15 @@ use crate::escape;
 /// A page of charts and tables.
 #[derive(Clone, Debug, Default)]
 pub struct Page {
-    /// Its title.
+    /// The page title.
     pub title: String,
-    /// Series that can be switched off and on, by the names that the charts give them.
+    /// The names of the series that can be toggled.
     pub series: Vec<String>,
-    /// What stands on it, in order.
+    /// The content, in order.
     pub parts: Vec<Part>,
 }
 
-/// A part of a page. Text is plain; it is escaped here.
+/// An element of a page. Text is plain, and is escaped on rendering.
 #[derive(Clone, Debug)]
 pub enum Part {
     /// A heading.
@@ -24,7 +24,7 @@ pub enum Part {
     Text(String),
     /// A list of sentences.
     List(Vec<String>),
-    /// A picture as SVG, as this crate makes it.
+    /// An SVG image from this crate.
     Picture(String),
     /// A table.
     Table {
@@ -41,14 +41,14 @@ th:first-child,td:first-child,td:nth-child(2){text-align:left}svg{max-width:100%
 nav{position:sticky;top:0;background:#f3f5f6;padding:.5rem;border-bottom:1px solid #ccc}nav label{margin-right:1rem}\
 .off{display:none}";
 
-/// Hides and shows everything with a series' name. The name may stand alone or before a comma, so that the
-/// streams of a side go with it.
+/// Toggles all elements of a series. The name may stand alone or before a comma, so that a system's streams are toggled
+/// with it.
 const SCRIPT: &str = "for(const box of document.querySelectorAll('nav input'))box.addEventListener('change',()=>{\
 for(const part of document.querySelectorAll('[data-series]'))\
 if((part.dataset.series+',').startsWith(box.value+','))part.classList.toggle('off',!box.checked)});";
 
 impl Page {
-    /// The page's text.
+    /// Renders the page.
     pub fn html(&self) -> String {
         let mut out = format!(
             "<!DOCTYPE html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n<title>{0}</title>\n\

@@ -1,4 +1,4 @@
-//! Users and access control lists.
+//! Administration of users and ACLs.
 
 use std::collections::BTreeMap;
 
@@ -15,61 +15,61 @@ use chronik_protocol::messages::describe_user_scram_credentials::DescribeUserScr
 
 use crate::{Client, ClientError, To};
 
-/// Stands for every code in a filter.
+/// The filter code that matches any value.
 const ANY: i8 = 1;
 
-/// An access control list: one line of who may do what.
+/// An ACL binding.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Acl {
-    /// Allowed, or forbidden.
+    /// Allow or deny.
     pub permission: Permission,
-    /// `User:NAME`; `User:*` is everybody.
+    /// `User:NAME`; `User:*` matches all principals.
     pub principal: String,
-    /// What they do.
+    /// The operation.
     pub operation: Operation,
-    /// With what.
+    /// The resource type.
     pub kind: ResourceKind,
-    /// Which of them.
+    /// The resource name pattern.
     pub pattern: Pattern,
-    /// From which address; `*` is any.
+    /// The client address; `*` matches any.
     pub host: String,
 }
 
-/// Which access control lists are meant. The default is all.
+/// Selects ACLs. The default matches all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AclFilter {
-    /// About this principal.
+    /// Matches this principal.
     pub principal: Option<Principal>,
-    /// About exactly this resource.
+    /// Matches exactly this resource pattern.
     pub resource: Option<(ResourceKind, Pattern)>,
-    /// About this operation.
+    /// Matches this operation.
     pub operation: Option<Operation>,
-    /// With this permission.
+    /// Matches this permission.
     pub permission: Option<Permission>,
-    /// For this address.
+    /// Matches this host.
     pub host: Option<String>,
 }
 
-/// What was done, and what was refused.
+/// The result of a batch of changes.
 #[derive(Debug)]
 pub struct Changed<T> {
-    /// What was done.
+    /// The changes that were applied.
     pub done: Vec<T>,
-    /// What was refused.
+    /// The errors of the rejected changes.
     pub refusals: Vec<ClientError>,
 }
 
-/// Users with the iterations of each way to sign in.
+/// Users, with the iteration count of each SCRAM mechanism.
 pub type Users = BTreeMap<String, BTreeMap<ScramMechanism, i32>>;
 
 impl Acl {
-    /// The resource in one word: `Topic:orders*`.
+    /// Formats the resource pattern: `Topic:orders*`.
     pub fn resource(&self) -> String {
         let star = if self.pattern.code() == Pattern::PREFIXED { "*" } else { "" };
         format!("{}:{}{star}", self.kind, self.pattern.name())
     }
 
-    /// The filter that only this one passes.
+    /// Returns a filter that matches only this ACL.
     pub fn as_filter(&self) -> AclFilter {
         AclFilter {
             principal: self.principal.parse().ok(),
@@ -80,7 +80,7 @@ impl Acl {
         }
     }
 
-    /// From the codes of an answer; `None` if a newer broker has something that is not known here.
+    /// Builds an ACL from wire codes. Returns `None` if a newer broker sent an unknown code.
     fn from_codes(
         (kind, name, pattern): (i8, &str, i8),
         (principal, host, operation, permission): (&str, &str, i8, i8),
@@ -102,10 +102,10 @@ impl Acl {
 }
 
 impl Client {
-    /// The access control lists that pass any of these filters.
+    /// Returns the ACLs that match any of the filters.
     ///
     /// # Errors
-    /// Why they can't be told.
+    /// Fails if the request fails or is rejected.
     pub async fn acls(&self, filters: &[AclFilter]) -> Result<Vec<Acl>, ClientError> {
         let mut acls = Vec::new();
         for filter in filters {
@@ -120,7 +120,9 @@ impl Client {
                 permission_type: filter.permission.map_or(ANY, Permission::code),
             };
             let answer = self.send(To::Any, &request).await?;
-            ClientError::check(answer.error_code, answer.error_message.as_deref(), || "the list".to_owned())?;
+            ClientError::check(answer.error_code, answer.error_message.as_deref(), || {
+                "cannot list ACLs".to_owned()
+            })?;
             for resource in &answer.resources {
                 let about = (resource.resource_type, &*resource.resource_name, resource.pattern_type);
                 acls.extend(resource.acls.iter().filter_map(|acl| {
@@ -131,10 +133,10 @@ impl Client {
         Ok(acls)
     }
 
-    /// Adds access control lists.
+    /// Creates ACLs.
     ///
     /// # Errors
-    /// The cluster can't be asked.
+    /// Fails if the request gets no response.
     pub async fn create_acls(&self, acls: Vec<Acl>) -> Result<Changed<Acl>, ClientError> {
         let creation = |acl: &Acl| AclCreation {
             resource_type: acl.kind.code(),
@@ -157,10 +159,10 @@ impl Client {
         Ok(changed)
     }
 
-    /// Removes the access control lists that pass any of these filters, and returns them.
+    /// Deletes the ACLs that match any of the filters, and returns them.
     ///
     /// # Errors
-    /// The cluster can't be asked.
+    /// Fails if the request gets no response.
     pub async fn delete_acls(&self, filters: &[AclFilter]) -> Result<Changed<Acl>, ClientError> {
         let filter = |filter: &AclFilter| {
             let resource = filter.resource.as_ref();
@@ -179,7 +181,7 @@ impl Client {
         let mut changed = Changed { done: Vec::new(), refusals: Vec::new() };
         for result in &answer.filter_results {
             let message = result.error_message.as_deref();
-            let checked = ClientError::check(result.error_code, message, || "not removed".to_owned());
+            let checked = ClientError::check(result.error_code, message, || "cannot delete ACL".to_owned());
             changed.refusals.extend(checked.err());
             changed.done.extend(result.matching_acls.iter().filter_map(|acl| {
                 Acl::from_codes(
@@ -191,14 +193,14 @@ impl Client {
         Ok(changed)
     }
 
-    /// The users who sign in with a password.
+    /// Lists the users that have SCRAM credentials.
     ///
     /// # Errors
-    /// Why they can't be told.
+    /// Fails if the request fails or is rejected.
     pub async fn users(&self) -> Result<Users, ClientError> {
         let answer = self.send(To::Any, &DescribeUserScramCredentialsRequest { users: None }).await?;
         let message = answer.error_message.as_deref();
-        ClientError::check(answer.error_code, message, || "the list of users".to_owned())?;
+        ClientError::check(answer.error_code, message, || "cannot list users".to_owned())?;
         let users = answer.results.into_iter().map(|user| {
             let known = user
                 .credential_infos
@@ -209,10 +211,10 @@ impl Client {
         Ok(users.collect())
     }
 
-    /// Creates a user, or gives one another password. The password itself is not sent.
+    /// Creates a user, or changes a user's password. The password itself is not sent.
     ///
     /// # Errors
-    /// Why it was refused.
+    /// Fails if the change is rejected.
     pub async fn set_password(&self, name: &str, password: &Secret) -> Result<(), ClientError> {
         // A request may name a user only once.
         for mechanism in ScramMechanism::ALL {
@@ -231,10 +233,10 @@ impl Client {
         Ok(())
     }
 
-    /// Takes a user's ways to sign in away. The access control lists stay.
+    /// Deletes a user's credentials. The user's ACLs are kept.
     ///
     /// # Errors
-    /// Why it was refused.
+    /// Fails if the change is rejected.
     pub async fn delete_user(
         &self,
         name: &str,

@@ -1,4 +1,4 @@
-//! A cluster as the client knows it: brokers, topics, leaders, and a connection to each of them.
+//! The cluster client: cached metadata (brokers, topics, leaders) and one connection per broker.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -14,23 +14,22 @@ use tokio::time::{Instant, sleep};
 use crate::connection::{Connection, OpenError};
 use crate::{ClientError, Security, Unreachable};
 
-/// What FindCoordinator looks for.
+/// The key types of FindCoordinator.
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 
-/// Where and how to connect.
+/// Connection options.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Servers to begin with, `HOST:PORT[,HOST:PORT...]`.
+    /// The bootstrap servers, `HOST:PORT[,HOST:PORT...]`.
     pub bootstrap: String,
-    /// The name that the client gives itself.
+    /// The client id.
     pub client_id: String,
-    /// How long to wait for a connection and for the first answer on it.
+    /// The timeout for connecting and for the first response.
     pub connect_timeout: Duration,
-    /// How long to wait for an answer, and how long to retry after temporary errors (an election, a
-    /// coordinator that loads).
+    /// The timeout for a response, and for retries after retriable errors (leader election, coordinator loading).
     pub request_timeout: Duration,
-    /// How it proves who it is, and how it knows whom it talks to.
+    /// TLS and SASL settings.
     pub security: Security,
 }
 
@@ -46,46 +45,46 @@ impl Default for Options {
     }
 }
 
-/// Who should get a request.
+/// The destination of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum To<'a> {
-    /// Whichever broker answers.
+    /// Any reachable broker.
     Any,
-    /// The broker for administration.
+    /// The controller.
     Controller,
-    /// One broker.
+    /// A specific broker.
     Broker(NodeId),
-    /// The broker that keeps the group of this id.
+    /// The coordinator of this group.
     Group(&'a str),
-    /// The broker that coordinates the transactions of this transactional id.
+    /// The coordinator of this transactional id.
     Transaction(&'a str),
 }
 
-/// A topic as the cluster describes it.
+/// The metadata of a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicMetadata {
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// Its id, zero where the broker has none.
+    /// The topic id, or zero if the broker has none.
     pub id: TopicId,
-    /// Its partitions by index.
+    /// The partitions by index.
     pub partitions: BTreeMap<i32, PartitionMetadata>,
 }
 
-/// A partition as the cluster describes it.
+/// The metadata of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionMetadata {
-    /// Its leader; `None` while there is none.
+    /// The leader, if there is one.
     pub leader: Option<NodeId>,
-    /// Its leader epoch, -1 if unknown.
+    /// The leader epoch, or -1 if unknown.
     pub leader_epoch: i32,
-    /// Its replicas, the preferred leader first.
+    /// The replicas, with the preferred leader first.
     pub replicas: Vec<NodeId>,
-    /// Its in-sync replicas.
+    /// The in-sync replicas.
     pub isr: Vec<NodeId>,
 }
 
-/// A client of one cluster. Clones share the connections and what is known of the cluster.
+/// A client of one cluster. Clones share connections and cached metadata.
 #[derive(Clone)]
 pub struct Client {
     shared: Arc<Shared>,
@@ -93,14 +92,14 @@ pub struct Client {
 
 struct Shared {
     options: Options,
-    /// How requests are sent from within a node.
+    /// The in-process transport, for a client inside a node.
     within: Option<Arc<dyn KafkaApi>>,
     bootstrap: Vec<String>,
     connections: AsyncMutex<HashMap<String, Arc<AsyncMutex<Connection>>>>,
     known: Mutex<Known>,
 }
 
-/// What the last metadata said.
+/// The cached cluster metadata.
 #[derive(Default)]
 struct Known {
     brokers: BTreeMap<NodeId, String>,
@@ -108,17 +107,17 @@ struct Known {
     topics: HashMap<String, TopicMetadata>,
 }
 
-/// The wait before the first retry of a temporary error. It doubles up to [`PAUSE_MAX`].
+/// The initial retry backoff. It doubles up to [`PAUSE_MAX`].
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// The longest wait between repetitions.
+/// The maximum retry backoff.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// How long a leader that can't be reached may stay the leader. Then its address is wrong, and not the node
-/// dead.
+/// How long to wait for an unreachable leader to be replaced. After that, its address is assumed to be wrong rather
+/// than the node down.
 const REPLACED_WITHIN: Duration = Duration::from_secs(5);
 
-/// Repeats what may pass, with growing pauses, until a deadline.
+/// Exponential backoff with a deadline.
 pub(crate) struct Patience {
     deadline: Instant,
     pause: Duration,
@@ -129,7 +128,7 @@ impl Patience {
         Self { deadline: Instant::now() + limit, pause: PAUSE }
     }
 
-    /// Waits; false once the deadline has passed.
+    /// Sleeps before the next retry. Returns false once the deadline has passed.
     pub(crate) async fn pause(&mut self) -> bool {
         if Instant::now() + self.pause > self.deadline {
             return false;
@@ -140,7 +139,7 @@ impl Patience {
     }
 }
 
-/// True for errors that pass by themselves, and for which nothing was done.
+/// Returns whether an error is transient and guarantees that the request had no effect.
 pub(crate) fn passes(code: i16) -> bool {
     matches!(
         ErrorCode::from_code(code),
@@ -160,11 +159,11 @@ pub(crate) fn passes(code: i16) -> bool {
 }
 
 impl Client {
-    /// Connects to the first bootstrap server that answers.
+    /// Connects to the first bootstrap server that responds.
     ///
     /// # Errors
-    /// [`ClientError::BadAddress`]; [`ClientError::Authentication`] if no server accepts the connection and one
-    /// rejects it; otherwise [`ClientError::NoBootstrap`] with the reason for each server.
+    /// [`ClientError::BadAddress`]; [`ClientError::Authentication`] if no server accepts the connection and one rejects
+    /// it; otherwise [`ClientError::NoBootstrap`] with the reason for each server.
     pub async fn connect(options: Options) -> Result<Self, ClientError> {
         let bootstrap = chronik_base::parse_servers(&options.bootstrap)?;
         let client = Self::new(options, bootstrap, None);
@@ -172,8 +171,8 @@ impl Client {
         Ok(client)
     }
 
-    /// A client within a node of the cluster, for whoever `api` speaks for. It needs no connection, and costs
-    /// little to make. Of the options only the times and the client's name matter.
+    /// Creates an in-process client that acts as the principal of `api`. It needs no connection and is cheap to create.
+    /// Only the timeouts and the client id of `options` are used.
     pub fn within(api: Arc<dyn KafkaApi>, options: Options) -> Self {
         Self::new(options, Vec::new(), Some(api))
     }
@@ -183,7 +182,7 @@ impl Client {
         Self { shared: Arc::new(Shared { options, within, bootstrap, connections, known }) }
     }
 
-    /// How the client was set up.
+    /// Returns the client's options.
     pub fn options(&self) -> &Options {
         &self.shared.options
     }
@@ -191,7 +190,7 @@ impl Client {
     /// Sends a request in the highest version that both sides support.
     ///
     /// # Errors
-    /// Why there is no answer. The caller has to check error codes inside the answer.
+    /// Fails if there is no response. The caller must check the error codes in the response.
     pub async fn send<R: Request + Clone>(
         &self,
         to: To<'_>,
@@ -200,8 +199,8 @@ impl Client {
         self.send_up_to(to, i16::MAX, |_| request.clone()).await
     }
 
-    /// Asks for a change again while nobody can decide on it: nodes that elect a leader of the metadata have
-    /// one soon. Only for what may be asked for twice. `codes` are those of an answer's parts.
+    /// Sends a change, and retries while there is no metadata leader, since elections finish quickly. Use only for
+    /// requests that are safe to repeat. `codes` extracts the error codes of a response.
     ///
     /// # Errors
     /// As [`Client::send`].
@@ -220,8 +219,8 @@ impl Client {
         }
     }
 
-    /// [`Client::send`] for a request that depends on its version, which is at most `version_max`. Later versions of
-    /// some requests name topics by id, or have other fields.
+    /// Like [`Client::send`], but builds the request for the negotiated version, which is at most `version_max`. Later
+    /// versions of some requests identify topics by id, or have different fields.
     ///
     /// # Errors
     /// As [`Client::send`].
@@ -234,7 +233,7 @@ impl Client {
         self.send_patiently(to, version_max, Duration::ZERO, make).await
     }
 
-    /// The same for requests that wait at the broker: allows `longer` than the usual time for the answer.
+    /// Sends a request that blocks at the broker, and extends the request timeout by `longer`.
     ///
     /// # Errors
     /// As [`Client::send`].
@@ -248,10 +247,10 @@ impl Client {
         self.connection(to).await?.lock().await.call(version_max, longer, make).await
     }
 
-    /// Sends a request that has no answer.
+    /// Sends a request that has no response.
     ///
     /// # Errors
-    /// Why it could not be sent.
+    /// Fails if the request cannot be sent.
     pub(crate) async fn tell<R: Request>(
         &self,
         to: To<'_>,
@@ -277,7 +276,7 @@ impl Client {
         }
     }
 
-    /// The connection to a node from within one of them; `None` if the client is outside.
+    /// Returns the in-process connection to a node, or `None` if the client is external.
     async fn open_within(&self, node: Option<NodeId>) -> Option<Result<Arc<AsyncMutex<Connection>>, String>> {
         let api = self.shared.within.as_ref()?;
         let mut connections = self.shared.connections.lock().await;
@@ -293,7 +292,7 @@ impl Client {
         Some(Ok(connection))
     }
 
-    /// The connection to `address`. Opens one if there is none that can be used.
+    /// Returns the connection to `address`, and opens one if none is usable.
     async fn open(&self, address: &str) -> Result<Arc<AsyncMutex<Connection>>, OpenError> {
         let mut connections = self.shared.connections.lock().await;
         if let Some(connection) = connections.get(address) {
@@ -328,8 +327,8 @@ impl Client {
         Err(rejected.unwrap_or_else(|| none(tried)))
     }
 
-    /// Asks whichever broker answers. One may have ended the connection since its last answer: because nobody
-    /// used it, or because it sends its clients to others.
+    /// Sends a request to any reachable broker. A broker may have closed the connection since its last response,
+    /// because the connection was idle or the broker is redirecting its clients.
     async fn ask_any<R: Request>(
         &self,
         version_max: i16,
@@ -345,7 +344,7 @@ impl Client {
 
     async fn controller(&self) -> Result<Arc<AsyncMutex<Connection>>, ClientError> {
         self.metadata(Some(&[]), false).await?;
-        // Brokers without a controller to name pass requests on themselves.
+        // Brokers that report no controller forward requests themselves.
         match self.known(|known| known.controller) {
             Some(id) => self.broker(id).await,
             None => self.any().await,
@@ -377,10 +376,10 @@ impl Client {
         })
     }
 
-    /// The broker that coordinates `group`. Asks again while the cluster has not found one yet.
+    /// Finds the coordinator of `group`, and retries while none is available.
     ///
     /// # Errors
-    /// Why there is none.
+    /// Fails if no coordinator is found.
     pub async fn coordinator(&self, group: &str) -> Result<NodeId, ClientError> {
         self.coordinator_of(GROUP, group).await
     }
@@ -394,7 +393,7 @@ impl Client {
                     coordinator_keys: if version < 4 { Vec::new() } else { vec![Str::from(name)] },
                     key_type,
                 };
-                // Version 6 is about share groups only.
+                // Version 6 only adds share groups.
                 self.ask_any(5, make).await?
             };
             let (code, message, id, host, port) = match found.coordinators.into_iter().next() {
@@ -414,19 +413,18 @@ impl Client {
         }
     }
 
-    /// Asks the cluster for its metadata: about every topic for `None`, else about the named ones. With
-    /// `create`, the broker may create topics that are missing. The answer is remembered for finding leaders.
-    /// The caller has to check error codes of single topics.
+    /// Fetches metadata for the named topics, or for all topics if `None`. With `create`, the broker may auto-create
+    /// missing topics. The response is cached for leader lookups. The caller must check per-topic error codes.
     ///
     /// # Errors
-    /// Why there is no answer.
+    /// Fails if there is no response.
     pub async fn metadata(
         &self,
         topics: Option<&[&str]>,
         create: bool,
     ) -> Result<MetadataResponse, ClientError> {
         let make = |version| MetadataRequest {
-            // Version 0 has no null: an empty list means every topic there.
+            // Version 0 has no null: an empty list means all topics.
             topics: topics.map(|names| {
                 let named =
                     |name: &&str| MetadataRequestTopic { name: Some(Str::from(*name)), ..Default::default() };
@@ -440,11 +438,10 @@ impl Client {
         Ok(answer)
     }
 
-    /// A topic with its partitions, from memory or from the cluster. Waits for a topic that was just created
-    /// and still elects its first leaders.
+    /// Returns a topic's metadata, from the cache or the cluster. Waits while a new topic elects its first leaders.
     ///
     /// # Errors
-    /// [`ClientError::Refused`] if the topic does not exist (any more).
+    /// [`ClientError::Refused`] if the topic does not exist.
     pub async fn topic(&self, name: &str, create: bool) -> Result<TopicMetadata, ClientError> {
         if let Some(topic) = self.known(|known| known.topics.get(name).cloned()) {
             return Ok(topic);
@@ -458,7 +455,7 @@ impl Client {
             if let (0, Some(topic)) = (code, topic) {
                 return Ok(topic);
             }
-            // Without creation, a topic that is not there will not come by waiting.
+            // Without auto-creation, waiting for a missing topic is pointless.
             let waits = passes(code) && (create || code != ErrorCode::UnknownTopicOrPartition.code());
             if !waits || !patience.pause().await {
                 ClientError::check(code, None, || format!("topic {name}"))?;
@@ -466,11 +463,11 @@ impl Client {
         }
     }
 
-    /// The leader of a partition, which can be reached: one that died a moment ago is soon replaced.
+    /// Returns the reachable leader of a partition. Waits for a leader that has just failed to be replaced.
     ///
     /// # Errors
-    /// [`ClientError::Refused`] if there is no such partition, or no leader in time;
-    /// [`ClientError::BrokerUnreachable`] if it stays the leader although it can't be reached.
+    /// [`ClientError::Refused`] if the partition does not exist or has no leader before the timeout;
+    /// [`ClientError::BrokerUnreachable`] if an unreachable broker remains the leader.
     pub async fn leader(&self, topic: &str, partition: i32) -> Result<NodeId, ClientError> {
         let mut patience = Patience::new(self.shared.options.request_timeout);
         let mut until_replaced = Patience::new(self.shared.options.request_timeout.min(REPLACED_WITHIN));
@@ -497,7 +494,7 @@ impl Client {
         }
     }
 
-    /// Forgets a topic's metadata, so that its leaders are looked up again.
+    /// Invalidates a topic's cached metadata, so that its leaders are looked up again.
     pub fn forget_topic(&self, topic: &str) {
         self.know(|known| known.topics.remove(topic));
     }
@@ -511,7 +508,7 @@ impl Client {
     }
 }
 
-/// An address that can be connected to.
+/// Formats a host and port as a connectable address.
 fn join(host: &str, port: i32) -> String {
     if host.contains(':') && !host.starts_with('[') {
         format!("[{host}]:{port}")

@@ -1,4 +1,4 @@
-//! What a token says. Its signature is good already.
+//! Validates the claims of a token whose signature is already verified.
 
 use chronik_access::Principal;
 use chronik_base::Timestamp;
@@ -16,13 +16,14 @@ pub(super) fn check(
     let BearerRules { issuer, audiences, scopes, clock_skew_ms, principal_claim, scope_claim, .. } = rules;
     let problem = |text: String| Err(BearerProblem::new(text));
 
-    let expires_ms = time(claims, "exp")?.ok_or_else(|| BearerProblem::new("the token has no end (exp)"))?;
+    let expires_ms =
+        time(claims, "exp")?.ok_or_else(|| BearerProblem::new("the token has no expiration time (exp)"))?;
     if now_ms.saturating_sub(*clock_skew_ms) >= expires_ms {
         let seconds = now_ms.saturating_sub(expires_ms) / 1000;
         return problem(format!("the token expired {seconds} s ago"));
     }
     if time(claims, "iat")?.is_none() {
-        return problem("the token does not say when it was made (iat)".to_owned());
+        return problem("the token has no issue time (iat)".to_owned());
     }
     if time(claims, "nbf")?.is_some_and(|begins| now_ms.saturating_add(*clock_skew_ms) < begins) {
         return problem("the token is not valid yet (nbf)".to_owned());
@@ -31,7 +32,7 @@ pub(super) fn check(
     let found = claims.get("iss").and_then(Value::as_str);
     if let Some(issuer) = issuer.as_deref().filter(|issuer| found != Some(*issuer)) {
         let found = found.unwrap_or("nobody").escape_debug();
-        return problem(format!("the token was issued by {found}, and {issuer} is expected"));
+        return problem(format!("the token's issuer is {found}, expected {issuer}"));
     }
     let found = texts(claims, "aud")?;
     let is_for_us = match audiences.is_empty() {
@@ -39,7 +40,7 @@ pub(super) fn check(
         false => found.iter().any(|one| audiences.contains(one)),
     };
     if !is_for_us {
-        return problem(format!("the token is for {found:?}, and {audiences:?} is expected"));
+        return problem(format!("the token's audience is {found:?}, expected {audiences:?}"));
     }
     let found = texts(claims, scope_claim)?;
     let found: Vec<&str> = found.iter().flat_map(|scopes| scopes.split_whitespace()).collect();
@@ -47,28 +48,28 @@ pub(super) fn check(
         scopes.iter().map(String::as_str).filter(|scope| !found.contains(scope)).collect();
     if !missing.is_empty() {
         let missing = missing.join(" ");
-        let reason = format!("the token allows {found:?}, and {missing} is missing");
+        let reason = format!("the token's scope is {found:?}, but {missing} is required");
         return Err(BearerProblem { missing_scope: Some(missing), reason });
     }
 
     let name = claims.get(principal_claim).and_then(Value::as_str).map(str::trim).unwrap_or_default();
     if name.is_empty() {
-        return problem(format!("the token does not name a user ({principal_claim})"));
+        return problem(format!("the token has no principal claim ({principal_claim})"));
     }
     Ok(Bearer { principal: Principal::user(name), expires_ms })
 }
 
-/// A time in seconds, as milliseconds. What is there and is no time is never taken for absent.
+/// Reads a claim in seconds and returns milliseconds. A malformed value is an error, never treated as absent.
 fn time(claims: &Claims, name: &str) -> Result<Option<Timestamp>, BearerProblem> {
     let Some(value) = claims.get(name) else { return Ok(None) };
     let seconds = value.as_f64().filter(|seconds| (0.0..1e12).contains(seconds));
     match seconds {
         Some(seconds) => Ok(Some((seconds * 1000.0) as i64)),
-        None => Err(BearerProblem::new(format!("the token's {name} is no time"))),
+        None => Err(BearerProblem::new(format!("the token's {name} is not a valid timestamp"))),
     }
 }
 
-/// One text or several.
+/// Reads a claim that is a string or an array of strings.
 fn texts(claims: &Claims, name: &str) -> Result<Vec<String>, BearerProblem> {
     let text = |value: &Value| value.as_str().map(str::to_owned);
     let texts = match claims.get(name) {
@@ -76,5 +77,7 @@ fn texts(claims: &Claims, name: &str) -> Result<Vec<String>, BearerProblem> {
         Some(Value::Array(values)) => values.iter().map(text).collect(),
         Some(value) => text(value).map(|one| vec![one]),
     };
-    texts.ok_or_else(|| BearerProblem::new(format!("the token's {name} is neither a text nor several")))
+    texts.ok_or_else(|| {
+        BearerProblem::new(format!("the token's {name} is not a string or an array of strings"))
+    })
 }

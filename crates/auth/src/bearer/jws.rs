@@ -66,7 +66,7 @@ pub(super) enum PublicKey {
 }
 
 impl PublicKey {
-    /// Whether `algorithm` is one for this type of key.
+    /// Returns whether `algorithm` can be used with this key type.
     pub(super) fn supports(&self, algorithm: Algorithm) -> bool {
         match self {
             Self::Rsa(_) => algorithm.rsa_parameters().is_some(),
@@ -89,7 +89,7 @@ pub(super) struct Token<'a> {
 
 impl<'a> Token<'a> {
     pub(super) fn parse(token: &'a str) -> Result<Self, BearerProblem> {
-        /// Other fields are skipped. In particular, a key that a token brings or points to is never used.
+        /// Other fields are ignored. In particular, a key that a token embeds or references is never used.
         #[derive(Deserialize)]
         struct Header {
             alg: String,
@@ -118,13 +118,13 @@ impl<'a> Token<'a> {
         Ok(Self { key_id: header.kid, algorithm, algorithm_name: header.alg, signed, payload, signature })
     }
 
-    /// The claims, if one of `keys` signed them.
+    /// Returns the claims if one of `keys` signed them.
     pub(super) fn verify<'k>(
         &self,
         mut keys: impl Iterator<Item = &'k PublicKey>,
     ) -> Result<Claims, BearerProblem> {
         if !keys.any(|key| key.supports(self.algorithm) && self.is_signed_by(key)) {
-            return Err(BearerProblem::new("the token's signature is not right"));
+            return Err(BearerProblem::new("the token's signature is invalid"));
         }
         let payload = URL_SAFE_NO_PAD.decode(self.payload).ok();
         let claims = payload.and_then(|payload| serde_json::from_slice(&payload).ok());

@@ -14,27 +14,27 @@ use super::jws::{Algorithm, PublicKey, Token};
 use crate::ecdsa::Curve;
 use crate::shown::shown;
 
-/// The most keys in a set. A token without a key id is verified against each of them.
+/// The maximum number of keys in a set. A token without a key id is verified against each of them.
 const MAX_KEYS: usize = 1000;
 
-/// A text that has no keys.
+/// Why a document yields no usable keys.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeysProblem {
-    /// Not a set of keys.
-    #[error("is no set of keys (JWKS): {0}")]
+    /// Not a key set.
+    #[error("is not a JSON Web Key Set (JWKS): {0}")]
     NoSet(String),
     /// The provider's discovery document, which names the URL of the keys.
     #[error("is an OpenID discovery document, not a JWKS: use the URL in its jwks_uri, {0}")]
     Discovery(String),
     /// A set with too many keys.
-    #[error("has {0} keys, and the limit is {MAX_KEYS}")]
+    #[error("has {0} keys, which exceeds the limit of {MAX_KEYS}")]
     TooMany(usize),
     /// A set without a usable key: the number of keys, and why the first ones were skipped.
-    #[error("has {0} keys, and none to check signatures with: {1}")]
+    #[error("has {0} keys, but none can verify signatures: {1}")]
     NoneFits(usize, String),
 }
 
-/// Keys that signatures are checked with.
+/// Signature verification keys.
 #[derive(Debug, Default)]
 pub(super) struct Keys(Vec<Entry>);
 
@@ -74,7 +74,7 @@ impl Keys {
         Ok(Self(entries))
     }
 
-    /// The keys that may have signed `token`.
+    /// Returns the keys that may have signed `token`.
     pub(super) fn candidates(&self, token: &Token<'_>) -> impl Iterator<Item = &PublicKey> {
         let named = self.0.iter().filter(|entry| token.key_id.is_none() || token.key_id == entry.id);
         let usable = named.filter_map(|entry| entry.key.as_ref().ok());
@@ -82,7 +82,7 @@ impl Keys {
         allowed.map(|key| &key.public).filter(|key| key.supports(token.algorithm))
     }
 
-    /// Why the key with this id was skipped, if it was.
+    /// Returns why the key with this id was skipped, if it was.
     pub(super) fn problem_of(&self, id: &str) -> Option<String> {
         self.0.iter().filter(|entry| entry.id.as_deref() == Some(id)).find_map(Entry::problem)
     }
@@ -144,7 +144,7 @@ fn rsa_key(n: &[u8], e: &[u8]) -> Result<PublicKey, String> {
     Ok(PublicKey::Rsa(RsaPublicKeyComponents { n: n.to_vec(), e: without_leading_zeros(e).to_vec() }))
 }
 
-/// The key of a certificate in base64. The certificate is only a container: the set itself is trusted.
+/// Extracts the key of a base64 certificate. The certificate is only a container: the set itself is trusted.
 fn rsa_key_in(certificate: &str) -> Result<PublicKey, String> {
     let der = decode(certificate).unwrap_or_default();
     let certificate = X509Certificate::from_der(&der).ok();

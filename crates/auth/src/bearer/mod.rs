@@ -1,4 +1,4 @@
-//! Bearer tokens (JWT) of an identity provider, checked as Kafka does (KIP-768).
+//! Validates bearer tokens (JWT) from an identity provider, as Kafka does (KIP-768).
 
 mod claims;
 mod jws;
@@ -15,25 +15,24 @@ use crate::shown::shown;
 use jws::Token;
 use keys::Keys;
 
-/// What a token must say. The names of Kafka's settings begin with `sasl.oauthbearer.`.
+/// Requirements on a token's claims. The corresponding Kafka settings have the prefix `sasl.oauthbearer.`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BearerRules {
-    /// Who must have made it (`expected.issuer`).
+    /// The required issuer (`expected.issuer`).
     pub issuer: Option<String>,
-    /// For whom it must be: one of these (`expected.audience`). Without any, only tokens for nobody in
-    /// particular are taken.
+    /// The accepted audiences (`expected.audience`). If empty, only tokens without an audience are accepted.
     pub audiences: Vec<String>,
-    /// Without any, tokens for whomever are taken (`allow.unverified.audience`).
+    /// Accepts any audience if none is configured (`allow.unverified.audience`).
     pub any_audience: bool,
-    /// What it must allow: all of these.
+    /// Scopes that are all required.
     pub scopes: Vec<String>,
-    /// How far clocks may differ (`clock.skew.seconds`).
+    /// The allowed clock skew (`clock.skew.seconds`).
     pub clock_skew_ms: i64,
     /// The claim that names the user (`sub.claim.name`).
     pub principal_claim: String,
     /// The claim that names the scopes (`scope.claim.name`).
     pub scope_claim: String,
-    /// How old the keys may become (`jwks.endpoint.refresh.ms`).
+    /// The key refresh interval (`jwks.endpoint.refresh.ms`).
     pub keys_max_age_ms: i64,
 }
 
@@ -53,20 +52,20 @@ impl Default for BearerRules {
     }
 }
 
-/// Who has a token, and until when.
+/// The principal and expiry of a valid token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bearer {
-    /// The user that it names.
+    /// The authenticated principal.
     pub principal: Principal,
-    /// When it ends, in milliseconds since 1970.
+    /// The expiry, in milliseconds since the Unix epoch.
     pub expires_ms: Timestamp,
 }
 
-/// Why a token is not taken. For the node's log: it may quote claims, never the token.
+/// Why a token was rejected. Intended for the node's log: it may quote claims, but never the token.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub struct BearerProblem {
-    /// Scopes that are missing.
+    /// The missing scopes.
     pub(crate) missing_scope: Option<String>,
     reason: String,
 }
@@ -77,7 +76,7 @@ impl BearerProblem {
     }
 }
 
-/// Checks tokens with the keys of an identity provider. Whoever has it also fetches the keys.
+/// Validates tokens against an identity provider's keys. The owner is responsible for fetching the keys.
 #[derive(Debug)]
 pub struct Bearers {
     rules: BearerRules,
@@ -87,22 +86,22 @@ pub struct Bearers {
 #[derive(Debug, Default)]
 struct State {
     keys: Arc<Keys>,
-    /// When the keys came.
+    /// When the keys were last fetched.
     fetched_ms: Option<Timestamp>,
-    /// When they were last asked for.
+    /// When a fetch was last requested.
     asked_ms: Option<Timestamp>,
-    /// A token was signed with a key that is not known: there may be new ones.
+    /// A token was signed with an unknown key, so the provider may have rotated its keys.
     unknown_key: bool,
 }
 
 impl Bearers {
-    /// Takes no token before it has keys.
+    /// Creates a validator, which rejects all tokens until it has keys.
     pub fn new(rules: BearerRules) -> Self {
         Self { rules, state: Mutex::default() }
     }
 
-    /// True when it is time to fetch the keys and give them to [`Bearers::set_keys`]: when there are none,
-    /// when they are old, and when somebody used one that is not known. True at most every ten seconds.
+    /// Returns true when the keys should be fetched and passed to [`Bearers::set_keys`]: they are missing or stale, or
+    /// a token used an unknown key. Returns true at most once every ten seconds.
     pub fn keys_due(&self, now_ms: Timestamp) -> bool {
         const DISTANCE_MS: i64 = 10_000;
         let passed = |since: Option<Timestamp>, ms: i64| {
@@ -117,12 +116,12 @@ impl Bearers {
         due
     }
 
-    /// Whether there are keys yet. Without them, nobody can tell whether a token is good.
+    /// Returns whether keys are loaded. No token can be validated without them.
     pub fn has_keys(&self) -> bool {
         self.state.lock().unwrap_or_else(PoisonError::into_inner).fetched_ms.is_some()
     }
 
-    /// Takes the content of a JWKS file or URL. If it is not good, the old keys stay.
+    /// Loads the content of a JWKS file or URL. If it is invalid, the old keys are kept.
     pub fn set_keys(&self, jwks: &str, now_ms: Timestamp) -> Result<(), KeysProblem> {
         let keys = Arc::new(Keys::parse(jwks)?);
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
@@ -130,7 +129,7 @@ impl Bearers {
         Ok(())
     }
 
-    /// Whose token this is.
+    /// Validates a token and returns its principal and expiry.
     pub fn check(&self, token: &str, now_ms: Timestamp) -> Result<Bearer, BearerProblem> {
         let token = Token::parse(token)?;
         let keys = self.state.lock().unwrap_or_else(PoisonError::into_inner).keys.clone();
@@ -138,9 +137,9 @@ impl Bearers {
             self.state.lock().unwrap_or_else(PoisonError::into_inner).unknown_key = true;
             let id = token.key_id.as_deref().unwrap_or_default();
             return Err(BearerProblem::new(match keys.problem_of(id) {
-                Some(problem) => format!("the token is signed with a key that can't be used: {problem}"),
+                Some(problem) => format!("the token is signed with an unusable key: {problem}"),
                 None => format!(
-                    "the token is signed with a key that is not known (kid {}, {})",
+                    "the token is signed with an unknown key (kid {}, {})",
                     shown(id),
                     token.algorithm_name
                 ),

@@ -1,35 +1,34 @@
-//! Ties SCRAM to the TLS session that it goes over, so that nobody can end the encryption in the middle and
-//! pass on what both sides prove.
+//! Channel binding: ties SCRAM to its TLS session, so that a man in the middle cannot terminate TLS and relay the
+//! proofs.
 
 use rustls::ConnectionCommon;
 
-/// What RFC 9266 wants to be derived.
+/// The exporter label that RFC 9266 specifies.
 const LABEL: &[u8] = b"EXPORTER-Channel-Binding";
 
-/// Whether a conversation of SCRAM is tied to the encrypted connection that it goes over (RFC 5802,
-/// section 6). The proofs cover what both sides say of it.
+/// The channel binding of a SCRAM exchange (RFC 5802, section 6). The proofs cover the binding that each side declares.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Binding {
-    /// This side knows nothing of it.
+    /// This side does not support channel binding.
     #[default]
     Unsupported,
-    /// This side would tie them, but the connection is not encrypted. If the other side says the same,
-    /// somebody between the two has kept them from encrypting, and the conversation fails.
+    /// This side supports channel binding, but the connection is not encrypted. If the peer declares the same, a man in
+    /// the middle has downgraded the connection, and the exchange fails.
     Possible,
-    /// To the TLS session that has this key material (`tls-exporter`, RFC 9266).
+    /// Bound to the TLS session with this keying material (`tls-exporter`, RFC 9266).
     Session([u8; 32]),
 }
 
 impl Binding {
-    /// To this session, whose handshake is done.
+    /// Binds to a TLS session whose handshake is complete.
     ///
     /// # Errors
-    /// The handshake is not done.
+    /// Fails if the handshake is not complete.
     pub fn to<Side>(connection: &ConnectionCommon<Side>) -> Result<Self, rustls::Error> {
         connection.export_keying_material([0; 32], LABEL, None).map(Self::Session)
     }
 
-    /// What stands before a client's first message.
+    /// Returns the GS2 header of the client's first message.
     pub(super) fn header(&self) -> &'static str {
         match self {
             Self::Unsupported => "n,,",
@@ -38,7 +37,7 @@ impl Binding {
         }
     }
 
-    /// What follows it in the client's last one.
+    /// Returns the binding data that follows the header in the client's final message.
     pub(super) fn data(&self) -> &[u8] {
         match self {
             Self::Unsupported | Self::Possible => &[],

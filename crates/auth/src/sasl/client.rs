@@ -1,10 +1,10 @@
-//! The client's side of a conversation.
+//! The client side of a SASL exchange.
 
 use super::scram::ScramClient;
 use super::{Binding, MAX_MESSAGE_BYTES, Mechanism, oauthbearer, plain};
 use crate::Secret;
 
-/// The client's side of one conversation, from the answer to its first message on.
+/// The client side of one SASL exchange, after its first message.
 #[derive(Debug)]
 pub struct SaslClient(State);
 
@@ -17,33 +17,36 @@ enum State {
     Over,
 }
 
-/// Why a client does not go on.
+/// Why a client aborts the exchange.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ClientError {
-    /// A name or password that can't be sent.
+    /// The user name or password cannot be sent.
     #[error("{0}")]
     Unsendable(&'static str),
-    /// The server's message is none of this mechanism.
-    #[error("the server's answer is malformed: {0}")]
+    /// The server's message is invalid for this mechanism.
+    #[error("the server's response is malformed: {0}")]
     Malformed(&'static str),
-    /// So few would make the password easy to guess, and so many would take too long.
+    /// The iteration count is low enough to ease password guessing, or so high that hashing takes too long.
     #[error(
-        "the server asks for {0} iterations: fewer than 4096 are unsafe, and more than 2000000 take too long"
+        "the server requests {0} iterations: fewer than 4096 are unsafe, and more than 2000000 take too \
+         long"
     )]
     Iterations(u32),
-    /// The server said so.
-    #[error("the server refuses: {0}")]
+    /// The server reported an error.
+    #[error("the server rejected authentication: {0}")]
     Refused(String),
-    /// It can't prove that it has the user's credential.
-    #[error("the server does not know this password: it is not the one that it claims to be")]
+    /// The server cannot prove that it has the user's credential.
+    #[error(
+        "invalid server signature: the server does not have this user's credential and may be an impostor"
+    )]
     WrongServer,
-    /// There was nothing left to say.
-    #[error("the server goes on after the end")]
+    /// The exchange was already complete.
+    #[error("the server sent a message after the SASL exchange completed")]
     Over,
 }
 
 impl SaslClient {
-    /// Signs in as a user. Also gives the first message. OAUTHBEARER has no passwords: see
+    /// Starts password authentication and returns the first message. OAUTHBEARER has no passwords: see
     /// [`SaslClient::with_bearer_token`].
     pub fn with_password(
         mechanism: Mechanism,
@@ -57,12 +60,14 @@ impl SaslClient {
                 return Self::with_bound_password(mechanism, user, password, Binding::Unsupported);
             }
             Mechanism::OauthBearer => {
-                return Err(ClientError::Unsendable("OAUTHBEARER takes a token, not a user and a password"));
+                return Err(ClientError::Unsendable(
+                    "OAUTHBEARER requires a token, not a user name and password",
+                ));
             }
         })
     }
 
-    /// Signs in as a user, and ties that to the connection that it goes over.
+    /// Starts password authentication with channel binding.
     pub fn with_bound_password(
         mechanism: chronik_access::ScramMechanism,
         user: &str,
@@ -74,12 +79,12 @@ impl SaslClient {
         Ok((Self(State::Scram(client)), message))
     }
 
-    /// Signs in with a token of an identity provider (OAUTHBEARER).
+    /// Starts authentication with a token from an identity provider (OAUTHBEARER).
     pub fn with_bearer_token(token: &Secret) -> Result<(Self, Vec<u8>), ClientError> {
         Ok((Self(State::Bearer), oauthbearer::message(token)?))
     }
 
-    /// Signs in with a delegation token: its id, and its HMAC as Base64 (KIP-48).
+    /// Starts authentication with a delegation token: its id, and its HMAC in Base64 (KIP-48).
     pub fn with_delegation_token(
         mechanism: chronik_access::ScramMechanism,
         id: &str,
@@ -90,16 +95,16 @@ impl SaslClient {
         Ok((Self(State::Scram(client)), message))
     }
 
-    /// Takes what the server answered. Gives the next message, or `None` when all is said: until then the
-    /// server has not proven itself.
+    /// Processes the server's response. Returns the next message, or `None` when the exchange is complete. The server
+    /// is not authenticated until then.
     pub fn step(&mut self, answer: &[u8]) -> Result<Option<Vec<u8>>, ClientError> {
         if answer.len() > MAX_MESSAGE_BYTES {
-            return Err(ClientError::Malformed("it is too long"));
+            return Err(ClientError::Malformed("too long"));
         }
-        let text = str::from_utf8(answer).map_err(|_| ClientError::Malformed("it is not UTF-8"))?;
+        let text = str::from_utf8(answer).map_err(|_| ClientError::Malformed("invalid UTF-8"))?;
         match std::mem::replace(&mut self.0, State::Over) {
             State::Plain | State::Bearer if text.is_empty() => Ok(None),
-            State::Plain => Err(ClientError::Malformed("PLAIN has no more to say")),
+            State::Plain => Err(ClientError::Malformed("PLAIN expects an empty response")),
             State::Scram(client) => Ok(client.step(text)?.map(|(client, message)| {
                 self.0 = State::Scram(client);
                 message
@@ -119,7 +124,7 @@ fn check(user: &str, password: &Secret) -> Result<(), ClientError> {
         return Err(ClientError::Unsendable("the user name or the password is empty"));
     }
     if user.contains('\0') || password.expose().contains('\0') {
-        return Err(ClientError::Unsendable("the user name or the password has a NUL character"));
+        return Err(ClientError::Unsendable("the user name or the password contains a NUL character"));
     }
     Ok(())
 }

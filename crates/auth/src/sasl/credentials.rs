@@ -1,4 +1,4 @@
-//! What a server must know to tell who somebody is.
+//! The credentials that a server authenticates clients against.
 
 use std::sync::LazyLock;
 
@@ -12,42 +12,42 @@ use crate::random::{random_bytes, text_of};
 static OF_THIS_PROCESS: LazyLock<Strangers> =
     LazyLock::new(|| Strangers::new(&random_bytes(), DEFAULT_ITERATIONS));
 
-/// What a server must know to tell who somebody is.
+/// The credential store that a server authenticates clients against.
 pub trait Credentials {
-    /// What is kept of the user's password for this mechanism.
+    /// Returns the user's stored credential for this mechanism.
     fn credential(&self, user: &str, mechanism: ScramMechanism) -> Option<ScramCredential>;
 
-    /// The delegation token of that id (KIP-48).
+    /// Returns the delegation token with this id (KIP-48).
     fn delegation_token(&self, _id: &str, _mechanism: ScramMechanism) -> Option<DelegationToken> {
         None
     }
 
-    /// What checks the tokens of OAUTHBEARER, where it is enabled.
+    /// Returns the token validator, if OAUTHBEARER is enabled.
     fn bearers(&self) -> Option<&Bearers> {
         None
     }
 
-    /// How users are answered who don't exist.
+    /// Returns the source of mock credentials for unknown users.
     fn strangers(&self) -> &Strangers {
         &OF_THIS_PROCESS
     }
 }
 
-/// A delegation token: stands for the user who made it.
+/// A delegation token, which authenticates as its owner.
 #[derive(Clone, Debug)]
 pub struct DelegationToken {
-    /// Checks it like a password.
+    /// The credential that verifies the token like a password.
     pub credential: ScramCredential,
-    /// Who made it.
+    /// The token's owner.
     pub owner: Principal,
-    /// When it ends, in milliseconds since 1970.
+    /// The expiry, in milliseconds since the Unix epoch.
     pub expires_ms: i64,
 }
 
-/// Answers users who don't exist as if they did, so that nobody can find out who does.
+/// Generates mock credentials for unknown users, to prevent user enumeration.
 ///
-/// A user who exists has the same salt on every node. So where there are several nodes, they should share
-/// the secret, or the differing salts of a stranger would tell.
+/// A real user has the same salt on every node. The nodes of a cluster should therefore share the secret; otherwise
+/// differing salts would reveal that a user does not exist.
 #[derive(Clone)]
 pub struct Strangers {
     key: hmac::Key,
@@ -55,12 +55,13 @@ pub struct Strangers {
 }
 
 impl Strangers {
-    /// `iterations` are those that most users have: that is how long an answer takes.
+    /// Creates a generator. `iterations` should be the count that most users have, because it determines the response
+    /// time.
     pub fn new(secret: &[u8], iterations: u32) -> Self {
         Self { key: hmac::Key::new(hmac::HMAC_SHA256, secret), iterations: iterations.max(1) }
     }
 
-    /// The salt for a name, always the same one. Who really has that name looks like a stranger with it.
+    /// Returns the deterministic salt for a name. A real user with this salt is indistinguishable from an unknown one.
     pub fn salt(&self, user: &str, mechanism: ScramMechanism) -> Vec<u8> {
         let mut context = hmac::Context::with_key(&self.key);
         context.update(&mechanism.code().to_be_bytes());
@@ -70,7 +71,7 @@ impl Strangers {
         text_of(&bytes).into_bytes()
     }
 
-    /// A credential that no password fits, always the same one for a name.
+    /// Returns a deterministic credential for a name, which no password matches.
     pub(super) fn credential(&self, user: &str, mechanism: ScramMechanism) -> ScramCredential {
         ScramCredential {
             salt: self.salt(user, mechanism),
@@ -82,7 +83,7 @@ impl Strangers {
 }
 
 impl Default for Strangers {
-    /// As long as this process lives.
+    /// Uses a secret that lasts for the lifetime of the process.
     fn default() -> Self {
         OF_THIS_PROCESS.clone()
     }

@@ -1,18 +1,18 @@
-//! Why somebody was not let in.
+//! Authentication errors.
 
 use super::Mechanism;
 
-/// Why somebody was not let in. Shown as text it is for the node's log, where it may name the user.
+/// Why authentication failed. The `Display` text is for the node's log, and may name the user.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub struct AuthError {
-    /// What the client is told, with `SASL_AUTHENTICATION_FAILED`: Kafka's words, which say nothing about
-    /// who exists.
+    /// The message sent to the client with `SASL_AUTHENTICATION_FAILED`. It matches Kafka's, and does not reveal
+    /// whether the user exists.
     pub to_client: String,
     reason: String,
 }
 
-/// The same, while it is not yet known how the client would be told.
+/// An authentication failure whose message to the client may not be determined yet.
 #[derive(Debug)]
 pub(super) struct Refusal {
     to_client: Option<String>,
@@ -20,17 +20,17 @@ pub(super) struct Refusal {
 }
 
 impl Refusal {
-    /// The client hears only that its credentials are not valid.
+    /// The client receives only the generic invalid-credentials message.
     pub(super) fn silent(reason: impl Into<String>) -> Self {
         Self { to_client: None, reason: reason.into() }
     }
 
-    /// The client is told this.
+    /// The client receives `to_client`.
     pub(super) fn told(to_client: impl Into<String>, reason: impl Into<String>) -> Self {
         Self { to_client: Some(to_client.into()), reason: reason.into() }
     }
 
-    /// The client hears why, in words that give nothing away.
+    /// The client receives the reason, which must not be sensitive.
     pub(super) fn open(text: impl Into<String>) -> Self {
         let text = text.into();
         Self::told(text.clone(), text)

@@ -1,4 +1,4 @@
-//! The functions of SCRAM (RFC 5802, section 2.2), as far as ring does not have them under their names.
+//! The SCRAM functions (RFC 5802, section 2.2) that ring does not provide under those names.
 
 use std::num::NonZeroU32;
 
@@ -6,7 +6,7 @@ use chronik_access::ScramMechanism;
 use ring::{digest, hmac, pbkdf2};
 use zeroize::Zeroizing;
 
-/// `Hi`: the password, hashed slowly.
+/// `Hi`: the iterated password hash.
 pub(crate) fn salted_password(
     mechanism: ScramMechanism,
     password: &str,
@@ -48,7 +48,7 @@ pub(crate) fn hash(mechanism: ScramMechanism, bytes: &[u8]) -> Vec<u8> {
     digest::digest(algorithm, bytes).as_ref().to_vec()
 }
 
-/// `XOR`, as long as the shorter one.
+/// `XOR`, truncated to the shorter input.
 pub(crate) fn xor(one: &[u8], other: &[u8]) -> Vec<u8> {
     one.iter().zip(other).map(|(a, b)| a ^ b).collect()
 }

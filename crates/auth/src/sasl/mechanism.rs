@@ -1,31 +1,31 @@
-//! The ways to sign in.
+//! SASL mechanisms.
 
 use std::fmt;
 use std::str::FromStr;
 
 use chronik_access::ScramMechanism;
 
-/// A way to sign in, as `sasl.enabled.mechanisms` and `SaslHandshake` name it.
+/// A SASL mechanism, as named in `sasl.enabled.mechanisms` and `SaslHandshake`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Mechanism {
-    /// `PLAIN`: the password itself. Only for connections with TLS.
+    /// `PLAIN`: sends the password itself. Use only over TLS.
     Plain,
-    /// `SCRAM-SHA-256` and `SCRAM-SHA-512`: both sides prove that they know the password, and none sends it.
+    /// `SCRAM-SHA-256` and `SCRAM-SHA-512`: mutual authentication without sending the password.
     Scram(ScramMechanism),
-    /// `OAUTHBEARER`: a token of an identity provider. Only for connections with TLS.
+    /// `OAUTHBEARER`: a token from an identity provider. Use only over TLS.
     OauthBearer,
 }
 
-/// A name that is none of a mechanism.
+/// An unknown mechanism name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("\"{name}\" is no SASL mechanism: use one of {}", names())]
+#[error("unknown SASL mechanism \"{name}\": use one of {}", names())]
 pub struct UnknownMechanism {
-    /// What was given.
+    /// The given name.
     pub name: String,
 }
 
 impl Mechanism {
-    /// All of them.
+    /// All mechanisms.
     pub const ALL: [Mechanism; 4] = [
         Mechanism::Plain,
         Mechanism::Scram(ScramMechanism::Sha256),
@@ -33,7 +33,7 @@ impl Mechanism {
         Mechanism::OauthBearer,
     ];
 
-    /// As SASL names it.
+    /// Returns the SASL name.
     pub fn name(self) -> &'static str {
         match self {
             Mechanism::Plain => "PLAIN",

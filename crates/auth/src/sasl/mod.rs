@@ -1,4 +1,4 @@
-//! SASL: the conversation by which a client proves who it is, from both sides, without I/O.
+//! The client and server sides of SASL authentication, without I/O.
 
 mod binding;
 mod client;
@@ -19,5 +19,5 @@ pub use mechanism::{Mechanism, UnknownMechanism};
 pub use plain::check_password;
 pub use server::{Done, SaslServer, Step};
 
-/// Longer messages are refused unread; Kafka's `sasl.server.max.receive.size`.
+/// Longer messages are rejected without being parsed; Kafka's `sasl.server.max.receive.size`.
 const MAX_MESSAGE_BYTES: usize = 512 * 1024;

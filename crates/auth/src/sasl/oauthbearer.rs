@@ -1,4 +1,4 @@
-//! OAUTHBEARER (RFC 7628): the client shows a token of its identity provider.
+//! OAUTHBEARER (RFC 7628): the client presents a token from its identity provider.
 
 use chronik_base::Timestamp;
 
@@ -9,18 +9,18 @@ use super::{ClientError, Credentials};
 use crate::Secret;
 use crate::shown::shown;
 
-/// What a client answers to a refusal, so that it ends in order.
+/// The client's acknowledgement of an error, which ends the exchange.
 pub(super) const END: &str = "\u{1}";
 
-/// The client's only message.
+/// Builds the client's only message.
 pub(super) fn message(token: &Secret) -> Result<Vec<u8>, ClientError> {
     if !is_token(token.expose()) {
-        return Err(ClientError::Unsendable("the token has characters that no token has, or is empty"));
+        return Err(ClientError::Unsendable("the token is empty or contains invalid characters"));
     }
     Ok(format!("n,,\u{1}auth=Bearer {}\u{1}\u{1}", token.expose()).into_bytes())
 }
 
-/// Who shows this token. The inner error is what to tell the client before it may go.
+/// Authenticates the client's token. The inner error must be sent to the client before the exchange fails.
 pub(super) fn check(
     message: &str,
     credentials: &impl Credentials,
@@ -31,7 +31,7 @@ pub(super) fn check(
     let authorization =
         header.strip_prefix("n,").and_then(|rest| rest.strip_suffix(',')).ok_or_else(malformed)?;
     let pairs = pairs.strip_suffix("\u{1}\u{1}").ok_or_else(malformed)?;
-    // Others may stand beside it, and are for servers that know them.
+    // Other pairs are extensions, which are ignored.
     let auth = pairs.split('\u{1}').find_map(|pair| pair.strip_prefix("auth=")).ok_or_else(malformed)?;
     let (scheme, token) = auth.split_once(' ').ok_or_else(malformed)?;
     let token = token.trim_start_matches(' ');
@@ -40,7 +40,7 @@ pub(super) fn check(
     }
     let bearers = credentials
         .bearers()
-        .ok_or_else(|| Refusal::silent("no keys are set to check OAUTHBEARER tokens with"))?;
+        .ok_or_else(|| Refusal::silent("no keys are configured to verify OAUTHBEARER tokens"))?;
     let bearer = match bearers.check(token, now_ms) {
         Ok(bearer) => bearer,
         Err(problem) => {
@@ -73,7 +73,7 @@ pub(super) fn check(
     Ok(Ok(Proof { answer: Vec::new(), principal: bearer.principal, expires_ms, by_token: false }))
 }
 
-/// A refusal that the client has not confirmed yet.
+/// A rejection that the client has not acknowledged yet.
 #[derive(Debug)]
 pub(super) struct Refused {
     pub(super) to_client: String,

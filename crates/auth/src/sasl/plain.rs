@@ -1,4 +1,4 @@
-//! PLAIN (RFC 4616): the client sends its password, and it is checked against the user's SCRAM credentials.
+//! PLAIN (RFC 4616): the client sends its password, which is verified against the user's SCRAM credentials.
 
 use chronik_access::{Principal, ScramMechanism};
 
@@ -13,7 +13,7 @@ pub(super) fn message(user: &str, password: &Secret) -> Vec<u8> {
     format!("\0{user}\0{}", password.expose()).into_bytes()
 }
 
-/// Who sent this. Takes as long for strangers as for users with a wrong password.
+/// Authenticates a PLAIN message. Takes as long for an unknown user as for a wrong password.
 pub(super) fn check(message: &str, credentials: &impl Credentials) -> Result<Principal, Refusal> {
     let parts: Vec<&str> = message.splitn(4, '\0').collect();
     let &[authorization, user, password] = parts.as_slice() else {
@@ -33,8 +33,8 @@ pub(super) fn check(message: &str, credentials: &impl Credentials) -> Result<Pri
     Ok(Principal::user(user))
 }
 
-/// Whose password this is, for those who send it without SASL, as HTTP's Basic does. The first time, and when
-/// it is wrong, this takes milliseconds of computing.
+/// Verifies a password that was sent without SASL, as in HTTP Basic authentication. Takes milliseconds of CPU time on
+/// first use and for a wrong password.
 pub fn check_password(
     user: &str,
     password: &str,
@@ -50,7 +50,8 @@ fn check_user(user: &str, password: &str, credentials: &impl Credentials) -> Res
     if found.iter().flatten().any(|credential| PROVEN.knows(password, credential)) {
         return Ok(());
     }
-    // Whoever is refused has waited for both, so the time does not tell who exists and which of them he has.
+    // Every rejection hashes for both mechanisms, so timing reveals neither whether the user exists nor which
+    // credentials the user has.
     for (mechanism, found) in ScramMechanism::ALL.into_iter().zip(&found) {
         let stranger = credentials.strangers().credential(user, mechanism);
         let fits = is_password_of(password, found.as_ref().unwrap_or(&stranger), mechanism);

@@ -1,4 +1,4 @@
-//! The server's side of a conversation.
+//! The server side of a SASL exchange.
 
 use chronik_access::Principal;
 use chronik_base::Timestamp;
@@ -8,7 +8,7 @@ use super::oauthbearer::{self, Refused};
 use super::scram::{self, ScramServer};
 use super::{AuthError, Binding, Credentials, MAX_MESSAGE_BYTES, Mechanism, plain};
 
-/// The server's side of one conversation. It ends with [`Step::Done`] or an error; then make a new one.
+/// The server side of one SASL exchange. It ends with [`Step::Done`] or an error, and cannot be reused.
 #[derive(Debug)]
 pub struct SaslServer {
     mechanism: Mechanism,
@@ -26,37 +26,37 @@ enum State {
     Over,
 }
 
-/// What to answer.
+/// The result of one step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Send this, and expect another message.
+    /// Send this challenge, and expect another message.
     Challenge(Vec<u8>),
-    /// The client is who it says.
+    /// The client is authenticated.
     Done(Done),
 }
 
-/// The end of a conversation that went well.
+/// The result of a successful exchange.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Done {
-    /// To be sent to the client.
+    /// The final message to send to the client.
     pub answer: Vec<u8>,
-    /// Who it is.
+    /// The authenticated principal.
     pub principal: Principal,
-    /// When the client must have signed in again, in milliseconds since 1970 (KIP-368). Then the connection
-    /// serves nothing but signing in.
+    /// The re-authentication deadline, in milliseconds since the Unix epoch (KIP-368). After it, the connection accepts
+    /// only re-authentication.
     pub expires_ms: Option<Timestamp>,
-    /// It used a delegation token, and so may not make others.
+    /// The client used a delegation token, so it may not create other tokens.
     pub by_token: bool,
 }
 
 impl Done {
-    /// `session_lifetime_ms` for the client; 0 means for ever.
+    /// Returns `session_lifetime_ms` for the client; 0 means unlimited.
     pub fn lifetime_ms(&self, now_ms: Timestamp) -> i64 {
         self.expires_ms.map_or(0, |expires| expires.saturating_sub(now_ms).max(0))
     }
 }
 
-/// Who it is, before the rules for sessions are applied.
+/// The authenticated identity, before session rules are applied.
 pub(super) struct Proof {
     pub(super) answer: Vec<u8>,
     pub(super) principal: Principal,
@@ -65,7 +65,7 @@ pub(super) struct Proof {
 }
 
 impl SaslServer {
-    /// For a client that asked for this mechanism.
+    /// Starts an exchange with the mechanism that the client requested.
     pub fn new(mechanism: Mechanism) -> Self {
         Self {
             mechanism,
@@ -76,38 +76,38 @@ impl SaslServer {
         }
     }
 
-    /// The mechanism of this exchange.
+    /// Returns the mechanism of this exchange.
     pub fn mechanism(&self) -> Mechanism {
         self.mechanism
     }
 
-    /// The user name that a client claims in its first SCRAM message; `None` if the message is malformed.
+    /// Returns the user name that a client claims in its first SCRAM message, or `None` if the message is malformed.
     pub fn scram_user(message: &[u8]) -> Option<String> {
         scram::user_of(str::from_utf8(message).ok()?)
     }
 
-    /// Clients must tie the conversation to this very connection. This is for SCRAM alone.
+    /// Requires channel binding to this connection. Applies only to SCRAM.
     #[must_use]
     pub fn bound(mut self, binding: Binding) -> Self {
         self.binding = binding;
         self
     }
 
-    /// The client must sign in again after so many milliseconds (`connections.max.reauth.ms`); 0 for never.
+    /// Requires re-authentication after `ms` milliseconds (`connections.max.reauth.ms`); 0 disables it.
     #[must_use]
     pub fn session_max_ms(mut self, ms: u64) -> Self {
         self.session_max_ms = i64::try_from(ms).ok().filter(|ms| *ms > 0);
         self
     }
 
-    /// The client is signed in, and does so again: it must be the same one, in the same way.
+    /// Marks the exchange as a re-authentication, which must use the same principal and mechanism.
     #[must_use]
     pub fn again(mut self, mechanism: Mechanism, principal: Principal) -> Self {
         self.before = Some((mechanism, principal));
         self
     }
 
-    /// Takes one message of the client. With PLAIN this can take milliseconds of computing.
+    /// Processes one client message. With PLAIN this can take milliseconds of CPU time.
     pub fn step(
         &mut self,
         message: &[u8],
@@ -135,7 +135,7 @@ impl SaslServer {
         if message.len() > MAX_MESSAGE_BYTES {
             let bytes = message.len();
             return Err(Refusal::silent(format!(
-                "a SASL message of {bytes} bytes: at most {MAX_MESSAGE_BYTES}"
+                "SASL message of {bytes} bytes exceeds the limit of {MAX_MESSAGE_BYTES}"
             )));
         }
         let text = str::from_utf8(message).map_err(|_| Refusal::silent("the SASL message is not UTF-8"))?;
@@ -161,7 +161,9 @@ impl SaslServer {
                 }
             },
             (State::Refused(refused), _) => return Err(Refusal::told(refused.to_client, refused.reason)),
-            (State::Over, _) => return Err(Refusal::silent("a SASL message after the end")),
+            (State::Over, _) => {
+                return Err(Refusal::silent("unexpected SASL message after the exchange completed"));
+            }
         };
         self.done(proof, now_ms).map(Step::Done)
     }

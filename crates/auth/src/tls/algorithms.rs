@@ -48,10 +48,10 @@ impl SignatureVerificationAlgorithm for Ecdsa {
     }
 }
 
-/// Every algorithm that certificates and handshakes are verified with.
+/// Returns all algorithms used to verify certificates and handshakes.
 ///
-/// A TLS 1.3 scheme fixes the curve, and rustls uses only the first algorithm of its list. In TLS 1.2 the same
-/// number names just the hash, so the other curves follow.
+/// A TLS 1.3 scheme fixes the curve, and rustls uses only the first algorithm of its list. In TLS 1.2 the same number
+/// names just the hash, so the other curves follow.
 pub(super) fn for_verification() -> WebPkiSupportedAlgorithms {
     type List = &'static [&'static dyn SignatureVerificationAlgorithm];
     static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::new(|| {

@@ -1,4 +1,4 @@
-//! What is written in a certificate.
+//! Certificate inspection.
 
 use chronik_base::Timestamp;
 use rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer};
@@ -18,23 +18,23 @@ pub(super) const NEW_KEY: &str = "Use RSA with 2048 to 4096 bits, ECDSA with P-2
 pub(super) const NO_HOST_NAME: &str = "the certificate is X.509 v1, so it has no subjectAltName to verify the host name against. \
     Issue it again: echo subjectAltName=DNS:HOST > san.ext && openssl x509 -req -in NAME.csr -CA CA.pem -CAkey CA.key -CAcreateserial -days 365 -extfile san.ext -out NEW";
 
-/// A certificate of ours, and when it is valid. The earliest end is worth an alert.
+/// The validity period of one of our certificates. Alert on the earliest expiry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertificateDates {
-    /// The file or setting that it came from.
+    /// The file or setting that the certificate came from.
     pub place: String,
-    /// Whom it names, as Java writes it.
+    /// The subject, formatted as in Java.
     pub subject: String,
-    /// When it begins, in milliseconds since 1970.
+    /// The start of validity, in milliseconds since the Unix epoch.
     pub begins_ms: Timestamp,
-    /// When it ends.
+    /// The expiry, in milliseconds since the Unix epoch.
     pub expires_ms: Timestamp,
 }
 
 impl CertificateDates {
     pub(super) fn read(source: &Source, certificate: &CertificateDer<'_>) -> Result<Self, TlsError> {
         let parsed = parse(certificate)
-            .map_err(|problem| TlsError::new(source, format!("has a damaged certificate: {problem}")))?;
+            .map_err(|problem| TlsError::new(source, format!("contains a corrupt certificate: {problem}")))?;
         let validity = parsed.validity();
         Ok(Self {
             place: source.to_string(),
@@ -44,7 +44,7 @@ impl CertificateDates {
         })
     }
 
-    /// Says why it is not valid now.
+    /// Returns an error if the certificate is not valid at `now_ms`.
     pub(super) fn problem(&self, now_ms: Timestamp) -> Option<TlsError> {
         let Self { place, subject, begins_ms, expires_ms } = self;
         let date = |ms: &Timestamp| ASN1Time::from_timestamp(ms / 1000).map(|time| time.to_string());
@@ -53,7 +53,7 @@ impl CertificateDates {
             format!("the certificate of {subject} expired on {ended}. Renew it")
         } else if *begins_ms > now_ms {
             let begins = date(begins_ms).unwrap_or_default();
-            format!("the certificate of {subject} is valid only from {begins} on. Is the clock right?")
+            format!("the certificate of {subject} is not valid until {begins}. Check the system clock")
         } else {
             return None;
         };
@@ -61,17 +61,17 @@ impl CertificateDates {
     }
 }
 
-/// Whether it vouches for itself, so that nobody trusts it who does not know it.
+/// Returns whether the certificate is self-signed, so that only peers that have it in their trust store accept it.
 pub(super) fn is_self_signed(certificate: &CertificateDer<'_>) -> bool {
     parse(certificate).is_ok_and(|parsed| parsed.subject().as_raw() == parsed.issuer().as_raw())
 }
 
-/// Whether it may vouch for others. The first version can't say, and is believed, as in Java.
+/// Returns whether the certificate may act as a CA. X.509 v1 cannot express that and is accepted, as in Java.
 pub(super) fn may_vouch(certificate: &CertificateDer<'_>) -> bool {
     is_first_version(certificate) || parse(certificate).is_ok_and(|parsed| parsed.is_ca())
 }
 
-/// Whether it is X.509 v1, which has no extensions.
+/// Returns whether the certificate is X.509 v1, which has no extensions.
 pub(super) fn is_first_version(certificate: &CertificateDer<'_>) -> bool {
     parse(certificate).is_ok_and(|parsed| parsed.version() == X509Version::V1)
 }
@@ -115,12 +115,12 @@ pub(super) fn weak_hash(certificate: &CertificateDer<'_>) -> Option<&'static str
     }
 }
 
-/// Whether it is for this key.
+/// Returns whether the certificate contains this public key.
 pub(super) fn is_for(certificate: &CertificateDer<'_>, key: &SubjectPublicKeyInfoDer<'_>) -> bool {
     parse(certificate).is_ok_and(|parsed| parsed.public_key().raw == key.as_ref())
 }
 
-/// Whether it is valid at that time.
+/// Returns whether the certificate is valid at the given time.
 pub(super) fn is_valid_at(certificate: &CertificateDer<'_>, seconds: u64) -> bool {
     let seconds = i64::try_from(seconds).unwrap_or(i64::MAX);
     parse(certificate).is_ok_and(|parsed| {

@@ -1,4 +1,4 @@
-//! Settings become configurations of rustls.
+//! Builds rustls configurations from the settings.
 
 use std::sync::Arc;
 
@@ -27,7 +27,8 @@ impl TlsSettings for ServerTls {
         let clients = match (self.client_auth, &self.trust) {
             (ClientAuth::None, _) => None,
             (_, None) => {
-                let problem = "is not set, and clients are asked for certificates (ssl.client.auth). Name a store with those that you trust";
+                let problem = "is not set, but ssl.client.auth requests client certificates. Configure a trust \
+                     store with the trusted CAs";
                 return Err(TlsError::new("ssl.truststore.location", problem));
             }
             (asked, Some(store)) => {
@@ -81,7 +82,7 @@ impl TlsSettings for ClientTls {
             return Ok(Loaded { config, certificates: Vec::new(), warnings, invalid: None });
         };
         let shown = identity::load(identity, &provider, now_ms)?;
-        // Every server would refuse it.
+        // Every server would reject this certificate.
         if let Some(problem) = shown.invalid {
             return Err(problem);
         }
@@ -103,7 +104,7 @@ fn sources<'a>(
     own.into_iter().flatten().flatten().chain(trust.map(|store| &store.source)).collect()
 }
 
-/// The versions and ciphers that are wanted, as far as they are safe.
+/// Selects the configured protocol versions and cipher suites. Only safe ones are supported.
 fn spoken(
     protocols: &Protocols,
 ) -> Result<(Arc<CryptoProvider>, Vec<&'static SupportedProtocolVersion>), TlsError> {
@@ -113,7 +114,7 @@ fn spoken(
             "TLSv1.2" => &TLS12,
             "TLSv1.3" => &TLS13,
             other => {
-                let problem = format!("\"{other}\" is not spoken: use TLSv1.2, TLSv1.3 or both");
+                let problem = format!("unsupported protocol \"{other}\": use TLSv1.2, TLSv1.3 or both");
                 return Err(TlsError::new("ssl.enabled.protocols", problem));
             }
         });
@@ -127,7 +128,7 @@ fn spoken(
         for name in &protocols.ciphers {
             let found = known.iter().find(|suite| name_of(suite) == *name).ok_or_else(|| {
                 let names: Vec<String> = known.iter().map(name_of).collect();
-                let problem = format!("\"{name}\" is not spoken: use some of {}", names.join(", "));
+                let problem = format!("unsupported cipher suite \"{name}\": use any of {}", names.join(", "));
                 TlsError::new("ssl.cipher.suites", problem)
             })?;
             provider.cipher_suites.push(*found);
@@ -138,17 +139,17 @@ fn spoken(
 
 #[expect(deprecated, reason = "ring has no post-quantum algorithms, and aws-lc is slow to compile")]
 pub(super) fn provider() -> CryptoProvider {
-    // Clients begin with the first one.
+    // Clients send a key share for the first group.
     let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
     let signature_verification_algorithms = algorithms::for_verification();
     CryptoProvider { kx_groups, signature_verification_algorithms, ..ring::default_provider() }
 }
 
-/// As the registry of TLS names it, and Java.
+/// Returns the IANA name, which Java also uses.
 fn name_of(suite: &SupportedCipherSuite) -> String {
     format!("{:?}", suite.suite()).replace("TLS13_", "TLS_")
 }
 
 fn unusable(error: rustls::Error) -> TlsError {
-    TlsError::new("ssl.cipher.suites", format!("does not go with ssl.enabled.protocols: {error}"))
+    TlsError::new("ssl.cipher.suites", format!("is incompatible with ssl.enabled.protocols: {error}"))
 }

@@ -9,7 +9,7 @@ pub(super) const CONTEXT_0: u8 = 0xa0;
 /// `[1] EXPLICIT`.
 pub(super) const CONTEXT_1: u8 = 0xa1;
 
-/// The content of the value at the start of `der`, if it has this tag, and the bytes that follow it.
+/// Returns the content of the value at the start of `der`, if it has this tag, and the bytes that follow it.
 pub(super) fn read(tag: u8, der: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = match *der.strip_prefix(&[tag])? {
         [length @ 0..=0x7f, ref rest @ ..] => (usize::from(length), rest),
@@ -22,7 +22,7 @@ pub(super) fn read(tag: u8, der: &[u8]) -> Option<(&[u8], &[u8])> {
     rest.split_at_checked(length)
 }
 
-/// A value whose content is the concatenation of `parts`.
+/// Encodes a value whose content is the concatenation of `parts`.
 pub(super) fn write(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let length: usize = parts.iter().map(|part| part.len()).sum();
     let mut der = vec![tag];

@@ -1,4 +1,4 @@
-//! Certificates for trying things out.
+//! Generates development certificates.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -15,23 +15,23 @@ use super::TlsError;
 
 const DAYS: i64 = 365;
 
-/// The files that were made. All are PEM.
+/// The generated files, all in PEM format.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DevFiles {
-    /// The authority, for the trust stores of nodes and clients.
+    /// The CA certificate, for the trust stores of nodes and clients.
     pub authority: PathBuf,
-    /// The certificate of the nodes.
+    /// The node certificate.
     pub node: PathBuf,
-    /// Its key.
+    /// The node's private key.
     pub node_key: PathBuf,
-    /// The certificate of a client: it is `User:CN=client`.
+    /// The client certificate, for the principal `User:CN=client`.
     pub client: PathBuf,
-    /// Its key.
+    /// The client's private key.
     pub client_key: PathBuf,
 }
 
-/// Makes an authority, and certificates for nodes and for a client, which are valid for a year. `names` are
-/// the host names and addresses by which nodes are reached; none stands for this machine alone.
+/// Generates a CA and node and client certificates, valid for one year. `names` are the host names and addresses of the
+/// nodes; if empty, the certificate covers only localhost.
 pub fn make_dev_certificates(
     folder: &Path,
     names: &[String],
@@ -100,13 +100,13 @@ fn params(name: &str, names: Vec<String>, now_ms: Timestamp) -> Result<Certifica
     let mut params = CertificateParams::new(names)?;
     params.distinguished_name = rcgen::DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
-    // Clocks differ.
+    // Allow for clock skew.
     params.not_before = now - Duration::HOUR;
     params.not_after = now + Duration::days(DAYS);
     Ok(params)
 }
 
-/// Writes a new file. One that exists is somebody's, and stays.
+/// Creates a file. Never overwrites an existing one.
 fn write(path: &Path, text: &str, mode: u32) -> Result<(), TlsError> {
     let mut options = OpenOptions::new();
     options.write(true).create_new(true);
@@ -120,8 +120,8 @@ fn write(path: &Path, text: &str, mode: u32) -> Result<(), TlsError> {
 
 fn unwritable(path: &Path, error: &io::Error) -> TlsError {
     let problem = match error.kind() {
-        io::ErrorKind::AlreadyExists => "exists already. Delete it, or choose another folder".to_owned(),
-        _ => format!("can't be written: {error}"),
+        io::ErrorKind::AlreadyExists => "already exists. Delete it, or choose another directory".to_owned(),
+        _ => format!("cannot be written: {error}"),
     };
     TlsError::new(path.display(), problem)
 }

@@ -1,17 +1,17 @@
-//! Keys of elliptic curves that lack their public half, as those have that Java makes. RFC 5915 allows that,
-//! and ring refuses them.
+//! Completes EC private keys that omit the public key, as Java generates them. RFC 5915 allows that, but ring rejects
+//! such keys.
 
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
 use super::certificate::parse;
 use super::der::{CONTEXT_0, CONTEXT_1, INTEGER, OCTET_STRING, SEQUENCE, read, write};
 
-/// The same key. If it lacks its public half, it gets that of the certificate; ring checks that the two fit.
+/// Adds the certificate's public key to `key` if it has none. ring verifies that the two match.
 pub(super) fn whole(key: PrivateKeyDer<'static>, certificate: &CertificateDer<'_>) -> PrivateKeyDer<'static> {
     completed(&key, certificate).unwrap_or(key)
 }
 
-/// `None` for keys that lack nothing, and for those of other kinds.
+/// Returns `None` for complete keys and for other key types.
 fn completed(key: &PrivateKeyDer<'_>, certificate: &CertificateDer<'_>) -> Option<PrivateKeyDer<'static>> {
     let key = match key {
         PrivateKeyDer::Pkcs8(key) => {
@@ -26,7 +26,7 @@ fn completed(key: &PrivateKeyDer<'_>, certificate: &CertificateDer<'_>) -> Optio
     let (key, _) = read(SEQUENCE, key)?;
     let (version, key) = read(INTEGER, key)?;
     let (secret, rest) = read(OCTET_STRING, key)?;
-    // The curve, in a key that is not in PKCS#8.
+    // The curve, in a key that is not PKCS#8.
     let rest = read(CONTEXT_0, rest).map_or(rest, |(_, rest)| rest);
     if version != [1] || !rest.is_empty() {
         return None;

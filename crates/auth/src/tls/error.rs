@@ -1,14 +1,14 @@
-//! What is wrong with a certificate, a key or a store.
+//! Errors in certificates, keys and stores.
 
 use std::fmt::Display;
 
-/// One line: the file, what is wrong with it, and what to do.
+/// A one-line error with the file, the cause and the remedy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{place}: {problem}")]
 pub struct TlsError {
-    /// The file, or the setting that has the text itself.
+    /// The file, or the setting that contains the PEM text.
     pub place: String,
-    /// What is wrong, and what to do.
+    /// The cause and the remedy.
     pub problem: String,
 }
 

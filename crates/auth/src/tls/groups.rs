@@ -1,4 +1,4 @@
-//! The curves by which client and server agree on their keys.
+//! Key exchange groups.
 
 use std::fmt;
 use std::sync::Arc;
@@ -7,15 +7,15 @@ use rustls::crypto::CryptoProvider;
 use rustls::server::ClientHello;
 use rustls::{NamedGroup, ServerConfig};
 
-/// What a server speaks: which configuration a client gets depends on the curves that it knows.
+/// Server configurations, selected by the key exchange groups that a client supports.
 ///
-/// rustls takes P-384 wherever both sides know it. Hardly a client begins with that, so it would have to begin
-/// again; and a handshake with P-384 costs ten times as much as with X25519 or P-256. So clients that know one
-/// of these two aren't told of P-384.
+/// rustls picks P-384 whenever both sides support it. Few clients send a key share for it, which forces a
+/// HelloRetryRequest, and a P-384 handshake costs ten times as much as X25519 or P-256. So P-384 is not offered to
+/// clients that support one of those two.
 pub struct ServerConfigs {
     /// X25519 and P-256.
     usual: Arc<ServerConfig>,
-    /// With P-384, for clients that know nothing else.
+    /// Includes P-384, for clients that support nothing else.
     every_curve: Arc<ServerConfig>,
 }
 
@@ -24,11 +24,11 @@ impl ServerConfigs {
         Self { usual: Arc::new(usual), every_curve: Arc::new(every_curve) }
     }
 
-    /// The configuration for a client that begins a handshake so.
+    /// Selects the configuration for a ClientHello.
     pub fn for_client(&self, hello: &ClientHello<'_>) -> Arc<ServerConfig> {
         let is_served = match hello.named_groups() {
             Some(known) => known.iter().any(|group| is_usual(*group)),
-            // With TLS 1.2, that is a client that leaves it to us.
+            // A TLS 1.2 client that leaves the choice to the server.
             None => true,
         };
         if is_served { self.usual.clone() } else { self.every_curve.clone() }
@@ -41,7 +41,7 @@ impl fmt::Debug for ServerConfigs {
     }
 }
 
-/// `provider` without P-384.
+/// Returns `provider` without P-384.
 pub(super) fn usual(mut provider: CryptoProvider) -> CryptoProvider {
     provider.kx_groups.retain(|group| is_usual(group.name()));
     provider

@@ -1,4 +1,4 @@
-//! Who we are: a certificate chain and its key, checked before anybody sees them.
+//! Loads and validates our own certificate chain and private key.
 
 use std::sync::Arc;
 
@@ -13,12 +13,12 @@ use super::{CertificateDates, Identity, TlsError, algorithms, ec_key};
 /// The largest RSA key that ring signs with.
 const MAX_RSA_BITS: usize = 4096;
 
-/// What others are shown, and what is worth knowing about it.
+/// The certificate chain presented to peers, with diagnostics.
 pub(super) struct Shown {
     pub(super) resolver: Arc<SingleCertAndKey>,
     pub(super) certificates: Vec<CertificateDates>,
     pub(super) warnings: Vec<String>,
-    /// Why the certificate itself is not valid now.
+    /// Why the leaf certificate is not currently valid.
     pub(super) invalid: Option<TlsError>,
     /// Whether the certificate is X.509 v1.
     pub(super) is_version_1: bool,
@@ -42,11 +42,14 @@ pub(super) fn load(
     let key = contents.key.ok_or_else(|| {
         TlsError::new(
             key_source,
-            "has no private key. Name the file that has it, or put the key into this one",
+            "contains no private key. Specify the key file, or add the key to this file",
         )
     })?;
     let Some(leaf) = contents.chain.first() else {
-        return Err(TlsError::new(source, "has no certificate. Put it before the key, or name its own file"));
+        return Err(TlsError::new(
+            source,
+            "contains no certificate. Add it before the key, or specify the certificate file",
+        ));
     };
     let dates = contents.chain.iter().map(|certificate| CertificateDates::read(source, certificate));
     let certificates = dates.collect::<Result<Vec<_>, _>>()?;
@@ -54,7 +57,7 @@ pub(super) fn load(
     for (place, certificate) in certificates.iter().enumerate() {
         match certificate.problem(now_ms) {
             Some(problem) if place == 0 => invalid = Some(problem),
-            // Clients often know a newer one of an authority, so this may do no harm.
+            // Clients often have a newer certificate of the CA, so this may be harmless.
             Some(problem) => warnings.push(problem.to_string()),
             None => {}
         }
@@ -62,7 +65,8 @@ pub(super) fn load(
     if is_self_signed(leaf) {
         let subject = certificates.first().map(|first| first.subject.as_str()).unwrap_or_default();
         warnings.push(format!(
-            "{source}: the certificate of {subject} is signed by itself, so only those can connect who have it in their trust store"
+            "{source}: the certificate of {subject} is self-signed, so only clients that have it in \
+             their trust store can connect"
         ));
     }
     let is_version_1 = is_first_version(leaf);
@@ -70,15 +74,17 @@ pub(super) fn load(
         let problem = match unsupported_key(leaf, MAX_RSA_BITS) {
             Some(kind) => format!("the key type is not supported ({kind}). {NEW_KEY}"),
             None => format!(
-                "the key is damaged, has unsupported parameters, or does not belong to the first certificate in {source}. {NEW_KEY}"
+                "the key is corrupt, has unsupported parameters, or does not match the first \
+                 certificate in {source}. {NEW_KEY}"
             ),
         };
         TlsError::new(key_source, problem)
     })?;
-    // `CertifiedKey::keys_match` would refuse certificates of the first version.
+    // `CertifiedKey::keys_match` would reject X.509 v1 certificates.
     if key.public_key().is_some_and(|key| !is_for(leaf, &key)) {
         let problem = format!(
-            "the key does not fit the first certificate in {source}. Name the two that were made together"
+            "the key does not match the first certificate in {source}. Specify a matching certificate \
+             and key"
         );
         return Err(TlsError::new(key_source, problem));
     }

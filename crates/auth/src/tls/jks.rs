@@ -23,13 +23,13 @@ pub(super) fn open(bytes: &[u8], purpose: Purpose<'_>) -> Result<Contents, Strin
     let is_jceks = bytes.starts_with(&JCEKS);
     let format = if is_jceks { "JCEKS" } else { "JKS" };
     let unreadable = || match is_jceks {
-        true => format!("is a JCEKS store that contains keys, or is damaged. {CONVERT}"),
-        false => "is a JKS store that is truncated or damaged. Copy it again".to_owned(),
+        true => format!("is a JCEKS store that contains keys, or is corrupt. {CONVERT}"),
+        false => "is a truncated or corrupt JKS store. Copy it again".to_owned(),
     };
     let (body, checksum) = bytes.split_last_chunk::<20>().ok_or_else(unreadable)?;
     // As in Java, the password only protects the integrity of a store, which is not checked without it.
     if purpose.store_password().is_some_and(|password| sum(body, password.expose()) != checksum) {
-        return Err(format!("is a {format} store, and the password is not right, or the file is damaged"));
+        return Err(format!("is a {format} store, and the password is incorrect or the file is corrupt"));
     }
     let trusted = certificates(body).ok_or_else(unreadable)?;
     let mut contents = Contents { chain: trusted.clone(), key: None, trusted };
@@ -40,20 +40,20 @@ pub(super) fn open(bytes: &[u8], purpose: Purpose<'_>) -> Result<Contents, Strin
         return Err(format!("is a JCEKS store, which is supported only as a trust store. {CONVERT}"));
     }
     let (Some(_), Some(key_password)) = (purpose.store_password(), purpose.key_password()) else {
-        return Err("is a JKS store. Give its password (ssl.keystore.password)".to_owned());
+        return Err("is a JKS store that requires a password (ssl.keystore.password)".to_owned());
     };
-    let damaged = |error: KeyStoreError| format!("is a damaged JKS store: {error}");
+    let damaged = |error: KeyStoreError| format!("is a corrupt JKS store: {error}");
     let options = KeyStoreOptions { password_bytes: in_java, ..Default::default() };
     let mut store = KeyStore::with_options(options);
-    // For the sum the crate takes each byte of a password for a character, whatever the options say. So it gets
-    // the sum for no password.
+    // For the checksum, the crate treats each password byte as a character, regardless of its options. So pass it the
+    // checksum for an empty password.
     store.load([body, &sum(body, "")].concat().as_slice(), &[]).map_err(damaged)?;
     let with_key = store.aliases().into_iter().filter(|alias| store.is_private_key_entry(alias));
     if let Some(alias) = with_key.min() {
         let entry = store.get_private_key_entry(&alias, key_password.expose().as_bytes());
         let entry = entry.map_err(|error| match error {
             KeyStoreError::InvalidDigest => {
-                format!("the password of the key \"{alias}\" is not right (ssl.key.password)")
+                format!("the password of the key \"{alias}\" is incorrect (ssl.key.password)")
             }
             other => damaged(other),
         })?;
@@ -63,8 +63,8 @@ pub(super) fn open(bytes: &[u8], purpose: Purpose<'_>) -> Result<Contents, Strin
     Ok(contents)
 }
 
-/// The certificates that Java trusts: those of certificate entries, and the first of each key's chain. `None`
-/// unless the entries fill `body` exactly.
+/// Returns the certificates that Java trusts: those of certificate entries, and the first of each key's chain. Returns
+/// `None` unless the entries fill `body` exactly.
 ///
 /// The crate `jks` allocates whatever lengths and counts a file claims, so it gets only files that pass here.
 fn certificates(body: &[u8]) -> Option<Vec<CertificateDer<'static>>> {
@@ -100,12 +100,12 @@ impl<'a> Reader<'a> {
         self.0.split_off(..length)
     }
 
-    /// A big-endian number of `width` bytes.
+    /// Reads a big-endian number of `width` bytes.
     fn number(&mut self, width: usize) -> Option<usize> {
         Some(self.take(width)?.iter().fold(0, |sum, byte| (sum << 8) | usize::from(*byte)))
     }
 
-    /// Bytes after their length, which has `width` bytes.
+    /// Reads bytes with a length prefix of `width` bytes.
     fn prefixed(&mut self, width: usize) -> Option<&'a [u8]> {
         let length = self.number(width)?;
         self.take(length)
@@ -120,7 +120,7 @@ fn sum(body: &[u8], password: &str) -> Vec<u8> {
     context.finish().as_ref().to_vec()
 }
 
-/// A password as Java hashes it: two bytes for each of its characters.
+/// Encodes a password as Java hashes it: two bytes per character.
 fn in_java(password: &[u8]) -> Vec<u8> {
     String::from_utf8_lossy(password).encode_utf16().flat_map(u16::to_be_bytes).collect()
 }

@@ -1,4 +1,4 @@
-//! TLS between two who prove to each other who they are: by certificates, or by what they say over it.
+//! Inter-broker TLS. Peers authenticate each other with certificates (mTLS) or with SCRAM over the session.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,10 +27,9 @@ use super::{
 
 /// TLS 1.3 for both ends of a connection.
 ///
-/// The handshake takes every certificate, so by itself it keeps out only those who listen. Before anything
-/// else is said, [`LinkTls::principal`] must tell who is there, or both sides must prove it with
-/// [`Binding::Session`](crate::Binding::Session). Either fails if somebody in the middle has a session with
-/// each of them.
+/// The handshake accepts any certificate, so by itself it only prevents eavesdropping. Before exchanging other data,
+/// the peer must be authenticated with [`LinkTls::principal`], or both sides must authenticate with
+/// [`Binding::Session`](crate::Binding::Session). Either fails if a man in the middle has a session with each side.
 #[derive(Clone, Debug)]
 pub struct LinkTls {
     /// For the side that accepts.
@@ -40,29 +39,29 @@ pub struct LinkTls {
     known: Option<Known>,
 }
 
-/// Whose certificates mean something.
+/// The trusted certificates, and their mapping to principals.
 #[derive(Clone, Debug)]
 struct Known {
     trusted: Arc<Clients>,
     rules: PrincipalRules,
 }
 
-/// For those who know each other by their certificates.
+/// Settings for peers that authenticate with certificates (mTLS).
 #[derive(Clone, Debug)]
 pub struct LinkSettings {
-    /// What is shown to the other side, whichever of the two connects.
+    /// The identity presented to the peer, as client or server.
     pub identity: Identity,
-    /// Whose certificates are taken.
+    /// The trusted certificates.
     pub trust: TrustStore,
-    /// Whom they name.
+    /// Maps certificates to principals.
     pub rules: PrincipalRules,
 }
 
 impl LinkTls {
-    /// With a certificate that says nothing, made for this.
+    /// Creates a configuration with a generated, anonymous certificate.
     ///
     /// # Errors
-    /// The system gives no random bytes.
+    /// Fails if the system provides no random bytes.
     pub fn unnamed() -> Result<Self, TlsError> {
         let key = new_key().map_err(unusable)?;
         let certificate = CertificateParams::default().self_signed(&key).map_err(unusable)?;
@@ -90,27 +89,27 @@ impl LinkTls {
             (server.with_no_client_auth(), client.with_no_client_auth())
         };
         let mut server = server.with_cert_resolver(own);
-        // Connections are few and last long.
+        // Connections are few and long-lived.
         server.send_tls13_tickets = 0;
         client.resumption = Resumption::disabled();
         client.enable_sni = false;
         Ok(Self { server: Arc::new(server), client: Arc::new(client), known })
     }
 
-    /// Whom the certificate names that the other side has shown. `shown` also has those that vouch for it.
+    /// Authenticates the peer's certificate chain and returns its principal.
     ///
     /// # Errors
-    /// Why it names nobody, in words that follow "the other side".
+    /// Returns the reason, phrased to follow "the peer".
     pub fn principal(&self, shown: &[CertificateDer<'_>], now_ms: Timestamp) -> Result<Principal, String> {
         let (Some(known), [certificate, others @ ..]) = (&self.known, shown) else {
-            return Err("shows no certificate".to_owned());
+            return Err("presented no certificate".to_owned());
         };
         let now = UnixTime::since_unix_epoch(Duration::from_millis(u64::try_from(now_ms).unwrap_or(0)));
         let checked = known.trusted.verify_client_cert(certificate, others, now);
-        checked.map_err(|error| format!("shows a certificate that is not trusted ({error})"))?;
+        checked.map_err(|error| format!("presented an untrusted certificate ({error})"))?;
         let principal = known.rules.principal(certificate);
         principal.ok_or_else(|| {
-            "shows a certificate whose name fits none of ssl.principal.mapping.rules".to_owned()
+            "presented a certificate whose subject matches no rule in ssl.principal.mapping.rules".to_owned()
         })
     }
 }
@@ -137,10 +136,10 @@ impl TlsSettings for LinkSettings {
 }
 
 fn unusable(problem: impl std::fmt::Display) -> TlsError {
-    TlsError::new("TLS between nodes", problem)
+    TlsError::new("inter-broker TLS", problem)
 }
 
-/// Takes every certificate whose owner is there.
+/// Accepts any certificate whose private key the peer holds.
 #[derive(Debug)]
 struct Anybody {
     algorithms: WebPkiSupportedAlgorithms,

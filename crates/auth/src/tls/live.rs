@@ -1,4 +1,4 @@
-//! The configuration as it is now: files may change while a node runs.
+//! Reloads the TLS configuration when its files change while a node runs.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -8,34 +8,32 @@ use ring::digest;
 
 use super::{CertificateDates, Source, TlsError};
 
-/// Settings that become a configuration of rustls: [`ServerTls`](super::ServerTls) and
-/// [`ClientTls`](super::ClientTls).
+/// Settings that yield a rustls configuration: [`ServerTls`](super::ServerTls) and [`ClientTls`](super::ClientTls).
 pub trait TlsSettings {
-    /// What they become.
+    /// The resulting configuration.
     type Config;
 
-    /// Reads the files, and checks what is in them.
+    /// Reads and validates the files.
     fn load(&self, now_ms: Timestamp) -> Result<Loaded<Self::Config>, TlsError>;
 
-    /// Where everything comes from.
+    /// Returns the sources of all certificates and keys.
     fn sources(&self) -> Vec<&Source>;
 }
 
-/// A configuration, and what is worth knowing about it.
+/// A loaded configuration, with diagnostics.
 pub struct Loaded<C> {
-    /// For new connections.
+    /// The configuration for new connections.
     pub config: Arc<C>,
-    /// Our own certificate and those that vouch for it, with their dates.
+    /// The validity periods of our certificate chain.
     pub certificates: Vec<CertificateDates>,
-    /// One line each, for the log. None of them keeps a node from working.
+    /// One-line warnings for the log. None is fatal.
     pub warnings: Vec<String>,
-    /// Why our own certificate is not valid now. Those who check it refuse it; a server still has others to
-    /// serve.
+    /// Why our certificate is not currently valid. Peers that verify it reject it, but a server can still serve other
+    /// clients.
     pub invalid: Option<TlsError>,
 }
 
-/// The configuration as it is now. New connections take [`Live::current`]; those that exist keep what they
-/// have.
+/// A reloadable configuration. New connections use [`Live::current`]; existing connections are unaffected.
 pub struct Live<S: TlsSettings> {
     settings: S,
     state: Mutex<State<S::Config>>,
@@ -43,30 +41,28 @@ pub struct Live<S: TlsSettings> {
 
 struct State<C> {
     loaded: Arc<Loaded<C>>,
-    /// Of the files that `loaded` was made of.
+    /// The digest of the files that `loaded` came from.
     sum: Option<digest::Digest>,
-    /// What was wrong with the files after that.
+    /// The error of the last failed reload.
     problem: Option<TlsError>,
 }
 
 impl<S: TlsSettings> Live<S> {
-    /// Reads the files for the first time. A certificate that is not valid is taken here: see
-    /// [`Loaded::invalid`].
+    /// Performs the initial load. An invalid certificate is accepted here: see [`Loaded::invalid`].
     pub fn new(settings: S, now_ms: Timestamp) -> Result<Self, TlsError> {
-        // Before they are read: if they change meanwhile, the next look finds a difference.
+        // Computed before loading, so that the next refresh detects a concurrent change.
         let sum = sum_of(&settings).ok();
         let loaded = Arc::new(settings.load(now_ms)?);
         Ok(Self { settings, state: Mutex::new(State { loaded, sum, problem: None }) })
     }
 
-    /// What new connections use.
+    /// Returns the configuration for new connections.
     pub fn current(&self) -> Arc<Loaded<S::Config>> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner).loaded.clone()
     }
 
-    /// Reads the files again, and takes what is in them if it changed and is good: then it is `true`. If it
-    /// is not good, everything stays as it was, and each problem is told once. Call it every few seconds, on
-    /// a thread that may wait for a disk.
+    /// Reloads the files, and returns `true` if they changed and are valid. If they are invalid, the old configuration
+    /// is kept, and each error is reported once. Call this every few seconds, on a thread that may block on disk I/O.
     pub fn refresh(&self, now_ms: Timestamp) -> Result<bool, TlsError> {
         let found = sum_of(&self.settings).and_then(|sum| {
             let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
@@ -76,7 +72,7 @@ impl<S: TlsSettings> Live<S> {
                 return Ok(None);
             }
             let loaded = self.settings.load(now_ms)?;
-            // If it is the one that we have already, what has changed is whom we trust.
+            // If the certificate is the current one, only the trust store changed.
             if let Some(problem) = &loaded.invalid
                 && loaded.certificates != self.current().certificates
             {

@@ -1,4 +1,4 @@
-//! TLS: what the settings name becomes configurations of rustls, and a certificate becomes a principal.
+//! TLS: builds rustls configurations from settings, and maps certificates to principals.
 
 mod algorithms;
 mod certificate;

@@ -1,11 +1,11 @@
-//! Names in certificates, written as Java writes them, because ACLs and mapping rules are made for that.
+//! Formats distinguished names as Java does, because ACLs and mapping rules assume that format.
 
 use std::fmt::Write;
 
 use x509_parser::der_parser::asn1_rs::{Tag, ToDer};
 use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 
-/// The attributes that have a short name in RFC 2253. All others are written as numbers.
+/// The attributes that have a keyword in RFC 2253. All others are written as OIDs.
 const KEYWORDS: [(&str, &str); 9] = [
     ("2.5.4.3", "CN"),
     ("2.5.4.6", "C"),
@@ -18,7 +18,7 @@ const KEYWORDS: [(&str, &str); 9] = [
     ("0.9.2342.19200300.100.1.1", "UID"),
 ];
 
-/// The name as `X500Principal.getName()` writes it: the last part first, separated by commas.
+/// Formats a name like `X500Principal.getName()`: in reverse order, separated by commas.
 pub(super) fn distinguished_name(name: &X509Name<'_>) -> String {
     let parts: Vec<String> =
         name.iter_rdn().map(|part| part.iter().map(attribute).collect::<Vec<String>>().join("+")).collect();
@@ -52,7 +52,7 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
     }
 }
 
-/// With a backslash before each character that separates, and before spaces at the ends.
+/// Escapes separators, and leading and trailing spaces, with a backslash.
 fn escaped(text: &str) -> String {
     let is_space = |c: char| c == ' ' || c == '\r';
     let lead = text.len() - text.trim_start_matches(is_space).len();

@@ -1,4 +1,4 @@
-//! PEM files: certificates and keys between lines of dashes.
+//! Certificates and keys in PEM format.
 
 use ::pem::Pem;
 use pkcs8::{EncryptedPrivateKeyInfoRef, ObjectIdentifier};
@@ -19,7 +19,7 @@ pub(super) fn is_pem(bytes: &[u8]) -> bool {
 }
 
 pub(super) fn open(bytes: &[u8], purpose: Purpose<'_>) -> Result<Contents, String> {
-    let blocks = ::pem::parse_many(bytes).map_err(|error| format!("is damaged PEM: {error}"))?;
+    let blocks = ::pem::parse_many(bytes).map_err(|error| format!("is invalid PEM: {error}"))?;
     let (mut contents, mut is_pkcs7) = (Contents::default(), false);
     let wants_key = matches!(purpose, Purpose::Identity { .. });
     for block in blocks {
@@ -37,8 +37,8 @@ pub(super) fn open(bytes: &[u8], purpose: Purpose<'_>) -> Result<Contents, Strin
     if contents.chain.is_empty() && contents.key.is_none() {
         return Err(match (is_pkcs7, wants_key) {
             (true, _) => "is a PKCS#7 bundle. Convert it: openssl pkcs7 -print_certs -in OLD -out NEW",
-            (false, true) => "has neither certificate nor private key. Is it the right file?",
-            (false, false) => "has no certificate. Is it the right file?",
+            (false, true) => "contains no certificate or private key. Check the file name",
+            (false, false) => "contains no certificate. Check the file name",
         }
         .to_owned());
     }
@@ -58,7 +58,8 @@ fn key_of(block: Pem, password: Option<&Secret>) -> Result<PrivateKeyDer<'static
         "RSA PRIVATE KEY" => PrivatePkcs1KeyDer::from(block.into_contents()).into(),
         "EC PRIVATE KEY" => PrivateSec1KeyDer::from(block.into_contents()).into(),
         "ENCRYPTED PRIVATE KEY" => {
-            let password = password.ok_or("has an encrypted key. Give its password (ssl.key.password)")?;
+            let password =
+                password.ok_or("has an encrypted key that requires a password (ssl.key.password)")?;
             decrypt(block.contents(), password.expose())?.into()
         }
         "OPENSSH PRIVATE KEY" => {
@@ -80,9 +81,9 @@ fn decrypt(der: &[u8], password: &str) -> Result<PrivatePkcs8KeyDer<'static>, St
         let (algorithm, _) = read(SEQUENCE, read(SEQUENCE, der)?.0)?;
         ObjectIdentifier::from_bytes(read(OID, algorithm)?.0).ok()
     };
-    let scheme = scheme().ok_or("has a damaged key. Copy the file again")?;
+    let scheme = scheme().ok_or("has a corrupt key. Copy the file again")?;
     let wrong_password =
-        || "has an encrypted key, and the password is not right (ssl.key.password)".to_owned();
+        || "has an encrypted key, and the password is incorrect (ssl.key.password)".to_owned();
     let unsupported = |what: String| {
         format!(
             "has a key whose encryption is not supported ({what}). Convert it: openssl pkcs8 -topk8 -v2 aes256 -provider default -provider legacy -in OLD -out NEW"

@@ -1,4 +1,4 @@
-//! PKCS#12 stores, which Java makes since version 9, whatever their names end with.
+//! PKCS#12 stores, Java's default since version 9 regardless of the file extension.
 
 use p12_keystore::error::Error;
 use p12_keystore::{KeyStore, Pkcs12Archive, Pkcs12ImportPolicy};
@@ -9,7 +9,7 @@ use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 use super::der::{CONTEXT_0, INTEGER, OCTET_STRING, OID, SEQUENCE, write};
 use super::store::{Contents, Purpose};
 
-/// An ASN.1 sequence.
+/// Checks for an ASN.1 sequence.
 pub(super) fn is_pkcs12(bytes: &[u8]) -> bool {
     bytes.first() == Some(&0x30)
 }
@@ -27,7 +27,7 @@ pub(super) fn open(bytes: &[u8], purpose: Purpose<'_>) -> Result<Contents, Strin
         .map_err(|error| problem(&error, purpose))?;
     let (key, chain) = match store.private_key_chain() {
         Some((_, entry)) => (entry.key(), entry.certs().iter().map(der).collect()),
-        // Some tools don't say which certificate belongs to the key. It comes first then.
+        // Some tools do not link the certificate to the key. The leaf then comes first.
         None => (&first_key.key, archive.certs.iter().map(|bag| der(&bag.cert)).collect()),
     };
     let key = PrivatePkcs8KeyDer::from(key.as_der().to_vec());
@@ -60,20 +60,19 @@ fn problem(error: &Error, purpose: Purpose<'_>) -> String {
     let is_password = matches!(error, Error::MacError(_) | Error::UnpadError | Error::Pkcs5Error(_));
     match error {
         _ if is_password && has_password => {
-            "is a PKCS#12 store, and the password is not right, or the file is damaged".to_owned()
+            "is a PKCS#12 store, and the password is incorrect or the file is corrupt".to_owned()
         }
         _ if is_password => {
-            "is a PKCS#12 store. Give its password (ssl.keystore.password, ssl.truststore.password)"
+            "is a PKCS#12 store that requires a password (ssl.keystore.password, ssl.truststore.password)"
                 .to_owned()
         }
         Error::DerError(cause) if !matches!(cause.kind(), ErrorKind::OidUnknown { .. }) => {
-            "is neither PEM, PKCS#12 nor JKS, or damaged. Is it the right file?".to_owned()
+            "is not PEM, PKCS#12 or JKS, or is corrupt. Check the file name".to_owned()
         }
-        Error::InvalidVersion => {
-            "is neither PEM, PKCS#12 nor JKS, or damaged. Is it the right file?".to_owned()
-        }
+        Error::InvalidVersion => "is not PEM, PKCS#12 or JKS, or is corrupt. Check the file name".to_owned(),
         other => format!(
-            "is a PKCS#12 store that can't be read ({other}). Convert it to PEM: openssl pkcs12 -legacy -in OLD -out NEW"
+            "is a PKCS#12 store that cannot be read ({other}). Convert it to PEM: openssl pkcs12 \
+             -legacy -in OLD -out NEW"
         ),
     }
 }

@@ -1,4 +1,4 @@
-//! Who a client is by its certificate (`ssl.principal.mapping.rules`).
+//! Maps client certificates to principals (`ssl.principal.mapping.rules`).
 
 use std::str::FromStr;
 
@@ -12,23 +12,23 @@ use super::names::distinguished_name;
 /// Kafka's pattern for a rule.
 const RULE: &str = r"(DEFAULT)|RULE:((\\.|[^\\/])*)/((\\.|[^\\/])*)/([LU]?).*?|(.*?)";
 
-/// Who a client is by its certificate. The first rule that fits its name decides.
+/// Maps a certificate's subject to a principal. The first matching rule applies.
 #[derive(Clone, Debug)]
 pub struct PrincipalRules(Vec<Rule>);
 
-/// A rule that can't be used.
+/// An invalid rule.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the rule \"{rule}\" {problem}")]
 pub struct RuleProblem {
     /// The rule.
     pub rule: String,
-    /// What is wrong, and what to do.
+    /// The cause and the remedy.
     pub problem: String,
 }
 
 #[derive(Clone, Debug)]
 enum Rule {
-    /// The name as it is.
+    /// Uses the name unchanged.
     Default,
     Replace {
         whole: Regex,
@@ -58,13 +58,13 @@ impl Default for PrincipalRules {
 }
 
 impl PrincipalRules {
-    /// Who has this certificate. `None` if no rule fits: then the client is refused.
+    /// Returns the certificate's principal. Returns `None` if no rule matches, in which case the client is rejected.
     pub fn principal(&self, certificate: &CertificateDer<'_>) -> Option<Principal> {
         let parsed = parse(certificate).ok()?;
         self.name_of(&distinguished_name(parsed.subject())).map(Principal::user)
     }
 
-    /// What the rules make of a name that is written as in RFC 2253.
+    /// Applies the rules to a name in RFC 2253 format.
     pub fn name_of(&self, distinguished_name: &str) -> Option<String> {
         self.0.iter().find_map(|rule| rule.apply(distinguished_name))
     }
@@ -87,7 +87,8 @@ impl FromStr for PrincipalRules {
             let parts =
                 parser.captures(rule).filter(|parts| parts[0].len() == rule.len()).ok_or_else(|| {
                     problem(
-                        "is neither DEFAULT nor RULE:pattern/replacement/ with L or U after it".to_owned(),
+                        "must be DEFAULT or RULE:pattern/replacement/, optionally followed by L or U"
+                            .to_owned(),
                     )
                 })?;
             if parts.get(1).is_some() {
@@ -114,7 +115,7 @@ impl Rule {
         Ok(Self::Replace { whole: compile(&format!(r"\A(?:{pattern})\z"))?, part, replacement, case })
     }
 
-    /// Like Java: the pattern must fit the whole name, and then each part that it fits is replaced.
+    /// As in Java, the pattern must match the whole name, and then every match is replaced.
     fn apply(&self, name: &str) -> Option<String> {
         let Self::Replace { whole, part, replacement, case } = self else { return Some(name.to_owned()) };
         if !whole.is_match(name) {
@@ -123,7 +124,7 @@ impl Rule {
         let mut result = String::new();
         let mut done = 0;
         let mut from = 0;
-        // Unlike the crate's own `replace_all`, Java also takes an empty match right after another one.
+        // Unlike the crate's own `replace_all`, Java also accepts an empty match directly after another match.
         while let Some(found) = (from <= name.len()).then(|| part.captures_at(name, from)).flatten() {
             let Some(all) = found.get(0) else { break };
             result.push_str(&name[done..all.start()]);
@@ -152,11 +153,11 @@ fn compile(pattern: &str) -> Result<Regex, String> {
     Regex::new(pattern).map_err(|error| {
         let error = error.to_string();
         let reason = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
-        format!("has a pattern that is not understood: {reason}")
+        format!("has an invalid pattern: {reason}")
     })
 }
 
-/// Java's `\w`, `\d` and `\s` know only ASCII.
+/// Java's `\w`, `\d` and `\s` match only ASCII.
 fn in_ascii(pattern: &str) -> String {
     let mut result = String::with_capacity(pattern.len());
     let mut rest = pattern.chars();
@@ -176,8 +177,7 @@ fn in_ascii(pattern: &str) -> String {
     result
 }
 
-/// A replacement in Java's way of writing: `$1` is a group, and a backslash takes the next character as it
-/// is.
+/// Parses a replacement in Java's syntax: `$1` is a group, and a backslash escapes the next character.
 fn pieces(replacement: &str, pattern: &Regex) -> Result<Vec<Piece>, String> {
     let groups = pattern.captures_len() - 1;
     let mut pieces = Vec::new();
@@ -189,14 +189,12 @@ fn pieces(replacement: &str, pattern: &Regex) -> Result<Vec<Piece>, String> {
             '$' => {
                 let digit = |c: Option<&char>| c.and_then(|c| c.to_digit(10)).map(|digit| digit as usize);
                 let Some(mut group) = digit(rest.peek()) else {
-                    return Err(
-                        "has a $ without the number of a group after it. Write \\$ for the character"
-                            .to_owned(),
-                    );
+                    return Err("has a $ that is not followed by a group number. Write \\$ for a literal $"
+                        .to_owned());
                 };
                 if group > groups && groups == 0 {
                     return Err(format!(
-                        "takes group {group} of a pattern that has none. Put it in brackets"
+                        "refers to group {group}, but the pattern has no groups. Add parentheses"
                     ));
                 }
                 if group > groups {

@@ -1,52 +1,52 @@
-//! What the settings say about TLS.
+//! TLS settings.
 
 use std::str::FromStr;
 
 use super::Source;
 use crate::Secret;
 
-/// For a node: how it serves TLS.
+/// The TLS settings of a listener.
 #[derive(Clone, Debug)]
 pub struct ServerTls {
-    /// What it shows to clients.
+    /// The identity presented to clients.
     pub identity: Identity,
-    /// Whose certificates of clients it takes.
+    /// The trust store for client certificates.
     pub trust: Option<TrustStore>,
-    /// Whether clients must show one.
+    /// Whether clients must present a certificate.
     pub client_auth: ClientAuth,
-    /// Which versions and ciphers it speaks.
+    /// The enabled protocol versions and cipher suites.
     pub protocols: Protocols,
 }
 
-/// For the command line, and for nodes that connect to nodes.
+/// The TLS settings of the CLI, and of nodes that connect to other nodes.
 #[derive(Clone, Debug, Default)]
 pub struct ClientTls {
-    /// What it shows to a server that asks.
+    /// The identity presented to a server that requests one.
     pub identity: Option<Identity>,
-    /// Which servers it trusts; without it, those that the operating system trusts.
+    /// The trust store for server certificates. Defaults to that of the operating system.
     pub trust: Option<TrustStore>,
-    /// Does not compare the server's name with its certificate, as with an empty
-    /// `ssl.endpoint.identification.algorithm`. The certificate must be trusted all the same.
+    /// Disables hostname verification, like an empty `ssl.endpoint.identification.algorithm`. The certificate must
+    /// still be trusted.
     pub any_name: bool,
-    /// Which versions and ciphers it speaks.
+    /// The enabled protocol versions and cipher suites.
     pub protocols: Protocols,
 }
 
-/// A certificate with those that vouch for it, and its key.
+/// A certificate chain and its private key.
 #[derive(Clone, Debug)]
 pub struct Identity {
-    /// The certificate: a PEM file, or a store that also has the key.
+    /// The certificate: a PEM file, or a key store that also contains the key.
     pub certificate: Source,
-    /// The key, where it is not in the same file.
+    /// The key, if it is in a separate file.
     pub key: Option<Source>,
-    /// Opens a store (`ssl.keystore.password`).
+    /// The key store password (`ssl.keystore.password`).
     pub store_password: Option<Secret>,
-    /// Decrypts the key, where it has another password than the store (`ssl.key.password`).
+    /// The key password, if it differs from the store's (`ssl.key.password`).
     pub key_password: Option<Secret>,
 }
 
 impl Identity {
-    /// A certificate and its key as PEM files, or both in one.
+    /// Creates an identity from PEM files. The certificate file may also contain the key.
     pub fn files(certificate: impl Into<std::path::PathBuf>, key: Option<std::path::PathBuf>) -> Self {
         Self {
             certificate: Source::File(certificate.into()),
@@ -57,32 +57,32 @@ impl Identity {
     }
 }
 
-/// Certificates that are trusted, with all that they vouch for.
+/// Trusted certificates. Certificates issued by them are trusted too.
 #[derive(Clone, Debug)]
 pub struct TrustStore {
     /// A PEM file or a store.
     pub source: Source,
-    /// Opens a store (`ssl.truststore.password`).
+    /// The trust store password (`ssl.truststore.password`).
     pub password: Option<Secret>,
 }
 
-/// Whether clients must show a certificate (`ssl.client.auth`).
+/// Whether clients must present a certificate (`ssl.client.auth`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ClientAuth {
-    /// They are not asked.
+    /// No certificate is requested.
     #[default]
     None,
-    /// They are asked, and may have none.
+    /// A certificate is requested, but optional.
     Requested,
-    /// Without one they are not served.
+    /// Clients without a certificate are rejected.
     Required,
 }
 
-/// A value that `ssl.client.auth` does not have.
+/// An invalid value of `ssl.client.auth`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("\"{found}\" is not known: use none, requested or required")]
+#[error("invalid value \"{found}\": use none, requested or required")]
 pub struct UnknownClientAuth {
-    /// What was given.
+    /// The given value.
     pub found: String,
 }
 
@@ -99,7 +99,7 @@ impl FromStr for ClientAuth {
     }
 }
 
-/// Which versions and ciphers are spoken. Empty lists stand for all that are safe.
+/// The enabled protocol versions and cipher suites. An empty list enables all safe ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Protocols {
     /// Like `ssl.enabled.protocols`: `TLSv1.2`, `TLSv1.3`.

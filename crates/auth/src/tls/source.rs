@@ -1,4 +1,4 @@
-//! Where certificates and keys come from.
+//! Sources of certificates and keys.
 
 use std::fmt;
 use std::fs::File;
@@ -10,34 +10,34 @@ use zeroize::Zeroizing;
 use super::TlsError;
 use crate::Secret;
 
-/// Where a certificate, a key or a store is.
+/// The location of a certificate, key or store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// In a file of any form: PEM, PKCS#12 or JKS. The content tells which, not the name.
+    /// A PEM, PKCS#12 or JKS file. The format is detected from the content, not the name.
     File(PathBuf),
-    /// In a setting, as PEM, like `ssl.keystore.key`.
+    /// Inline PEM in a setting, such as `ssl.keystore.key`.
     Text {
-        /// The setting, for errors.
+        /// The name of the setting, for errors.
         setting: String,
-        /// Its value.
+        /// The PEM text.
         pem: Secret,
     },
 }
 
 impl Source {
-    /// What it has now. Files that are empty or too large are refused.
+    /// Reads the current content. Empty and oversized files are rejected.
     pub(super) fn read(&self) -> Result<Zeroizing<Vec<u8>>, TlsError> {
-        /// Trust stores of whole operating systems have a quarter of a megabyte.
+        /// An operating system's entire trust store is about a quarter of a megabyte.
         const MAX_BYTES: u64 = 16 << 20;
         let bytes = match self {
             Source::File(path) => {
-                let unreadable = |error| TlsError::new(self, format!("can't be read: {error}"));
+                let unreadable = |error| TlsError::new(self, format!("cannot be read: {error}"));
                 let file = File::open(path).map_err(unreadable)?;
                 let mut bytes = Zeroizing::new(Vec::new());
-                // Devices and pipes don't say how much they have.
+                // Devices and pipes do not report a size.
                 file.take(MAX_BYTES + 1).read_to_end(&mut bytes).map_err(unreadable)?;
                 if bytes.len() as u64 > MAX_BYTES {
-                    let problem = "has more than 16 MiB, so it is neither certificate, key nor store";
+                    let problem = "exceeds 16 MiB, so it is not a certificate, key or store";
                     return Err(TlsError::new(self, problem));
                 }
                 bytes

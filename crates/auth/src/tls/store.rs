@@ -1,4 +1,4 @@
-//! What a file has in it, whatever its form.
+//! Reads certificate and key files in any supported format.
 
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use x509_parser::prelude::{FromDer, X509Certificate};
@@ -6,17 +6,17 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 use super::{Source, TlsError, jks, pem, pkcs12};
 use crate::Secret;
 
-/// What a file has in it.
+/// The certificates and key in a file.
 #[derive(Debug, Default)]
 pub(super) struct Contents {
-    /// The certificate of the key, and those that vouch for it. Without a key, all certificates.
+    /// The key's certificate chain, or all certificates if there is no key.
     pub(super) chain: Vec<CertificateDer<'static>>,
     pub(super) key: Option<PrivateKeyDer<'static>>,
-    /// What the file says is to be trusted.
+    /// The certificates that the file marks as trusted.
     pub(super) trusted: Vec<CertificateDer<'static>>,
 }
 
-/// What a file is opened for, and its passwords.
+/// The role of a file, and its passwords.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Purpose<'a> {
     /// A key store: a certificate chain and its key.
@@ -33,7 +33,7 @@ impl<'a> Purpose<'a> {
         }
     }
 
-    /// A key without a password of its own has that of its store.
+    /// Returns the key password, which defaults to the store password.
     pub(super) fn key_password(self) -> Option<&'a Secret> {
         match self {
             Self::Identity { store_password, key_password } => key_password.or(store_password),
@@ -42,13 +42,13 @@ impl<'a> Purpose<'a> {
     }
 }
 
-/// Whether `bytes` are a key in PKCS#8, PKCS#1 or SEC1. rustls would take a PKCS#12 store for PKCS#8.
+/// Returns whether `bytes` are a key in PKCS#8, PKCS#1 or SEC1. rustls would mistake a PKCS#12 store for PKCS#8.
 fn is_der_key(bytes: &[u8]) -> bool {
     pkcs8::PrivateKeyInfoRef::try_from(bytes).is_ok()
         || matches!(PrivateKeyDer::try_from(bytes), Ok(PrivateKeyDer::Pkcs1(_) | PrivateKeyDer::Sec1(_)))
 }
 
-/// Reads a file, and recognises its form by its content.
+/// Reads a file, and detects its format from the content.
 pub(super) fn open(source: &Source, purpose: Purpose<'_>) -> Result<Contents, TlsError> {
     let bytes = source.read()?;
     let contents = if pem::is_pem(&bytes) {
@@ -64,7 +64,7 @@ pub(super) fn open(source: &Source, purpose: Purpose<'_>) -> Result<Contents, Tl
     } else if pkcs12::is_pkcs12(&bytes) {
         pkcs12::open(&bytes, purpose)
     } else {
-        Err("is neither PEM, PKCS#12 nor JKS. Is it the right file?".to_owned())
+        Err("is not PEM, PKCS#12 or JKS. Check the file name".to_owned())
     };
     contents.map_err(|problem| TlsError::new(source, problem))
 }

@@ -1,4 +1,4 @@
-//! Whom we trust.
+//! Loads trust stores.
 
 use std::collections::HashSet;
 
@@ -10,18 +10,18 @@ use super::certificate::may_vouch;
 use super::store::{Purpose, open};
 use super::{CertificateDates, TlsError, TrustStore};
 
-/// Certificates that are trusted.
+/// Trusted certificates.
 #[derive(Debug)]
 pub(super) struct Trusted {
-    /// Authorities: everything that they vouch for is trusted.
+    /// The CAs: every certificate issued by them is trusted.
     pub(super) authorities: RootCertStore,
-    /// All of them, for when somebody shows one of these itself: small clusters often have nothing else.
+    /// All certificates, for peers that present one of them directly. Small clusters often have no CA.
     pub(super) certificates: HashSet<CertificateDer<'static>>,
-    /// The names of all. Clients choose a certificate by them.
+    /// The subjects of all certificates, which clients use to select their certificate.
     pub(super) subjects: Vec<DistinguishedName>,
 }
 
-/// Also gives warnings.
+/// Loads a trust store, and returns it with any warnings.
 pub(super) fn load(store: &TrustStore, now_ms: Timestamp) -> Result<(Trusted, Vec<String>), TlsError> {
     let source = &store.source;
     let found = open(source, Purpose::Trust { password: store.password.as_ref() })?.trusted;
@@ -29,14 +29,14 @@ pub(super) fn load(store: &TrustStore, now_ms: Timestamp) -> Result<(Trusted, Ve
     let (added, ignored) = all.add_parsable_certificates(found.iter().cloned());
     if added == 0 {
         let problem = match ignored {
-            0 => "has no certificate. Put those of the authorities that you trust into it".to_owned(),
+            0 => "contains no certificate. Add the certificates of the trusted CAs".to_owned(),
             _ => format!(
                 "none of its {ignored} certificates can be read. Convert each: openssl x509 -in OLD -out NEW"
             ),
         };
         return Err(TlsError::new(source, problem));
     }
-    // rustls does not ask whether a root may vouch for others, so only those that may become one.
+    // rustls does not check whether a root is a CA, so only CA certificates are added as roots.
     let mut authorities = RootCertStore::empty();
     authorities.add_parsable_certificates(found.iter().filter(|one| may_vouch(one)).cloned());
     let dates = found.iter().filter_map(|certificate| CertificateDates::read(source, certificate).ok());
@@ -46,7 +46,7 @@ pub(super) fn load(store: &TrustStore, now_ms: Timestamp) -> Result<(Trusted, Ve
     Ok((Trusted { authorities, certificates, subjects: all.subjects() }, warnings))
 }
 
-/// What the operating system trusts.
+/// Loads the operating system's trust store.
 pub(super) fn of_system() -> Result<Trusted, TlsError> {
     let found = rustls_native_certs::load_native_certs();
     let mut authorities = RootCertStore::empty();
@@ -54,7 +54,8 @@ pub(super) fn of_system() -> Result<Trusted, TlsError> {
     if added == 0 {
         let reason = found.errors.first().map(|error| format!(" ({error})")).unwrap_or_default();
         let problem = format!(
-            "is not set, and the operating system has no trusted certificates{reason}. Name a trust store"
+            "is not set, and the operating system has no trusted certificates{reason}. Configure a \
+             trust store"
         );
         return Err(TlsError::new("ssl.truststore.location", problem));
     }

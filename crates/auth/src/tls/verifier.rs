@@ -23,7 +23,7 @@ use super::version1::Version1;
 /// The largest RSA key that ring verifies with.
 const MAX_RSA_BITS: usize = 8192;
 
-/// Checks servers.
+/// Verifies server certificates.
 #[derive(Debug)]
 pub(super) struct Servers {
     trusted: Trusted,
@@ -86,7 +86,7 @@ pub(super) fn verify_tls13_signature(
     })
 }
 
-/// For a certificate that is itself trusted, its dates are all that is left to check.
+/// Checks the validity period, which is the only check for a directly trusted certificate.
 fn check_known(certificate: &CertificateDer<'_>, now: UnixTime) -> Result<(), Error> {
     let valid = is_valid_at(certificate, now.as_secs());
     if valid { Ok(()) } else { Err(Error::InvalidCertificate(CertificateError::Expired)) }
@@ -148,14 +148,14 @@ impl ServerCertVerifier for Servers {
     }
 }
 
-/// Checks clients.
+/// Verifies client certificates.
 #[derive(Debug)]
 pub(super) struct Clients {
     certificates: HashSet<CertificateDer<'static>>,
     subjects: Vec<DistinguishedName>,
     mandatory: bool,
     authorities: Arc<RootCertStore>,
-    /// `None` where no authority is trusted.
+    /// `None` if no CA is trusted.
     others: Option<Arc<dyn ClientCertVerifier>>,
     algorithms: WebPkiSupportedAlgorithms,
 }

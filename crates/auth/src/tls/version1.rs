@@ -24,7 +24,7 @@ pub(super) struct Version1<'a> {
 }
 
 impl<'a> Version1<'a> {
-    /// `None` for other versions, and for anything malformed.
+    /// Returns `None` for other versions, and for anything malformed.
     pub(super) fn parse(certificate: &'a [u8]) -> Option<Self> {
         let (content, []) = read(SEQUENCE, certificate)? else { return None };
         let (fields, signature) = read(SEQUENCE, content)?;
@@ -81,7 +81,7 @@ impl SignatureVerificationAlgorithm for OverOriginal<'_> {
     }
 }
 
-/// The error that rustls reports for the same fault in a v3 certificate. It selects the TLS alert.
+/// Returns the error that rustls reports for the same fault in a v3 certificate. It selects the TLS alert.
 fn tls_error(error: webpki::Error) -> Error {
     Error::InvalidCertificate(match error {
         webpki::Error::CertExpired { time, not_after } => {

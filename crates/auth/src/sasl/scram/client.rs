@@ -1,4 +1,4 @@
-//! The client's side of SCRAM.
+//! The client side of SCRAM.
 
 use std::fmt;
 use std::num::NonZeroU32;
@@ -12,14 +12,14 @@ use crate::password::MIN_ITERATIONS;
 use crate::random::random_nonce;
 use crate::sasl::{Binding, ClientError, hashes};
 
-/// A server that asks for more wants to keep us busy: this is about a second of computing.
+/// Higher counts are treated as a denial of service: this is about one second of CPU time.
 const MAX_ITERATIONS: u32 = 2_000_000;
 
-/// A conversation in which the client waits for the server's answer.
+/// A SCRAM exchange that is waiting for the server's response.
 pub(in crate::sasl) enum ScramClient {
-    /// To its first message.
+    /// Waiting for the server-first message.
     First { mechanism: ScramMechanism, password: Secret, binding: Binding, nonce: String, bare: String },
-    /// To its proof: the server's must be this.
+    /// Waiting for the server's signature, which must equal `expected`.
     Proof { expected: Vec<u8> },
 }
 
@@ -30,7 +30,7 @@ impl fmt::Debug for ScramClient {
 }
 
 impl ScramClient {
-    /// Gives the first message.
+    /// Starts an exchange and returns the first message.
     pub(in crate::sasl) fn begin(
         mechanism: ScramMechanism,
         user: &str,
@@ -54,15 +54,14 @@ impl ScramClient {
         (Self::First { mechanism, password: password.clone(), binding, nonce, bare }, message)
     }
 
-    /// Takes what the server answered, and gives the next message, or `None` when both sides have proven
-    /// themselves.
+    /// Processes the server's response. Returns the next message, or `None` once both sides are authenticated.
     pub(in crate::sasl) fn step(self, answer: &str) -> Result<Option<(Self, Vec<u8>)>, ClientError> {
         match self {
             Self::First { mechanism, password, binding, nonce, bare } => {
                 let first =
                     ServerFirst::parse(answer).map_err(|problem| ClientError::Malformed(problem.0))?;
                 if !first.nonce.starts_with(&nonce) || first.nonce.len() == nonce.len() {
-                    return Err(ClientError::Malformed("it belongs to another conversation"));
+                    return Err(ClientError::Malformed("the nonce does not match"));
                 }
                 let iterations = NonZeroU32::new(first.iterations)
                     .filter(|iterations| (MIN_ITERATIONS..=MAX_ITERATIONS).contains(&iterations.get()))

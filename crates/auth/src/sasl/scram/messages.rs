@@ -1,29 +1,29 @@
-//! The four messages of SCRAM. Each is a list of `letter=value`, separated by commas.
+//! The four SCRAM messages. Each is a comma-separated list of `letter=value`.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-/// The extension that says that the user is the id of a delegation token.
+/// The extension that marks the user name as a delegation token id.
 const TOKEN_EXTENSION: &str = "tokenauth";
 
-/// A message that does not have the form that it should have.
+/// A malformed message.
 #[derive(Debug, PartialEq, Eq)]
 pub(in crate::sasl) struct BadMessage(pub(super) &'static str);
 
-/// The client's first one.
+/// The client-first message.
 #[derive(Debug)]
 pub(super) struct ClientFirst<'a> {
-    /// What stands before the message proper; the client repeats it in its last message.
+    /// The GS2 header, which the client repeats in its final message.
     pub(super) header: &'a str,
-    /// How the client ties the conversation to its connection: `n`, `y` or `p=tls-exporter`.
+    /// The channel binding flag: `n`, `y` or `p=tls-exporter`.
     pub(super) binding: &'a str,
-    /// Whom the client wants to be.
+    /// The authorization id.
     pub(super) authorization: Option<String>,
-    /// The message proper, which both sides sign.
+    /// The message without its header, which both sides sign.
     pub(super) bare: &'a str,
     pub(super) user: String,
     pub(super) nonce: &'a str,
-    /// The user is the id of a delegation token.
+    /// The user name is a delegation token id.
     pub(super) by_token: bool,
 }
 
@@ -50,7 +50,7 @@ impl<'a> ClientFirst<'a> {
         Ok(Self { header, binding, authorization, bare, user, nonce, by_token })
     }
 
-    /// What to send first, without what stands before it.
+    /// Builds the client-first message without the GS2 header.
     pub(super) fn bare(user: &str, nonce: &str, by_token: bool) -> String {
         let extension = if by_token { ",tokenauth=true" } else { "" };
         let name = user.replace('=', "=3D").replace(',', "=2C");
@@ -58,7 +58,7 @@ impl<'a> ClientFirst<'a> {
     }
 }
 
-/// The server's answer to it.
+/// The server-first message.
 #[derive(Debug)]
 pub(super) struct ServerFirst<'a> {
     pub(super) nonce: &'a str,
@@ -80,12 +80,12 @@ impl<'a> ServerFirst<'a> {
     }
 }
 
-/// The client's proof.
+/// The client-final message, with the client's proof.
 #[derive(Debug)]
 pub(super) struct ClientFinal<'a> {
-    /// What both sides sign.
+    /// The part that both sides sign.
     pub(super) without_proof: &'a str,
-    /// The header of the first message, and what ties the conversation to its connection.
+    /// The GS2 header, followed by the channel binding data.
     pub(super) header: Vec<u8>,
     pub(super) nonce: &'a str,
     pub(super) proof: Vec<u8>,
@@ -109,7 +109,7 @@ impl<'a> ClientFinal<'a> {
     }
 }
 
-/// The server's proof.
+/// The server-final message, with the server's signature.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum ServerFinal<'a> {
     Signature(Vec<u8>),
@@ -130,7 +130,7 @@ impl<'a> ServerFinal<'a> {
     }
 }
 
-/// What both proofs are made over.
+/// Builds the `AuthMessage` that both proofs cover.
 pub(super) fn signed(client_first_bare: &str, server_first: &str, client_final: &str) -> String {
     format!("{client_first_bare},{server_first},{client_final}")
 }
@@ -150,14 +150,14 @@ fn value<'a>(part: Option<&'a str>, letter: &'static str) -> Result<&'a str, Bad
 
 fn printable(text: &str) -> Result<&str, BadMessage> {
     let good = text.bytes().all(|byte| byte.is_ascii_graphic());
-    if good { Ok(text) } else { Err(BadMessage("r= has characters that can't be printed")) }
+    if good { Ok(text) } else { Err(BadMessage("r= contains non-printable characters")) }
 }
 
 fn bytes_of(text: &str) -> Result<Vec<u8>, BadMessage> {
     STANDARD.decode(text).map_err(|_| BadMessage("a value is not Base64"))
 }
 
-/// A user's name, in which comma and equals sign are written as `=2C` and `=3D`.
+/// Decodes a user name, in which comma and equals sign are escaped as `=2C` and `=3D`.
 pub(in crate::sasl) fn name_of(text: &str) -> Result<String, BadMessage> {
     let mut parts = text.split('=');
     let mut name = parts.next().unwrap_or_default().to_owned();
@@ -165,7 +165,7 @@ pub(in crate::sasl) fn name_of(text: &str) -> Result<String, BadMessage> {
         let (sign, rest) = match (part.strip_prefix("2C"), part.strip_prefix("3D")) {
             (Some(rest), _) => (',', rest),
             (_, Some(rest)) => ('=', rest),
-            _ => return Err(BadMessage("a name has an equals sign that is not written as =3D")),
+            _ => return Err(BadMessage("a name contains an equals sign that is not escaped as =3D")),
         };
         name.push(sign);
         name.push_str(rest);

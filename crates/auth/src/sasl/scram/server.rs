@@ -1,4 +1,4 @@
-//! The server's side of SCRAM.
+//! The server side of SCRAM.
 
 use chronik_access::{Principal, ScramCredential, ScramMechanism};
 use chronik_base::Timestamp;
@@ -12,16 +12,16 @@ use crate::sasl::server::Proof;
 use crate::sasl::{Binding, Credentials, hashes};
 use crate::shown::shown;
 
-/// A conversation in which the client has said who it is, and not yet proven it.
+/// A SCRAM exchange in which the client has sent its user name, but not yet its proof.
 #[derive(Debug)]
 pub(in crate::sasl) struct ScramServer {
     mechanism: ScramMechanism,
     credential: ScramCredential,
-    /// `None` for strangers, who fail only at the end, like those with a wrong password.
+    /// `None` for unknown users, which fail only in the last step, like a wrong password.
     principal: Option<Principal>,
     user: String,
     token_expires_ms: Option<Timestamp>,
-    /// What the client must repeat of its first message, and what ties the conversation to its connection.
+    /// The GS2 header and channel binding data that the client's final message must contain.
     header: Vec<u8>,
     nonce: String,
     client_first: String,
@@ -29,7 +29,7 @@ pub(in crate::sasl) struct ScramServer {
 }
 
 impl ScramServer {
-    /// Takes the first message, and gives the answer.
+    /// Processes the client-first message and returns the response.
     pub(in crate::sasl) fn begin(
         mechanism: ScramMechanism,
         message: &str,
@@ -48,7 +48,7 @@ impl ScramServer {
     ) -> Result<(Self, Vec<u8>), Refusal> {
         let first = ClientFirst::parse(message)?;
         check_binding(first.binding, binding)?;
-        // Before anybody is looked up, so that the answer is the same for strangers.
+        // Checked before the user lookup, so that unknown users get the same response.
         if first.authorization.as_ref().is_some_and(|authorization| *authorization != first.user) {
             return Err(for_somebody_else());
         }
@@ -67,7 +67,8 @@ impl ScramServer {
         };
         if principal.is_some() && credential.iterations < MIN_ITERATIONS {
             return Err(Refusal::silent(format!(
-                "the password of {} was hashed {} times: {mechanism} wants {MIN_ITERATIONS}. Set it again",
+                "the credential of {} has {} iterations, but {mechanism} requires at least \
+                 {MIN_ITERATIONS}. Set the password again",
                 shown(&first.user),
                 credential.iterations
             )));
@@ -89,14 +90,14 @@ impl ScramServer {
         Ok((server, challenge))
     }
 
-    /// Checks the client's proof, and gives the server's.
+    /// Verifies the client's proof and returns the server's signature.
     pub(in crate::sasl) fn finish(self, message: &str, now_ms: Timestamp) -> Result<Proof, Refusal> {
         let last = ClientFinal::parse(message)?;
         if last.nonce != self.nonce {
-            return Err(Refusal::silent("the client's last SCRAM message belongs to another conversation"));
+            return Err(Refusal::silent("the nonce in the client's final SCRAM message does not match"));
         }
         if last.header != self.header {
-            return Err(Refusal::silent("the client's SCRAM messages differ in their channel binding"));
+            return Err(Refusal::silent("channel binding mismatch between the client's SCRAM messages"));
         }
         let signed = signed(&self.client_first, &self.server_first, last.without_proof);
         let signature = hashes::sign(self.mechanism, &self.credential.stored_key, signed.as_bytes());
@@ -125,7 +126,7 @@ impl From<BadMessage> for Refusal {
     }
 }
 
-/// Whether the client ties the conversation to its connection as this side does.
+/// Checks that the client's channel binding matches ours.
 fn check_binding(theirs: &str, ours: Binding) -> Result<(), Refusal> {
     let problem = match (theirs, ours) {
         ("n" | "y", Binding::Unsupported)
@@ -133,24 +134,26 @@ fn check_binding(theirs: &str, ours: Binding) -> Result<(), Refusal> {
         | ("p=tls-exporter", Binding::Session(_)) => {
             return Ok(());
         }
-        ("y", Binding::Possible) => "somebody between client and server has kept them from encrypting",
-        (_, Binding::Session(_)) => "the client does not tie its SCRAM messages to this TLS session",
+        ("y", Binding::Possible) => {
+            "channel binding downgrade: a man in the middle prevented TLS between client and server"
+        }
+        (_, Binding::Session(_)) => "the client does not use channel binding for this TLS session",
         _ => "the client's SCRAM message is malformed: channel binding is not supported",
     };
     Err(Refusal::silent(problem))
 }
 
-/// For the log alone.
+/// Only for the log, never for the client.
 pub(in crate::sasl) fn wrong_password(user: &str) -> String {
     format!("wrong password for {}", shown(user))
 }
 
-/// For the log alone.
+/// Only for the log, never for the client.
 pub(in crate::sasl) fn no_such_user(user: &str) -> String {
-    format!("there is no user {} with a password for this mechanism", shown(user))
+    format!("unknown user {}, or no credential for this mechanism", shown(user))
 }
 
-/// The client asks to be another user than the one whose password it has.
+/// The client requested an authorization id other than its user name.
 pub(in crate::sasl) fn for_somebody_else() -> Refusal {
     Refusal::open(
         "Authentication failed: Client requested an authorization id that is different from username",
