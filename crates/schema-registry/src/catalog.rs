@@ -1,4 +1,4 @@
-//! What other parts of a node ask the registry: which schemas there are, and what the values of records mean.
+//! The registry's API for other parts of the node: lists schemas and decodes record keys and values.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,37 +20,37 @@ use crate::state::{State, Version};
 /// A subject with its versions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subject {
-    /// Its name, with its context if it has one.
+    /// The subject name, qualified with its context if it has one.
     pub name: String,
-    /// The topic whose access control lists say who may see it.
+    /// The topic whose ACLs control access to the subject.
     pub topic: String,
-    /// Its versions that are not deleted, in order.
+    /// The versions that are not deleted, in ascending order.
     pub versions: Vec<SubjectVersion>,
 }
 
 /// A version of a subject.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SubjectVersion {
-    /// Its number.
+    /// The version number.
     pub version: i32,
-    /// The id of its schema.
+    /// The schema id.
     pub id: i32,
     /// The schema's type.
     pub kind: SchemaType,
-    /// Its text; left out in lists.
+    /// The schema text; omitted in lists.
     pub text: String,
-    /// The schemas that it refers to; left out in lists.
+    /// The schema references; omitted in lists.
     pub references: Vec<Reference>,
-    /// When it was registered, in milliseconds since 1970.
+    /// The registration time, in milliseconds since the Unix epoch.
     pub time: i64,
 }
 
-/// A key or a value that was written by a schema.
+/// A record key or value, decoded with its schema.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Decoded {
     /// The schema's id.
     pub schema_id: i32,
-    /// What it says, as JSON.
+    /// The decoded data, as JSON.
     pub json: String,
 }
 
@@ -58,16 +58,16 @@ pub struct Decoded {
 /// schema's fields.
 #[derive(Clone, Debug)]
 pub enum SchemaScope {
-    /// All, because no ACLs are enforced.
+    /// All schemas, because no ACLs are enforced.
     All,
-    /// Those of the topic's own subjects, which every reader of the topic may describe.
+    /// The schemas of the topic's own subjects, which every reader of the topic may describe.
     Topic,
-    /// Those that this principal may get by their ids.
+    /// The schemas that this principal may fetch by id.
     Principal(Asker),
 }
 
 impl SchemaScope {
-    /// The schema that a record names, under a subject in scope. `subject` is that of the record's topic.
+    /// Finds the schema that a record names, under a subject in scope. `subject` is the subject of the record's topic.
     fn find<'s>(&self, state: &'s State, name: SchemaName, subject: &str) -> Option<(&'s str, &'s Version)> {
         let found = state.by_name(name, subject)?;
         let is_own = |(other, _): &(&str, &Version)| topic(other) == topic(subject);
@@ -81,10 +81,10 @@ impl SchemaScope {
 }
 
 impl Registry {
-    /// All subjects, without the texts of their schemas.
+    /// Returns all subjects, without their schema texts.
     ///
     /// # Errors
-    /// Why they can't be told, for people.
+    /// A human-readable message if the registry is unavailable.
     pub async fn subjects(&self) -> Result<Vec<Subject>, String> {
         let found = self.read(|state, _| {
             let every = Prefix { context: None, subject: "" };
@@ -94,10 +94,10 @@ impl Registry {
         Ok(found.into_iter().filter(|subject| !subject.versions.is_empty()).collect())
     }
 
-    /// A subject with its schemas; `None` if there is none of this name.
+    /// Returns a subject with its schemas, or `None` if it does not exist.
     ///
     /// # Errors
-    /// Why that can't be told, for people.
+    /// A human-readable message if the registry is unavailable.
     pub async fn subject(&self, name: &str) -> Result<Option<Subject>, String> {
         let name = name.to_owned();
         let found = self.read(move |state, _| Ok(subject_of(&name, state.versions(&name), true))).await;
@@ -105,10 +105,10 @@ impl Registry {
         Ok(Some(found).filter(|subject| !subject.versions.is_empty()))
     }
 
-    /// The schema of that name, for values of a topic; `None` if there is none in `scope` that can be used.
+    /// Returns the named schema for the values of a topic, or `None` if `scope` has no such usable schema.
     ///
     /// # Errors
-    /// Why that can't be told now, for people.
+    /// A human-readable message if the registry is unavailable.
     pub async fn schema_in(
         self: &Arc<Self>,
         scope: SchemaScope,
@@ -127,9 +127,11 @@ impl Registry {
         }
     }
 
-    /// Keys or values of a topic's records that were written by schemas, each with the header that names its
-    /// schema if there is one ([`RecordPart::schema_header`]). `None` for those that were not, or by a schema
-    /// that is not in `scope`, and for all from the one on with which the JSON would exceed `bytes_max`.
+    /// Decodes the keys or values of a topic's records, each given with its schema header if it has one
+    /// ([`RecordPart::schema_header`]).
+    ///
+    /// An entry is `None` if it has no schema or its schema is not in `scope`. Once the JSON would exceed `bytes_max`,
+    /// that entry and all later ones are `None`.
     pub async fn decode(
         self: &Arc<Self>,
         scope: SchemaScope,
@@ -146,7 +148,7 @@ impl Registry {
             return vec![None; count];
         }
         let subject = format!("{topic}-{}", part.name());
-        // One that is missing may be new, or nothing is read yet. If it can't be read now, what is known will do.
+        // A missing schema may be new, or the topic may not be loaded yet. If the read fails, use the cached state.
         let within = subject.clone();
         let all_there = self.read_often(move |state, _| {
             let is_there = |name: &SchemaName| state.by_name(*name, &within).is_some();

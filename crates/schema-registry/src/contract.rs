@@ -1,6 +1,7 @@
-//! What a schema may carry beside its text: references, and the metadata and rules of a data contract. The
-//! registry keeps them and gives them back; serializers carry them out. Fields are in the order, and empty
-//! ones are left out, as Confluent's registry writes them, so that both write the same bytes.
+//! The parts of a schema besides its text: references, and the metadata and rules of a data contract.
+//!
+//! The registry stores and returns them; serializers execute them. Field order and the omission of empty fields follow
+//! Confluent's registry, so that both write the same bytes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,64 +10,64 @@ use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
 
-/// The property of the metadata that has the version of the schema.
+/// The metadata property that holds the schema version.
 const VERSION_PROPERTY: &str = "confluent:version";
-/// The longest name of a rule.
+/// The maximum length of a rule name.
 const RULE_NAME_MAX: usize = 256;
 
-/// Another schema that a schema refers to.
+/// A reference to another schema.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 pub struct Reference {
-    /// What it is called in the schema.
+    /// The name that the referencing schema uses.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name: String,
-    /// The subject that it is registered under.
+    /// The subject of the referenced schema.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub subject: String,
-    /// Its version there; -1 for the latest.
+    /// The version of the referenced schema; -1 for the latest.
     #[serde(default)]
     pub version: i32,
 }
 
-/// What is said about a schema.
+/// Schema metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Metadata {
-    /// Tags of fields, by their paths.
+    /// Field tags, by field path.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(with = "Option<BTreeMap<String, Vec<String>>>")]
     pub tags: BTreeMap<String, BTreeSet<String>>,
-    /// Anything else.
+    /// Arbitrary properties.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(with = "Option<BTreeMap<String, String>>")]
     pub properties: BTreeMap<String, String>,
-    /// Names of properties that are secret.
+    /// The names of sensitive properties.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "BTreeSet::is_empty")]
     #[schemars(with = "Option<Vec<String>>")]
     pub sensitive: BTreeSet<String>,
 }
 
-/// What serializers are to do with records.
+/// The rules that serializers apply to records.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RuleSet {
-    /// Between versions.
+    /// Rules that migrate values between versions.
     #[serde(default, deserialize_with = "objects", skip_serializing_if = "Vec::is_empty")]
     #[schemars(with = "Option<Vec<Rule>>")]
     pub migration_rules: Vec<Rule>,
-    /// Of values.
+    /// Rules that apply to values.
     #[serde(default, deserialize_with = "objects", skip_serializing_if = "Vec::is_empty")]
     #[schemars(with = "Option<Vec<Rule>>")]
     pub domain_rules: Vec<Rule>,
-    /// Of bytes.
+    /// Rules that apply to the encoded bytes.
     #[serde(default, deserialize_with = "objects", skip_serializing_if = "Vec::is_empty")]
     #[schemars(with = "Option<Vec<Rule>>")]
     pub encoding_rules: Vec<Rule>,
-    /// Where they are carried out.
+    /// Where the rules are executed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub enable_at: Option<String>,
 }
 
-/// One rule.
+/// A data contract rule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Rule {
@@ -98,7 +99,7 @@ pub struct Rule {
     disabled: bool,
 }
 
-/// What a rule does.
+/// The kind of a rule.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "UPPERCASE")]
 enum RuleKind {
@@ -107,7 +108,7 @@ enum RuleKind {
     Condition,
 }
 
-/// When a rule is carried out.
+/// When a rule is executed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "UPPERCASE")]
 enum RuleMode {
@@ -120,12 +121,12 @@ enum RuleMode {
     Writeread,
 }
 
-/// Reads an object. Of its own, serde also takes a list of the fields' values for one.
+/// Deserializes an object. By default serde would also accept an array of the field values.
 pub(crate) fn object<'de, D: Deserializer<'de>, T: DeserializeOwned>(from: D) -> Result<Option<T>, D::Error> {
     Ok(objects_of(Option::<Map<String, Value>>::deserialize(from)?)?.pop())
 }
 
-/// Reads a list of objects.
+/// Deserializes a list of objects.
 pub(crate) fn objects<'de, D: Deserializer<'de>, T: DeserializeOwned>(from: D) -> Result<Vec<T>, D::Error> {
     objects_of(Option::<Vec<Map<String, Value>>>::deserialize(from)?.into_iter().flatten())
 }
@@ -136,7 +137,7 @@ fn objects_of<T: DeserializeOwned, E: Error>(
     from.into_iter().map(|one| serde_json::from_value(Value::Object(one)).map_err(E::custom)).collect()
 }
 
-/// Clients send null for what they leave out.
+/// Treats null as the default: clients send null for omitted fields.
 pub(crate) fn or_default<'de, D, T>(deserializer: D) -> Result<T, D::Error>
 where
     D: serde::Deserializer<'de>,
@@ -150,7 +151,7 @@ fn none_or_empty(text: &Option<String>) -> bool {
 }
 
 impl Metadata {
-    /// These metadata with those of `other`, which win.
+    /// Merges in `other`, which takes precedence.
     fn with(mut self, other: Self) -> Self {
         self.tags.extend(other.tags);
         self.properties.extend(other.properties);
@@ -158,17 +159,17 @@ impl Metadata {
         self
     }
 
-    /// Whether they name the version of the schema.
+    /// Returns whether the metadata specifies the schema version.
     pub(crate) fn has_version(&self) -> bool {
         self.properties.contains_key(VERSION_PROPERTY)
     }
 
-    /// The version that they name.
+    /// Returns the schema version that the metadata specifies.
     pub(crate) fn version(&self) -> Option<i32> {
         self.properties.get(VERSION_PROPERTY)?.parse().ok()
     }
 
-    /// The same, naming this version or none.
+    /// Sets or clears the schema version.
     pub(crate) fn with_version(mut self, version: Option<i32>) -> Self {
         match version {
             Some(version) => self.properties.insert(VERSION_PROPERTY.to_owned(), version.to_string()),
@@ -177,7 +178,7 @@ impl Metadata {
         self
     }
 
-    /// Hands over everything that tells schemas apart, in order.
+    /// Feeds everything that distinguishes schemas to `add`, in order.
     pub(crate) fn digest(&self, add: &mut impl FnMut(&[u8])) {
         for (path, tags) in &self.tags {
             add(path.as_bytes());
@@ -191,12 +192,12 @@ impl Metadata {
     }
 }
 
-/// Metadata of the settings and of a schema in one; later ones win.
+/// Merges the configured metadata with a schema's; later entries take precedence.
 pub(crate) fn merge_metadata(all: [Option<Metadata>; 3]) -> Option<Metadata> {
     all.into_iter().flatten().reduce(Metadata::with)
 }
 
-/// Rules of the settings and of a schema in one; later ones replace others of the same name.
+/// Merges the configured rules with a schema's; later rules replace those of the same name.
 pub(crate) fn merge_rules(all: [Option<RuleSet>; 3]) -> Option<RuleSet> {
     let merge = |mut old: Vec<Rule>, new: Vec<Rule>| {
         old.retain(|rule| new.iter().all(|other| other.name != rule.name));
@@ -217,15 +218,15 @@ impl RuleSet {
         migrate.chain(self.domain_rules.iter().chain(&self.encoding_rules).map(|rule| (rule, false)))
     }
 
-    /// True if a rule is for this engine.
+    /// Returns whether any rule uses this engine.
     pub(crate) fn has_engine(&self, engine: &str) -> bool {
         self.all().any(|(rule, _)| rule.engine.as_deref() == Some(engine))
     }
 
-    /// Checks the rules, which nobody here carries out.
+    /// Validates the rules. The registry never executes them.
     ///
     /// # Errors
-    /// What is wrong with one of them.
+    /// A description of the invalid rule.
     pub(crate) fn check(&self) -> Result<(), String> {
         let mut names = BTreeSet::new();
         for (rule, migrates) in self.all() {
@@ -233,38 +234,39 @@ impl RuleSet {
             let begins = name.starts_with(|c: char| c.is_alphabetic() || c == '_');
             if !begins || !name.chars().all(|c| c.is_alphanumeric() || c == '_' || c == '-') {
                 return Err(format!(
-                    "{name:?} is no name of a rule: a letter or _, then letters, digits, _ and -"
+                    "invalid rule name {name:?}: expected a letter or _, followed by letters, digits, _ \
+                     and -"
                 ));
             }
             if name.len() > RULE_NAME_MAX {
                 return Err(format!(
-                    "the name of a rule has {} bytes; {RULE_NAME_MAX} is the limit",
+                    "rule name of {} bytes exceeds the limit of {RULE_NAME_MAX}",
                     name.len()
                 ));
             }
             if !names.insert(name) {
-                return Err(format!("two rules are called {name}"));
+                return Err(format!("duplicate rule name {name}"));
             }
             if rule.engine.is_none() {
-                return Err(format!("the rule {name} has no type"));
+                return Err(format!("rule {name} has no type"));
             }
             let is_migration =
                 matches!(rule.mode, RuleMode::Upgrade | RuleMode::Downgrade | RuleMode::Updown);
             if migrates != is_migration {
                 let modes =
                     if migrates { "UPGRADE, DOWNGRADE or UPDOWN" } else { "WRITE, READ or WRITEREAD" };
-                return Err(format!("the mode of the rule {name} must be {modes}"));
+                return Err(format!("the mode of rule {name} must be {modes}"));
             }
             let is_double = matches!(rule.mode, RuleMode::Updown | RuleMode::Writeread);
             let actions = [&rule.on_success, &rule.on_failure];
             if !is_double && actions.into_iter().flatten().any(|action| action.contains(',')) {
-                return Err(format!("the rule {name} has two actions; only UPDOWN and WRITEREAD take two"));
+                return Err(format!("rule {name} has two actions; only UPDOWN and WRITEREAD accept two"));
             }
         }
         Ok(())
     }
 
-    /// Hands over everything that tells schemas apart, in order.
+    /// Feeds everything that distinguishes schemas to `add`, in order.
     pub(crate) fn digest(&self, add: &mut impl FnMut(&[u8])) {
         self.all().for_each(|(rule, _)| rule.digest(add));
         if let Some(place) = &self.enable_at {

@@ -1,10 +1,10 @@
-//! A registry of schemas, served over HTTP as Confluent's is, and kept in a topic in its format.
+//! A schema registry with Confluent's HTTP API, stored in a topic in Confluent's format.
 //!
-//! - `state/` applies the records of the topic. `decide/` turns a request into an answer, or into records
-//!   that make it true. Neither does I/O.
-//! - `registry.rs` follows the topic once somebody asks, and writes to it. Any node may write: [`Log`]
-//!   appends only if nobody else did meanwhile, and then the request is decided on again.
-//! - `routes/` is what clients see.
+//! - `state/` applies the topic's records. `decide/` turns a request into a response and the records that implement it.
+//!   Neither does I/O.
+//! - `registry.rs` reads the topic on demand and writes to it. Any node may write: [`Log`] appends only if there was no
+//!   concurrent append; otherwise the request is evaluated again.
+//! - `routes/` is the HTTP API.
 
 mod catalog;
 mod contract;

@@ -1,69 +1,69 @@
-//! The topic, as the registry sees it.
+//! The registry's interface to its topic.
 
 use bytes::Bytes;
 use chronik_base::{BoxFuture, TopicId};
 
-/// The name of the topic, as Confluent's registry has it.
+/// The topic name, the same as in Confluent's registry.
 pub const TOPIC: &str = "_schemas";
 
-/// How far the topic was read. The default is the beginning.
+/// A read position in the topic. The default is the beginning.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Position {
-    /// Which topic it was.
+    /// The topic id.
     pub topic: TopicId,
-    /// The epoch of its leader.
+    /// The leader epoch.
     pub epoch: i32,
     /// The offset after the last record.
     pub offset: i64,
 }
 
-/// What there was to read.
+/// The result of a read.
 #[derive(Clone, Debug)]
 pub enum Read {
-    /// There is no topic.
+    /// The topic does not exist.
     Missing,
-    /// What was read before is not in the topic any more.
+    /// Records that were read earlier are no longer in the topic.
     Changed,
     /// Committed record batches. The first may begin before the position.
     Batches {
-        /// Their bytes.
+        /// The encoded batches.
         bytes: Bytes,
-        /// Where to go on.
+        /// The position of the next read.
         next: Position,
-        /// True if that is the end.
+        /// Whether the read reached the end of the topic.
         at_end: bool,
     },
 }
 
-/// Why the topic can't be read or written.
+/// A failure to read or write the topic.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LogError {
-    /// Something else was written first, and this was not.
-    #[error("something else was written first")]
+    /// A concurrent append came first; nothing was written.
+    #[error("a concurrent write came first")]
     Overtaken,
-    /// It is refused, and will be each time.
+    /// The operation was rejected, and is not retriable.
     #[error("{0}")]
     Refused(String),
-    /// It can't be done now. Nothing was written.
+    /// The topic is temporarily unavailable; nothing was written.
     #[error("{0}")]
     Unavailable(String),
-    /// Nobody knows whether it was written.
+    /// The outcome of the write is unknown.
     #[error("{0}")]
     Undecided(String),
 }
 
-/// The topic. Any node can write to it without an election: it reads to the end, decides, and appends what it
-/// decided only if nothing was appended since.
+/// The registry's topic. Any node can write to it without an election: the node reads to the end, evaluates the
+/// request, and appends only if nothing was appended in the meantime.
 pub trait Log: Send + Sync + 'static {
-    /// Reads on. Everything that was acknowledged before is seen, whichever node wrote it.
+    /// Reads from a position. The read sees every write acknowledged before it, from any node.
     fn read(&self, from: Position) -> BoxFuture<Result<Read, LogError>>;
 
-    /// Appends a record batch if the topic ends at this position. Without an error, it is there for good.
+    /// Appends a record batch if the topic ends at this position. On success, the batch is durable.
     fn append(&self, at: Position, batch: Bytes) -> BoxFuture<Result<(), LogError>>;
 
-    /// Makes the topic, if there is none.
+    /// Creates the topic if it does not exist.
     fn create(&self) -> BoxFuture<Result<(), LogError>>;
 
-    /// The wall clock, in milliseconds since the Unix epoch.
+    /// Returns the wall-clock time, in milliseconds since the Unix epoch.
     fn now_ms(&self) -> i64;
 }

@@ -1,14 +1,14 @@
-//! Names of subjects. A subject may be in a context, which has ids and versions of its own:
-//! `:.CONTEXT:SUBJECT`. The default context `.` is not written.
+//! Subject names. A subject may be in a context, which has its own ids and versions: `:.CONTEXT:SUBJECT`. The default
+//! context `.` is omitted.
 
-/// The context of subjects that name none.
+/// The context of unqualified subjects.
 pub(crate) const DEFAULT_CONTEXT: &str = ".";
-/// A context without subjects: its settings hold for all contexts that have none.
+/// A context without subjects, whose config applies to all contexts that have none.
 pub(crate) const GLOBAL_CONTEXT: &str = ".__GLOBAL";
-/// Stands for every context in a prefix.
+/// The wildcard for all contexts in a prefix.
 const EVERY_CONTEXT: &str = ":*:";
 
-/// The context of a name, and the subject in it. Without a subject, the name is that of the context itself.
+/// Splits a name into context and subject. An empty subject denotes the context itself.
 pub(crate) fn split(name: &str) -> (&str, &str) {
     match name.strip_prefix(':').filter(|rest| rest.starts_with('.')) {
         Some(rest) => rest.split_once(':').unwrap_or((rest, "")),
@@ -16,19 +16,18 @@ pub(crate) fn split(name: &str) -> (&str, &str) {
     }
 }
 
-/// The name of a subject in a context.
+/// Qualifies a subject with a context.
 pub(crate) fn join(context: &str, subject: &str) -> String {
     if context == DEFAULT_CONTEXT { subject.to_owned() } else { format!(":{context}:{subject}") }
 }
 
-/// The one spelling of a name: a subject in the default context goes without it. Settings for all subjects
-/// are under the empty name.
+/// Returns the canonical form of a name, which omits the default context. The global config is under the empty name.
 pub(crate) fn normal(name: &str) -> String {
     let (context, subject) = split(name);
     join(context, subject)
 }
 
-/// The name of another subject, as one in the context of `parent` calls it.
+/// Resolves a subject name relative to the context of `parent`.
 pub(crate) fn seen_from(parent: &str, name: &str) -> String {
     match (split(parent), split(name)) {
         ((context, _), (DEFAULT_CONTEXT, subject)) => join(context, subject),
@@ -36,7 +35,7 @@ pub(crate) fn seen_from(parent: &str, name: &str) -> String {
     }
 }
 
-/// A context as it is written in a path: with or without dot and colons. `None` if it has a colon inside.
+/// Parses a context from a path, with or without the dot and colons. Returns `None` if it contains a colon.
 pub(crate) fn context(written: &str) -> Option<String> {
     let bare = written.strip_prefix(':').unwrap_or(written);
     let bare = bare.strip_suffix(':').unwrap_or(bare);
@@ -44,7 +43,7 @@ pub(crate) fn context(written: &str) -> Option<String> {
     (!dotted.contains(':')).then_some(dotted)
 }
 
-/// The name as it is meant below `/contexts/CONTEXT`.
+/// Resolves a name under `/contexts/CONTEXT`.
 pub(crate) fn below(context: Option<&str>, name: &str) -> String {
     match context {
         Some(context) if !name.starts_with(":.") && !name.starts_with(EVERY_CONTEXT) => join(context, name),
@@ -52,7 +51,7 @@ pub(crate) fn below(context: Option<&str>, name: &str) -> String {
     }
 }
 
-/// True if a subject may have this name; with `settings`, if there may be settings under it.
+/// Returns whether this is a valid subject name or, with `settings`, a valid name for a config.
 pub(crate) fn is_valid(name: &str, settings: bool) -> bool {
     let (context, subject) = split(name);
     !name.chars().any(char::is_control)
@@ -60,16 +59,16 @@ pub(crate) fn is_valid(name: &str, settings: bool) -> bool {
         && (settings || (!subject.is_empty() && context != GLOBAL_CONTEXT))
 }
 
-/// Which subjects a prefix stands for.
+/// A prefix that selects subjects.
 pub(crate) struct Prefix<'a> {
     /// `None` for every context.
     pub(crate) context: Option<&'a str>,
-    /// How the subject begins in its context.
+    /// The subject prefix within the context.
     pub(crate) subject: &'a str,
 }
 
 impl<'a> Prefix<'a> {
-    /// Reads a prefix such as `orders`, `:.CONTEXT:orders` or `:*:orders`.
+    /// Parses a prefix such as `orders`, `:.CONTEXT:orders` or `:*:orders`.
     pub(crate) fn of(written: &'a str) -> Self {
         if let Some(subject) = written.strip_prefix(EVERY_CONTEXT) {
             return Self { context: None, subject };
@@ -79,7 +78,7 @@ impl<'a> Prefix<'a> {
     }
 }
 
-/// The topic that a subject belongs to: the one that it is named after, without `-key` or `-value`.
+/// Returns the topic that a subject belongs to: its name without `-key` or `-value`.
 pub(crate) fn topic(subject: &str) -> &str {
     let (_, subject) = split(subject);
     subject.strip_suffix("-value").or_else(|| subject.strip_suffix("-key")).unwrap_or(subject)

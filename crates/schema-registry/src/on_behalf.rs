@@ -1,4 +1,4 @@
-//! What other parts of a node ask in somebody's name: access control lists say what is answered.
+//! Operations that other parts of the node run on behalf of a principal, subject to its ACLs.
 
 use std::sync::Arc;
 
@@ -15,46 +15,46 @@ use crate::rights::Rights;
 use crate::routes::aliased;
 use crate::state::{Deleted, State};
 
-/// Which schema of a subject is meant.
+/// Selects a schema of a subject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Which {
-    /// The last one that is not deleted.
+    /// The latest version that is not deleted.
     Latest,
-    /// That of a version.
+    /// The schema of this version.
     Version(i32),
-    /// The one with this id.
+    /// The schema with this id.
     Id(i32),
 }
 
-/// A schema that is to be registered.
+/// A schema to register.
 #[derive(Clone, Debug)]
 pub struct NewSchema {
-    /// Its type.
+    /// The schema type.
     pub kind: SchemaType,
-    /// Its text.
+    /// The schema text.
     pub text: String,
-    /// The schemas that it refers to.
+    /// References to other schemas.
     pub references: Vec<Reference>,
 }
 
-/// A schema of a subject, ready to read and write by.
+/// A parsed schema of a subject, ready for encoding and decoding.
 #[derive(Clone, Debug)]
 pub struct SubjectSchema {
-    /// The subject that has it: the one that was asked for, or that stands behind its alias.
+    /// The requested subject, or the target of its alias.
     pub subject: String,
-    /// Its version there.
+    /// The version within the subject.
     pub version: i32,
-    /// Its id.
+    /// The schema id.
     pub id: i32,
     /// The schema.
     pub schema: Arc<ParsedSchema>,
 }
 
 impl Registry {
-    /// A schema of a subject, if `asker` may describe it.
+    /// Returns a schema of a subject, if the caller may describe it.
     ///
     /// # Errors
-    /// They may not, there is none, or nobody can tell now.
+    /// The caller is not authorized, the schema does not exist, or the registry is unavailable.
     pub async fn schema_for(
         self: &Arc<Self>,
         asker: &Asker,
@@ -82,16 +82,16 @@ impl Registry {
         };
         match which {
             Which::Latest => self.read(look).await,
-            // They stay as they are.
+            // These are immutable.
             Which::Version(_) | Which::Id(_) => self.read_lasting(look).await,
         }
     }
 
-    /// The schema with this id, if `asker` may describe a subject that has it. Ids count in the context of
-    /// `subject`.
+    /// Returns the schema with this id, if the caller may describe a subject that has it. The id is resolved in the
+    /// context of `subject`.
     ///
     /// # Errors
-    /// They may not, there is none, or nobody can tell now.
+    /// The caller is not authorized, the schema does not exist, or the registry is unavailable.
     pub async fn schema_of_id_for(
         self: &Arc<Self>,
         asker: &Asker,
@@ -107,11 +107,11 @@ impl Registry {
         self.read_lasting(look).await
     }
 
-    /// Registers a schema under a subject, if it isn't there yet and `asker` may. The flag says whether it is
-    /// new.
+    /// Registers a schema under a subject, unless it is already registered. The returned flag is true if it is new.
     ///
     /// # Errors
-    /// They may not, it is no schema or does not fit earlier versions, or nobody can tell now.
+    /// The caller is not authorized, the schema is invalid or incompatible with earlier versions, or the registry is
+    /// unavailable.
     pub async fn register_for(
         &self,
         asker: &Asker,
@@ -121,10 +121,10 @@ impl Registry {
         self.write(registration(asker, subject, new)).await
     }
 
-    /// Says what that would come to, and changes nothing.
+    /// Returns the outcome of a registration without changing anything.
     ///
     /// # Errors
-    /// The same.
+    /// The same as for a real registration.
     pub async fn would_register_for(
         &self,
         asker: &Asker,
@@ -136,7 +136,7 @@ impl Registry {
     }
 }
 
-/// Decides on a schema that is to be registered.
+/// Evaluates a registration.
 fn registration(
     asker: &Asker,
     subject: &str,

@@ -1,4 +1,4 @@
-//! Parses schemas when they are needed, and keeps what it parsed lately.
+//! Parses schemas on demand, and caches the recently used ones.
 
 use std::collections::HashMap;
 use std::rc::Rc;
@@ -13,32 +13,31 @@ use crate::refusal::Refusal;
 use crate::schema::Schema;
 use crate::state::{Deleted, State};
 
-/// The texts of parsed schemas may have so many bytes in each of the two halves: 4 MiB. A parsed schema takes
-/// several times as much.
+/// The limit on schema text in each half of the cache: 4 MiB. A parsed schema takes several times as much memory.
 const HALF_BYTES: usize = 4 << 20;
-/// A schema may refer to so many others, also indirectly.
+/// The maximum number of schemas that one schema may reference, directly or indirectly.
 const REFERENCES_MAX: usize = 1_000;
-/// So many bytes may the texts of these have together.
+/// The maximum total size of the referenced schemas, in bytes.
 const REFERENCES_BYTES_MAX: usize = 16 << 20;
 
-/// How strictly a schema is read.
+/// How strictly a schema is parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Age {
-    /// It is about to be registered: it keeps all rules, and refers to nothing that is marked as deleted.
+    /// A schema to register: all rules apply, and it must not reference soft-deleted versions.
     New,
-    /// Some registry has accepted it, maybe long ago.
+    /// A schema that a registry has already accepted, possibly long ago.
     Stored,
 }
 
-/// What a parsed schema depends on: its context, in which it refers to others, its content, how strictly it
-/// was read, and how often schemas were taken away for good.
+/// The cache key of a parsed schema: the context that resolves its references, its content, the strictness, and the
+/// number of hard deletes so far.
 type Name = (String, SchemaType, SchemaGuid, Age, u64);
 
-/// See the module's documentation.
+/// A schema parser with a cache.
 #[derive(Debug, Default)]
 pub(crate) struct Parser(Mutex<Halves>);
 
-/// When the young half is full, the old one is forgotten and the young one becomes old.
+/// A two-generation cache. When the young half is full, it replaces the old half.
 #[derive(Debug, Default)]
 struct Halves {
     young: HashMap<Name, Parsed>,
@@ -49,7 +48,7 @@ struct Halves {
 #[derive(Clone, Debug)]
 struct Parsed {
     schema: Arc<ParsedSchema>,
-    /// The length of its text, and of those that it refers to: it has them all in memory.
+    /// The size of the schema text and of all referenced texts, which the parsed schema also holds in memory.
     bytes: usize,
 }
 
@@ -84,7 +83,7 @@ impl Parser {
     ) -> Result<Arc<ParsedSchema>, Refusal> {
         let name = (split(subject).0.to_owned(), schema.kind, schema.guid, age, state.removals());
         let halves = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        // Whether something new refers to what is deleted is looked at each time.
+        // A new schema is checked for references to deleted versions every time.
         let is_plain = schema.references.is_empty() || age == Age::Stored;
         if is_plain && let Some(parsed) = halves().get(&name) {
             return Ok(parsed);
@@ -105,12 +104,12 @@ impl Parser {
 /// Rejects a schema with more references than the limit.
 pub(crate) fn check_reference_count(count: usize) -> Result<(), Refusal> {
     match count > REFERENCES_MAX {
-        true => Err(Refusal::invalid(format!("it refers to more than {REFERENCES_MAX} schemas"))),
+        true => Err(Refusal::invalid(format!("the schema references more than {REFERENCES_MAX} schemas"))),
         false => Ok(()),
     }
 }
 
-/// The texts of all schemas that are referred to, each after those that it refers to itself.
+/// Returns the texts of all referenced schemas, dependencies first.
 fn resolve(
     state: &State,
     subject: &str,
@@ -118,7 +117,7 @@ fn resolve(
     deleted: Deleted,
 ) -> Result<Vec<Referred>, Refusal> {
     let mut found: Vec<Referred> = Vec::new();
-    // What is still to be looked at, the next one last. What was looked at comes again, to be added.
+    // The stack of pending references. A visited reference is pushed again, to be emitted after its dependencies.
     let subject = Rc::<str>::from(subject);
     let mut open: Vec<(Rc<str>, &Reference, bool)> =
         references.iter().rev().map(|reference| (subject.clone(), reference, false)).collect();
@@ -129,7 +128,7 @@ fn resolve(
         let version = state.version(&target, reference.version, deleted).ok_or_else(|| {
             let Reference { name, version, .. } = reference;
             Refusal::invalid(format!(
-                "it refers to {name:?}, version {version} of '{target}', which is not there"
+                "reference {name:?} points to version {version} of '{target}', which does not exist"
             ))
         })?;
         if is_resolved {
@@ -143,7 +142,7 @@ fn resolve(
         bytes += version.schema.text.len();
         if bytes > REFERENCES_BYTES_MAX {
             return Err(Refusal::invalid(format!(
-                "the schemas that it refers to have more than {REFERENCES_BYTES_MAX} bytes together"
+                "the referenced schemas exceed {REFERENCES_BYTES_MAX} bytes in total"
             )));
         }
         open.push((parent, reference, true));

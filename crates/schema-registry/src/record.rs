@@ -1,5 +1,5 @@
-//! Records of the topic, byte for byte as Confluent's registry writes them: JSON without spaces, the fields
-//! in its order, and without those that are empty.
+//! The topic's records, byte for byte as Confluent's registry writes them: compact JSON in its field order, with empty
+//! fields omitted.
 
 use std::borrow::Cow;
 
@@ -8,31 +8,31 @@ use serde::{Deserialize, Serialize};
 use crate::contract::{Metadata, Reference, RuleSet, or_default};
 use crate::settings::{Config, Mode};
 
-/// The tenant of every context: there is one.
+/// The only tenant.
 const TENANT: &str = "default";
 
-/// What a record is about. A later record with the same key replaces it.
+/// A record key. A later record with the same key replaces the earlier one.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Key {
     /// A version of a subject.
     Schema { subject: String, version: i32 },
-    /// Settings of a subject or a context; of all with an empty name.
+    /// The config of a subject or context; the global config for an empty name.
     Config { subject: String },
-    /// The same for the mode.
+    /// The mode of a subject or context; the global mode for an empty name.
     Mode { subject: String },
-    /// All versions up to one are marked as deleted.
+    /// Soft-deletes all versions up to a given one.
     DeleteSubject { subject: String },
-    /// What is marked as deleted is gone.
+    /// Hard-deletes the soft-deleted versions.
     ClearSubject { subject: String },
-    /// There is a context.
+    /// Declares a context.
     Context { context: String },
-    /// Nothing, for Confluent's registry. Here it says which ids were given: see [`Ids`].
+    /// A no-op for Confluent's registry. Here it records the assigned ids: see [`Ids`].
     Noop,
-    /// What is not served here, and stays as it is.
+    /// An unsupported key type, which is left untouched.
     Other,
 }
 
-/// A key as JSON has it.
+/// The JSON form of a key.
 #[derive(Default, Serialize, Deserialize)]
 struct WrittenKey<'a> {
     #[serde(borrow)]
@@ -49,7 +49,7 @@ struct WrittenKey<'a> {
     magic: i32,
 }
 
-/// Why a record is not understood.
+/// Why a record cannot be parsed.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct Unreadable(String);
@@ -75,7 +75,7 @@ impl Key {
                 let version = version.filter(|version| *version > 0);
                 Key::Schema {
                     subject,
-                    version: version.ok_or_else(|| Unreadable("there is no version".to_owned()))?,
+                    version: version.ok_or_else(|| Unreadable("missing version".to_owned()))?,
                 }
             }
             "CONFIG" => Key::Config { subject },
@@ -92,7 +92,7 @@ impl Key {
         json(&self.written())
     }
 
-    /// True if these bytes are the ones that [`Key::write`] gives.
+    /// Returns whether [`Key::write`] produces exactly these bytes.
     pub(crate) fn is_written_as(&self, bytes: &[u8]) -> bool {
         let mut rest = Rest(bytes);
         serde_json::to_writer(&mut rest, &self.written()).is_ok() && rest.0.is_empty()
@@ -119,7 +119,7 @@ impl Key {
     }
 }
 
-/// Takes what these bytes begin with, and nothing else.
+/// A writer that accepts only a prefix of these bytes.
 struct Rest<'a>(&'a [u8]);
 
 impl std::io::Write for Rest<'_> {
@@ -133,7 +133,7 @@ impl std::io::Write for Rest<'_> {
     }
 }
 
-/// A value to write.
+/// A record value to write.
 #[derive(Clone, Debug)]
 pub(crate) enum Value {
     Schema(SchemaValue),
@@ -180,7 +180,7 @@ pub(crate) struct SchemaValue {
     pub(crate) deleted: bool,
 }
 
-/// Settings.
+/// A config.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct ConfigValue {
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
@@ -197,14 +197,14 @@ pub(crate) struct ModeValue {
     pub(crate) mode: Mode,
 }
 
-/// All versions up to this one are marked as deleted.
+/// Soft-deletes all versions up to this one.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct DeleteSubjectValue {
     pub(crate) subject: String,
     pub(crate) version: i32,
 }
 
-/// What is marked as deleted below this name is gone.
+/// Hard-deletes the soft-deleted versions under this name.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct ClearSubjectValue {
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
@@ -224,8 +224,8 @@ impl ContextValue {
     }
 }
 
-/// The highest ids that were ever given, by context. Compaction forgets schemas that were deleted for good;
-/// without this, their ids would be given again, and old records would be read by the wrong schema.
+/// The highest ids ever assigned, by context. Compaction removes hard-deleted schemas; without this record their ids
+/// would be reused, and old records would be decoded with the wrong schema.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Ids {
     #[serde(default)]
@@ -233,7 +233,7 @@ pub(crate) struct Ids {
 }
 
 fn json(value: &impl Serialize) -> Vec<u8> {
-    // These types have neither maps with odd keys nor anything else that can't be JSON.
+    // Serialization cannot fail: these types have no non-string map keys or other values that JSON cannot represent.
     serde_json::to_vec(value).unwrap_or_default()
 }
 

@@ -1,5 +1,5 @@
-//! Why a request is refused. Clients tell the reasons apart by their numbers, which are those of Confluent's
-//! registry: the first three digits are the status of the answer.
+//! Registry errors. Clients distinguish them by error code. The codes are those of Confluent's registry, and their
+//! first three digits are the HTTP status.
 
 use std::fmt::Display;
 
@@ -7,12 +7,12 @@ use chronik_http::What;
 
 use crate::decide::Misfit;
 
-/// Access control lists say no.
+/// The error code for requests that ACLs deny.
 const DENIED: u32 = 40301;
-/// The most characters of a refusal in the record of changes.
+/// The maximum length of an error message in the audit log, in characters.
 const RECORDED_MAX: usize = 300;
 
-/// Why a request is refused, or failed.
+/// Why a request was rejected or failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Refusal {
@@ -26,25 +26,25 @@ impl Refusal {
         Self { code, message: message.into(), words: Vec::new() }
     }
 
-    /// The number of the reason.
+    /// Returns the error code.
     pub fn code(&self) -> u32 {
         self.code
     }
 
-    /// The status of the answer.
+    /// Returns the HTTP status.
     pub fn status(&self) -> u16 {
         u16::try_from(if self.code >= 1_000 { self.code / 100 } else { self.code }).unwrap_or(500)
     }
 
-    /// For people, why a schema does not fit: what is wrong, and then the reasons. Empty where the message is
-    /// short enough for everybody.
+    /// Returns a human-readable explanation of an incompatibility: a summary, followed by the reasons. Empty if the
+    /// message is readable as it is.
     pub fn words(&self) -> &[String] {
         &self.words
     }
 
-    /// What the record of changes says of it.
+    /// Returns the detail for the audit log.
     pub fn recorded(&self) -> What {
-        // What is denied is recorded already. Others may quote whole schemas.
+        // Denials are already audited. Other errors may quote whole schemas.
         match self.is_denied() {
             true => What::Nothing,
             false => What::This(self.message.chars().take(RECORDED_MAX).collect()),
@@ -56,10 +56,10 @@ impl Refusal {
     }
 
     pub(crate) fn denied(why: &str) -> Self {
-        Self::new(DENIED, format!("{why}; an administrator allows it with `chronik acl allow`"))
+        Self::new(DENIED, format!("{why}; an administrator can grant access with `chronik acl allow`"))
     }
 
-    /// True if the sender may not do it.
+    /// Returns whether this is an authorization failure.
     pub(crate) fn is_denied(&self) -> bool {
         self.code == DENIED
     }
@@ -77,37 +77,48 @@ impl Refusal {
     }
 
     pub(crate) fn subject_is_deleted(subject: &str) -> Self {
-        Self::new(40404, format!("'{subject}' is deleted already; permanent=true takes it away for good"))
+        Self::new(
+            40404,
+            format!(
+                "subject '{subject}' is already soft-deleted; set permanent=true to delete it permanently"
+            ),
+        )
     }
 
     pub(crate) fn subject_is_not_deleted(subject: &str) -> Self {
-        Self::new(40405, format!("'{subject}' has to be deleted once without permanent=true first"))
+        Self::new(40405, format!("subject '{subject}' must be soft-deleted first, without permanent=true"))
     }
 
     pub(crate) fn version_is_deleted(subject: &str, version: i32) -> Self {
         let message = format!(
-            "version {version} of '{subject}' is deleted already; permanent=true takes it away for good"
+            "version {version} of '{subject}' is already soft-deleted; set permanent=true to delete it \
+             permanently"
         );
         Self::new(40406, message)
     }
 
     pub(crate) fn version_is_not_deleted(subject: &str, version: i32) -> Self {
         let message =
-            format!("version {version} of '{subject}' has to be deleted once without permanent=true first");
+            format!("version {version} of '{subject}' must be soft-deleted first, without permanent=true");
         Self::new(40407, message)
     }
 
     pub(crate) fn no_config(subject: &str) -> Self {
         Self::new(
             40408,
-            format!("'{subject}' has no settings of its own; defaultToGlobal=true gives those that hold"),
+            format!(
+                "'{subject}' has no subject-level config; set defaultToGlobal=true to get the effective \
+                 config"
+            ),
         )
     }
 
     pub(crate) fn no_mode(subject: &str) -> Self {
         Self::new(
             40409,
-            format!("'{subject}' has no mode of its own; defaultToGlobal=true gives the one that holds"),
+            format!(
+                "'{subject}' has no subject-level mode; set defaultToGlobal=true to get the effective mode"
+            ),
         )
     }
 
@@ -115,7 +126,7 @@ impl Refusal {
         let words = misfit.in_words();
         let details = misfit.messages().join(", ");
         let message =
-            format!("the schema does not fit earlier versions of '{subject}', details: [{details}]");
+            format!("the schema is incompatible with earlier versions of '{subject}', details: [{details}]");
         Self { words, ..Self::new(40901, message) }
     }
 
@@ -124,12 +135,13 @@ impl Refusal {
     }
 
     pub(crate) fn version(written: &str) -> Self {
-        Self::new(42202, format!("{written:?} is no version: a number from 1 on, or `latest`"))
+        Self::new(42202, format!("invalid version {written:?}: expected a positive integer or `latest`"))
     }
 
     pub(crate) fn compatibility_level(written: &str) -> Self {
         let message = format!(
-            "{written:?} is no compatibility level: NONE, BACKWARD, FORWARD or FULL, the last three also with _TRANSITIVE"
+            "invalid compatibility level {written:?}: expected NONE, BACKWARD, FORWARD or FULL, the \
+             last three optionally with _TRANSITIVE"
         );
         Self::new(42203, message)
     }
@@ -138,7 +150,8 @@ impl Refusal {
         Self::new(
             42204,
             format!(
-                "{written:?} is no mode here: READWRITE, READONLY or IMPORT; FORWARD only for :.__GLOBAL:"
+                "invalid mode {written:?}: expected READWRITE, READONLY or IMPORT; FORWARD is valid \
+                 only for :.__GLOBAL:"
             ),
         )
     }
@@ -148,11 +161,11 @@ impl Refusal {
     }
 
     pub(crate) fn referenced(subject: &str, version: i32) -> Self {
-        Self::new(42206, format!("other schemas refer to version {version} of '{subject}'"))
+        Self::new(42206, format!("version {version} of '{subject}' is referenced by other schemas"))
     }
 
     pub(crate) fn subject(written: &str) -> Self {
-        Self::new(42208, format!("{written:?} can't be the name of a subject"))
+        Self::new(42208, format!("invalid subject name {written:?}"))
     }
 
     pub(crate) fn rules(problem: &str) -> Self {
@@ -162,7 +175,9 @@ impl Refusal {
     pub(crate) fn context_is_used(context: &str) -> Self {
         Self::new(
             42211,
-            format!("the context '{context}' has subjects, also deleted ones; take them away for good first"),
+            format!(
+                "context '{context}' still has subjects, possibly soft-deleted; delete them permanently first"
+            ),
         )
     }
 

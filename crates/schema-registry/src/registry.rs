@@ -1,4 +1,4 @@
-//! The shell around the state machine: follows the topic once somebody asks, and writes to it.
+//! The I/O shell around the state machine: reads the topic on demand and writes to it.
 
 use std::fmt::Display;
 use std::panic::resume_unwind;
@@ -19,47 +19,47 @@ use crate::record::{Key, Unreadable, Value};
 use crate::refusal::Refusal;
 use crate::state::{Change, Skipped, State};
 
-/// How long a write is tried again while the topic has no leader.
+/// How long a write is retried while the topic has no leader.
 const WRITE_WAIT: Duration = Duration::from_secs(15);
-/// How long a reader waits for the leader. Then it is told what this node knows.
+/// How long a read waits for the leader before it falls back to this node's cached state.
 const READ_WAIT: Duration = Duration::from_secs(2);
-/// After this time, somebody looks whether schemas in memory were deleted.
+/// The interval after which cached schemas are checked for deletion.
 const LASTING: Duration = Duration::from_secs(5);
-/// From so many bytes on, several threads read records.
+/// Reads of at least this many bytes are parsed by several threads.
 const SHARED_BYTES: usize = 128 << 10;
-/// The most threads that do. One alone then applies what they read, so that more would wait for it.
+/// The maximum number of parsing threads. A single thread applies their output, so more would only wait for it.
 const THREADS_MAX: usize = 4;
-/// For this time, who asks often is told what is in memory.
+/// How long frequent lookups are served from memory after a read of the topic.
 const FRESH: Duration = Duration::from_secs(1);
-/// The pause between two tries.
+/// The backoff between retries.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// The registry of one node.
 pub struct Registry {
     log: Box<dyn Log>,
     known: Arc<Known>,
-    /// The last read of the topic that ended.
+    /// The last completed read of the topic.
     reads: Mutex<LastRead>,
     reads_begun: AtomicU64,
-    /// One request of this node writes at a time: they would only overtake each other.
+    /// Serializes this node's writes, which would otherwise only conflict with each other.
     writing: Mutex<()>,
     /// `schema.registry.max.bytes`.
     bytes_max: usize,
 }
 
-/// Reads are numbered as they begin.
+/// The last completed read. Reads are numbered in the order in which they start.
 #[derive(Default)]
 struct LastRead {
     number: u64,
     ended: Option<Instant>,
 }
 
-/// What a request looks at. Only tasks that may block do: comparing large schemas takes a while.
+/// The state that requests read. Only blocking tasks access it, because comparing large schemas is slow.
 #[derive(Default)]
 struct Known {
     loaded: RwLock<Loaded>,
     parser: Parser,
-    /// The same as in `loaded`, for those who can't wait for that.
+    /// A copy of the progress in `loaded`, for callers that cannot wait for its lock.
     place: std::sync::Mutex<Place>,
 }
 
@@ -69,17 +69,17 @@ struct Loaded {
     place: Place,
 }
 
-/// How far the state is.
+/// How much of the topic the state reflects.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 struct Place {
-    /// `None` while there is no topic.
+    /// `None` while the topic does not exist.
     position: Option<Position>,
-    /// True once the topic was read to its end.
+    /// True once the topic has been read to its end.
     is_whole: bool,
 }
 
 impl Place {
-    /// Where this leads.
+    /// Returns the progress after this read.
     fn after(self, read: &Read) -> Self {
         match read {
             Read::Missing => Self { position: None, is_whole: true },
@@ -91,11 +91,11 @@ impl Place {
     }
 }
 
-/// What a look at the state gives.
+/// The result of a state lookup.
 type Found<T> = Result<T, Refusal>;
 
 impl Registry {
-    /// The registry in this topic. Nothing is read before somebody asks.
+    /// Creates a registry on this topic. Nothing is read until the first request.
     pub fn new(log: Box<dyn Log>) -> Self {
         Self {
             log,
@@ -113,24 +113,24 @@ impl Registry {
         Self { bytes_max, ..self }
     }
 
-    /// Brings the state to where the topic is now.
+    /// Catches up with the end of the topic.
     ///
     /// # Errors
-    /// Why that can't be done now, for people.
+    /// A human-readable message if the topic is unavailable.
     pub(crate) async fn catch_up_soon(&self) -> Result<(), String> {
         let is_whole = self.known.place.lock().unwrap_or_else(PoisonError::into_inner).is_whole;
-        // The first one waits until everything is read, however long that takes.
+        // The initial load has no timeout.
         let caught_up = match is_whole {
             true => tokio::time::timeout(READ_WAIT, self.catch_up()).await,
             false => Ok(self.catch_up().await),
         };
         match caught_up {
             Ok(caught_up) => caught_up.map_err(|error| error.to_string()),
-            Err(_) => Err(format!("the leader of {TOPIC} did not answer within {READ_WAIT:?}")),
+            Err(_) => Err(format!("the leader of {TOPIC} did not respond within {READ_WAIT:?}")),
         }
     }
 
-    /// Answers from the latest state. If the topic's leader can't be asked, from what this node knows.
+    /// Runs a lookup on the latest state, or on the cached state if the topic's leader is unreachable.
     pub(crate) async fn read<T: Send + 'static>(
         &self,
         look: impl FnOnce(&State, &Parser) -> Found<T> + Send + 'static,
@@ -138,7 +138,7 @@ impl Registry {
         let problem = self.catch_up_soon().await.err();
         self.look(move |loaded, parser| match problem {
             Some(problem) if !loaded.place.is_whole => Err(Refusal::store(problem)),
-            // What this node doesn't know may be new.
+            // Anything missing from the cached state may be new.
             Some(problem) => look(&loaded.state, parser).map_err(|refusal| match refusal.status() == 404 {
                 true => Refusal::store(problem),
                 false => refusal,
@@ -148,8 +148,8 @@ impl Registry {
         .await
     }
 
-    /// Answers from what is in memory if that has an answer; else as [`Registry::read`]. For what stays as it
-    /// is: the schema of an id. One that was deleted for good by another node may be given a little longer.
+    /// Runs a lookup on the cached state, and falls back to [`Registry::read`] if that fails. For immutable data, such
+    /// as the schema of an id. A schema that another node hard-deleted may be served a little longer.
     pub(crate) async fn read_lasting<T: Send + 'static>(
         self: &Arc<Self>,
         look: impl Fn(&State, &Parser) -> Found<T> + Clone + Send + 'static,
@@ -162,26 +162,26 @@ impl Registry {
         Ok(found)
     }
 
-    /// What is in memory, if nobody changes it at this moment.
+    /// Runs a lookup on the cached state, unless the state is being updated.
     pub(crate) fn glance<T>(self: &Arc<Self>, look: impl FnOnce(&State) -> T) -> Option<T> {
         let found = look(&self.known.loaded.try_read().ok()?.state);
         self.look_for_deleted();
         Some(found)
     }
 
-    /// Catches up in the background, if nobody did lately.
+    /// Catches up in the background, unless the topic was read recently.
     fn look_for_deleted(self: &Arc<Self>) {
         if let Ok(last) = self.reads.try_lock()
             && last.ended.is_none_or(|ended| ended.elapsed() > LASTING)
         {
             let registry = self.clone();
-            // Nobody waits for it, and the next request tries again.
+            // The result is ignored: the next request retries.
             tokio::spawn(async move { drop(registry.catch_up().await) });
         }
     }
 
-    /// The same for what may never have been there: bytes that only look like the id of a schema. What others
-    /// wrote within the last second may be missed.
+    /// Runs a lookup of immutable data that may never have existed, such as bytes that only look like a schema id. May
+    /// miss what other nodes wrote within the last second.
     pub(crate) async fn read_often<T: Send + 'static>(
         self: &Arc<Self>,
         look: impl Fn(&State, &Parser) -> Found<T> + Clone + Send + 'static,
@@ -193,15 +193,15 @@ impl Registry {
         self.read_lasting(look).await
     }
 
-    /// Decides on the latest state, and writes what was decided. If somebody else writes first, it decides
-    /// again.
+    /// Evaluates a request on the latest state and writes the resulting records. Evaluates it again after a write
+    /// conflict.
     pub(crate) async fn write<T: Send + 'static>(
         &self,
         decide: impl Fn(&State, &Parser) -> Found<Decision<T>> + Send + Sync + 'static,
     ) -> Found<T> {
         let decide = Arc::new(decide);
         let deadline = Instant::now() + WRITE_WAIT;
-        // Most schemas that clients register are there already.
+        // Most schemas that clients register already exist, so the first attempt takes no lock.
         let mut alone = None;
         loop {
             let tried = self.try_write(decide.clone(), alone.is_some()).await;
@@ -212,21 +212,22 @@ impl Registry {
                 Ok(None) | Err(LogError::Overtaken) if has_time => {}
                 Ok(None) | Err(LogError::Overtaken) => {
                     return Err(Refusal::store(format!(
-                        "others wrote first for {WRITE_WAIT:?}, try it again"
+                        "timed out after {WRITE_WAIT:?} because of concurrent writes; retry the request"
                     )));
                 }
                 Err(LogError::Unavailable(_)) if has_time => tokio::time::sleep(PAUSE).await,
                 Err(LogError::Unavailable(problem)) => return Err(Refusal::store(problem)),
                 Err(LogError::Refused(problem)) => return Err(Refusal::too_large(problem)),
                 Err(LogError::Undecided(problem)) => {
-                    let message = format!("nobody knows whether it was done, try it again: {problem}");
+                    let message =
+                        format!("the outcome of the write is unknown; retry the request: {problem}");
                     return Err(Refusal::undecided(message));
                 }
             }
         }
     }
 
-    /// Tries it once. `None` if it has to be tried again.
+    /// Makes one attempt. Returns `None` if it must be retried.
     async fn try_write<T: Send + 'static>(
         &self,
         decide: Arc<impl Fn(&State, &Parser) -> Found<Decision<T>> + Send + Sync + 'static>,
@@ -253,14 +254,14 @@ impl Registry {
             }
             Ok((answer, Some(batch), Some(position))) => {
                 self.log.append(position, batch).await?;
-                // So that this node knows it at once. If that fails, the next request sees to it.
+                // Make the write visible on this node at once. If this fails, the next request catches up.
                 let _ = self.catch_up().await;
                 Ok(Some(Ok(answer)))
             }
         }
     }
 
-    /// Reads the topic to its end, as it is now. Several callers share a read that began after they came.
+    /// Reads the topic to its current end. Concurrent callers share a read that started after they arrived.
     async fn catch_up(&self) -> Result<(), LogError> {
         let begun = self.reads_begun.load(SeqCst);
         let mut last = self.reads.lock().await;
@@ -294,16 +295,16 @@ impl Registry {
         let work = tokio::task::spawn_blocking(move || {
             look(&known.loaded.read().unwrap_or_else(PoisonError::into_inner), &known.parser)
         });
-        work.await.unwrap_or_else(|_| Err(Refusal::store("the node failed to answer; its log says where")))
+        work.await.unwrap_or_else(|_| Err(Refusal::store("internal error; see the node's log for details")))
     }
 }
 
 impl Known {
-    /// Brings the state from a place to where `read` leads.
+    /// Applies `read`, which started at `from`, to the state.
     fn take(&self, from: Place, read: Read) -> Result<(), LogError> {
         let mut loaded = self.loaded.write().unwrap_or_else(PoisonError::into_inner);
         if loaded.place != from {
-            // Somebody who did not wait for it left the same work behind, and it is done.
+            // The task of a cancelled request has already done the same work.
             return Ok(());
         }
         match &read {
@@ -311,7 +312,7 @@ impl Known {
             Read::Batches { bytes, .. } => {
                 let first = from.position.unwrap_or_default().offset;
                 if let Err(error) = apply(&mut loaded.state, bytes, first) {
-                    // It stopped in the middle.
+                    // An earlier update stopped partway.
                     *loaded = Loaded::default();
                     self.note(Place::default());
                     return Err(error);
@@ -328,10 +329,10 @@ impl Known {
     }
 }
 
-/// Applies the records from an offset on. What can't be read is left out, on every node alike.
+/// Applies the records from an offset. Every node skips the same unreadable records.
 fn apply(state: &mut State, bytes: &[u8], first: i64) -> Result<(), LogError> {
     let batches: Vec<Batch> = Batches::new(bytes).collect::<Result<_, _>>().map_err(damaged)?;
-    // Most of the work is to read them, which several threads can do at a time.
+    // Parsing is most of the work, and can run in parallel.
     let threads = if bytes.len() < SHARED_BYTES { 1 } else { available_parallelism().map_or(1, usize::from) };
     let share = batches.len().div_ceil(threads.min(THREADS_MAX)).max(1);
     let parts = std::thread::scope(|scope| {
@@ -347,21 +348,21 @@ fn apply(state: &mut State, bytes: &[u8], first: i64) -> Result<(), LogError> {
     for part in parts {
         for Dated { offset, time, change } in part? {
             if let Err(skipped) = change.map_err(Skipped::from).and_then(|change| state.make(change, time)) {
-                tracing::warn!("the record at offset {offset} of {TOPIC} is left out: {skipped}");
+                tracing::warn!(topic = TOPIC, offset, error = %skipped, "skipping invalid schema registry record");
             }
         }
     }
     Ok(())
 }
 
-/// A record that was read, and when it was written.
+/// A parsed record with its timestamp.
 struct Dated {
     offset: i64,
     time: i64,
     change: Result<Change, Unreadable>,
 }
 
-/// Reads the records of these batches, from an offset on.
+/// Parses the records of these batches, from an offset.
 fn changes(batches: &[Batch], first: i64) -> Result<Vec<Dated>, LogError> {
     let mut changes = Vec::new();
     for batch in batches.iter().filter(|batch| !batch.header().attributes.is_control()) {
@@ -376,7 +377,7 @@ fn changes(batches: &[Batch], first: i64) -> Result<Vec<Dated>, LogError> {
 }
 
 fn damaged(error: impl Display) -> LogError {
-    LogError::Unavailable(format!("{TOPIC} can't be read: {error}"))
+    LogError::Unavailable(format!("failed to read {TOPIC}: {error}"))
 }
 
 /// Rejects records that add a version to a full registry. Deletions always pass.
@@ -386,13 +387,13 @@ fn check_size(state: &State, records: &[(Key, Option<Value>)], bytes_max: usize)
         return Ok(());
     }
     Err(Refusal::too_large(format!(
-        "the registered schemas have {} bytes, and the limit is {bytes_max}: delete unused versions permanently, or raise \
-         schema.registry.max.bytes",
+        "the registered schemas total {} bytes, and the limit is {bytes_max}: delete unused versions \
+         permanently, or raise schema.registry.max.bytes",
         state.bytes()
     )))
 }
 
-/// The records as a batch, which is written whole or not at all.
+/// Encodes the records as one batch, which is written atomically.
 fn batch(state: &State, records: &[(Key, Option<Value>)], now_ms: i64) -> Found<Bytes> {
     let mut batch = BatchBuilder::new(BatchOptions::default());
     let mut add = |key: &[u8], value: Option<&[u8]>| {

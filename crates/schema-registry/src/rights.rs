@@ -1,5 +1,5 @@
-//! Who may do what. A subject belongs to the topic that it is named after, and whoever may write to the topic
-//! may register schemas for it. What is for several subjects belongs to the cluster.
+//! Authorization. A subject belongs to the topic that it is named after, and a principal that may write to the topic
+//! may register schemas for it. Operations that span subjects need permission on the cluster.
 
 use chronik_access::{CLUSTER_NAME, Operation, ResourceKind};
 use chronik_http::Asker;
@@ -10,12 +10,12 @@ use crate::parser::check_reference_count;
 use crate::refusal::Refusal;
 use crate::state::{State, Version};
 
-/// What the sender of a request may do.
+/// The permissions of a request's principal.
 #[derive(Clone, Debug)]
 pub(crate) struct Rights(pub(crate) Asker);
 
 impl Rights {
-    /// Checks a subject, or a context, that was named.
+    /// Authorizes an operation on a subject or context.
     pub(crate) fn check(&self, operation: Operation, subject: &str) -> Result<(), Refusal> {
         let (kind, name) = match topic(subject) {
             "" => (ResourceKind::Cluster, CLUSTER_NAME),
@@ -24,10 +24,13 @@ impl Rights {
         if self.0.rights.may(operation, kind, name) {
             return Ok(());
         }
-        Err(Refusal::denied(&format!("{} may not {operation:?} the {kind:?} {name}", self.0.principal)))
+        Err(Refusal::denied(&format!(
+            "{} is not authorized to {operation:?} the {kind:?} {name}",
+            self.0.principal
+        )))
     }
 
-    /// Checks whether somebody may look at a subject, and at those that their schema refers to.
+    /// Authorizes an operation on a subject, and read access to the subjects that the schema references.
     pub(crate) fn check_schema(
         &self,
         operation: Operation,
@@ -40,12 +43,12 @@ impl Rights {
         targets.into_iter().try_for_each(|target| self.check(Operation::Describe, &target))
     }
 
-    /// Whether a subject is shown in lists.
+    /// Returns whether a subject is visible in lists.
     pub(crate) fn sees(&self, subject: &str) -> bool {
         self.0.rights.sees(Operation::Describe, ResourceKind::Topic, topic(subject))
     }
 
-    /// A schema by its id, under a subject that may be seen: this one if possible.
+    /// Finds a schema by id under a visible subject, preferably the given one.
     pub(crate) fn visible<'s>(
         &self,
         state: &'s State,
@@ -58,7 +61,7 @@ impl Rights {
         others.find(|(subject, _)| self.sees(subject)).ok_or_else(|| {
             let Asker { principal, .. } = &self.0;
             Refusal::denied(&format!(
-                "{principal} may not Describe any topic that has the schema {}",
+                "{principal} is not authorized to Describe any topic that uses schema {}",
                 found.1.id
             ))
         })

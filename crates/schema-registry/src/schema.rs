@@ -1,4 +1,4 @@
-//! A schema as it is registered: its text and what it carries.
+//! A registered schema: its text, references, metadata and rules.
 
 use chronik_base::SchemaGuid;
 use chronik_schemas::SchemaType;
@@ -6,7 +6,7 @@ use md5::{Digest as _, Md5};
 
 use crate::contract::{Metadata, Reference, RuleSet};
 
-/// A registered schema. Versions of several subjects share it.
+/// A registered schema, which versions of several subjects may share.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Schema {
     pub(crate) kind: SchemaType,
@@ -15,7 +15,7 @@ pub(crate) struct Schema {
     pub(crate) metadata: Option<Box<Metadata>>,
     pub(crate) rules: Option<Box<RuleSet>>,
     pub(crate) guid: SchemaGuid,
-    /// Bytes of its text, references, metadata and rules.
+    /// The size of the text, references, metadata and rules, in bytes.
     pub(crate) size: usize,
 }
 
@@ -40,7 +40,7 @@ impl Schema {
             add(reference.subject.as_bytes());
             add(&reference.version.to_be_bytes());
         }
-        // What isn't there differs from what is empty.
+        // Absent and empty hash differently.
         if let Some(metadata) = &metadata {
             add(&[1]);
             metadata.digest(&mut add);

@@ -1,4 +1,4 @@
-//! Settings of subjects: how versions must fit together, and what may be done.
+//! Subject settings: the compatibility level and the mode.
 
 use chronik_http::schemars::{self, JsonSchema};
 use serde::{Deserialize, Serialize};
@@ -8,44 +8,44 @@ use crate::contract::{Metadata, RuleSet};
 use crate::names::{GLOBAL_CONTEXT, join};
 use crate::refusal::Refusal;
 
-/// How a new version must fit those before it.
+/// The compatibility that a new version must have with earlier versions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum Compatibility {
-    /// It need not.
+    /// No compatibility check.
     None,
-    /// It can read what the last one wrote.
+    /// The new version can read data written with the latest version.
     #[default]
     Backward,
-    /// It can read what any of them wrote.
+    /// The new version can read data written with any earlier version.
     BackwardTransitive,
-    /// The last one can read what it writes.
+    /// The latest version can read data written with the new version.
     Forward,
-    /// Any of them can read what it writes.
+    /// Every earlier version can read data written with the new version.
     ForwardTransitive,
-    /// Both, for the last one.
+    /// Backward and forward compatible with the latest version.
     Full,
-    /// Both, for all of them.
+    /// Backward and forward compatible with all earlier versions.
     FullTransitive,
 }
 
 impl Compatibility {
-    /// True if every version counts, and not only the last.
+    /// Returns whether all versions are checked, not only the latest.
     pub(crate) fn is_transitive(self) -> bool {
         matches!(self, Self::BackwardTransitive | Self::ForwardTransitive | Self::FullTransitive)
     }
 
-    /// True if the new version must read what the old ones wrote.
+    /// Returns whether the new version must read data written with the old ones.
     pub(crate) fn is_backward(self) -> bool {
         matches!(self, Self::Backward | Self::BackwardTransitive | Self::Full | Self::FullTransitive)
     }
 
-    /// True if the old versions must read what the new one writes.
+    /// Returns whether the old versions must read data written with the new one.
     pub(crate) fn is_forward(self) -> bool {
         matches!(self, Self::Forward | Self::ForwardTransitive | Self::Full | Self::FullTransitive)
     }
 
-    /// Its name.
+    /// Returns the level's name.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::None => "NONE",
@@ -59,26 +59,25 @@ impl Compatibility {
     }
 }
 
-/// What may be done with a subject.
+/// The operations that a subject allows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum Mode {
-    /// Everything.
+    /// Reads and writes.
     #[default]
     Readwrite,
-    /// Reading.
+    /// Reads only.
     Readonly,
-    /// Reading, as earlier registries call it.
+    /// Reads only; the name that older registries use.
     ReadonlyOverride,
-    /// Registering with an id and a version that another registry gave, unchecked.
+    /// Schemas are registered unchecked, with the id and version that another registry assigned.
     Import,
-    /// As importing, for a registry that another one writes to.
+    /// Like `IMPORT`, for a registry that another registry writes to.
     Forward,
 }
 
 impl Mode {
-    /// The mode of this name, if `subject` can be in it: only all contexts together are written by another
-    /// registry.
+    /// Parses a mode that is valid for `subject`. `FORWARD` is valid only for the global context.
     pub(crate) fn from_name(name: &str, subject: &str) -> Option<Self> {
         let mode = serde_json::from_value(Value::String(name.to_ascii_uppercase())).ok();
         mode.filter(|mode| *mode != Mode::Forward || subject == join(GLOBAL_CONTEXT, ""))
@@ -88,17 +87,17 @@ impl Mode {
         matches!(self, Self::Readonly | Self::ReadonlyOverride)
     }
 
-    /// True if schemas come from another registry, with their ids.
+    /// Returns whether schemas come from another registry, with their ids.
     pub(crate) fn imports(self) -> bool {
         matches!(self, Self::Import | Self::Forward)
     }
 }
 
-/// Settings of a subject, of a context, or of all. What is not said is decided one level up.
+/// The config of a subject, a context or the whole registry. Unset values are inherited from the level above.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Config {
-    /// The subject that is meant instead.
+    /// The subject that this subject is an alias for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) alias: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -108,39 +107,39 @@ pub struct Config {
     pub(crate) normalize: Option<bool>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     validate_fields: Option<bool>,
-    /// Whether defaults in new schemas must fit their types. With `false`, names may be unusual as well.
+    /// Whether defaults in new schemas must match their types. `false` also allows nonstandard names.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) validate_new_schemas: Option<bool>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     validate_rules: Option<bool>,
-    /// How versions must fit together.
+    /// The compatibility level.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) compatibility_level: Option<Compatibility>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     compatibility_policy: Option<String>,
-    /// Only versions with the same value of this property of the metadata must fit together.
+    /// A metadata property. Only versions that have the same value for it must be compatible.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) compatibility_group: Option<String>,
-    /// Metadata of schemas that don't say otherwise.
+    /// Default metadata, which a schema's own metadata overrides.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) default_metadata: Option<Metadata>,
-    /// Metadata of schemas, whatever they say.
+    /// Metadata that overrides a schema's own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) override_metadata: Option<Metadata>,
-    /// Rules of schemas that don't say otherwise.
+    /// Default rules, which a schema's own rules override.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) default_rule_set: Option<RuleSet>,
-    /// Rules of schemas, whatever they say.
+    /// Rules that override a schema's own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) override_rule_set: Option<RuleSet>,
 }
 
-/// What requests call the compatibility level.
+/// The name of the compatibility level in requests.
 const LEVEL_IN_REQUESTS: &str = "compatibility";
 const LEVEL: &str = "compatibilityLevel";
 
 impl Config {
-    /// These settings with what a request says: a value replaces the old one, null takes it out.
+    /// Applies an update: a value replaces the old one, and null clears it.
     pub(crate) fn with(&self, request: Map<String, Value>) -> Result<Self, Refusal> {
         let mut fields = as_map(self);
         for (name, mut value) in request {
@@ -154,14 +153,14 @@ impl Config {
             fields.insert(name.to_owned(), value);
         }
         let config: Self = serde_json::from_value(Value::Object(fields))
-            .map_err(|error| Refusal::body(&format!("these are no settings: {error}")))?;
+            .map_err(|error| Refusal::body(&format!("invalid config: {error}")))?;
         for rules in [&config.default_rule_set, &config.override_rule_set].into_iter().flatten() {
             rules.check().map_err(|problem| Refusal::rules(&problem))?;
         }
         Ok(config)
     }
 
-    /// The settings as the answer to a request that changed them.
+    /// Returns the config in the form of the response to an update.
     pub(crate) fn as_request(&self) -> Map<String, Value> {
         let renamed = |(name, value): (String, Value)| {
             let name = if name == LEVEL { LEVEL_IN_REQUESTS.to_owned() } else { name };
@@ -170,7 +169,7 @@ impl Config {
         as_map(self).into_iter().map(renamed).collect()
     }
 
-    /// These settings of a subject, where some come from those of all if the subject has none.
+    /// Fills in some of a subject's unset values from the global config.
     pub(crate) fn above(self, of_all: &Self) -> Self {
         Self {
             normalize: self.normalize.or(of_all.normalize),
@@ -183,13 +182,13 @@ impl Config {
         }
     }
 
-    /// The same with a compatibility level, if only the default one.
+    /// Sets the default compatibility level if none is set.
     pub(crate) fn with_level(mut self) -> Self {
         self.compatibility_level.get_or_insert_default();
         self
     }
 
-    /// True if schemas get metadata or rules from the settings.
+    /// Returns whether the config adds metadata or rules to schemas.
     pub(crate) fn adds_to_schemas(&self) -> bool {
         let metadata = self.default_metadata.is_some() || self.override_metadata.is_some();
         metadata || self.default_rule_set.is_some() || self.override_rule_set.is_some()

@@ -1,4 +1,4 @@
-//! Whether a schema is registered where the records of a topic look for it.
+//! Checks whether a schema is registered under the subjects of a topic.
 
 use std::sync::Weak;
 
@@ -8,7 +8,8 @@ use crate::names::{DEFAULT_CONTEXT, Prefix};
 use crate::registry::Registry;
 use crate::state::{State, Version};
 
-/// The registry, for those who check records. It reads its topic through them, so it is not kept by this.
+/// The registry, as used by record validation. The reference is weak because the registry reads its topic through the
+/// validator's owner.
 pub struct RegisteredSchemas(pub Weak<Registry>);
 
 impl Schemas for RegisteredSchemas {
@@ -21,7 +22,7 @@ impl Schemas for RegisteredSchemas {
     fn find(&self, wanted: Vec<(SchemaName, SchemaSubjects)>) -> BoxFuture<Result<Vec<bool>, String>> {
         let registry = self.0.clone();
         Box::pin(async move {
-            let registry = registry.upgrade().ok_or("the node stops")?;
+            let registry = registry.upgrade().ok_or("the node is shutting down")?;
             registry.catch_up_soon().await?;
             let found = registry.read_lasting(move |state, _| {
                 Ok(wanted.iter().map(|(schema, subjects)| is_in(state, *schema, subjects)).collect())
@@ -31,12 +32,12 @@ impl Schemas for RegisteredSchemas {
     }
 }
 
-/// Records say nothing of contexts, so the default one is meant. A version that is marked as deleted counts:
-/// consumers still read what was written by it.
+/// Returns whether the schema is registered under one of the subjects. Records carry no context, so the default context
+/// applies. Soft-deleted versions count, because consumers still read data written with them.
 fn is_in(state: &State, schema: SchemaName, subjects: &SchemaSubjects) -> bool {
     let Some(id) = state.id_of_name(schema, DEFAULT_CONTEXT) else { return false };
     let has = |versions: &[Version]| versions.iter().any(|version| version.id == id);
-    // A schema may be in nearly every subject, so it is looked for in those of the topic.
+    // A schema may be in nearly every subject, so search the topic's subjects instead.
     match subjects {
         SchemaSubjects::One(name) => has(state.versions(name)),
         SchemaSubjects::StartingWith(first) => {

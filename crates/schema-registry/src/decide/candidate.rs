@@ -1,5 +1,4 @@
-//! Schemas that clients send, read as the registry keeps them, and how they are found among those that are
-//! registered.
+//! Converts schemas from clients to the stored form, and looks them up among the registered ones.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -22,35 +21,35 @@ use crate::state::{Deleted, State, Version};
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct SchemaRequest {
-    /// The version that it is to become: the next one. While importing, any.
+    /// The version to register, which must be the next one. IMPORT mode accepts any version.
     #[serde(default, deserialize_with = "or_default")]
     #[schemars(with = "Option<i32>")]
     pub(crate) version: i32,
-    /// While importing: its id.
+    /// The schema id, in IMPORT mode.
     #[serde(default)]
     pub(crate) id: Option<i32>,
-    /// `AVRO` (if nothing is said), `JSON` or `PROTOBUF`.
+    /// `AVRO` (the default), `JSON` or `PROTOBUF`.
     #[serde(default)]
     pub(crate) schema_type: Option<String>,
-    /// The schemas that it refers to.
+    /// References to other schemas.
     #[serde(default, deserialize_with = "objects")]
     #[schemars(with = "Option<Vec<Reference>>")]
     pub(crate) references: Vec<Reference>,
-    /// What is said about it.
+    /// Schema metadata.
     #[serde(default, deserialize_with = "object")]
     #[schemars(with = "Option<Metadata>")]
     pub(crate) metadata: Option<Metadata>,
-    /// What serializers are to do with records.
+    /// The rules that serializers apply to records.
     #[serde(default, deserialize_with = "object")]
     #[schemars(with = "Option<RuleSet>")]
     pub(crate) rule_set: Option<RuleSet>,
-    /// Its text.
+    /// The schema text.
     #[serde(default)]
     pub(crate) schema: Option<String>,
 }
 
 impl SchemaRequest {
-    /// The id that it is to have.
+    /// Returns the requested schema id.
     pub(super) fn wanted_id(&self) -> Option<i32> {
         self.id.filter(|id| *id >= 0)
     }
@@ -59,8 +58,8 @@ impl SchemaRequest {
         self.schema.as_deref().filter(|text| !text.trim().is_empty())
     }
 
-    /// The schema, with what it takes over from the version before and from the settings. With `version`, the
-    /// metadata name it if they name one, or if the request does.
+    /// Returns the schema with the parts that it inherits from the previous version and from the config. `version` is
+    /// written to the metadata if the metadata or the request specifies a version.
     pub(super) fn complete(
         &self,
         config: &Config,
@@ -71,7 +70,7 @@ impl SchemaRequest {
         let (kind, text, references) = match (self.text(), before) {
             (Some(text), _) => (self.kind()?, text, self.references.clone()),
             (None, Some(before)) => (before.kind, &*before.text, before.references.to_vec()),
-            (None, None) => return Err(Refusal::invalid("it is empty")),
+            (None, None) => return Err(Refusal::invalid("the schema is empty")),
         };
         let own = self.metadata.clone().or_else(|| Some(*before?.metadata.clone()?));
         let metadata =
@@ -86,9 +85,9 @@ impl SchemaRequest {
         Ok(Schema::new(kind, text, references, metadata, rules))
     }
 
-    /// The schema as it was sent.
+    /// Returns the schema as it was sent.
     pub(super) fn plain(&self) -> Result<Schema, Refusal> {
-        let text = self.text().ok_or_else(|| Refusal::invalid("it is empty"))?;
+        let text = self.text().ok_or_else(|| Refusal::invalid("the schema is empty"))?;
         Ok(Schema::new(
             self.kind()?,
             text,
@@ -102,13 +101,13 @@ impl SchemaRequest {
         match self.schema_type.as_deref() {
             None | Some("") => Ok(SchemaType::default()),
             Some(name) => SchemaType::from_name(name).ok_or_else(|| {
-                Refusal::invalid(format!("{name} is none of the types AVRO, JSON and PROTOBUF"))
+                Refusal::invalid(format!("unknown schema type {name}: expected AVRO, JSON or PROTOBUF"))
             }),
         }
     }
 }
 
-/// A schema that was parsed, with its text as the registry keeps it.
+/// A parsed schema, with its text in the stored form.
 pub(super) struct Candidate {
     pub(super) schema: Schema,
     pub(super) parsed: Arc<ParsedSchema>,
@@ -124,7 +123,7 @@ impl Candidate {
         normalize: bool,
         age: Age,
     ) -> Result<Self, Refusal> {
-        // What is registered must not change its meaning when what it refers to gets a new version.
+        // Pin references to the latest version, so that a new version of the target cannot change this schema.
         if sent.references.iter().any(|reference| reference.version == -1) {
             sent = rewritten(&sent, &sent.text, numbered(state, subject, &sent.references));
         }
@@ -145,7 +144,7 @@ impl Candidate {
         Ok(Self { schema, parsed })
     }
 
-    /// Parses one that is about to be registered, as strictly as the settings say.
+    /// Parses a schema for registration, as strictly as the config requires.
     pub(super) fn read_new(
         state: &State,
         parser: &Parser,
@@ -162,7 +161,7 @@ impl Candidate {
         Ok(candidate)
     }
 
-    /// Finds the schema among the versions of a subject, the latest first.
+    /// Finds the schema among the versions of a subject, latest first.
     pub(super) fn find<'s>(
         &self,
         state: &'s State,
@@ -177,7 +176,7 @@ impl Candidate {
         same.or_else(|| versions().find(|version| self.equals(state, parser, subject, version)))
     }
 
-    /// Whether a version is the same schema in other words.
+    /// Returns whether a version is an equivalent schema.
     pub(super) fn equals(&self, state: &State, parser: &Parser, subject: &str, version: &Version) -> bool {
         let other = &version.schema;
         if self.schema.kind != other.kind
@@ -188,16 +187,16 @@ impl Candidate {
         }
         let parsed = || parser.parse(state, subject, other, Age::Stored);
         if sorted(&self.schema.references) == sorted(&numbered(state, subject, &other.references)) {
-            // Another registry may write the same text in another way.
+            // Another registry may format the same schema differently.
             return self.schema.text == other.text
                 || parsed().is_ok_and(|parsed| parsed.canonical() == self.parsed.canonical());
         }
-        // Classes that were generated from schemas in Avro have all that those refer to in one text.
+        // Classes generated from Avro schemas inline all referenced types into one text.
         self.schema.references.is_empty()
             && parsed().is_ok_and(|parsed| parsed.formatted("resolved") == self.parsed.canonical())
     }
 
-    /// Whether the metadata are the same, but for a version that only one of them names.
+    /// Returns whether the metadata is equal, ignoring a version that only one side specifies.
     fn has_metadata_of(&self, version: &Version) -> bool {
         let (own, other) = (self.schema.metadata.as_deref(), version.schema.metadata.as_deref());
         let bare = |metadata: Option<&Metadata>| metadata.cloned().unwrap_or_default().with_version(None);
@@ -209,13 +208,13 @@ impl Candidate {
     }
 }
 
-/// The same schema with another text and other references.
+/// Copies a schema with a different text and references.
 fn rewritten(schema: &Schema, text: &str, references: Vec<Reference>) -> Schema {
     let (metadata, rules) = (schema.metadata.as_deref().cloned(), schema.rules.as_deref().cloned());
     Schema::new(schema.kind, text, references, metadata, rules)
 }
 
-/// References with the number of the version that is the latest one now, where they ask for that.
+/// Resolves references to the latest version to the current version number.
 fn numbered(state: &State, subject: &str, references: &[Reference]) -> Vec<Reference> {
     let number = |reference: &Reference| match reference.version {
         -1 => {
@@ -227,7 +226,7 @@ fn numbered(state: &State, subject: &str, references: &[Reference]) -> Vec<Refer
     references.iter().map(|one| Reference { version: number(one), ..one.clone() }).collect()
 }
 
-/// References in the order of normalized schemas, each once.
+/// Sorts and deduplicates references, as in normalized schemas.
 fn sorted(references: &[Reference]) -> Vec<Reference> {
     let mut seen = HashSet::new();
     let mut each: Vec<Reference> = references.iter().filter(|one| seen.insert(*one)).cloned().collect();
@@ -235,8 +234,8 @@ fn sorted(references: &[Reference]) -> Vec<Reference> {
     each
 }
 
-/// Finds a schema that a client sent under a subject, or under the same one in another context. Gives the
-/// subject's name and the version.
+/// Looks up a client's schema under a subject, or under the same subject in another context. Returns the subject name
+/// and the version.
 pub(crate) fn lookup<'s>(
     state: &'s State,
     parser: &Parser,
@@ -262,7 +261,7 @@ pub(crate) fn lookup<'s>(
         match found {
             Ok(None) => None,
             Ok(Some(version)) => Some(Ok((subject.to_owned(), version))),
-            // What is wrong in one context may be right in another one.
+            // A schema that is invalid in one context may be valid in another.
             Err(_) if split(subject).0 != DEFAULT_CONTEXT => None,
             Err(refusal) => Some(Err(refusal)),
         }

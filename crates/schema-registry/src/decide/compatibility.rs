@@ -1,4 +1,4 @@
-//! Whether a schema fits the versions before it.
+//! Checks a schema's compatibility with earlier versions.
 
 use super::candidate::{Candidate, SchemaRequest};
 use crate::parser::{Age, Parser};
@@ -6,22 +6,22 @@ use crate::refusal::Refusal;
 use crate::settings::{Compatibility, Config};
 use crate::state::{Deleted, State, Version};
 
-/// Longer schemas are cut off in messages, after so many characters.
+/// Messages truncate schemas to this many characters.
 const SHOWN_MAX: usize = 10_000;
 
-/// Why a schema does not fit a version.
+/// Why a schema is incompatible with a version.
 #[derive(Debug)]
 pub(crate) struct Misfit {
-    /// As comparing them says it: each is a text, or names an `errorType` and a `description`.
+    /// The output of the comparison: each reason is plain text, or has an `errorType` and a `description`.
     reasons: Vec<String>,
     version: i32,
-    /// The text of that version, or its beginning.
+    /// The schema text of that version, possibly truncated.
     text: String,
     level: Compatibility,
 }
 
 impl Misfit {
-    /// One message for each reason, and then what was compared, as Confluent's registry says it.
+    /// Returns one message per reason, followed by what was compared, in the format of Confluent's registry.
     pub(crate) fn messages(self) -> Vec<String> {
         let Self { mut reasons, version, text, level } = self;
         reasons.push(format!("{{oldSchemaVersion: {version}}}"));
@@ -30,15 +30,19 @@ impl Misfit {
         reasons
     }
 
-    /// The same for people: what is wrong, and then the reasons.
+    /// Returns the human-readable form: a summary, followed by the reasons.
     pub(crate) fn in_words(&self) -> Vec<String> {
-        let first = format!("It does not fit version {} (compatibility {})", self.version, self.level.name());
+        let first = format!(
+            "The schema is incompatible with version {} (compatibility {})",
+            self.version,
+            self.level.name()
+        );
         [first].into_iter().chain(self.reasons.iter().map(|reason| in_words(reason))).collect()
     }
 }
 
 fn in_words(reason: &str) -> String {
-    // The description is the last field but for this one, and has quotes inside.
+    // The description contains quotes, and only this field follows it.
     const DETAIL: &str = "', additionalInfo:'";
     let Some((_, said)) = reason.split_once("description:") else { return reason.to_owned() };
     let said = said.trim_start_matches(['\'', '"']);
@@ -50,8 +54,8 @@ fn in_words(reason: &str) -> String {
     }
 }
 
-/// Says why a schema does not fit, with one message for each reason. `version` is what it has to fit; without
-/// one, it is compared as if it was registered.
+/// Returns one message per reason why a schema is incompatible with `version`. Without a version, checks the schema as
+/// registration would.
 pub(crate) fn check(
     state: &State,
     parser: &Parser,
@@ -64,7 +68,7 @@ pub(crate) fn check(
         None => state.versions(subject).iter().filter(|version| !version.deleted).collect(),
         Some(number) => match state.version(subject, number, Deleted::Hidden) {
             Some(version) => vec![version],
-            // What comes first fits.
+            // The first version is always compatible.
             None if number == -1 => Vec::new(),
             None => return Err(Refusal::no_version(number)),
         },
@@ -76,7 +80,7 @@ pub(crate) fn check(
     Ok(misfit.map(Misfit::messages).unwrap_or_default())
 }
 
-/// The same for a schema that was read. `previous` are in the order of their versions.
+/// Checks the compatibility of a parsed schema. `previous` is in ascending version order.
 pub(super) fn misfit(
     state: &State,
     parser: &Parser,
@@ -97,13 +101,13 @@ pub(super) fn misfit(
             break;
         }
         let old = parser.parse(state, subject, &version.schema, Age::Stored).map_err(|refusal| {
-            Refusal::invalid(format!("it can't be compared with version {}: {refusal}", version.version))
+            Refusal::invalid(format!("cannot compare the schema with version {}: {refusal}", version.version))
         })?;
         let mut reasons = Vec::new();
         if level.is_forward() {
             reasons.extend(candidate.parsed.problems_read_by(&old));
         }
-        // Two types never fit, which is to be said once.
+        // Different schema types are never compatible; report that only once.
         if level.is_backward() && (reasons.is_empty() || old.kind() == candidate.parsed.kind()) {
             reasons.extend(candidate.parsed.problems_reading(&old));
         }

@@ -1,5 +1,5 @@
-//! Deleting: first versions are only marked, and their ids still lead to their schemas. `permanent` takes
-//! away what is marked.
+//! Deletion. Versions are first soft-deleted, and their ids still resolve to their schemas. `permanent` hard-deletes
+//! soft-deleted versions.
 
 use super::register::{read_only, schema_value};
 use super::{Decision, remember_ids};
@@ -8,7 +8,7 @@ use crate::record::{DeleteSubjectValue, Key, Value};
 use crate::refusal::Refusal;
 use crate::state::{Deleted, State};
 
-/// Deletes one version of a subject; the latest for -1. Gives its number.
+/// Deletes one version of a subject (-1 for the latest) and returns its number.
 pub(crate) fn delete_version(
     state: &State,
     subject: &str,
@@ -43,7 +43,7 @@ pub(crate) fn delete_version(
     Ok(Decision { answer: number, records })
 }
 
-/// Deletes all versions of a subject. Gives their numbers.
+/// Deletes all versions of a subject and returns their numbers.
 pub(crate) fn delete_subject(
     state: &State,
     subject: &str,
@@ -72,7 +72,7 @@ pub(crate) fn delete_subject(
         numbers.push(version.version);
     }
     let records = if permanent {
-        // The latest first: later ones may refer to earlier ones.
+        // Latest first: later versions may reference earlier ones.
         let gone = numbers.iter().rev();
         let gone = gone.map(|version| (Key::Schema { subject: subject.to_owned(), version: *version }, None));
         [remember_ids(state)].into_iter().chain(gone).chain(settings_of(state, subject)).collect()
@@ -86,7 +86,7 @@ pub(crate) fn delete_subject(
     Ok(Decision { answer: numbers, records })
 }
 
-/// A subject that is gone has no settings.
+/// Returns the tombstones for the config and mode of a deleted subject.
 fn settings_of(state: &State, subject: &str) -> Vec<(Key, Option<Value>)> {
     let mut records = Vec::new();
     if state.has_own_mode(subject) {
@@ -98,7 +98,7 @@ fn settings_of(state: &State, subject: &str) -> Vec<(Key, Option<Value>)> {
     records
 }
 
-/// Deletes a context without subjects.
+/// Deletes an empty context.
 pub(crate) fn delete_context(state: &State, context: &str) -> Result<Decision<()>, Refusal> {
     if state.has_any(&join(context, ""), Deleted::Shown) {
         return Err(Refusal::context_is_used(context));

@@ -1,5 +1,5 @@
-//! Turns requests into answers, and into the records that carry them out. Nothing here changes the state: the
-//! records do, once the topic has them.
+//! Turns a request into a response and the records that implement it. Nothing here changes the state: the records do,
+//! once they are in the topic.
 
 mod candidate;
 mod compatibility;
@@ -18,22 +18,22 @@ pub(crate) use delete::{delete_context, delete_subject, delete_version};
 pub(crate) use register::{Registered, register};
 pub(crate) use settings::{delete_config, delete_mode, set_config, set_mode};
 
-/// What a request comes to.
+/// The outcome of a request.
 #[derive(Debug)]
 pub(crate) struct Decision<T> {
     pub(crate) answer: T,
-    /// What has to be written before the answer is true, in order.
+    /// The records to write, in order, before responding.
     pub(crate) records: Vec<(Key, Option<Value>)>,
 }
 
 impl<T> Decision<T> {
-    /// Nothing has to be written.
+    /// Creates a decision that writes nothing.
     fn known(answer: T) -> Self {
         Self { answer, records: Vec::new() }
     }
 }
 
-/// Remembers the ids that were given, for schemas that are about to be forgotten.
+/// Returns a record that persists the highest assigned ids, before schemas are hard-deleted.
 fn remember_ids(state: &State) -> (Key, Option<Value>) {
     (Key::Noop, Some(Value::Ids(Ids { given: state.given_ids() })))
 }

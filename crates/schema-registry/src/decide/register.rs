@@ -1,4 +1,4 @@
-//! Registering a schema.
+//! Schema registration.
 
 use super::candidate::{Candidate, SchemaRequest};
 use super::{Decision, compatibility};
@@ -10,7 +10,7 @@ use crate::refusal::Refusal;
 use crate::schema::Schema;
 use crate::state::{Deleted, State, Version};
 
-/// A schema that is registered.
+/// A registered schema.
 #[derive(Clone, Debug)]
 pub(crate) struct Registered {
     pub(crate) id: i32,
@@ -24,8 +24,7 @@ impl Registered {
     }
 }
 
-/// Registers a schema under a subject, unless it is there already. With `force`, it need not fit the versions
-/// before it.
+/// Registers a schema under a subject, unless it is already registered. `force` skips the compatibility check.
 pub(crate) fn register(
     state: &State,
     parser: &Parser,
@@ -44,7 +43,7 @@ pub(crate) fn register(
     let normalize = (normalize || config.normalize == Some(true)) && !mode.imports();
     let wanted = request.wanted_id();
     let has_id = |version: &&Version| wanted.is_none_or(|id| id == version.id);
-    // What is there already is found even where nothing may be written.
+    // An existing schema is found even in read-only mode.
     if !config.adds_to_schemas()
         && let Ok(sent) = request.plain()
     {
@@ -89,7 +88,7 @@ pub(crate) fn register(
         number if number == next || mode.imports() => number,
         number => {
             return Err(Refusal::invalid(format!(
-                "version {number} is asked for, and the next one is {next}"
+                "version {number} was requested, but the next version is {next}"
             )));
         }
     };
@@ -99,7 +98,7 @@ pub(crate) fn register(
     Ok(Decision { answer: registered, records })
 }
 
-/// Refuses what the mode does not allow. An id is given exactly while importing.
+/// Rejects requests that the mode does not allow. An id is required when importing, and forbidden otherwise.
 fn check_mode(state: &State, subject: &str, wanted: Option<i32>) -> Result<(), Refusal> {
     let mode = state.mode_in_scope(subject);
     if mode.is_readonly() {
@@ -107,21 +106,22 @@ fn check_mode(state: &State, subject: &str, wanted: Option<i32>) -> Result<(), R
     }
     match (wanted, mode.imports()) {
         (Some(_), false) => Err(Refusal::not_permitted(format!(
-            "'{subject}' is not in the mode IMPORT, in which schemas come with their ids"
+            "subject '{subject}' is not in IMPORT mode, which is required to register a schema with an id"
         ))),
         (None, true) => Err(Refusal::not_permitted(format!(
-            "'{subject}' is in the mode IMPORT, in which schemas come with their ids; READWRITE gives them"
+            "subject '{subject}' is in IMPORT mode, which requires a schema id; use READWRITE mode to \
+             have ids assigned"
         ))),
         _ => Ok(()),
     }
 }
 
-/// The answer to changes of what is only read.
+/// Returns the error for a change to a read-only subject.
 pub(super) fn read_only(subject: &str) -> Refusal {
-    Refusal::not_permitted(format!("'{subject}' is in the mode READONLY"))
+    Refusal::not_permitted(format!("subject '{subject}' is in READONLY mode"))
 }
 
-/// The id that the schema has in the context already, or that it is to have.
+/// Returns the schema's existing id in the context, or the id to assign.
 fn id_for(state: &State, subject: &str, schema: &Schema, wanted: Option<i32>) -> Result<i32, Refusal> {
     let context = split(subject).0;
     let known = state.id_of(context, schema.kind, schema.guid);
@@ -130,12 +130,12 @@ fn id_for(state: &State, subject: &str, schema: &Schema, wanted: Option<i32>) ->
     }
     let Some(id) = wanted else {
         let next = state.last_id(context).checked_add(1);
-        return next.ok_or_else(|| Refusal::store(format!("the context {context} has no ids left")));
+        return next.ok_or_else(|| Refusal::store(format!("context {context} has run out of schema ids")));
     };
     match state.uses(id, context).next() {
-        Some((_, other)) if *other.schema != *schema => {
-            Err(Refusal::not_permitted(format!("another schema has the id {id} in the context {context}")))
-        }
+        Some((_, other)) if *other.schema != *schema => Err(Refusal::not_permitted(format!(
+            "id {id} already belongs to another schema in context {context}"
+        ))),
         _ => Ok(id),
     }
 }
@@ -148,7 +148,7 @@ fn records(state: &State, subject: &str, registered: &Registered) -> Vec<(Key, O
         let key = Key::Context { context: context.to_owned() };
         records.push((key, Some(Value::Context(ContextValue::new(context)))));
     }
-    // The same schema that was deleted before makes room, unless somebody refers to it.
+    // Replace soft-deleted versions of the same schema, unless they are referenced.
     let replaced = state.versions(subject).iter().filter(|old| {
         old.deleted
             && old.id == *id
@@ -164,7 +164,7 @@ fn records(state: &State, subject: &str, registered: &Registered) -> Vec<(Key, O
     records
 }
 
-/// A version as the topic has it.
+/// Returns the record value for a version.
 pub(super) fn schema_value(
     subject: &str,
     version: i32,

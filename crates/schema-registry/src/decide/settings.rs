@@ -1,4 +1,4 @@
-//! Settings and modes.
+//! Config and mode changes.
 
 use serde_json::{Map, Value as Json};
 
@@ -10,7 +10,7 @@ use crate::refusal::Refusal;
 use crate::settings::{Config, Mode};
 use crate::state::{Deleted, State};
 
-/// Changes settings: those that the request names. Gives all of them.
+/// Updates the settings that the request names, and returns the whole config.
 pub(crate) fn set_config(
     state: &State,
     name: &str,
@@ -28,7 +28,7 @@ pub(crate) fn set_config(
     Ok(Decision { answer: config, records: vec![record] })
 }
 
-/// Takes settings away, so that those above hold. Gives what they were.
+/// Deletes a config so that the parent's applies, and returns the old one.
 pub(crate) fn delete_config(state: &State, name: &str) -> Result<Decision<Config>, Refusal> {
     let old = state.config(name).ok_or_else(|| Refusal::no_subject(name))?;
     if state.mode_in_scope(name).is_readonly() {
@@ -37,7 +37,7 @@ pub(crate) fn delete_config(state: &State, name: &str) -> Result<Decision<Config
     Ok(Decision { answer: old, records: vec![(Key::Config { subject: name.to_owned() }, None)] })
 }
 
-/// Sets the mode, or takes it away with `None`. Importing begins without subjects, unless it is forced.
+/// Sets the mode, or clears it with `None`. Unless forced, IMPORT mode requires that no subjects exist.
 pub(crate) fn set_mode(
     state: &State,
     name: &str,
@@ -51,7 +51,8 @@ pub(crate) fn set_mode(
     if mode == Some(Mode::Import) && state.mode_in_scope(name) != Mode::Import && !force {
         if state.has_any(name, Deleted::Hidden) {
             return Err(Refusal::not_permitted(format!(
-                "there are subjects below '{name}', and importing begins without: delete them, or send force=true"
+                "cannot start importing because subjects exist under '{name}': delete them, or set \
+                 force=true"
             )));
         }
         records.push(remember_ids(state));
@@ -69,8 +70,8 @@ pub(crate) fn set_mode(
     Ok(Decision { answer: (), records })
 }
 
-/// Takes a mode away, so that the one above holds; with `below`, also those of the subjects in a context.
-/// Gives what it was.
+/// Deletes a mode so that the parent's applies, and returns the old one. `below` also deletes the modes of a context's
+/// subjects.
 pub(crate) fn delete_mode(state: &State, name: &str, below: bool) -> Result<Decision<Option<Mode>>, Refusal> {
     let old = state.mode(name);
     if old.is_none() && !below {

@@ -1,4 +1,4 @@
-//! What requests are answered with.
+//! Response bodies.
 
 use chronik_http::schemars::{self, JsonSchema};
 use serde::Serialize;
@@ -8,7 +8,7 @@ use crate::decide::Registered;
 use crate::schema::Schema;
 use crate::state::Version;
 
-/// A schema. Which fields there are depends on the request.
+/// A schema. The fields that are present depend on the request.
 #[derive(Clone, Debug, Default, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct SchemaAnswer {
@@ -18,7 +18,7 @@ pub(super) struct SchemaAnswer {
     pub(super) version: Option<i32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) id: Option<i32>,
-    /// The same in every registry.
+    /// The schema's GUID, which is the same in every registry.
     guid: String,
     schema_type: &'static str,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -28,10 +28,10 @@ pub(super) struct SchemaAnswer {
     #[serde(skip_serializing_if = "Option::is_none")]
     rule_set: Option<RuleSet>,
     pub(super) schema: String,
-    /// The highest id of the context.
+    /// The highest schema id in the context.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) max_id: Option<i32>,
-    /// When it was registered, in milliseconds since the Unix epoch.
+    /// The registration time, in milliseconds since the Unix epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     ts: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -51,12 +51,12 @@ impl SchemaAnswer {
         }
     }
 
-    /// The schema alone, wherever it is registered.
+    /// Describes the schema alone, without a subject.
     pub(super) fn of_id(version: &Version) -> Self {
         Self { ts: Some(version.time), deleted: Some(version.deleted), ..Self::bare(&version.schema) }
     }
 
-    /// A version of a subject.
+    /// Describes a version of a subject.
     pub(super) fn of_version(subject: &str, version: &Version) -> Self {
         Self {
             subject: Some(subject.to_owned()),
@@ -66,32 +66,32 @@ impl SchemaAnswer {
         }
     }
 
-    /// A schema that was registered just now, or was there.
+    /// Describes the result of a registration, new or existing.
     pub(super) fn of_registered(registered: &Registered) -> Self {
         let Registered { id, version, schema } = registered;
         Self { version: Some(*version), id: Some(*id), ..Self::bare(schema) }
     }
 }
 
-/// A version of a subject, by name.
+/// A subject and a version.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub(super) struct SubjectVersion {
     pub(super) subject: String,
     pub(super) version: i32,
 }
 
-/// An id, which counts in one context.
+/// A schema id and its context.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub(super) struct ContextId {
     pub(super) context: String,
     pub(super) id: i32,
 }
 
-/// Whether a schema fits.
+/// The result of a compatibility check.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub(super) struct Fit {
     pub(super) is_compatible: bool,
-    /// Why not, if `verbose=true` asks for it.
+    /// The reasons for an incompatibility, with `verbose=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) messages: Option<Vec<String>>,
 }

@@ -1,5 +1,5 @@
-//! `/associations`: subjects that somebody bound to a topic by hand. Here a subject belongs to the topic that
-//! it is named after, so there are none; serializers ask all the same before they go by the name.
+//! `/associations`: explicit bindings of subjects to topics. Here a subject belongs to the topic that it is named
+//! after, so there are none. Serializers still query them before falling back to the name.
 
 use std::sync::Arc;
 
@@ -15,19 +15,19 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
     const OF_RESOURCE: &str = "/associations/resources/{namespace}/{resource}";
     const OF_ID: &str = "/associations/resources/{resource}";
     const OF_SUBJECT: &str = "/associations/subjects/{subject}";
-    let about = "Lists subjects that are bound to a topic by hand: there are none";
+    let about = "Lists the subjects associated with a topic (always empty)";
     let get =
         |path, id, about| answers::<Vec<Value>>(common(Operation::get(path, id, about)), "An empty list");
     routes
         .add(
             get(OF_RESOURCE, "associations_list", about)
-                .path::<String>("namespace", "The id of the cluster, or `-`")
+                .path::<String>("namespace", "The cluster id, or `-`")
                 .path::<String>("resource", "The topic"),
             list,
         )
-        .add(get(OF_ID, "associations_of_id", about).path::<String>("resource", "The topic's id"), list)
+        .add(get(OF_ID, "associations_of_id", about).path::<String>("resource", "The topic id"), list)
         .add(
-            get(OF_SUBJECT, "associations_of_subject", "Lists topics that a subject is bound to by hand")
+            get(OF_SUBJECT, "associations_of_subject", "Lists the topics associated with a subject")
                 .path::<String>("subject", "The subject"),
             list,
         )

@@ -1,4 +1,4 @@
-//! `/compatibility`: whether a schema could be registered.
+//! `/compatibility`: compatibility checks.
 
 use std::sync::Arc;
 
@@ -22,12 +22,14 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
     const ONE: &str = "/compatibility/subjects/{subject}/versions/{version}";
     let fit = |operation: Operation| {
         answers::<Fit>(
-            with_schema(operation).query::<bool>("verbose", "Also says why not"),
-            "Whether it fits",
+            with_schema(operation).query::<bool>("verbose", "Include the reasons for an incompatibility"),
+            "Whether the schema is compatible",
         )
     };
-    let (all_about, one_about) =
-        ("Says whether a schema could be registered", "Says whether it fits a version");
+    let (all_about, one_about) = (
+        "Checks whether a schema is compatible with a subject",
+        "Checks whether a schema is compatible with a version",
+    );
     routes
         .add(fit(of_subject(Operation::post(ALL, "compatibility_of_subject", all_about))), check)
         .add(fit(of_version(Operation::post(ONE, "compatibility_of_version", one_about))), check_version)
@@ -65,7 +67,7 @@ async fn fits(
         let name = aliased(state, name);
         rights.check_schema(Right::Describe, &name, &request.references)?;
         let problems = match decide::check(state, parser, &name, version, &request, normalize) {
-            // Why a schema can't be read is a reason like any other.
+            // A parse error is reported like any other incompatibility.
             Err(refusal) if verbose && refusal.code() == 42201 => vec![refusal.to_string()],
             problems => problems?,
         };

@@ -23,16 +23,16 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
         .add(
             answers::<Vec<String>>(
                 paged(common(Operation::get("/contexts", "contexts_list", "Lists contexts")))
-                    .query::<String>("contextPrefix", "How they begin"),
-                "Their names",
+                    .query::<String>("contextPrefix", "Filter by context name prefix"),
+                "The context names",
             ),
             list,
         )
         .add(
             common(Operation::new(Method::DELETE, "/contexts/{context}", "contexts_delete", delete_about))
-                .path::<String>("context", "Its name")
-                .answers_nothing(204, "It is gone")
-                .refuses(422, "It has subjects (42211)")
+                .path::<String>("context", "The context name")
+                .answers_nothing(204, "The context was deleted")
+                .refuses(422, "The context is not empty (42211)")
                 .writes_data(),
             delete,
         )
@@ -52,7 +52,7 @@ async fn list(
 
 async fn delete(Shared(registry): Shared<Arc<Registry>>, asked: Asked) -> Response {
     let context = asked.place.context.clone().unwrap_or_else(|| DEFAULT_CONTEXT.to_owned());
-    let what = format!("the context {context} is deleted");
+    let what = format!("deleted context {context}");
     let rights = asked.rights.clone();
     let done = registry.write(move |state, _| {
         rights.check(Right::Alter, "")?;

@@ -1,4 +1,4 @@
-//! The API of Confluent's registry: its paths, parameters, bodies, numbers of errors and types of content.
+//! The HTTP API of Confluent's registry: its paths, parameters, bodies, error codes and content types.
 
 mod answer;
 mod associations;
@@ -28,22 +28,22 @@ use crate::registry::Registry;
 use crate::rights::Rights;
 use crate::state::State;
 
-/// The types of content, the best first. All are the same JSON.
+/// The content types, in order of preference. All carry the same JSON.
 const TYPES: [&str; 3] =
     ["application/vnd.schemaregistry.v1+json", "application/vnd.schemaregistry+json", "application/json"];
-/// The type of texts that are no JSON.
+/// The content type of schemas that are not JSON.
 const PLAIN: &str = "text/plain";
-/// The largest body: a schema as large as the topic takes, and its quotation marks.
+/// The maximum body size: the largest schema that the topic accepts, plus JSON quoting.
 const BODY_BYTES_MAX: usize = 2 << 20;
 
-/// All routes. Each is also served below `/registry`, and most below `/contexts/CONTEXT`. Confluent's
-/// registry takes a slash at the end of any path, and its Java client writes one.
+/// Returns all routes. Each is also served under `/registry`, and most under `/contexts/CONTEXT`. Confluent's registry
+/// accepts a trailing slash on any path, and its Java client sends one.
 pub fn routes(registry: Arc<Registry>) -> Vec<Routes> {
-    let about = "The registry of schemas, as Confluent's: also below /registry and /contexts/{context}";
+    let about = "Confluent-compatible schema registry; also served under /registry and /contexts/{context}";
     let routes = Routes::new("schemas", about);
     let routes = versions::add(subjects::add(schemas::add(routes)));
     let routes = associations::add(settings::add(compatibility::add(routes)));
-    let contexts = Routes::new("schema contexts", "Contexts of schemas: also below /registry");
+    let contexts = Routes::new("schema contexts", "Schema contexts; also served under /registry");
     let routes = routes
         .also_below("/registry")
         .also_below("/contexts/{context}")
@@ -55,27 +55,27 @@ pub fn routes(registry: Arc<Registry>) -> Vec<Routes> {
     ]
 }
 
-/// What all operations have in common.
+/// Adds the description that all operations share.
 fn common(operation: Operation) -> Operation {
     operation.for_the_served().numbers_errors().body_limit(BODY_BYTES_MAX)
 }
 
-/// Says what an operation answers with, in each type of content.
+/// Declares an operation's response body, in each content type.
 fn answers<T: JsonSchema>(operation: Operation, about: &'static str) -> Operation {
     TYPES.into_iter().fold(operation, |operation, media_type| operation.answers_as::<T>(media_type, about))
 }
 
-/// Says that it answers with the text of a schema, which is JSON but for Protobuf.
+/// Declares a response of schema text, which is JSON except for Protobuf.
 fn text(operation: Operation) -> Operation {
-    answers::<serde_json::Value>(operation, "The text").answers_as::<String>(PLAIN, "The text")
+    answers::<serde_json::Value>(operation, "The schema text").answers_as::<String>(PLAIN, "The schema text")
 }
 
-/// Says what it takes, in each type of content.
+/// Declares an operation's request body, in each content type.
 fn takes<T: JsonSchema>(operation: Operation, about: &'static str) -> Operation {
     TYPES.into_iter().fold(operation, |operation, media_type| operation.body_as::<T>(media_type, about))
 }
 
-/// The parameters of all paths.
+/// The path parameters of all routes.
 #[derive(Clone, Debug, Default, Deserialize)]
 struct Place {
     context: Option<String>,
@@ -83,11 +83,11 @@ struct Place {
     version: Option<String>,
 }
 
-/// What a handler is told of the request beside its query and body.
+/// The request context of a handler: everything except the query and body.
 struct Asked {
     place: Place,
     rights: Rights,
-    /// The type of content that the client wants.
+    /// The content type that the client accepts.
     media_type: &'static str,
 }
 
@@ -102,7 +102,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Asked {
                 ApiError::new(
                     StatusCode::BAD_REQUEST,
                     "400",
-                    format!("the context {written:?} has a colon inside"),
+                    format!("invalid context {written:?}: it must not contain a colon"),
                 )
             })?;
             place.context = Some(context);
@@ -114,23 +114,23 @@ impl<S: Send + Sync> FromRequestParts<S> for Asked {
     }
 }
 
-/// A type of content without its parameters.
+/// Strips the parameters from a content type.
 fn bare(accepted: &str) -> &str {
     accepted.split(';').next().unwrap_or_default().trim()
 }
 
 impl Asked {
-    /// The subject in the path, or what the path says is for all.
+    /// Returns the subject in the path, or the name of the context or global scope that the path addresses.
     fn name(&self) -> String {
         self.named(self.place.subject.as_deref().unwrap_or_default())
     }
 
-    /// The subject that a parameter names.
+    /// Resolves a subject that a parameter names.
     fn named(&self, subject: &str) -> String {
         names::below(self.place.context.as_deref(), subject)
     }
 
-    /// The version in the path; -1 for the latest.
+    /// Returns the version in the path; -1 for the latest.
     fn version(&self) -> Result<i32, Refusal> {
         let written = self.place.version.as_deref().unwrap_or_default().trim();
         if written.eq_ignore_ascii_case("latest") {
@@ -148,7 +148,7 @@ impl Asked {
         }
     }
 
-    /// Answers with the bare text of a schema.
+    /// Responds with the raw schema text.
     fn text(&self, found: Result<(SchemaType, String), Refusal>) -> Response {
         match found {
             Ok((SchemaType::Protobuf, text)) => ([(header::CONTENT_TYPE, PLAIN)], text).into_response(),
@@ -157,8 +157,8 @@ impl Asked {
         }
     }
 
-    /// Answers a request that changes something, and says for the record of changes what it was. An empty
-    /// text stands for nothing.
+    /// Responds to a mutating request, and attaches a description of the change for the audit log. An empty description
+    /// means no change.
     fn changed<T: Serialize>(&self, found: Result<(T, String), Refusal>) -> Response {
         let what = match &found {
             Ok((_, what)) if what.is_empty() => What::Nothing,
@@ -176,7 +176,7 @@ fn refused(refusal: &Refusal) -> Response {
     ApiError::new(status, &refusal.code().to_string(), refusal.to_string()).into_response()
 }
 
-/// The subject that is meant: another one if the settings have an alias for this one.
+/// Resolves a subject's alias, if the config has one.
 pub(crate) fn aliased(state: &State, name: String) -> String {
     match state.own_config(&name).and_then(|config| config.alias.as_deref()) {
         Some(alias) if !alias.is_empty() => names::seen_from(&name, alias),
@@ -184,17 +184,17 @@ pub(crate) fn aliased(state: &State, name: String) -> String {
     }
 }
 
-/// Reads `true` and `false`, as some clients write them also `True` and `False`.
+/// Deserializes `true` and `false`, and also `True` and `False`, which some clients send.
 fn flag<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
     let written = String::deserialize(deserializer)?;
     match written.to_ascii_lowercase().as_str() {
         "true" => Ok(true),
         "false" => Ok(false),
-        _ => Err(D::Error::custom(format!("{written:?} is neither true nor false"))),
+        _ => Err(D::Error::custom(format!("invalid boolean {written:?}: expected true or false"))),
     }
 }
 
-/// The part of a list that is asked for.
+/// Pagination parameters.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 struct Page {
     #[serde(default)]
@@ -203,8 +203,7 @@ struct Page {
 }
 
 impl Page {
-    /// Leaves out what is before and after. Without a limit, or with one that is not allowed, `most` are
-    /// given.
+    /// Returns the requested page. A missing or out-of-range limit defaults to `most`.
     fn of<T>(self, all: impl Iterator<Item = T>, most: usize) -> Vec<T> {
         let limit = self.limit.and_then(|limit| usize::try_from(limit).ok());
         let limit = limit.filter(|limit| (1..=most).contains(limit)).unwrap_or(most);

@@ -1,4 +1,4 @@
-//! The parameters of queries, and how operations describe what they have in common.
+//! Query parameters, and the OpenAPI descriptions that operations share.
 
 use chronik_http::Operation;
 use chronik_http::axum::http::Method;
@@ -8,19 +8,21 @@ use super::{Page, common, flag, takes};
 use crate::decide::SchemaRequest;
 use crate::state::Deleted;
 
-const SUBJECT: &str = "The subject: usually a topic's name with -key or -value";
-const VERSION: &str = "A version: a number from 1 on, or `latest`";
-const NO_SUBJECT: &str = "There is no such subject (40401), version (40402) or schema (40403), or it is deleted already or not yet (40404 to 40407)";
-const UNFIT: &str = "The schema can't be read (42201), or a limit, a mode or a reference is in the way";
-/// What `format` means.
-pub(super) const FORMAT: &str =
-    "`serialized`: of Protobuf, the descriptor in base64; `resolved`: of Avro, with what it refers to";
-/// What `deleted` means.
-pub(super) const DELETED: &str = "Also what is marked as deleted";
-/// What `deletedOnly` means.
-pub(super) const DELETED_ONLY: &str = "Only what is marked as deleted";
+const SUBJECT: &str = "The subject: usually the topic name followed by -key or -value";
+const VERSION: &str = "The version: a positive integer or `latest`";
+const NO_SUBJECT: &str = "Subject (40401), version (40402) or schema (40403) not found, or already or not yet soft-deleted \
+     (40404 to 40407)";
+const UNFIT: &str =
+    "The schema is invalid (42201), or a limit, the mode or a reference prevents the operation";
+/// The description of `format`.
+pub(super) const FORMAT: &str = "`serialized`: the Protobuf descriptor in base64; `resolved`: the Avro schema with its references \
+     inlined";
+/// The description of `deleted`.
+pub(super) const DELETED: &str = "Include soft-deleted entries";
+/// The description of `deletedOnly`.
+pub(super) const DELETED_ONLY: &str = "Return only soft-deleted entries";
 
-/// All that routes about subjects may be asked with.
+/// The query parameters of the subject routes.
 #[derive(Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct Options {
@@ -47,45 +49,45 @@ pub(super) struct Options {
 }
 
 impl Options {
-    /// Which versions count.
+    /// Returns the filter for soft-deleted versions.
     pub(super) fn deleted(&self) -> Deleted {
         if self.deleted_only { Deleted::Only } else { Deleted::shown(self.deleted) }
     }
 
-    /// The part of the list that is asked for.
+    /// Returns the requested page.
     pub(super) fn page(&self) -> Page {
         Page { offset: self.offset, limit: self.limit }
     }
 }
 
-/// An operation on the subject in its path.
+/// Describes an operation with a subject in its path.
 pub(super) fn of_subject(operation: Operation) -> Operation {
     common(operation).path::<String>("subject", SUBJECT).refuses(404, NO_SUBJECT)
 }
 
-/// One that also has a version in its path.
+/// Describes an operation with a subject and a version in its path.
 pub(super) fn of_version(operation: Operation) -> Operation {
-    of_subject(operation).path::<String>("version", VERSION).refuses(422, "No version (42202)")
+    of_subject(operation).path::<String>("version", VERSION).refuses(422, "Invalid version (42202)")
 }
 
-/// One that is sent a schema.
+/// Describes an operation with a schema in its body.
 pub(super) fn with_schema(operation: Operation) -> Operation {
     takes::<SchemaRequest>(operation, "The schema")
-        .query::<bool>("normalize", "Whether schemas that mean the same are the same")
+        .query::<bool>("normalize", "Normalize the schema, so that equivalent schemas are treated as equal")
         .refuses(422, UNFIT)
 }
 
-/// One that deletes.
+/// Describes a delete operation.
 pub(super) fn deletes(path: &'static str, id: &'static str, about: &'static str) -> Operation {
     Operation::new(Method::DELETE, path, id, about)
         .writes_data()
-        .query::<bool>("permanent", "Takes away for good what is marked as deleted")
+        .query::<bool>("permanent", "Permanently delete soft-deleted versions")
         .refuses(422, UNFIT)
 }
 
-/// One that answers with a list.
+/// Describes an operation that returns a paginated list.
 pub(super) fn paged(operation: Operation) -> Operation {
     operation
-        .query::<i64>("offset", "How many are left out before")
-        .query::<i64>("limit", "How many there are at the most")
+        .query::<i64>("offset", "The number of results to skip")
+        .query::<i64>("limit", "The maximum number of results")
 }

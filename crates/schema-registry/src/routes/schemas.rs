@@ -1,4 +1,4 @@
-//! `/schemas`: by their ids.
+//! `/schemas`: schemas by id.
 
 use std::sync::Arc;
 
@@ -20,13 +20,13 @@ use crate::rights::Rights;
 use crate::schema::Schema;
 use crate::state::{Deleted, State, Version};
 
-/// Schemas in one list.
+/// The maximum number of schemas in one list.
 const SCHEMAS_MAX: usize = 1_000;
-/// Bytes of the schemas in one list.
+/// The maximum total size of the schemas in one list, in bytes.
 const LIST_BYTES_MAX: usize = 64 << 20;
 
-const ID: &str = "The id of the schema, as records have it";
-const SUBJECT: &str = "The subject that it was registered under; its context counts";
+const ID: &str = "The schema id, as stored in records";
+const SUBJECT: &str = "The subject that the schema is registered under, which determines the context";
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -58,7 +58,7 @@ struct Uses {
     subject: String,
     #[serde(default, deserialize_with = "flag")]
     deleted: bool,
-    // Flattened fields would have to be texts.
+    // Not flattened, because flattened fields would have to be strings.
     #[serde(default)]
     offset: i64,
     limit: Option<i64>,
@@ -85,41 +85,41 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
     let get = |path, id, about| common(Operation::get(path, id, about));
     let by_id = |path, id, about| {
         let operation = get(path, id, about).path::<i32>("id", ID).query::<String>("subject", SUBJECT);
-        operation.refuses(404, "There is no such schema (40403)")
+        operation.refuses(404, "Schema not found (40403)")
     };
     let listed = |operation: Operation| paged(operation).query::<bool>("deleted", DELETED);
-    let by_guid = |path, id, about| get(path, id, about).path::<String>("guid", "The guid of the schema");
+    let by_guid = |path, id, about| get(path, id, about).path::<String>("guid", "The schema GUID");
     routes
         .add(
             answers::<Vec<SchemaAnswer>>(
                 listed(get("/schemas", "schemas_list", "Lists schemas"))
-                    .query::<String>("subjectPrefix", "How their subjects begin")
-                    .query::<bool>("latestOnly", "Only the latest version of each subject")
-                    .query::<String>("ruleType", "Only with a rule of this type"),
+                    .query::<String>("subjectPrefix", "Filter by subject prefix")
+                    .query::<bool>("latestOnly", "Return only the latest version of each subject")
+                    .query::<String>("ruleType", "Return only schemas that have a rule of this type"),
                 "The schemas, by subject and version",
             ),
             list,
         )
         .add(
             answers::<Vec<String>>(
-                get("/schemas/types", "schemas_types", "Names the types of schemas"),
-                "Their names",
+                get("/schemas/types", "schemas_types", "Lists the supported schema types"),
+                "The schema types",
             ),
             types,
         )
         .add(
             answers::<SchemaAnswer>(
-                by_id("/schemas/ids/{id}", "schemas_get", "Gives a schema by its id")
+                by_id("/schemas/ids/{id}", "schemas_get", "Gets a schema by id")
                     .query::<String>("format", FORMAT)
-                    .query::<String>("referenceFormat", "`qualified`: references name their contexts")
-                    .query::<bool>("fetchMaxId", "Also the highest id that was given"),
+                    .query::<String>("referenceFormat", "`qualified`: qualify references with their contexts")
+                    .query::<bool>("fetchMaxId", "Include the highest assigned id"),
                 "The schema",
             ),
             get_by_id,
         )
         .add(
             text(
-                by_id("/schemas/ids/{id}/schema", "schemas_get_text", "Gives the text of a schema by its id")
+                by_id("/schemas/ids/{id}/schema", "schemas_get_text", "Gets the text of a schema by id")
                     .query::<String>("format", FORMAT),
             ),
             get_text,
@@ -129,9 +129,9 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
                 listed(by_id(
                     "/schemas/ids/{id}/subjects",
                     "schemas_subjects",
-                    "Names the subjects that have a schema",
+                    "Lists the subjects that use a schema",
                 )),
-                "Their names",
+                "The subject names",
             ),
             subjects,
         )
@@ -140,31 +140,31 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
                 listed(by_id(
                     "/schemas/ids/{id}/versions",
                     "schemas_versions",
-                    "Names the versions that are a schema",
+                    "Lists the subject versions that use a schema",
                 )),
-                "Each with its subject",
+                "The subject and version pairs",
             ),
             versions,
         )
         .add(
             answers::<SchemaAnswer>(
-                by_guid("/schemas/guids/{guid}", "schemas_get_by_guid", "Gives a schema by its guid")
+                by_guid("/schemas/guids/{guid}", "schemas_get_by_guid", "Gets a schema by GUID")
                     .query::<String>("format", FORMAT)
-                    .refuses(404, "There is no such schema (40403)"),
+                    .refuses(404, "Schema not found (40403)"),
                 "The schema",
             ),
             get_by_guid,
         )
         .add(
             answers::<Vec<ContextId>>(
-                by_guid("/schemas/guids/{guid}/ids", "schemas_ids", "Gives the ids of a schema by its guid"),
+                by_guid("/schemas/guids/{guid}/ids", "schemas_ids", "Gets the ids of a schema by GUID"),
                 "The id in each context",
             ),
             ids,
         )
 }
 
-/// The text of a subject's schema in the format that is asked for.
+/// Returns the text of a subject's schema in the requested format.
 pub(super) fn formatted(
     state: &State,
     parser: &Parser,
@@ -178,7 +178,7 @@ pub(super) fn formatted(
     Ok(parser.parse(state, subject, schema, Age::Stored)?.formatted(format))
 }
 
-/// References that name the context of their subjects, if that is asked for.
+/// Qualifies references with their contexts, if requested.
 fn qualify(answer: &mut SchemaAnswer, subject: &str, format: &str) {
     if format == "qualified" {
         for reference in &mut answer.references {
@@ -187,7 +187,7 @@ fn qualify(answer: &mut SchemaAnswer, subject: &str, format: &str) {
     }
 }
 
-/// A version of a subject as it is asked for.
+/// Renders a version of a subject in the requested format.
 pub(super) fn shown(
     state: &State,
     parser: &Parser,
@@ -229,7 +229,8 @@ async fn list(
         let bytes: usize = schemas.clone().map(|(_, version)| version.schema.size).sum();
         if bytes > LIST_BYTES_MAX {
             return Err(Refusal::too_large(format!(
-                "these schemas have {bytes} bytes, and one list may have {LIST_BYTES_MAX}: page through them with offset and limit"
+                "the schemas total {bytes} bytes, which exceeds the list limit of {LIST_BYTES_MAX}: \
+                 page through them with offset and limit"
             )));
         }
         Ok(schemas.map(|(subject, version)| SchemaAnswer::of_version(subject, version)).collect::<Vec<_>>())
@@ -325,7 +326,7 @@ async fn versions(
     asked.answer(uses(&registry, &asked, id, query, shown).await)
 }
 
-/// A schema by its guid in each context, under a subject that may be seen there.
+/// Finds a schema by GUID in each context, under a subject that is visible to the caller.
 fn seen_by_guid<'s>(
     state: &'s State,
     rights: &Rights,

@@ -1,4 +1,4 @@
-//! `/config` and `/mode`: of all subjects, or of one.
+//! `/config` and `/mode`, global or per subject.
 
 use std::sync::Arc;
 
@@ -22,9 +22,9 @@ use crate::settings::{Config, Mode};
 use crate::state::State;
 
 const SUBJECT: &str = "A subject, or a context such as `:.lab:`";
-const OR_GLOBAL: &str = "Gives what holds, also if it is not said here";
-const NOT_SAID: &str = "Nothing is said here";
-const NOT_ALLOWED: &str = "It can't be so, or may not be changed now";
+const OR_GLOBAL: &str = "Return the effective value if none is set at this level";
+const NOT_SAID: &str = "Not set at this level";
+const NOT_ALLOWED: &str = "The value is invalid, or the change is not currently permitted";
 
 #[derive(Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -37,7 +37,7 @@ struct Options {
     recursive: bool,
 }
 
-/// Settings in a request: what it leaves out stays, and null takes it away.
+/// A config update. Omitted settings are unchanged, and null clears a setting.
 #[derive(Clone, Deserialize, Serialize, JsonSchema)]
 #[serde(transparent)]
 struct ConfigRequest(Map<String, Value>);
@@ -49,7 +49,7 @@ struct ModeBody {
     mode: Option<String>,
 }
 
-/// A mode in an answer.
+/// A mode in a response.
 #[derive(Clone, Serialize, JsonSchema)]
 struct ModeAnswer {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -58,7 +58,7 @@ struct ModeAnswer {
 
 /// Adds the routes.
 pub(super) fn add(mut routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
-    // Each of them twice: for all subjects, and for one.
+    // Each route has a global and a per-subject form.
     for [config, mode, ids] in [["/config", "/mode", ""], ["/config/{subject}", "/mode/{subject}", "subject"]]
     {
         let of = |method, path, id: [&'static str; 2], about| {
@@ -71,14 +71,9 @@ pub(super) fn add(mut routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
         routes = routes
             .add(
                 answers::<Config>(
-                    of(
-                        Method::GET,
-                        config,
-                        ["config_get", "config_get_subject"],
-                        "Gives the settings of schemas",
-                    )
-                    .query::<bool>("defaultToGlobal", OR_GLOBAL),
-                    "The settings",
+                    of(Method::GET, config, ["config_get", "config_get_subject"], "Gets the schema config")
+                        .query::<bool>("defaultToGlobal", OR_GLOBAL),
+                    "The config",
                 ),
                 get_config,
             )
@@ -89,12 +84,12 @@ pub(super) fn add(mut routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
                             Method::PUT,
                             config,
                             ["config_set", "config_set_subject"],
-                            "Changes the settings of schemas",
+                            "Updates the schema config",
                         ),
-                        "Those to change, such as `compatibility`",
+                        "The settings to change, such as `compatibility`",
                     )
                     .writes_data(),
-                    "The settings",
+                    "The config",
                 ),
                 set_config,
             )
@@ -104,22 +99,17 @@ pub(super) fn add(mut routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
                         Method::DELETE,
                         config,
                         ["config_delete", "config_delete_subject"],
-                        "Takes the settings of schemas away",
+                        "Deletes the schema config",
                     )
                     .writes_data(),
-                    "What they were",
+                    "The previous config",
                 ),
                 delete_config,
             )
             .add(
                 answers::<ModeAnswer>(
-                    of(
-                        Method::GET,
-                        mode,
-                        ["mode_get", "mode_get_subject"],
-                        "Says what may be done with schemas",
-                    )
-                    .query::<bool>("defaultToGlobal", OR_GLOBAL),
+                    of(Method::GET, mode, ["mode_get", "mode_get_subject"], "Gets the registry mode")
+                        .query::<bool>("defaultToGlobal", OR_GLOBAL),
                     "The mode",
                 ),
                 get_mode,
@@ -127,13 +117,8 @@ pub(super) fn add(mut routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
             .add(
                 answers::<ModeBody>(
                     takes::<ModeBody>(
-                        of(
-                            Method::PUT,
-                            mode,
-                            ["mode_set", "mode_set_subject"],
-                            "Sets what may be done with schemas",
-                        )
-                        .query::<bool>("force", "Importing begins although there are subjects"),
+                        of(Method::PUT, mode, ["mode_set", "mode_set_subject"], "Sets the registry mode")
+                            .query::<bool>("force", "Enter IMPORT mode even if subjects exist"),
                         "READWRITE, READONLY or IMPORT",
                     )
                     .writes_data(),
@@ -147,11 +132,11 @@ pub(super) fn add(mut routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
                         Method::DELETE,
                         mode,
                         ["mode_delete", "mode_delete_subject"],
-                        "Takes the mode of schemas away",
+                        "Deletes the registry mode",
                     )
-                    .query::<bool>("recursive", "Also those of the subjects in the context")
+                    .query::<bool>("recursive", "Also delete the modes of the context's subjects")
                     .writes_data(),
-                    "What it was",
+                    "The previous mode",
                 ),
                 delete_mode,
             );
@@ -159,7 +144,7 @@ pub(super) fn add(mut routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
     routes
 }
 
-/// Everybody may know what holds for all subjects.
+/// Authorizes reading a config or mode. Any principal may read the global ones.
 fn check_visible(rights: &Rights, name: &str) -> Result<(), Refusal> {
     if topic(name).is_empty() { Ok(()) } else { rights.check(Right::Describe, name) }
 }
@@ -186,7 +171,7 @@ async fn set_config(
     Json(ConfigRequest(request)): Json<ConfigRequest>,
 ) -> Response {
     let (name, rights) = (asked.name(), asked.rights.clone());
-    let what = format!("settings of schemas of '{name}': {}", Value::Object(request.clone()));
+    let what = format!("set schema config of '{name}': {}", Value::Object(request.clone()));
     let done = registry.write(move |state, _| {
         rights.check(Right::Alter, &name)?;
         decide::set_config(state, &name, request.clone())
@@ -196,7 +181,7 @@ async fn set_config(
 
 async fn delete_config(Shared(registry): Shared<Arc<Registry>>, asked: Asked) -> Response {
     let (name, rights) = (asked.name(), asked.rights.clone());
-    let what = format!("settings of schemas of '{name}' are deleted");
+    let what = format!("deleted schema config of '{name}'");
     let done = registry.write(move |state, _| {
         rights.check(Right::Alter, &name)?;
         decide::delete_config(state, &name)
@@ -230,7 +215,7 @@ async fn set_mode(
         None => Ok(None),
         Some(written) => Mode::from_name(written, &name).map(Some).ok_or_else(|| Refusal::mode(written)),
     };
-    let what = format!("the mode of schemas of '{name}': {}", request.mode.as_deref().unwrap_or("none"));
+    let what = format!("set schema mode of '{name}': {}", request.mode.as_deref().unwrap_or("none"));
     let done = registry.write(move |state, _| {
         rights.check(Right::Alter, &name)?;
         decide::set_mode(state, &name, mode.clone()?, options.force)
@@ -244,7 +229,7 @@ async fn delete_mode(
     Query(options): Query<Options>,
 ) -> Response {
     let (name, rights) = (asked.name(), asked.rights.clone());
-    let what = format!("the mode of schemas of '{name}' is deleted, recursive={}", options.recursive);
+    let what = format!("deleted schema mode of '{name}', recursive={}", options.recursive);
     let done = registry.write(move |state, _| {
         rights.check(Right::Alter, &name)?;
         decide::delete_mode(state, &name, options.recursive)

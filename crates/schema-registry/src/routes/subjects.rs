@@ -1,4 +1,4 @@
-//! `/subjects`: by their names.
+//! `/subjects`: subjects by name.
 
 use std::sync::Arc;
 
@@ -20,16 +20,19 @@ use crate::state::{Deleted, State, Version};
 
 /// Adds the routes.
 pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
-    let lookup_about = "Finds a schema under a subject";
-    let metadata_about = "Gives the latest version with certain metadata";
+    let lookup_about = "Looks up a schema under a subject";
+    let metadata_about = "Gets the latest version with the given metadata";
     routes
         .add(
             answers::<Vec<String>>(
                 paged(common(Operation::get("/subjects", "subjects_list", "Lists subjects")))
                     .query::<bool>("deleted", DELETED)
                     .query::<bool>("deletedOnly", DELETED_ONLY)
-                    .query::<String>("subjectPrefix", "How they begin; `:*:` for those of every context"),
-                "Their names",
+                    .query::<String>(
+                        "subjectPrefix",
+                        "Filter by subject prefix; `:*:` matches every context",
+                    ),
+                "The subject names",
             ),
             list,
         )
@@ -42,14 +45,14 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
                 )))
                 .query::<bool>("deleted", DELETED)
                 .query::<String>("format", FORMAT),
-                "The version that it is",
+                "The matching version",
             ),
             lookup,
         )
         .add(
             answers::<Vec<i32>>(
                 of_subject(deletes("/subjects/{subject}", "subjects_delete", "Deletes a subject")),
-                "Its versions",
+                "The deleted versions",
             ),
             delete,
         )
@@ -60,8 +63,8 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
                     "subjects_by_metadata",
                     metadata_about,
                 ))
-                .query::<Vec<String>>("key", "The name of a property; several times for several")
-                .query::<Vec<String>>("value", "Its value; as often")
+                .query::<Vec<String>>("key", "A metadata property name; repeatable")
+                .query::<Vec<String>>("value", "The property value; one for each key")
                 .query::<bool>("deleted", DELETED)
                 .query::<String>("format", FORMAT),
                 "The version",
@@ -113,7 +116,7 @@ async fn delete(
     Query(Options { permanent, .. }): Query<Options>,
 ) -> Response {
     let (name, rights) = (asked.name(), asked.rights.clone());
-    let what = format!("{name} is deleted, permanent={permanent}");
+    let what = format!("deleted subject {name}, permanent={permanent}");
     let done = registry.write(move |state, _| {
         let name = aliased(state, name.clone());
         rights.check(Right::Alter, &name)?;
@@ -150,7 +153,7 @@ async fn by_metadata(
     asked.answer(registry.read(look).await)
 }
 
-/// The first `key` with the first `value`, and so on.
+/// Pairs each `key` parameter with the `value` at the same position.
 fn properties(pairs: &[(String, String)]) -> Vec<(String, String)> {
     let all =
         |name: &'static str| pairs.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.clone());

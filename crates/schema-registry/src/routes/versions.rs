@@ -20,7 +20,7 @@ use crate::registry::Registry;
 use crate::rights::Rights;
 use crate::state::{Deleted, State, Version};
 
-/// The most ids of schemas that refer to one.
+/// The maximum number of referencing schema ids in one response.
 const REFERRERS_MAX: usize = 1_000;
 
 /// Adds the routes.
@@ -38,9 +38,9 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
                     .query::<bool>("deletedOnly", DELETED_ONLY)
                     .query::<bool>(
                         "deletedAsNegative",
-                        "Also what is marked as deleted, as negative numbers",
+                        "Include soft-deleted versions as negative numbers",
                     ),
-                "Their numbers",
+                "The version numbers",
             ),
             list,
         )
@@ -48,38 +48,38 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
             answers::<SchemaAnswer>(
                 with_schema(of_subject(Operation::post(ALL, "versions_register", "Registers a schema")))
                     .query::<String>("format", FORMAT)
-                    .query::<bool>("force", "Skips the compatibility check; needs Alter on the topic")
+                    .query::<bool>("force", "Skip the compatibility check; requires Alter on the topic")
                     .writes_data()
-                    .refuses(409, "It does not fit earlier versions (40901)"),
-                "Its id and version, new or not",
+                    .refuses(409, "The schema is incompatible with earlier versions (40901)"),
+                "The id and version of the new or existing schema",
             ),
             register,
         )
         .add(
             answers::<SchemaAnswer>(
-                get(ONE, "versions_get", "Gives a version of a subject")
+                get(ONE, "versions_get", "Gets a version of a subject")
                     .query::<String>("format", FORMAT)
-                    .query::<String>("referenceFormat", "`qualified`: references name their contexts"),
+                    .query::<String>("referenceFormat", "`qualified`: qualify references with their contexts"),
                 "The version",
             ),
             get_one,
         )
         .add(
             text(
-                get(TEXT, "versions_get_text", "Gives the text of a version")
+                get(TEXT, "versions_get_text", "Gets the schema text of a version")
                     .query::<String>("format", FORMAT),
             ),
             get_text,
         )
         .add(
             answers::<Vec<i32>>(
-                paged(get(REFERRERS, "versions_referrers", "Lists the schemas that refer to a version")),
-                "Their ids",
+                paged(get(REFERRERS, "versions_referrers", "Lists the schemas that reference a version")),
+                "The schema ids",
             ),
             referrers,
         )
         .add(
-            answers::<i32>(of_version(deletes(ONE, "versions_delete", "Deletes a version")), "Its number"),
+            answers::<i32>(of_version(deletes(ONE, "versions_delete", "Deletes a version")), "The deleted version number"),
             delete,
         )
 }
@@ -118,7 +118,7 @@ async fn register(
         let name = aliased(state, name.clone());
         rights.check_schema(Right::Write, &name, &request.references)?;
         if options.force {
-            // Skipping the compatibility check takes the same permission as switching it off.
+            // Skipping the compatibility check requires the same permission as disabling it.
             rights.check(Right::Alter, &name)?;
         }
         let Decision { answer, records } =
@@ -130,13 +130,16 @@ async fn register(
     });
     asked.changed(done.await.map(|(answer, is_new)| {
         let (version, id) = (answer.version.unwrap_or_default(), answer.id.unwrap_or_default());
-        let what =
-            if is_new { format!("version {version} of {what} is the schema {id}") } else { String::new() };
+        let what = if is_new {
+            format!("registered version {version} of {what} as schema {id}")
+        } else {
+            String::new()
+        };
         (answer, what)
     }))
 }
 
-/// A version that a request names.
+/// The subject and version that a request names.
 struct Wanted {
     name: String,
     version: Result<i32, Refusal>,
@@ -149,7 +152,7 @@ impl Wanted {
     }
 }
 
-/// Finds the version that a request names, in the subject or in the same one of another context.
+/// Finds the requested version in the subject, or in the same subject of another context.
 fn find(state: &State, wanted: &Wanted, deleted: bool) -> Result<(String, Version), Refusal> {
     let (name, deleted) = (&*aliased(state, wanted.name.clone()), Deleted::shown(deleted));
     wanted.rights.check(Right::Describe, name)?;
@@ -209,11 +212,11 @@ async fn delete(
     Query(Options { permanent, .. }): Query<Options>,
 ) -> Response {
     let (name, version, rights) = (asked.name(), asked.version(), asked.rights.clone());
-    let what = format!("of {name} is deleted, permanent={permanent}");
+    let what = format!("of {name}, permanent={permanent}");
     let done = registry.write(move |state, _| {
         let name = aliased(state, name.clone());
         rights.check(Right::Alter, &name)?;
         decide::delete_version(state, &name, version.clone()?, permanent)
     });
-    asked.changed(done.await.map(|version| (version, format!("version {version} {what}"))))
+    asked.changed(done.await.map(|version| (version, format!("deleted version {version} {what}"))))
 }

@@ -1,4 +1,4 @@
-//! What each record does.
+//! Applies records to the state.
 
 use chronik_schemas::SchemaType;
 
@@ -11,27 +11,27 @@ use crate::record::{
 use crate::schema::Schema;
 use crate::settings::{Config, Mode};
 
-/// Why a record does nothing.
+/// Why a record was skipped.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Skipped {
-    /// It is none of a registry's.
-    #[error("it can't be read: {0}")]
+    /// The record is not a schema registry record.
+    #[error("cannot parse the record: {0}")]
     Unreadable(#[from] Unreadable),
-    /// Two schemas can't have one id.
-    #[error("its id {0} belongs to another schema")]
+    /// Two schemas cannot share an id.
+    #[error("id {0} belongs to another schema")]
     IdTaken(i32),
 }
 
-/// A record whose content was read. That is most of the work, and needs no state.
+/// A parsed record. Parsing is most of the work, and needs no state.
 #[derive(Debug)]
 pub(crate) struct Change {
     key: Key,
-    /// The bytes of the key, if another registry wrote it in other words.
+    /// The raw key, if another registry serialized it differently.
     spelling: Option<Vec<u8>>,
     content: Result<Content, Unreadable>,
 }
 
-/// What the value of a record says.
+/// A parsed record value.
 #[derive(Debug)]
 enum Content {
     Gone,
@@ -45,10 +45,10 @@ enum Content {
 }
 
 impl Change {
-    /// Reads a record.
+    /// Parses a record.
     ///
     /// # Errors
-    /// Its key is none of a registry's.
+    /// The key is not a schema registry key.
     pub(crate) fn read(bytes: &[u8], value: Option<&[u8]>) -> Result<Self, Unreadable> {
         let key = Key::read(bytes)?;
         let is_plain = key == Key::Other || key.is_written_as(bytes);
@@ -66,7 +66,7 @@ impl Content {
                 let kind = match schema_type.as_str() {
                     "" => SchemaType::default(),
                     name => SchemaType::from_name(name)
-                        .ok_or_else(|| Unreadable::new(format!("{name} is no type of schema")))?,
+                        .ok_or_else(|| Unreadable::new(format!("unknown schema type {name}")))?,
                 };
                 let schema = Schema::new(kind, schema, references, metadata, rule_set);
                 Content::Schema { id, schema, deleted }
@@ -75,7 +75,7 @@ impl Content {
             Key::Mode { .. } => Content::Mode(read::<ModeValue>(value)?.mode),
             Key::DeleteSubject { .. } => Content::DeleteSubject(read(value)?),
             Key::ClearSubject { .. } => Content::ClearSubject(read(value)?),
-            // Confluent's registry writes nothing of use here.
+            // Confluent's registry writes nothing useful here.
             Key::Noop => Content::Ids(read(value).unwrap_or_default()),
             Key::Context { .. } | Key::Other => Content::Nothing,
         })
@@ -83,19 +83,19 @@ impl Content {
 }
 
 impl State {
-    /// Reads a record and applies it. `time` is its own, in milliseconds since the Unix epoch.
+    /// Parses and applies a record. `time` is the record's timestamp, in milliseconds since the Unix epoch.
     ///
     /// # Errors
-    /// It does nothing, on every node alike.
+    /// The record is skipped, identically on every node.
     #[cfg(test)]
     pub(crate) fn apply(&mut self, key: &[u8], value: Option<&[u8]>, time: i64) -> Result<(), Skipped> {
         self.make(Change::read(key, value)?, time)
     }
 
-    /// Applies a record. `time` is its own, in milliseconds since the Unix epoch.
+    /// Applies a parsed record. `time` is the record's timestamp, in milliseconds since the Unix epoch.
     ///
     /// # Errors
-    /// It does nothing, on every node alike.
+    /// The record is skipped, identically on every node.
     pub(crate) fn make(&mut self, change: Change, time: i64) -> Result<(), Skipped> {
         let Change { key, spelling, content } = change;
         match (spelling, &content) {
@@ -186,7 +186,7 @@ impl State {
         Ok(())
     }
 
-    /// Takes a version away for good.
+    /// Hard-deletes a version.
     fn remove(&mut self, subject: &str, version: i32) {
         let context = self.contexts.get_mut(split(subject).0);
         if let Some(removed) = context.and_then(|context| context.remove(subject, version)) {
@@ -195,7 +195,7 @@ impl State {
         }
     }
 
-    /// Forgets that a schema refers to others, if it is registered nowhere any more.
+    /// Drops a schema's references if it is no longer registered anywhere.
     fn forget_references(&mut self, subject: &str, version: &Version) {
         let name = split(subject).0;
         if self.contexts.get(name).is_some_and(|context| context.uses(version.id).next().is_some()) {

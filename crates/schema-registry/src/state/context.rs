@@ -1,4 +1,4 @@
-//! One context: its subjects, and how they are found by id, by content, and by what refers to them.
+//! One context: its subjects, indexed by id, by content and by referrer.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -11,15 +11,15 @@ use crate::schema::Schema;
 
 #[derive(Debug, Default)]
 pub(super) struct Context {
-    /// By their whole names; each has its versions in order.
+    /// The versions of each subject in order, by qualified subject name.
     pub(super) subjects: BTreeMap<Arc<str>, Vec<Version>>,
-    /// Where the schema with an id is registered, the latest last. That may be nearly everywhere: many keys
-    /// are plain strings. The names are those in `subjects`, not others with the same letters.
+    /// The subject versions that use each id, latest last. This may be nearly every subject, because many keys are
+    /// plain strings. The names share their allocations with `subjects`.
     by_id: HashMap<i32, Vec<(Arc<str>, i32)>>,
     by_content: HashMap<(SchemaType, SchemaGuid), i32>,
-    /// Which ids refer to a version of a subject, by their contexts.
+    /// The schemas, as context and id, that reference each subject version.
     pub(super) referrers: HashMap<(String, i32), BTreeSet<(String, i32)>>,
-    /// The highest id that was ever given.
+    /// The highest id ever assigned.
     pub(super) last_id: i32,
     /// The sum of [`size`] over all versions.
     pub(super) bytes: usize,
@@ -31,8 +31,8 @@ fn size(subject: &str, version: &Version) -> usize {
     512 + subject.len() + version.schema.size
 }
 
-/// Makes room for one more. Most schemas are in one place, and most subjects have few versions: spare room
-/// for each would be a fifth of the memory.
+/// Reserves room for exactly one more element. Most schemas have one use and most subjects have few versions, so spare
+/// capacity would take a fifth of the memory.
 fn make_room<T>(list: &mut Vec<T>) {
     if list.len() < 4 {
         list.reserve_exact(1);
@@ -40,7 +40,7 @@ fn make_room<T>(list: &mut Vec<T>) {
 }
 
 impl Context {
-    /// Adds a version or replaces it; gives the one before.
+    /// Adds or replaces a version, and returns the previous one.
     pub(super) fn put(&mut self, subject: &str, version: Version) -> Option<Version> {
         let name = match self.subjects.get_key_value(subject) {
             Some((name, _)) => name.clone(),
@@ -72,7 +72,7 @@ impl Context {
         old
     }
 
-    /// Takes a version out.
+    /// Removes a version.
     pub(super) fn remove(&mut self, subject: &str, version: i32) -> Option<Version> {
         let name = self.subjects.get_key_value(subject)?.0.clone();
         let versions = self.subjects.get_mut(subject)?;
@@ -103,24 +103,24 @@ impl Context {
         versions.get(versions.binary_search_by_key(&version, |version| version.version).ok()?)
     }
 
-    /// The latest version of a subject that is the schema with this id.
+    /// Returns the latest version of a subject that uses this schema id.
     pub(super) fn use_by(&self, subject: &str, id: i32) -> Option<(&str, &Version)> {
         let (name, versions) = self.subjects.get_key_value(subject)?;
         versions.iter().rev().find(|version| version.id == id).map(|version| (&**name, version))
     }
 
-    /// Where the schema with this id is registered, the earliest first.
+    /// Returns the subject versions that use this schema id, earliest first.
     pub(super) fn uses(&self, id: i32) -> impl DoubleEndedIterator<Item = (&str, &Version)> {
         let uses = self.by_id.get(&id).into_iter().flatten();
         uses.filter_map(|(subject, version)| Some((&**subject, self.version(subject, *version)?)))
     }
 
-    /// The id of a schema with this content.
+    /// Returns the id of the schema with this content.
     pub(super) fn id_of(&self, kind: SchemaType, guid: SchemaGuid) -> Option<i32> {
         self.by_content.get(&(kind, guid)).copied()
     }
 
-    /// The same schema as one that is registered, so that it is in memory once.
+    /// Interns a schema, so that equal schemas are in memory only once.
     pub(super) fn shared(&self, schema: Schema) -> Arc<Schema> {
         let known = self.id_of(schema.kind, schema.guid).and_then(|id| self.uses(id).next());
         match known {

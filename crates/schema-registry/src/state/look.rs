@@ -1,4 +1,4 @@
-//! What can be looked up.
+//! State lookups.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -9,25 +9,25 @@ use chronik_schemas::SchemaType;
 use super::{State, Version};
 use crate::names::{DEFAULT_CONTEXT, GLOBAL_CONTEXT, Prefix, join, split};
 
-/// What becomes of versions that are marked as deleted.
+/// A filter for soft-deleted versions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Deleted {
-    /// They are left out.
+    /// Excludes soft-deleted versions.
     #[default]
     Hidden,
-    /// They count as well.
+    /// Includes soft-deleted versions.
     Shown,
-    /// They alone count.
+    /// Selects only soft-deleted versions.
     Only,
 }
 
 impl Deleted {
-    /// As the parameter `deleted` says.
+    /// Converts the `deleted` parameter.
     pub(crate) fn shown(shown: bool) -> Self {
         if shown { Deleted::Shown } else { Deleted::Hidden }
     }
 
-    /// Whether something counts that is deleted or not.
+    /// Returns whether an entry passes the filter.
     pub(crate) fn admits(self, deleted: bool) -> bool {
         match self {
             Deleted::Hidden => !deleted,
@@ -38,13 +38,13 @@ impl Deleted {
 }
 
 impl State {
-    /// All versions of a subject in order, also the deleted ones.
+    /// Returns all versions of a subject in order, including soft-deleted ones.
     pub(crate) fn versions(&self, subject: &str) -> &[Version] {
         let context = self.contexts.get(split(subject).0);
         context.and_then(|context| context.subjects.get(subject)).map_or(&[], Vec::as_slice)
     }
 
-    /// A version of a subject; the latest that is not deleted for -1.
+    /// Returns a version of a subject; -1 selects the latest that is not deleted.
     pub(crate) fn version(&self, subject: &str, version: i32, deleted: Deleted) -> Option<&Version> {
         if version == -1 {
             return self.versions(subject).iter().rev().find(|version| !version.deleted);
@@ -53,7 +53,7 @@ impl State {
         deleted.admits(found.deleted).then_some(found)
     }
 
-    /// Subjects that begin with a prefix, each with its versions.
+    /// Returns the subjects that match a prefix, each with its versions.
     pub(crate) fn subjects<'a>(
         &'a self,
         prefix: &'a Prefix<'a>,
@@ -68,7 +68,7 @@ impl State {
         })
     }
 
-    /// The subjects that a name stands for: one, those of a context, or all.
+    /// Returns the subjects under a name: one subject, those of a context, or all.
     fn below<'a>(&'a self, name: &'a str) -> Box<dyn Iterator<Item = (&'a str, &'a [Version])> + 'a> {
         let (context, subject) = split(name);
         if !subject.is_empty() {
@@ -84,12 +84,12 @@ impl State {
         )
     }
 
-    /// True if there is a version below a name.
+    /// Returns whether any version exists under a name.
     pub(crate) fn has_any(&self, name: &str, deleted: Deleted) -> bool {
         self.below(name).any(|(_, all)| all.iter().any(|version| deleted.admits(version.deleted)))
     }
 
-    /// The deleted versions below a name.
+    /// Returns the soft-deleted versions under a name.
     pub(crate) fn deleted_below(&self, name: &str) -> Vec<(String, i32)> {
         let deleted = self.below(name).flat_map(|(name, all)| {
             all.iter()
@@ -99,7 +99,7 @@ impl State {
         deleted.collect()
     }
 
-    /// The subject of this name; if it is in the default context and not there, that in another one.
+    /// Looks up a subject. A subject that the default context lacks is looked up in the other contexts.
     pub(crate) fn in_any_context<T>(&self, subject: &str, find: impl Fn(&str) -> Option<T>) -> Option<T> {
         let (context, bare) = split(subject);
         find(subject).or_else(|| {
@@ -108,8 +108,8 @@ impl State {
         })
     }
 
-    /// A schema by its id: as the subject has it, else as any other of its context. Without a subject, the
-    /// default context is meant.
+    /// Finds a schema by id, under the subject or else under any subject of its context. An empty subject selects the
+    /// default context.
     pub(crate) fn by_id(&self, id: i32, subject: &str) -> Option<(&str, &Version)> {
         let (context, bare) = split(subject);
         let any = || self.uses(id, context).next();
@@ -120,12 +120,12 @@ impl State {
         self.in_any_context(subject, under).or_else(|| if context == DEFAULT_CONTEXT { any() } else { None })
     }
 
-    /// The same for a schema as records name it. A GUID counts in the subject's context.
+    /// Finds the schema that a record names. A GUID is resolved in the subject's context.
     pub(crate) fn by_name(&self, schema: SchemaName, subject: &str) -> Option<(&str, &Version)> {
         self.by_id(self.id_of_name(schema, split(subject).0)?, subject)
     }
 
-    /// The id in a context of a schema as records name it.
+    /// Returns the id, in a context, of the schema that a record names.
     pub(crate) fn id_of_name(&self, schema: SchemaName, context: &str) -> Option<i32> {
         match schema {
             SchemaName::Id(id) => Some(id),
@@ -136,17 +136,17 @@ impl State {
         }
     }
 
-    /// Where the schema with an id is registered in a context, also where it is deleted.
+    /// Returns the subject versions of a context that use a schema id, including soft-deleted ones.
     pub(crate) fn uses(&self, id: i32, context: &str) -> impl DoubleEndedIterator<Item = (&str, &Version)> {
         self.contexts.get(context).into_iter().flat_map(move |context| context.uses(id))
     }
 
-    /// The id of a schema with this content.
+    /// Returns the id of the schema with this content.
     pub(crate) fn id_of(&self, context: &str, kind: SchemaType, guid: SchemaGuid) -> Option<i32> {
         self.contexts.get(context)?.id_of(kind, guid)
     }
 
-    /// The contexts that have a schema of this content, with its ids there.
+    /// Returns the contexts that have a schema with this GUID, with its id in each.
     pub(crate) fn ids_of_guid(&self, guid: SchemaGuid) -> impl Iterator<Item = (&str, i32)> {
         self.contexts.iter().flat_map(move |(name, context)| {
             let kinds = [SchemaType::Avro, SchemaType::Json, SchemaType::Protobuf];
@@ -154,18 +154,18 @@ impl State {
         })
     }
 
-    /// The highest id that was given in a context.
+    /// Returns the highest id assigned in a context.
     pub(crate) fn last_id(&self, context: &str) -> i32 {
         self.contexts.get(context).map_or(0, |context| context.last_id)
     }
 
-    /// The highest ids that were given, by context.
+    /// Returns the highest assigned ids, by context.
     pub(crate) fn given_ids(&self) -> BTreeMap<String, i32> {
         let given = self.contexts.iter().filter(|(_, context)| context.last_id > 0);
         given.map(|(name, context)| (name.clone(), context.last_id)).collect()
     }
 
-    /// The schemas that refer to a version of a subject, by context and id.
+    /// Returns the schemas that reference a version of a subject, as context and id.
     pub(crate) fn referrers(&self, subject: &str, version: i32, deleted: Deleted) -> BTreeSet<(&str, i32)> {
         let found = self.contexts.get(split(subject).0);
         let found = found.and_then(|context| context.referrers.get(&(subject.to_owned(), version)));
@@ -175,7 +175,7 @@ impl State {
         ids.filter(|(context, id)| is_there(context, *id)).collect()
     }
 
-    /// True if a schema of another subject refers to a version of this one.
+    /// Returns whether a schema of another subject references this version.
     pub(crate) fn is_referred_from_outside(&self, subject: &str, version: i32, deleted: Deleted) -> bool {
         self.referrers(subject, version, deleted).into_iter().any(|(context, id)| {
             self.uses(id, context).any(|(other, version)| other != subject && deleted.admits(version.deleted))

@@ -1,5 +1,5 @@
-//! The registry as a state machine without I/O: it applies the records of the topic in their order, on every
-//! node alike. `decide/` turns requests into answers and further records.
+//! The registry as a state machine without I/O. Every node applies the topic's records in order, with the same result.
+//! `decide/` turns requests into responses and new records.
 
 mod apply;
 mod context;
@@ -17,20 +17,20 @@ use context::Context;
 pub(crate) use apply::{Change, Skipped};
 pub(crate) use look::Deleted;
 
-/// Everything that is registered.
+/// The registry's state.
 #[derive(Debug, Default)]
 pub(crate) struct State {
-    /// By name. A context is here as soon as it has a subject, or was named by a record.
+    /// Contexts by name. A context is added when it gets a subject or a record names it.
     contexts: BTreeMap<String, Context>,
-    /// Contexts that a record says exist.
+    /// The contexts that a record declares.
     named_contexts: BTreeSet<String>,
-    /// Settings by the names that they are for.
+    /// Configs, by subject or context name.
     configs: BTreeMap<String, Config>,
     modes: BTreeMap<String, Mode>,
-    /// Keys that some other registry wrote in other words, with their bytes. Compaction takes them for other
-    /// keys, so they are taken out before the same is written here.
+    /// The raw bytes of keys that another registry serialized differently. Compaction treats them as distinct keys, so
+    /// they get a tombstone before this registry writes the same key.
     spellings: HashMap<Key, Vec<u8>>,
-    /// How often schemas were taken away for good. What was parsed before may refer to them.
+    /// The number of hard deletes. Schemas that were parsed earlier may reference the deleted ones.
     removals: u64,
 }
 
@@ -41,7 +41,7 @@ pub(crate) struct Version {
     pub(crate) id: i32,
     pub(crate) schema: Arc<Schema>,
     pub(crate) deleted: bool,
-    /// When it was written, in milliseconds since the Unix epoch.
+    /// The write time, in milliseconds since the Unix epoch.
     pub(crate) time: i64,
 }
 
@@ -56,23 +56,23 @@ impl State {
         self.contexts.values().map(|context| context.bytes).sum()
     }
 
-    /// The bytes of a key that has to be taken out before this one is written.
+    /// Returns the raw key that needs a tombstone before this key is written.
     pub(crate) fn other_spelling(&self, key: &Key) -> Option<&[u8]> {
         self.spellings.get(key).map(Vec::as_slice)
     }
 
-    /// The settings under this very name. For all subjects (an empty name) there always are some.
+    /// Returns the config of exactly this name. The global config (the empty name) always exists.
     pub(crate) fn config(&self, name: &str) -> Option<Config> {
         let always = || is_for_all(name).then(Config::default);
         self.configs.get(name).cloned().or_else(always).map(Config::with_level)
     }
 
-    /// The same, as they were written.
+    /// Returns the config of exactly this name, as it was written.
     pub(crate) fn own_config(&self, name: &str) -> Option<&Config> {
         self.configs.get(name)
     }
 
-    /// The settings that hold for a name.
+    /// Returns the effective config for a name.
     pub(crate) fn config_in_scope(&self, name: &str) -> Config {
         match self.configs.get(name) {
             Some(own) if name.is_empty() => own.clone().with_level(),
@@ -84,46 +84,46 @@ impl State {
         }
     }
 
-    /// The mode under this very name.
+    /// Returns the mode of exactly this name.
     pub(crate) fn mode(&self, name: &str) -> Option<Mode> {
         self.modes.get(name).copied().or_else(|| is_for_all(name).then(Mode::default))
     }
 
-    /// True if a record says the mode.
+    /// Returns whether a record sets the mode of this name.
     pub(crate) fn has_own_mode(&self, name: &str) -> bool {
         self.modes.contains_key(name)
     }
 
-    /// The mode that holds for a name.
+    /// Returns the effective mode for a name.
     pub(crate) fn mode_in_scope(&self, name: &str) -> Mode {
         self.modes.get(name).or_else(|| self.in_scope(name, &self.modes)).copied().unwrap_or_default()
     }
 
-    /// Names below a context that have a mode of their own.
+    /// Returns the names under a context that have their own mode.
     pub(crate) fn modes_below(&self, context: &str) -> Vec<String> {
         let is_below = |name: &&String| split(name).0 == context && !split(name).1.is_empty();
         self.modes.keys().filter(is_below).cloned().collect()
     }
 
-    /// What is said for the context of a name, or for all contexts.
+    /// Returns the value that is set for a name's context, or for all contexts.
     fn in_scope<'a, T>(&self, name: &str, said: &'a BTreeMap<String, T>) -> Option<&'a T> {
         let (context, _) = split(name);
         said.get(&join(context, "")).or_else(|| said.get(&join(GLOBAL_CONTEXT, "")))
     }
 
-    /// Every context, the default one first.
+    /// Returns all contexts, the default context first.
     pub(crate) fn contexts(&self) -> impl Iterator<Item = &str> {
         let named = self.named_contexts.iter().map(String::as_str);
         [DEFAULT_CONTEXT].into_iter().chain(named.filter(|name| *name != DEFAULT_CONTEXT))
     }
 
-    /// True if a record says that there is this context.
+    /// Returns whether a record declares this context.
     pub(crate) fn has_context(&self, context: &str) -> bool {
         context == DEFAULT_CONTEXT || self.named_contexts.contains(context)
     }
 }
 
-/// True for names under which there always are settings: those of all subjects, and of all contexts.
+/// Returns whether a name always has a config: the names for all subjects and for all contexts do.
 fn is_for_all(name: &str) -> bool {
     name.is_empty() || split(name).0 == GLOBAL_CONTEXT
 }
