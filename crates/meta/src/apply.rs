@@ -145,14 +145,14 @@ impl Image {
             return Err(bad(&next.isr, "in-sync, eligible, added and removed replicas must be replicas"));
         }
         if next.isr.is_empty() {
-            return Err(bad(&next.isr, "the last in-sync replica stays in sync"));
+            return Err(bad(&next.isr, "the ISR must not be empty"));
         }
         if next.leader != -1 && !next.isr.contains(&next.leader) {
-            return Err(bad(&next.isr, "the leader must be in sync"));
+            return Err(bad(&next.isr, "the leader must be in the ISR"));
         }
         let fenced = |id: &NodeId| self.broker(*id).is_none_or(|broker| broker.fenced);
         if next.leader != -1 && next.isr.iter().any(fenced) {
-            return Err(bad(&next.isr, "a fenced broker is not in sync"));
+            return Err(bad(&next.isr, "a fenced broker cannot be in the ISR"));
         }
         Ok(())
     }

@@ -7,16 +7,16 @@ use chronik_base::{NodeId, Uuid};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
     /// The bytes end too early.
-    #[error("the bytes end inside of {0}")]
+    #[error("unexpected end of data while reading {0}")]
     Short(&'static str),
     /// An impossible number, count, flag or text.
-    #[error("{0} cannot be read")]
+    #[error("cannot decode {0}")]
     Malformed(&'static str),
     /// Bytes are left over.
-    #[error("{0} bytes are left over")]
+    #[error("{0} unexpected trailing bytes")]
     Trailing(usize),
     /// A kind of command or entry that this version of Chronik does not know.
-    #[error("{what} kind {kind} is unknown: it was written by a newer version of Chronik, run that one")]
+    #[error("{what} kind {kind} is unknown: it was written by a newer version of Chronik; run that version")]
     UnknownKind {
         /// Of what: "the command".
         what: &'static str,
@@ -25,7 +25,8 @@ pub enum CodecError {
     },
     /// A version of a command that this version of Chronik does not know.
     #[error(
-        "version {version} of the command {name} is unknown, {known} is the newest known one: it was written by a newer version of Chronik, run that one"
+        "unsupported version {version} of the command {name} (the highest supported is {known}): it was \
+         written by a newer version of Chronik; run that version"
     )]
     UnknownVersion {
         /// The command.

@@ -22,7 +22,7 @@ pub enum MetaError {
         other: String,
     },
     /// The topic identifier is taken or reserved.
-    #[error("the topic id {0} is taken or reserved: use a new random one")]
+    #[error("topic id {0} is in use or reserved: use a new random id")]
     TopicIdTaken(TopicId),
     /// There is no topic with that identifier.
     #[error("This server does not host this topic ID: {0}")]
@@ -38,13 +38,16 @@ pub enum MetaError {
         count: usize,
     },
     /// The settings are no longer those that the change is based on: see [`Image::bind`](crate::Image::bind).
-    #[error("somebody else changed these settings at the same moment: look again")]
+    #[error("these settings were modified concurrently: read them again and retry")]
     SettingsChanged,
     /// A topic without partitions, or an addition of none.
     #[error("Number of partitions was set to an invalid non-positive value.")]
     NoPartitions,
     /// The number of partitions has changed since the command was made.
-    #[error("topic {topic} has {actual} partitions, not {expected}: somebody else changed it, look again")]
+    #[error(
+        "topic {topic} has {actual} partitions, not {expected}: it was modified concurrently; describe \
+         it again and retry"
+    )]
     PartitionCountChanged {
         /// The topic.
         topic: TopicId,
@@ -64,10 +67,10 @@ pub enum MetaError {
         problem: &'static str,
     },
     /// A broker that is not registered.
-    #[error("broker {0} is not registered: the registered ones are listed by DescribeCluster")]
+    #[error("broker {0} is not registered: DescribeCluster lists the registered brokers")]
     UnknownBroker(NodeId),
     /// A broker with partitions can't be removed.
-    #[error("broker {broker} still holds partitions, one of them of topic {topic}: move them first")]
+    #[error("broker {broker} still hosts partitions, for example of topic {topic}: reassign them first")]
     BrokerInUse {
         /// The broker.
         broker: NodeId,
@@ -76,7 +79,8 @@ pub enum MetaError {
     },
     /// The change is based on an older state of the partition.
     #[error(
-        "partition {partition} of topic {topic} is at partition epoch {actual}, the change is made for {expected}"
+        "partition {partition} of topic {topic} is at partition epoch {actual}, but the change expects \
+         {expected}"
     )]
     PartitionEpoch {
         /// The topic.
@@ -90,7 +94,8 @@ pub enum MetaError {
     },
     /// The leader epoch is not the partition's.
     #[error(
-        "partition {partition} of topic {topic} is at leader epoch {actual}, not {expected}: there was another election since"
+        "partition {partition} of topic {topic} is at leader epoch {actual}, not {expected}: a newer \
+         leader election has taken place"
     )]
     LeaderEpoch {
         /// The topic.
@@ -138,7 +143,8 @@ pub enum MetaError {
     },
     /// A broker whose directory is known does not say which one it has now.
     #[error(
-        "broker {0} does not say which data directory it has: run the version of Chronik that it registered with before, or a newer one"
+        "broker {0} did not report its data directory id: run the version of Chronik that it last \
+         registered with, or a newer one"
     )]
     NoDirectory(NodeId),
     /// Some brokers are of a version that does not know the command.
@@ -149,7 +155,8 @@ pub enum MetaError {
     },
     /// A broker is of a version that does not know what the cluster uses.
     #[error(
-        "broker {broker} understands metadata of level {level}, and the cluster uses level {needed}: run a newer version of Chronik on it"
+        "broker {broker} supports metadata level {level}, but the cluster uses level {needed}: run a \
+         newer version of Chronik on it"
     )]
     TooOld {
         /// The broker.
@@ -161,7 +168,8 @@ pub enum MetaError {
     },
     /// Some brokers don't support a feature at this level.
     #[error(
-        "brokers {brokers:?} don't support {feature} at level {level}: run a newer version of Chronik on them"
+        "brokers {brokers:?} do not support {feature} at level {level}: run a newer version of Chronik \
+         on them"
     )]
     FeatureUnsupported {
         /// The feature.
@@ -173,7 +181,8 @@ pub enum MetaError {
     },
     /// A broker does not support a feature that the cluster uses.
     #[error(
-        "broker {broker} supports {feature} up to level {level}, and the cluster uses level {needed}: run a newer version of Chronik on it"
+        "broker {broker} supports {feature} up to level {level}, but the cluster uses level {needed}: \
+         run a newer version of Chronik on it"
     )]
     FeatureUnknown {
         /// The broker.
@@ -187,7 +196,10 @@ pub enum MetaError {
     },
     /// The operators of the cluster have not yet let it use this.
     #[error(
-        "this takes metadata of level {needed}, and they are held at level {level} (features.upgrade = manual): when no node of an earlier version is to join any more, run `kafka-features.sh --bootstrap-server HOST:PORT upgrade --feature chronik.metadata.level={needed}`"
+        "this operation requires metadata level {needed}, but the cluster is pinned at level {level} \
+         (features.upgrade = manual): once no node of an earlier version needs to join, run \
+         `kafka-features.sh --bootstrap-server HOST:PORT upgrade --feature \
+         chronik.metadata.level={needed}`"
     )]
     Held {
         /// The level of the metadata.
@@ -196,7 +208,7 @@ pub enum MetaError {
         needed: u16,
     },
     /// There is no delegation token with this identifier.
-    #[error("there is no delegation token {0}")]
+    #[error("delegation token {0} does not exist")]
     NoToken(Uuid),
     /// The user has no password for the mechanism.
     #[error("Attempt to delete a user credential that does not exist: user {0}")]
@@ -211,7 +223,8 @@ pub enum MetaError {
     },
     /// The change would leave the partition without an in-sync replica, or without a leader that it has now.
     #[error(
-        "partition {partition} of topic {topic} cannot be moved to {replicas:?}: none of these is in sync and able to lead; wait for one, or choose others"
+        "cannot reassign partition {partition} of topic {topic} to {replicas:?}: none of these replicas \
+         is in sync and able to lead; wait for one, or choose other replicas"
     )]
     NoneInSync {
         /// The topic.
@@ -233,7 +246,8 @@ pub enum MetaError {
     },
     /// The preferred leader cannot lead.
     #[error(
-        "broker {preferred}, the preferred leader of partition {partition} of topic {topic}, is not in sync, or fenced, or about to stop"
+        "broker {preferred}, the preferred leader of partition {partition} of topic {topic}, is out of \
+         sync, fenced, or in controlled shutdown"
     )]
     PreferredNotAvailable {
         /// The topic.
@@ -264,10 +278,10 @@ pub enum MetaError {
         replicas: Vec<NodeId>,
     },
     /// The cluster has an identifier.
-    #[error("the cluster has the id {0} for good")]
+    #[error("the cluster id is already set to {0} and cannot be changed")]
     ClusterIdSet(Uuid),
     /// The producer ids are used up, or the command asks for none.
-    #[error("cannot set {count} producer ids aside from {next} on")]
+    #[error("cannot allocate {count} producer ids starting at {next}")]
     ProducerIds {
         /// How many were asked for.
         count: u32,
@@ -275,7 +289,7 @@ pub enum MetaError {
         next: i64,
     },
     /// The command could not be made durable. Nothing of it is applied.
-    #[error("metadata cannot be written: {0}")]
+    #[error("failed to write metadata: {0}")]
     Storage(String),
     /// This node does not lead the metadata.
     #[error("{}", not_leader(*leader))]
@@ -284,19 +298,24 @@ pub enum MetaError {
         leader: Option<NodeId>,
     },
     /// This node leads the metadata, and doesn't take in what another one decided.
-    #[error("this node decides about the metadata now: what another node decided is not taken in")]
+    #[error("this node is now the metadata leader and rejects changes replicated from another node")]
     Leads,
     /// No majority of the voters answers, so nothing can be decided.
-    #[error("no majority of the metadata voters can be reached: metadata cannot be changed until it is back")]
+    #[error(
+        "a majority of the metadata voters is unreachable: metadata cannot be changed until the quorum \
+         is restored"
+    )]
     NoQuorum,
     /// The command was not answered in time. It may still be carried out.
-    #[error("the metadata quorum did not answer within {waited_ms} ms; the change may still be carried out")]
+    #[error("the metadata quorum did not respond within {waited_ms} ms; the change may still be applied")]
     TimedOut {
         /// The time that was given, in milliseconds.
         waited_ms: u64,
     },
     /// Commands from elsewhere don't follow directly on those that are here.
-    #[error("commands from {first} on do not follow on {have}, the last one here")]
+    #[error(
+        "gap in the metadata log: the commands start at offset {first}, but the last local offset is {have}"
+    )]
     Gap {
         /// The number of the last command here.
         have: MetaOffset,
@@ -362,14 +381,16 @@ impl MetaError {
 
 fn older(brokers: &[NodeId]) -> String {
     format!(
-        "brokers {brokers:?} run an earlier version of Chronik, which does not know this yet: upgrade them, or forget those that are gone for good (`chronik cluster drain ID --unregister`)"
+        "brokers {brokers:?} run an earlier version of Chronik that does not support this operation: \
+         upgrade them, or unregister those that are permanently gone (`chronik cluster drain ID \
+         --unregister`)"
     )
 }
 
 fn stale(broker: NodeId, epoch: i64, current: Option<i64>) -> String {
     match current {
         Some(current) => format!(
-            "broker epoch {epoch} of broker {broker} is not the registered one, {current}: it has registered again since"
+            "stale broker epoch {epoch} for broker {broker}: it has registered again with epoch {current}"
         ),
         None => format!("broker {broker} is not registered: it must register first"),
     }
@@ -377,7 +398,7 @@ fn stale(broker: NodeId, epoch: i64, current: Option<i64>) -> String {
 
 fn not_leader(leader: Option<NodeId>) -> String {
     match leader {
-        Some(leader) => format!("this node does not lead the metadata, node {leader} does"),
-        None => "this node does not lead the metadata, and who does is not known yet".to_owned(),
+        Some(leader) => format!("this node is not the metadata leader; the leader is node {leader}"),
+        None => "this node is not the metadata leader, and no leader is known yet".to_owned(),
     }
 }

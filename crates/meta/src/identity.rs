@@ -62,7 +62,8 @@ impl IdentityRole {
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     /// The directory belongs to another node.
-    #[error("{} belongs to node {found}, this one is node.id = {wanted}: use --node-id {found}, or another --data-dir", path.display())]
+    #[error("{} belongs to node {found}, but this node has node.id = {wanted}: use --node-id {found}, or \
+         another --data-dir", path.display())]
     OtherNode {
         /// The file.
         path: PathBuf,
@@ -72,7 +73,8 @@ pub enum IdentityError {
         wanted: NodeId,
     },
     /// The directory has a newer layout.
-    #[error("{} has data format {found}, this version of Chronik knows {FORMAT}: run the newer one, or use another --data-dir", path.display())]
+    #[error("{} has data format {found}, but this version of Chronik supports up to {FORMAT}: run the newer \
+         version, or use another --data-dir", path.display())]
     Newer {
         /// The file.
         path: PathBuf,
@@ -167,7 +169,7 @@ fn missing(key: &str) -> Problem {
 
 fn value<T>(keys: &Keys<'_>, key: &str, read: impl Fn(&str) -> Option<T>) -> Result<Option<T>, Problem> {
     let Some((line, text)) = keys.get(key) else { return Ok(None) };
-    read(text).map(Some).ok_or_else(|| (*line, format!("{text:?} cannot be the value of {key}")))
+    read(text).map(Some).ok_or_else(|| (*line, format!("invalid value {text:?} for {key}")))
 }
 
 fn identity(keys: &Keys<'_>) -> Result<Identity, Problem> {

@@ -37,13 +37,13 @@ impl Image {
             Err(MetaError::Assignment { partition, replicas, problem })
         };
         if members.len() != proposal.isr.len() {
-            return bad("a broker is named twice");
+            return bad("a broker is listed twice");
         }
         if !members.contains(&proposal.leader) {
-            return bad("the leader must be in sync");
+            return bad("the leader must be in the ISR");
         }
         if members.iter().any(|id| !current.replicas.contains(id)) {
-            return bad("in-sync replicas must be replicas");
+            return bad("ISR members must be replicas");
         }
         for (broker, epoch) in &proposal.isr {
             if let Some(problem) = self.why_not_in_sync(current, *broker, *epoch) {
@@ -56,11 +56,11 @@ impl Image {
     fn why_not_in_sync(&self, partition: &Partition, id: i32, epoch: i64) -> Option<&'static str> {
         let Some(broker) = self.broker(id) else { return Some("it is not registered") };
         if broker.epoch != epoch {
-            Some("it has registered again since it was seen in sync")
+            Some("it has registered again since the leader saw it in sync")
         } else if broker.fenced {
             Some("it is fenced")
         } else if broker.in_shutdown && !partition.isr.contains(&id) {
-            Some("it is about to stop")
+            Some("it is in controlled shutdown")
         } else {
             None
         }

@@ -37,10 +37,10 @@ impl Image {
     pub(crate) fn check_replicas(&self, partition: i32, replicas: &[NodeId]) -> Result<(), MetaError> {
         let bad = |problem| MetaError::Assignment { partition, replicas: replicas.to_vec(), problem };
         if replicas.is_empty() {
-            return Err(bad("there must be at least one"));
+            return Err(bad("at least one replica is required"));
         }
         if replicas.iter().collect::<BTreeSet<_>>().len() != replicas.len() {
-            return Err(bad("a broker is named twice"));
+            return Err(bad("a broker is listed twice"));
         }
         match replicas.iter().find(|id| !self.brokers.contains_key(id)) {
             Some(id) => Err(MetaError::UnknownBroker(*id)),

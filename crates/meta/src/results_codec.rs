@@ -93,7 +93,7 @@ fn get_result(input: &mut Decoder<'_>) -> Result<Result<Reply, MetaError>, Codec
         REFUSED => {
             let code: i16 = input.number("an error code")?;
             let code = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
-            Err(MetaError::Remote { code, message: input.text("an error's words")?.to_owned() })
+            Err(MetaError::Remote { code, message: input.text("an error message")?.to_owned() })
         }
         NOT_LEADER => {
             let leader = if input.flag("a flag")? { Some(input.number("a leader")?) } else { None };

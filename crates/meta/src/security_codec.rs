@@ -21,16 +21,16 @@ pub(crate) fn put_acls<'a>(out: &mut Encoder, acls: impl ExactSizeIterator<Item 
 }
 
 pub(crate) fn get_acls(input: &mut Decoder<'_>) -> Result<Vec<Acl>, CodecError> {
-    input.list("access control lists", |input| {
-        let kind = coded(input, "a kind of resource", ResourceKind::from_code)?;
-        let pattern = input.u8("a kind of pattern")? as i8;
+    input.list("ACLs", |input| {
+        let kind = coded(input, "a resource type", ResourceKind::from_code)?;
+        let pattern = input.u8("a pattern type")? as i8;
         let name = input.text("a resource's name")?.to_owned();
         Ok(Acl {
             kind,
             pattern: match pattern {
                 Pattern::LITERAL => Pattern::Literal(name),
                 Pattern::PREFIXED => Pattern::Prefixed(name),
-                _ => return Err(CodecError::Malformed("a kind of pattern")),
+                _ => return Err(CodecError::Malformed("a pattern type")),
             },
             principal: input
                 .text("a principal")?
@@ -101,7 +101,7 @@ pub(crate) fn put_entity(out: &mut Encoder, entity: &QuotaEntity) {
 
 pub(crate) fn get_entity(input: &mut Decoder<'_>) -> Result<QuotaEntity, CodecError> {
     let parts = input.list("an entity", |input| {
-        Ok((at_place(input, EntityKind::ALL, "a kind of entity")?, input.optional_text("an entity's name")?))
+        Ok((at_place(input, EntityKind::ALL, "an entity type")?, input.optional_text("an entity's name")?))
     })?;
     Ok(parts.into_iter().collect())
 }

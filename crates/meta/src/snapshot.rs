@@ -26,14 +26,14 @@ pub(crate) fn decode(path: &Path, bytes: &[u8]) -> Result<Image, StoreError> {
         position: 12,
         problem: problem.to_owned(),
     };
-    let body = bytes.get(HEAD.len() + 12..).ok_or_else(|| damaged("it is cut short"))?;
+    let body = bytes.get(HEAD.len() + 12..).ok_or_else(|| damaged("the file is truncated"))?;
     let length = bytes.get(12..20).and_then(|field| field.try_into().ok()).map(u64::from_le_bytes);
     let crc = bytes.get(20..24).and_then(|field| field.try_into().ok()).map(u32::from_le_bytes);
     if length != Some(body.len() as u64) {
-        return Err(damaged("its length is not the one it states"));
+        return Err(damaged("the file length does not match its header"));
     }
     if crc != Some(crc32c::crc32c(body)) {
-        return Err(damaged("its CRC is wrong"));
+        return Err(damaged("CRC mismatch"));
     }
     Image::decode(body).map_err(|source| StoreError::Unreadable {
         path: path.to_owned(),

@@ -63,13 +63,14 @@ pub enum StoreError {
         source: io::Error,
     },
     /// The beginning of the file is not that of a metadata file.
-    #[error("{} does not begin as a file of Chronik's metadata does: it is damaged, or belongs to another program", path.display())]
+    #[error("{} does not have the header of a Chronik metadata file: it is corrupt, or belongs to another program", path.display())]
     Foreign {
         /// The file.
         path: PathBuf,
     },
     /// The file is of a newer version.
-    #[error("{} has format version {version}, this version of Chronik knows {known}: run the newer one", path.display())]
+    #[error("{} has format version {version}, but this version of Chronik supports up to {known}: run the \
+         newer version", path.display())]
     Newer {
         /// The file.
         path: PathBuf,
@@ -79,7 +80,7 @@ pub enum StoreError {
         known: u32,
     },
     /// Bytes before the end are damaged.
-    #[error("{} is damaged at byte {position}: {problem}; restore it from a copy of another node or a backup", path.display())]
+    #[error("{} is corrupt at byte {position}: {problem}; restore it from a copy of another node or from a backup", path.display())]
     Damaged {
         /// The file.
         path: PathBuf,
@@ -99,13 +100,15 @@ pub enum StoreError {
         source: CodecError,
     },
     /// The snapshot is gone, and the log holds nothing, as it was emptied after the snapshot.
-    #[error("{} is missing or empty, and the log beside it holds nothing: topics would be lost with it, restore it", path.display())]
+    #[error("{} is missing or empty, and the metadata log is empty too: starting would lose topics; restore \
+         the file", path.display())]
     SnapshotMissing {
         /// The file.
         path: PathBuf,
     },
     /// The log is gone, although it had content.
-    #[error("{} is missing or empty, and this is not a new data directory: topics would be lost with it, restore it", path.display())]
+    #[error("{} is missing or empty, and this is not a new data directory: starting would lose topics; \
+         restore the file", path.display())]
     LogMissing {
         /// The file.
         path: PathBuf,
@@ -217,7 +220,7 @@ impl MetaStore {
                 return Err(StoreError::LogMissing { path: log_path });
             }
             Some(bytes) if !bytes.is_empty() => {
-                let reason = "the first write was cut short";
+                let reason = "the first write was incomplete";
                 recovery.cut =
                     Some(Cut { path: log_path.clone(), position: 0, bytes: bytes.len() as u64, reason });
                 0
@@ -316,7 +319,7 @@ impl MetaStore {
     fn append(&mut self, frame: &[u8]) -> Result<(), String> {
         if let Some(problem) = &self.poisoned {
             return Err(format!(
-                "an earlier flush failed ({problem}); restart the node when the disk is well"
+                "an earlier fsync failed ({problem}); restart the node when the disk is healthy"
             ));
         }
         if self.is_log_replaced {
@@ -325,7 +328,7 @@ impl MetaStore {
         let path = self.directory.join(LOG);
         if frame.len() > frame::MAX_PAYLOAD {
             return Err(format!(
-                "{} bytes of commands at once are over {}: send fewer",
+                "a command batch of {} bytes exceeds the limit of {}: send fewer commands at a time",
                 frame.len(),
                 frame::MAX_PAYLOAD
             ));
@@ -352,7 +355,7 @@ impl MetaStore {
     }
 
     fn poison(&mut self, error: &dyn std::fmt::Display) {
-        tracing::error!("metadata takes no changes until the node is started again: {error}");
+        tracing::error!(%error, "metadata store failed; rejecting all changes until the node is restarted");
         self.poisoned = Some(error.to_string());
     }
 
@@ -510,7 +513,7 @@ fn replay(path: &Path, bytes: &[u8], image: &mut Image, recovery: &mut Recovery)
                         continue;
                     }
                     image.check(command).map_err(|error| {
-                        damaged(position, format!("command {offset} does not fit: {error}"))
+                        damaged(position, format!("command {offset} cannot be applied: {error}"))
                     })?;
                     image.apply(command);
                     recovery.replayed += 1;
@@ -519,7 +522,7 @@ fn replay(path: &Path, bytes: &[u8], image: &mut Image, recovery: &mut Recovery)
             }
             Found::Damaged { broken, next } => {
                 let reason = broken.reason();
-                let problem = format!("{reason}, and there is a whole frame behind it at byte {next}");
+                let problem = format!("{reason}, and a complete frame follows at byte {next}");
                 return Err(damaged(position, problem));
             }
             Found::Torn(broken) => {

@@ -144,7 +144,7 @@ impl MetaHandle {
     /// [`MetaError::Closed`].
     pub fn close(&self) {
         if !self.worker.join() {
-            tracing::error!("the metadata writer ended by a panic");
+            tracing::error!("metadata writer thread panicked");
         }
     }
 }
@@ -233,7 +233,7 @@ fn run(
         if store.wants_snapshot()
             && let Err(error) = store.snapshot()
         {
-            tracing::error!("no snapshot of the metadata: {error}");
+            tracing::error!(%error, "failed to write metadata snapshot");
         }
     }
 }

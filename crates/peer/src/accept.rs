@@ -94,7 +94,7 @@ pub(crate) async fn serve(
         return turn_away(&peers, socket, address, turned_away).await;
     }
     if let Err(error) = greet(&mut socket, proofs, &me).await {
-        tracing::debug!("the connection from {address} failed: {error}");
+        tracing::debug!(%address, %error, "inbound peer connection failed");
         return;
     }
     reader.set_limit(PAYLOAD_BYTES_MAX);
@@ -110,7 +110,7 @@ pub(crate) async fn serve(
         peers.settings.link_settings(None),
     )
     .await;
-    tracing::debug!("the connection from node {} at {address} ended: {end}", link.peer().node());
+    tracing::debug!(node = link.peer().node(), %address, reason = %end, "inbound peer connection closed");
     link.shared().end(end);
 }
 
@@ -132,19 +132,19 @@ async fn admit(
 ) -> Result<(Greeting, Option<Bytes>), TurnAway> {
     let time = peers.settings.greeting_timeout;
     let deadline = tokio::time::Instant::now() + time;
-    let late = |what| TurnAway::silently(format!("no {what} came within {} ms", time.as_millis()));
+    let late = |what| TurnAway::silently(format!("no {what} received within {} ms", time.as_millis()));
     let mut greeting =
         timeout_at(deadline, greeting(socket, reader)).await.map_err(|_| late("greeting"))??;
     let secret = peers.secret();
     let mut binding = secret.unencrypted();
     if let Some(tls) = secret.tls().filter(|_| greeting.claim.encryption != Offer::None) {
         let encrypted = timeout_at(deadline, encrypt(tls, &peers.turns, socket, reader)).await;
-        (binding, greeting) = encrypted.map_err(|_| late("encrypted greeting"))??;
+        (binding, greeting) = encrypted.map_err(|_| late("encrypted hello"))??;
     } else if let Some(problem) = unencrypted(&secret, &greeting, peers.hello().node_id) {
         return Err(TurnAway::saying(RefusalCode::Unencrypted, problem));
     }
     let proofs = timeout_at(deadline, proofs(&secret, &greeting, binding, socket, reader)).await;
-    let proofs = proofs.map_err(|_| late("proof of the cluster's secret"))??;
+    let proofs = proofs.map_err(|_| late("authentication proof"))??;
     if proofs.is_some() {
         return Ok((greeting, proofs));
     }
@@ -159,7 +159,10 @@ async fn admit(
     }
     if secret.is_set() {
         let node = greeting.hello.node_id;
-        peers.log.warn(&format!("let node {node} in, as cluster.secret.required = false"), &problem);
+        peers.log.warn(
+            &format!("accepted node {node} without authentication because cluster.secret.required = false"),
+            &problem,
+        );
     }
     Ok((greeting, None))
 }
@@ -172,17 +175,17 @@ async fn encrypt(
     reader: &mut FrameReader,
 ) -> Result<(Binding, Greeting), TurnAway> {
     if !reader.buffered().is_empty() {
-        let problem = "it went on before the connection was encrypted".to_owned();
+        let problem = "the peer sent data before the TLS handshake".to_owned();
         return Err(TurnAway::saying(RefusalCode::Protocol, problem));
     }
-    let broken = |error: io::Error| TurnAway::silently(format!("it could not be encrypted: {error}"));
+    let broken = |error: io::Error| TurnAway::silently(format!("TLS handshake failed: {error}"));
     write_frame(socket, FrameType::Encrypt, Bytes::new()).await.map_err(broken)?;
     let binding = socket.encrypt_accepted(tls, turns).await.map_err(broken)?;
     Ok((binding, greeting(socket, reader).await?))
 }
 
 async fn greeting(socket: &mut LinkSocket, reader: &mut FrameReader) -> Result<Greeting, TurnAway> {
-    let payload = payload(FrameType::Hello, "it greeted", socket, reader).await?;
+    let payload = payload(FrameType::Hello, "its hello", socket, reader).await?;
     Greeting::decode(payload).map_err(|error| TurnAway::saying(RefusalCode::Protocol, error.to_string()))
 }
 
@@ -198,8 +201,7 @@ async fn proofs(
     let Some((acceptor, challenges)) = secret.accept(greeting, binding) else { return Ok(None) };
     write_frame(socket, FrameType::Proof, proof::encode(&challenges)).await.map_err(broken)?;
     reader.set_limit(PROOF_BYTES_MAX);
-    let proofs =
-        payload(FrameType::Proof, "it proved that it knows the cluster's secret", socket, reader).await?;
+    let proofs = payload(FrameType::Proof, "its authentication proof", socket, reader).await?;
     let proofs =
         proof::decode(proofs).map_err(|error| TurnAway::saying(RefusalCode::Protocol, error.to_string()))?;
     Ok(acceptor.check(&proofs).map(|own| proof::encode(&own)))
@@ -214,15 +216,15 @@ fn unencrypted(secret: &ClusterSecret, greeting: &Greeting, me: NodeId) -> Optio
     }
     if secret.is_encryption_required() {
         return Some(format!(
-            "node {node} does not encrypt what nodes send to each other, and node {me} takes nothing else \
-             (cluster.encryption = required): upgrade node {node} if it is of an earlier version, or set \
+            "node {node} does not encrypt inter-broker traffic, but node {me} requires it \
+             (cluster.encryption = required): upgrade node {node} if it runs an earlier version, or set \
              cluster.encryption = preferred on it"
         ));
     }
     (greeting.claim.encryption == Offer::Required).then(|| {
         format!(
-            "node {node} takes only encrypted connections (cluster.encryption = required), and node {me} does not encrypt: \
-             set cluster.encryption = preferred on node {me}"
+            "node {node} accepts only encrypted connections (cluster.encryption = required), but node \
+             {me} does not encrypt: set cluster.encryption = preferred on node {me}"
         )
     })
 }
@@ -245,28 +247,29 @@ fn unproven(secret: &ClusterSecret, greeting: &Greeting, known: Result<(), Strin
         && greeting.claim.encryption != Offer::None
     {
         format!(
-            "node {node} takes only nodes whose certificates it knows, and node {me} shows none: set tls.certificate, \
-             ssl.truststore.location and cluster.principals on node {me}"
+            "node {node} requires certificate authentication, but node {me} presents no certificate: \
+             set tls.certificate, ssl.truststore.location and cluster.principals on node {me}"
         )
     } else if !secret.has_secret() {
         format!(
-            "node {node} takes only nodes that know the cluster's secret, and node {me} has none: set cluster.secret.file on \
-             node {me}"
+            "node {node} requires authentication with the cluster secret, but node {me} has none: set \
+             cluster.secret.file on node {me}"
         )
     } else if greeting.claim.openings.is_empty() {
         format!(
-            "node {node} does not prove that it knows the cluster's secret: upgrade it if it is of an earlier version, and set \
-             cluster.secret.file on it"
+            "node {node} did not authenticate with the cluster secret: upgrade it if it runs an earlier \
+             version, and set cluster.secret.file on it"
         )
     } else if secret.tls().is_some() && greeting.claim.openings.iter().any(|first| first.starts_with(b"y")) {
         format!(
-            "nodes {node} and {me} both encrypt, and somebody between them keeps them from it: check what their connections \
-             pass through"
+            "nodes {node} and {me} both support encryption, but the connection was downgraded in \
+             transit: check the proxies and network devices between them"
         )
     } else {
         format!(
-            "node {node} has another secret than node {me}: the first line of its cluster.secret.file must be one of the first \
-             two of that of node {me}"
+            "authentication failed because node {node} has a different cluster secret than node {me}: \
+             the first line of its cluster.secret.file must be one of the first two lines of that file \
+             on node {me}"
         )
     }
 }
@@ -280,12 +283,12 @@ async fn payload(
 ) -> Result<Bytes, TurnAway> {
     let frame = match reader.read_frame(socket).await {
         Ok(Some(frame)) => frame,
-        Ok(None) => return Err(TurnAway::silently(format!("it closed before {what}"))),
+        Ok(None) => return Err(TurnAway::silently(format!("the peer closed the connection before {what}"))),
         Err(ReadError::Socket(error)) => return Err(TurnAway::silently(error.to_string())),
         Err(ReadError::Frame(FrameError::Version(theirs))) => {
             let problem = format!(
-                "it speaks version {theirs} of the peer protocol, this node version {PROTOCOL_VERSION}: upgrade the older \
-                 of the two"
+                "the peer uses version {theirs} of the peer protocol, this node version \
+                 {PROTOCOL_VERSION}: upgrade the older of the two"
             );
             return Err(TurnAway::saying(RefusalCode::Version, problem));
         }
@@ -294,7 +297,7 @@ async fn payload(
         }
     };
     if frame.frame_type != wanted {
-        let problem = format!("it sent a {:?} before {what}", frame.frame_type);
+        let problem = format!("the peer sent a {:?} frame before {what}", frame.frame_type);
         return Err(TurnAway::saying(RefusalCode::Protocol, problem));
     }
     Ok(frame.payload)
@@ -307,22 +310,22 @@ fn judge(me: &Hello, greeting: &Greeting) -> Result<(), TurnAway> {
     Gate::check(&hello.process(), &me.process(), *expected).map_err(|mismatch| match mismatch {
         Mismatch::Myself => TurnAway::saying(
             RefusalCode::Myself,
-            "this node dialled itself: one of the addresses of other nodes is its own".to_owned(),
+            "this node connected to itself: its own address is listed for another node".to_owned(),
         ),
         Mismatch::WrongNode { expected } => TurnAway::saying(
             RefusalCode::WrongNode,
-            format!("node {node} looks for node {expected} here, but this is node {}", me.node_id),
+            format!("node {node} expects node {expected} at this address, but this is node {}", me.node_id),
         ),
         Mismatch::OtherCluster => TurnAway::saying(
             RefusalCode::OtherCluster,
             format!(
-                "node {node} belongs to cluster {}, this node to {}: a node can't be in two clusters",
+                "node {node} belongs to cluster {}, this node to {}: a node cannot be in two clusters",
                 hello.cluster_id, me.cluster_id
             ),
         ),
         Mismatch::SameNodeId => TurnAway::saying(
             RefusalCode::SameNodeId,
-            format!("another node has the id {node}, too: give one of the two another id"),
+            format!("another node also has id {node}: give one of the two a different id"),
         ),
     })
 }
@@ -380,14 +383,14 @@ impl Registered {
                 Ok(Some(earlier)) => {
                     earlier.shared().close(LinkEnd::Replaced);
                     if tokio::time::timeout_at(deadline.into(), changed).await.is_err() {
-                        let problem = "an earlier connection from the same node does not end".to_owned();
+                        let problem = "an earlier connection from the same node has not closed".to_owned();
                         return Err(TurnAway::saying(RefusalCode::Superseded, problem));
                     }
                 }
                 Err(code) => {
                     let problem = match code {
-                        RefusalCode::Stopping => "this node stops",
-                        _ => "a later connection from the same node is open",
+                        RefusalCode::Stopping => "this node is shutting down",
+                        _ => "a newer connection from the same node is open",
                     };
                     return Err(TurnAway::saying(code, problem.to_owned()));
                 }

@@ -56,13 +56,13 @@ impl Addresses {
             peers.settings.link_settings(Some(peers.settings.address_idle_max)),
         );
         if peers.is_closed() {
-            link.close(LinkEnd::Ours("the node stops"));
+            link.close(LinkEnd::Ours("the node is shutting down"));
         }
         let (ended, peers, address) = (link.clone(), peers.clone(), address.to_owned());
         peers.runtime.clone().spawn(async move {
             // In a task of its own: if a handler panics, the link must not stay behind as if it were open.
             let end = peers.runtime.spawn(future).await.unwrap_or(LinkEnd::Stopped);
-            tracing::debug!("the connection to {address} ended: {end}");
+            tracing::debug!(%address, reason = %end, "transient peer connection closed");
             ended.end(end);
             peers.forget_address(&address, &ended).await;
         });

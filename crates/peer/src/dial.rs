@@ -26,8 +26,8 @@ use crate::status::Rejection;
 const SHOWN_BYTES: usize = 16;
 
 /// The text about a peer that closes the connection without an answer.
-const CLOSES: &str =
-    "closes the connection without an answer (a Chronik node does so only if it has too many connections)";
+const CLOSES: &str = "closes the connection without a response (a Chronik node does so only if it has too many \
+     connections)";
 
 /// How long the steps of a dial may take.
 #[derive(Clone, Copy, Debug)]
@@ -71,7 +71,7 @@ pub(crate) async fn dial(
 /// Connects to the first of the host's addresses that accepts the connection.
 async fn connect(address: &str, time: Duration) -> Result<(TcpStream, SocketAddr), DialError> {
     let unresolved = |problem: String| DialError::Unresolved { address: address.to_owned(), problem };
-    let waited = format!("no answer within {} ms", time.as_millis());
+    let waited = format!("no response within {} ms", time.as_millis());
     let candidates = match timeout(time, lookup_host(address)).await {
         Ok(Ok(candidates)) => candidates,
         Ok(Err(error)) => return Err(unresolved(error.to_string())),
@@ -141,7 +141,7 @@ async fn greet(
     }
     match frame.frame_type {
         FrameType::Hello if !is_proven && secret.is_required() && secret.wants_certificates() => {
-            let problem = "shows no certificate".to_owned();
+            let problem = "presents no certificate".to_owned();
             Err(DialError::Uncertified { address: address.to_owned(), problem })
         }
         FrameType::Hello if !is_proven && secret.is_required() => {
@@ -152,7 +152,7 @@ async fn greet(
             Ok(refusal) => Err(refused(address, me, refusal)),
             Err(error) => Err(not_chronik(error.to_string())),
         },
-        other => Err(not_chronik(format!("sends a {other:?} before it greets"))),
+        other => Err(not_chronik(format!("sends a {other:?} frame before its hello"))),
     }
 }
 
@@ -167,7 +167,10 @@ fn begin(me: &Greeting, secret: &ClusterSecret, binding: Binding, is_proven: boo
 /// Encrypts the connection. What was said before counts for nothing.
 async fn encrypt(socket: &mut LinkSocket, reader: &mut FrameReader, tls: &LinkTls) -> io::Result<Binding> {
     if !reader.buffered().is_empty() {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "it goes on before the encryption begins"));
+        return Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            "the peer sent data before the TLS handshake",
+        ));
     }
     socket.encrypt_dialled(tls).await
 }
@@ -191,7 +194,7 @@ async fn answer(
             let shown = shown.get(..SHOWN_BYTES).unwrap_or(shown).escape_ascii();
             Err(not_chronik(format!("answers \"{shown}\"")))
         }
-        Err(ReadError::Frame(error)) => Err(not_chronik(format!("answers wrongly: {error}"))),
+        Err(ReadError::Frame(error)) => Err(not_chronik(format!("sends an invalid response: {error}"))),
     }
 }
 
@@ -244,7 +247,7 @@ fn broken(address: &str, error: &io::Error) -> DialError {
     let address = address.to_owned();
     match error.kind() {
         io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe => {
-            DialError::NotChronik { address, what: "resets the connection without an answer".to_owned() }
+            DialError::NotChronik { address, what: "resets the connection without a response".to_owned() }
         }
         _ => DialError::Unreachable { address, problem: error.to_string() },
     }

@@ -9,7 +9,7 @@ use crate::status::Rejection;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DialError {
     /// The address is not of the form `HOST:PORT`, or its host has no address.
-    #[error("{address} can't be resolved ({problem}): correct the address, or the name service")]
+    #[error("cannot resolve {address} ({problem}): correct the address or the DNS configuration")]
     Unresolved {
         /// The address.
         address: String,
@@ -17,13 +17,16 @@ pub enum DialError {
         problem: String,
     },
     /// Nothing listens there.
-    #[error("nobody listens at {address} (connection refused): start the node there, or correct the address")]
+    #[error(
+        "no process is listening at {address} (connection refused): start the node there, or correct \
+         the address"
+    )]
     Refused {
         /// The address.
         address: String,
     },
     /// There is no connection, for another reason.
-    #[error("{address} can't be reached ({problem}): check the network, firewalls and the address")]
+    #[error("{address} is unreachable ({problem}): check the network, firewalls and the address")]
     Unreachable {
         /// The address.
         address: String,
@@ -31,7 +34,7 @@ pub enum DialError {
         problem: String,
     },
     /// The program there does not speak this protocol.
-    #[error("what listens at {address} is not a Chronik node: it {what}; correct the address")]
+    #[error("the service at {address} is not a Chronik node: it {what}; correct the address")]
     NotChronik {
         /// The address.
         address: String,
@@ -40,7 +43,8 @@ pub enum DialError {
     },
     /// The connection was accepted, but no greeting came.
     #[error(
-        "{address} takes connections but says nothing for {waited_ms} ms: is the process there paused or overloaded?"
+        "{address} accepted the connection but sent nothing for {waited_ms} ms: check whether the \
+         process is paused or overloaded"
     )]
     Silent {
         /// The address.
@@ -60,7 +64,9 @@ pub enum DialError {
     },
     /// A node of another cluster.
     #[error(
-        "{address} belongs to cluster {theirs}, this node to {ours}: a node can't be in two clusters; correct the address, or compare the clusters before you delete any data (docs/guides/scaling.md#two-clusters)"
+        "{address} belongs to cluster {theirs}, this node to {ours}: a node cannot be in two clusters; \
+         correct the address, or compare the clusters before you delete any data \
+         (docs/guides/scaling.md#two-clusters)"
     )]
     OtherCluster {
         /// The address.
@@ -72,7 +78,8 @@ pub enum DialError {
     },
     /// A node that speaks another version of the protocol.
     #[error(
-        "{address} speaks version {theirs} of the peer protocol, this node version {PROTOCOL_VERSION}: upgrade the older of the two"
+        "{address} uses version {theirs} of the peer protocol, this node version {PROTOCOL_VERSION}: \
+         upgrade the older of the two"
     )]
     Version {
         /// The address.
@@ -81,13 +88,15 @@ pub enum DialError {
         theirs: u8,
     },
     /// This very node.
-    #[error("{address} is this node itself: leave it out, or correct the address")]
+    #[error("{address} is this node itself: correct the address, or remove it")]
     Myself {
         /// The address.
         address: String,
     },
     /// Another node that has this node's id.
-    #[error("the node at {address} has the id {node} as this node has: give one of the two another id")]
+    #[error(
+        "the node at {address} has the same id as this node ({node}): give one of the two a different id"
+    )]
     SameNodeId {
         /// The address.
         address: String,
@@ -96,7 +105,8 @@ pub enum DialError {
     },
     /// A node that did not prove that it knows the cluster's secret.
     #[error(
-        "the node at {address} does not prove that it knows the cluster's secret: upgrade it if it is of an earlier version, and set cluster.secret.file on it"
+        "the node at {address} did not authenticate with the cluster secret: upgrade it if it runs an \
+         earlier version, and set cluster.secret.file on it"
     )]
     Unproven {
         /// The address.
@@ -114,7 +124,9 @@ pub enum DialError {
     },
     /// A node that does not encrypt.
     #[error(
-        "the node at {address} does not encrypt what nodes send to each other, and this node takes nothing else (cluster.encryption = required): upgrade the other if it is of an earlier version, or set cluster.encryption = preferred on it"
+        "the node at {address} does not encrypt inter-broker traffic, but this node requires it \
+         (cluster.encryption = required): upgrade that node if it runs an earlier version, or set \
+         cluster.encryption = preferred on it"
     )]
     Unencrypted {
         /// The address.
@@ -137,7 +149,7 @@ pub enum DialError {
     )]
     FormerAddress,
     /// The other node refused this connection.
-    #[error("the node at {address} declined: {problem}")]
+    #[error("the node at {address} rejected the connection: {problem}")]
     Declined {
         /// The address.
         address: String,
@@ -159,7 +171,9 @@ pub enum SendError {
     },
     /// Too many bytes wait to be sent. The message was dropped; the connection stays. Whoever can't repeat the
     /// message, and has the other side count on it, ends the connection.
-    #[error("{queued_bytes} bytes wait to be sent to node {node}; the limit is {limit}")]
+    #[error(
+        "the send queue for node {node} is full: {queued_bytes} bytes are queued, and the limit is {limit}"
+    )]
     QueueFull {
         /// The node.
         node: NodeId,
@@ -169,7 +183,7 @@ pub enum SendError {
         limit: usize,
     },
     /// It is larger than the other side accepts.
-    #[error("a message of {bytes} bytes is over the limit of {PAYLOAD_BYTES_MAX}")]
+    #[error("a message of {bytes} bytes exceeds the limit of {PAYLOAD_BYTES_MAX}")]
     TooLarge {
         /// Bytes of the payload.
         bytes: usize,
@@ -186,10 +200,12 @@ pub enum LinkEnd {
     #[error("the other node ended the connection: {0}")]
     Ended(String),
     /// The socket failed.
-    #[error("the connection broke: {0}")]
+    #[error("the connection failed: {0}")]
     Socket(String),
     /// Nothing was received for too long.
-    #[error("nothing was heard for {silent_ms} ms: the network is cut, or the process there is paused")]
+    #[error(
+        "no data received for {silent_ms} ms: the network is partitioned, or the remote process is paused"
+    )]
     Silent {
         /// For how long, in milliseconds.
         silent_ms: u64,
@@ -198,22 +214,22 @@ pub enum LinkEnd {
     #[error(transparent)]
     Frame(#[from] FrameError),
     /// The other side sent a frame that is not allowed there.
-    #[error("the other side sent a frame out of place: {0}")]
+    #[error("the other node sent an unexpected frame: {0}")]
     OutOfPlace(String),
     /// A later connection of the same node replaced it.
-    #[error("a later connection from the same node took its place")]
+    #[error("replaced by a newer connection from the same node")]
     Replaced,
     /// This node no longer needs it.
     #[error("this node closed the connection: {0}")]
     Ours(&'static str),
     /// The source returned a frame that is larger than the other side accepts.
-    #[error("a frame of {bytes} bytes was to be sent; the limit is {PAYLOAD_BYTES_MAX}")]
+    #[error("an outgoing frame of {bytes} bytes exceeds the limit of {PAYLOAD_BYTES_MAX}")]
     TooLarge {
         /// Bytes of its payload.
         bytes: usize,
     },
     /// The task that served it was stopped.
-    #[error("the task that served the connection was stopped")]
+    #[error("the connection's task was stopped")]
     Stopped,
 }
 
@@ -227,7 +243,7 @@ pub enum AddressCallError {
     #[error(transparent)]
     Call(#[from] CallError),
     /// There was no connection within the time limit.
-    #[error("{address} was not reached within {waited_ms} ms")]
+    #[error("timed out connecting to {address} after {waited_ms} ms")]
     TimedOut {
         /// The address.
         address: String,

@@ -150,9 +150,6 @@ fn read_through(range: &FileRange, piece: Piece) {
 fn file_too_short(range: &FileRange) -> io::Error {
     io::Error::new(
         io::ErrorKind::UnexpectedEof,
-        format!(
-            "a file ends before byte {}, which was to be sent",
-            range.position.saturating_add(range.length)
-        ),
+        format!("the file to send ends before byte {}", range.position.saturating_add(range.length)),
     )
 }

@@ -107,22 +107,22 @@ pub(crate) struct Frame {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// They don't begin like a frame.
-    #[error("a frame begins with \"{}\", not with the mark of Chronik's peer protocol", .0.escape_ascii())]
+    #[error("frame starts with \"{}\" instead of the magic bytes of Chronik's peer protocol", .0.escape_ascii())]
     Magic([u8; 4]),
     /// The frame is of another version of the protocol.
-    #[error("a frame is of version {0} of the peer protocol; this node speaks version {PROTOCOL_VERSION}")]
+    #[error("frame has version {0} of the peer protocol; this node uses version {PROTOCOL_VERSION}")]
     Version(u8),
     /// The header was damaged on its way.
-    #[error("a frame's header does not match its checksum")]
+    #[error("frame header checksum mismatch")]
     HeaderChecksum,
     /// Flags that this version does not have.
-    #[error("a frame has the unknown flags {0:#04x}")]
+    #[error("frame has unknown flags {0:#04x}")]
     Flags(u8),
     /// A type that this version does not have.
-    #[error("a frame is of the unknown type {0}")]
+    #[error("unknown frame type {0}")]
     Type(u8),
     /// The payload is too large.
-    #[error("a frame's payload of {length} bytes is over the limit of {limit}")]
+    #[error("frame payload of {length} bytes exceeds the limit of {limit}")]
     TooLong {
         /// Bytes that the frame claims.
         length: u32,
@@ -130,7 +130,7 @@ pub enum FrameError {
         limit: usize,
     },
     /// The payload's checksum claims to cover more bytes than there are.
-    #[error("a frame's checksum covers {checked} bytes of a payload of {length}")]
+    #[error("frame checksum covers {checked} bytes, but the payload has only {length}")]
     Checked {
         /// Bytes that the checksum claims to cover.
         checked: u32,
@@ -138,7 +138,7 @@ pub enum FrameError {
         length: u32,
     },
     /// The payload was damaged on its way.
-    #[error("a frame's payload does not match its checksum")]
+    #[error("frame payload checksum mismatch")]
     PayloadChecksum,
 }
 

@@ -50,13 +50,13 @@ pub trait Handler: Send + Sync + 'static {
 
     /// A message from a node, on the link that it dialled.
     fn message(&self, link: &InboundLink, kind: u8, payload: Bytes) {
-        tracing::warn!("dropped a message of the unknown kind {kind} from node {}", link.peer().node());
+        tracing::warn!(kind, node = link.peer().node(), "dropped a peer message of unknown kind");
         drop(payload);
     }
 
     /// A message from a node, on the link that this node dialled.
     fn reply_message(&self, from: &PeerInfo, kind: u8, payload: Bytes) {
-        tracing::warn!("dropped a message of the unknown kind {kind} from node {}", from.node());
+        tracing::warn!(kind, node = from.node(), "dropped a peer message of unknown kind");
         drop(payload);
     }
 

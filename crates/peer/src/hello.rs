@@ -72,7 +72,7 @@ pub(crate) struct Refusal {
 
 /// A greeting or refusal that can't be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("its {0} can't be read")]
+#[error("cannot decode the peer's {0}")]
 pub(crate) struct Unreadable(pub(crate) &'static str);
 
 impl Hello {

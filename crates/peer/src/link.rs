@@ -347,7 +347,7 @@ impl Link {
             if self.shared.has_calls() {
                 self.used_at = Instant::now();
             } else if self.used_at.elapsed() >= idle_max {
-                return Err(LinkEnd::Ours("nobody used it"));
+                return Err(LinkEnd::Ours("idle timeout"));
             }
         }
         Ok(())

@@ -174,5 +174,5 @@ fn ahead(stream: TcpStream) -> ReadAhead<TcpStream> {
 }
 
 fn broken() -> io::Error {
-    io::Error::new(io::ErrorKind::NotConnected, "the connection could not be encrypted")
+    io::Error::new(io::ErrorKind::NotConnected, "the TLS handshake failed")
 }

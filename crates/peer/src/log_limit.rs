@@ -52,9 +52,9 @@ impl LogLimit {
     /// Writes `line` about `subject` as a warning, if it may be written.
     pub(crate) fn warn(&self, subject: &str, line: &str) {
         match self.admit(subject, line, Instant::now()) {
-            Some(0) => tracing::warn!("{subject}: {line}"),
+            Some(0) => tracing::warn!(cause = %line, "{subject}"),
             Some(left_out) => {
-                tracing::warn!("{subject}: {line} (and {left_out} times more since the last line)")
+                tracing::warn!(cause = %line, suppressed = left_out, "{subject}")
             }
             None => {}
         }

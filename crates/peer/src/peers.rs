@@ -251,12 +251,12 @@ impl Peers {
         };
         for target in lock(&shared.targets).values() {
             if target.open_link().is_some_and(|link| contradicts(&before, &after, &link.peer.hello)) {
-                target.close("it greets anew");
+                target.close("reconnecting after an identity change");
             }
         }
         for (link, _) in lock(&shared.inbound).lasting.values() {
             if contradicts(&before, &after, &link.peer().hello) {
-                link.close("it greets anew");
+                link.close("reconnecting after an identity change");
             }
         }
     }
@@ -309,7 +309,7 @@ impl Peers {
 
     fn link_to(&self, node: NodeId) -> Result<Arc<LinkShared>, SendError> {
         let target = self.target(node).ok_or_else(|| {
-            let problem = "it is not known here: no address was given for it".to_owned();
+            let problem = "no address is known for this node id".to_owned();
             SendError::Disconnected { node, problem }
         })?;
         target.link_now()
@@ -437,7 +437,7 @@ impl Peers {
 }
 
 /// The reason for other nodes when this one stops.
-const STOPS: &str = "the node stops";
+const STOPS: &str = "the node is shutting down";
 
 impl Transport for Peers {
     fn call(
@@ -470,7 +470,7 @@ impl PeersShared {
         targets.retain(|node, target| {
             let stays = wanted.get(node).is_some_and(|address| address == target.address());
             if !stays {
-                target.stop("its address was taken away or changed");
+                target.stop("the peer's address was removed or changed");
                 turns.insert(*node, target.turn());
             }
             stays
@@ -593,7 +593,7 @@ impl PeersShared {
     }
 
     pub(crate) fn turned_away(&self, address: SocketAddr, problem: &str) {
-        self.log.warn(&format!("turned away a connection from {}", address.ip()), problem);
+        self.log.warn(&format!("rejected a peer connection from {}", address.ip()), problem);
         let mut list = lock(&self.turned_away);
         list.retain(|(other, line, _)| other.ip() != address.ip() || line != problem);
         if list.len() >= TURNED_AWAY_MAX {

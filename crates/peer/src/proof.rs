@@ -78,7 +78,7 @@ pub(crate) fn decode(mut bytes: Bytes) -> Result<Vec<Vec<u8>>, Unreadable> {
 }
 
 fn take(input: &mut Bytes) -> Result<Vec<Vec<u8>>, Unreadable> {
-    const PROOF: Unreadable = Unreadable("proof of the cluster's secret");
+    const PROOF: Unreadable = Unreadable("authentication proof");
     let count = usize::from(input.try_get_u8().map_err(|_| PROOF)?);
     if count > SECRETS_MAX {
         return Err(PROOF);

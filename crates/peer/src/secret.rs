@@ -48,7 +48,7 @@ struct Accepted {
 
 /// A text that can't be a cluster's secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a secret is a text without NUL characters, and there are one or two of them")]
+#[error("expected one or two cluster secrets, each non-empty and without NUL characters")]
 pub struct UnusableSecret;
 
 impl ClusterSecret {
@@ -130,14 +130,14 @@ impl ClusterSecret {
     /// # Errors
     /// Why it has not, in words that follow "the other side".
     pub(crate) fn check(&self, socket: &LinkSocket) -> Result<(), String> {
-        let Some(tls) = self.tls() else { return Err("shows no certificate".to_owned()) };
+        let Some(tls) = self.tls() else { return Err("presents no certificate".to_owned()) };
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let now_ms = i64::try_from(now.as_millis()).unwrap_or(i64::MAX);
         let principal = tls.principal(socket.certificates(), now_ms)?;
         if self.nodes.contains(&principal) {
             return Ok(());
         }
-        Err(format!("shows the certificate of {principal}, which is not in cluster.principals"))
+        Err(format!("presents the certificate of {principal}, which is not in cluster.principals"))
     }
 
     /// Whether nodes that don't encrypt are refused.

@@ -260,11 +260,15 @@ impl Target {
             state.hello = Some(hello);
         });
         peers.log.forget(&self.no_connection());
-        let encrypted = if link.peer.is_encrypted { ", encrypted" } else { "" };
-        tracing::info!("connected to node {} at {at}{encrypted}", self.node);
+        tracing::info!(
+            node = self.node,
+            address = at,
+            encrypted = link.peer.is_encrypted,
+            "connected to peer"
+        );
         peers.handler.event(self.node, PeerEvent::Connected);
         if self.is_stopped() || peers.contradicts(&me, &link.peer.hello) {
-            link.close(LinkEnd::Ours("it greets anew"));
+            link.close(LinkEnd::Ours("reconnecting after an identity change"));
         }
         // In a task of its own: if a handler panics, that ends the connection, but not the dialling.
         let end = peers.runtime.spawn(future).await.unwrap_or(LinkEnd::Stopped);
@@ -279,7 +283,7 @@ impl Target {
             state.sent_bytes += sent;
         });
         if !self.is_stopped() {
-            peers.log.warn(&format!("lost node {} at {at}", self.node), &end.to_string());
+            peers.log.warn(&format!("lost connection to node {} at {at}", self.node), &end.to_string());
         }
         peers.handler.event(self.node, PeerEvent::Disconnected);
         drop(ticket);
@@ -336,7 +340,7 @@ async fn connect<'a>(
 }
 
 fn problem(state: &TargetState) -> String {
-    state.problem.clone().unwrap_or_else(|| "a connection is being made".to_owned())
+    state.problem.clone().unwrap_or_else(|| "still connecting".to_owned())
 }
 
 /// A random time between half of `delay` and all of it, so that two nodes don't dial each other at the same

@@ -80,8 +80,9 @@ impl Agent {
             let cluster = self.context.image().cluster_id();
             if self.context.cluster_id.is_some_and(|own| !cluster.is_zero() && own != cluster) {
                 self.context.problems.stay_out(&format!(
-                    "the data directory belongs to cluster {}, the quorum is cluster {cluster}: this node stays out; start it with another --data-dir, or \
-                     name nodes of its own cluster",
+                    "the data directory belongs to cluster {}, but the quorum is cluster {cluster}: \
+                     this node will not join; start it with another --data-dir, or configure nodes of \
+                     its own cluster",
                     self.context.cluster()
                 ));
                 return;
@@ -129,7 +130,7 @@ impl Agent {
                 Some(Duration::ZERO)
             }
             Err(error) => {
-                tracing::debug!("this node is not registered yet: {error}");
+                tracing::debug!(%error, "broker registration failed; retrying");
                 if error.code() == ErrorCode::DuplicateBrokerRegistration {
                     self.context.problems.note(
                         self.context.me(),
@@ -161,7 +162,8 @@ impl Agent {
         });
         if let Some(other) = other {
             self.context.problems.stay_out(&format!(
-                "another process registered as node {} (at {}), so this one takes no more part: give one of them another --node-id",
+                "another process registered as node {} (at {}), so this process has left the cluster: \
+                 give one of them a different --node-id",
                 self.context.me(),
                 address_of(&other.endpoints)
             ));
@@ -207,7 +209,7 @@ impl Agent {
                 if matches!(error, CallError::TimedOut { .. } | CallError::Disconnected { .. }) {
                     self.context.connections.lose(leader);
                 }
-                tracing::debug!(leader, "no answer to a heartbeat: {error}");
+                tracing::debug!(leader, %error, "broker heartbeat failed");
                 Some(RETRY)
             }
         }
@@ -254,11 +256,13 @@ impl Agent {
         match tokio::time::timeout(self.context.timing.shutdown, moved).await {
             Ok(true) => {}
             Ok(false) => {
-                tracing::info!("nobody is left who could move this node's leaderships; it stops at once");
+                tracing::info!(
+                    "skipping controlled shutdown: too few voters are running to move this node's leaderships"
+                );
             }
             Err(_) => tracing::warn!(
-                "the leaderships of this node did not all move within {} ms; it stops all the same",
-                self.context.timing.shutdown.as_millis()
+                timeout_ms = self.context.timing.shutdown.as_millis(),
+                "controlled shutdown timed out before all leaderships moved; shutting down anyway"
             ),
         }
     }

@@ -100,7 +100,7 @@ impl Authority {
         if state.standing != before.standing
             && let Err(error) = state.standing.write(&self.context.data_dir)
         {
-            tracing::error!("failed to store who decides about the metadata: {error}");
+            tracing::error!(%error, "failed to persist the voter set");
         }
         let (leader, was_promoted) = (state.view.leader, state.role != before.role);
         *lock(&self.state) = state;
@@ -207,12 +207,7 @@ impl Authority {
         self.change(|state| match (state.on_generation(voter, caller.generation), &self.store) {
             (Deposed::ThisNode, Store::Local(store)) => {
                 store.follow();
-                tracing::warn!(
-                    "node {voter} knows generation {} of the voter, this node decided in generation {}: another node was promoted while this one was \
-                     away. It steps back and follows; changes that only it has are given up",
-                    caller.generation,
-                    own.generation
-                );
+                tracing::warn!(node = voter, generation = caller.generation, own_generation = own.generation, "another node was promoted while this node was unavailable; stepping down to follower and discarding unreplicated metadata changes");
             }
             // Calls to the earlier voter need not wait for a response.
             (Deposed::Other(node), _) => self.context.connections.lose(node),
@@ -235,9 +230,9 @@ impl Authority {
             }
             Verdict::Conflict(leader) => {
                 self.hear_leader(leader.or(self.leader()));
-                "its metadata are from another history"
+                "its metadata is from another history"
             }
-            Verdict::Diverged(_) | Verdict::Replaced => "this node's metadata are outdated",
+            Verdict::Diverged(_) | Verdict::Replaced => "this node's metadata is outdated",
         };
         Err(CallError::Refused { node: to, problem: problem.to_owned() })
     }
@@ -263,9 +258,11 @@ impl Authority {
             // This node may have been elected or promoted since.
             _ if self.is_leader() => {}
             Verdict::Diverged(term) => {
-                self.diverge(Some(term), &format!("node {to} leads the cluster with another history"))
+                self.diverge(Some(term), &format!("node {to} leads the cluster with a different history"))
             }
-            Verdict::Replaced => self.diverge(None, "another data directory has had this node's id since"),
+            Verdict::Replaced => {
+                self.diverge(None, "another data directory has since registered with this node's id")
+            }
             Verdict::Served(..) | Verdict::Conflict(_) => {}
         }
         Ok(verdict)
@@ -314,14 +311,14 @@ impl Authority {
             raft.diverge(term.unwrap_or_default());
         }
         let context = &self.context;
-        let problem = format!("this node's metadata no longer belong to its cluster, because {cause}");
+        let problem = format!("this node's metadata has diverged from the cluster because {cause}");
         match divergence::mark(&context.data_dir, term, &context.image()) {
             Ok(()) => {
-                context.problems.stay_out(&format!("{problem}: it discards them, restarts and joins again"));
+                context.problems.stay_out(&format!("{problem}: discarding it, restarting and rejoining"));
                 (context.on_restart)(Restart::Rejoin);
             }
             Err(error) => context.problems.stay_out(&format!(
-                "{problem}, and can't be discarded ({error}): repair the disk and restart the node"
+                "{problem}, and cannot be discarded ({error}): repair the disk and restart the node"
             )),
         }
     }
@@ -333,7 +330,7 @@ impl Authority {
         loop {
             let now = *leadership.borrow_and_update();
             if let Some(term) = now.diverged_from {
-                self.diverge(Some(term), "the leader's log lacks entries that were committed here");
+                self.diverge(Some(term), "the leader's log lacks entries that were committed on this node");
             }
             {
                 let mut leaders = lock(&self.leaders);
@@ -356,5 +353,5 @@ impl Authority {
 
 /// The node has served the call, so it counts as one with an unknown outcome.
 fn unreadable(node: NodeId, error: &WireError) -> CallError {
-    CallError::Disconnected { node, problem: format!("its response can't be read: {error}") }
+    CallError::Disconnected { node, problem: format!("cannot decode the response: {error}") }
 }

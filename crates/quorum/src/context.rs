@@ -133,7 +133,7 @@ impl Problems {
         let mut problems = lock(&self.with_nodes);
         match problem {
             Some(problem) if problems.get(&(node, matter)) != Some(&problem) => {
-                tracing::warn!(node, "{problem}");
+                tracing::warn!(node, cause = %problem, "metadata quorum problem");
                 problems.insert((node, matter), problem);
             }
             Some(_) => {}
@@ -161,7 +161,7 @@ impl Problems {
 
 fn log_once(last: &Mutex<Option<String>>, problem: &str) {
     if lock(last).replace(problem.to_owned()).as_deref() != Some(problem) {
-        tracing::error!("{problem}");
+        tracing::error!(cause = %problem, "cannot join the cluster");
     }
 }
 

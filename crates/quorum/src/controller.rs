@@ -161,9 +161,12 @@ impl Controller {
             match command {
                 Command::FenceBroker { id, .. } => {
                     self.context.counts.fenced();
-                    tracing::warn!(broker = *id, "it is taken for dead: its leaderships go to others");
+                    tracing::warn!(
+                        node = *id,
+                        "fencing broker after missed heartbeats or a refused connection"
+                    );
                 }
-                Command::UnfenceBroker { id, .. } => tracing::info!(broker = *id, "it is alive and let in"),
+                Command::UnfenceBroker { id, .. } => tracing::info!(node = *id, "unfencing broker"),
                 _ => {}
             }
         }
@@ -175,7 +178,7 @@ impl Controller {
         self.submitter.submit(commands, move |results| {
             for (result, stopping) in results.iter().zip(stopping) {
                 let Err(error) = result else { continue };
-                tracing::debug!("a change that the leader proposed was refused: {error}");
+                tracing::debug!(%error, "controller command was rejected");
                 // The node asks with each heartbeat, and the next one has it proposed again.
                 if let Some(node) = stopping
                     && let Some(leading) = lock(&shared.leading).as_mut()

@@ -40,7 +40,8 @@ impl Parts {
 
     async fn on_raft(&self, from: NodeId, what: u8, payload: Bytes) -> Result<Bytes, String> {
         let (context, me) = (&self.context, self.context.me());
-        let raft = self.authority.raft().ok_or_else(|| format!("node {me} is no voter of a Raft quorum"))?;
+        let raft =
+            self.authority.raft().ok_or_else(|| format!("node {me} is not a voter of a Raft quorum"))?;
         let payload = guard::check(context.cluster(), from, payload)
             .inspect_err(|problem| context.problems.note(from, Matter::Calls, Some(problem.clone())))?;
         if self.authority.takes_part.load(Ordering::Acquire) {
@@ -50,9 +51,9 @@ impl Parts {
         self.authority.was_called.store(true, Ordering::Release);
         context.turn();
         let why = if raft.is_initialized() {
-            "still compares its metadata with the other voters"
+            "is still comparing its metadata with the other voters"
         } else {
-            "is empty, and nobody has admitted it yet"
+            "is empty and has not been admitted yet"
         };
         Err(format!("node {me} {why}"))
     }
@@ -100,7 +101,7 @@ impl Parts {
         if is_diverged {
             tracing::warn!(
                 node = from,
-                "a node's metadata are from another history, and it is told to discard them"
+                "node has metadata from another history; instructing it to discard its metadata"
             );
         }
         is_diverged.then_some(Verdict::Diverged(term))
@@ -158,7 +159,7 @@ impl Parts {
             kind::VOTE => {
                 let voters = whole(input, |input| input.addresses("voters"))?;
                 if self.authority.role() != QuorumRole::Raft {
-                    tracing::info!("this node is to vote from now on: it starts anew as a voter");
+                    tracing::info!("this node was added to the voters; restarting as a voter");
                     (self.context.on_restart)(Restart::Vote { voters });
                 }
                 Ok(Bytes::new())
@@ -166,7 +167,7 @@ impl Parts {
             kind::DISMISS => {
                 let voters = whole(input, |input| input.list("voters", |input| input.node("a voter")))?;
                 if self.authority.role() == QuorumRole::Raft {
-                    tracing::info!("this node votes no more: it starts anew as an observer");
+                    tracing::info!("this node was removed from the voters; restarting as an observer");
                     let (image, known) = (self.context.image(), self.authority.view().voters);
                     let address = |node: NodeId| {
                         let voter = known.iter().find(|(id, _)| *id == node);
@@ -191,8 +192,8 @@ impl Parts {
         let own = self.context.cluster();
         if !own.is_zero() && !caller.cluster_id.is_zero() && own != caller.cluster_id {
             let problem = format!(
-                "node {from} belongs to cluster {}, node {} to cluster {own}: they don't work together; check the addresses, or start one with an empty \
-                 --data-dir",
+                "node {from} belongs to cluster {}, node {} to cluster {own}: the cluster ids must \
+                 match; check the addresses, or start one node with an empty --data-dir",
                 caller.cluster_id,
                 self.context.me()
             );
@@ -262,5 +263,5 @@ fn whole<T>(
 }
 
 fn bad(error: WireError) -> String {
-    format!("a call about metadata can't be read: {error}")
+    format!("cannot decode a metadata request: {error}")
 }

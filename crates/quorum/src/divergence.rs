@@ -112,7 +112,7 @@ pub(crate) async fn repair(
         let results = submitter.commit(loss::precautions(&discarded.image, &context.image())).await;
         match results.into_iter().find_map(Result::err) {
             Some(error) if is_final(&error) => {
-                break tracing::warn!("the leader epochs were not raised: {error}");
+                break tracing::warn!(%error, "failed to raise the leader epochs");
             }
             Some(_) => sleep(context.timing.heartbeat).await,
             None => break,
@@ -133,9 +133,9 @@ pub(crate) async fn repair(
 
 fn report(data_dir: &DataDir, discarded: &Image, current: &Image) {
     let (path, lines) = (data_dir.path.join(LOSS_REPORT), loss::differences(discarded, current));
-    tracing::warn!(differences = lines.len(), report = %path.display(), "discarded metadata that the cluster doesn't have");
+    tracing::warn!(differences = lines.len(), report = %path.display(), "discarded metadata that the cluster does not have");
     for difference in lines.iter().take(LOGGED) {
-        tracing::warn!(difference, "the cluster's metadata differ from the discarded ones");
+        tracing::warn!(difference, "cluster metadata differs from the discarded metadata");
     }
     let text = format!(
         "This node discarded its metadata at offset {}, because the cluster continued with another history.\n\
@@ -145,6 +145,6 @@ fn report(data_dir: &DataDir, discarded: &Image, current: &Image) {
         lines.iter().map(|line| format!("- {line}\n")).collect::<String>()
     );
     if let Err(error) = data_dir.host.replace(&path, text.as_bytes(), data_dir.durable) {
-        tracing::warn!("failed to write the report: {error}");
+        tracing::warn!(%error, "failed to write the lost metadata report");
     }
 }

@@ -83,9 +83,9 @@ impl Follower<'_> {
                 }
             }
             Err(problem) => {
-                tracing::debug!(source, "no metadata: {problem}");
+                tracing::debug!(source, error = %problem, "metadata fetch failed");
                 if context.image().cluster_id().is_zero() {
-                    context.problems.set_waiting(Some(format!("there is no metadata yet: {problem}")));
+                    context.problems.set_waiting(Some(format!("no metadata received yet: {problem}")));
                 }
             }
         }
@@ -104,7 +104,7 @@ impl Follower<'_> {
         let call = (kind::FETCH_METADATA, wait + self.context.timing.session);
         tokio::select! {
             fetched = self.authority.request(source, call, |out| fetch.put(out), Fetched::get) => fetched.map_err(|error| error.to_string()),
-            () = self.context.connections.lost(source) => Err("it does not answer heartbeats".to_owned()),
+            () = self.context.connections.lost(source) => Err("the node does not respond to heartbeats".to_owned()),
         }
     }
 
@@ -112,8 +112,8 @@ impl Follower<'_> {
         let own = self.context.cluster();
         if !own.is_zero() && !fetched.cluster_id.is_zero() && own != fetched.cluster_id {
             let problem = format!(
-                "this node belongs to cluster {own}, node {source} to cluster {}: this node stays out; start it with another --data-dir, or name nodes of \
-                 its own cluster",
+                "this node belongs to cluster {own}, node {source} to cluster {}: this node will not \
+                 join; start it with another --data-dir, or configure nodes of its own cluster",
                 fetched.cluster_id
             );
             self.context.problems.wait_outside(&problem);
@@ -125,16 +125,13 @@ impl Follower<'_> {
             Received::Nothing => {}
             Received::Commands(commands) => {
                 if let Err(problem) = self.append(&commands).await {
-                    tracing::warn!(
-                        source,
-                        "its changes of metadata don't fit here, so a snapshot is asked for: {problem}"
-                    );
+                    tracing::warn!(source, error = %problem, "cannot apply fetched metadata changes; requesting a snapshot");
                     self.state.on_mismatch();
                 }
             }
             Received::Image(bytes) => {
                 let image = Image::decode(&bytes)
-                    .map_err(|error| format!("its snapshot of the metadata can't be read: {error}"))?;
+                    .map_err(|error| format!("cannot decode the metadata snapshot: {error}"))?;
                 let (sender, receiver) = oneshot::channel();
                 self.store.install(image, move |result| drop(sender.send(result)));
                 receiver.await.unwrap_or(Err(MetaError::Closed)).map_err(|error| error.to_string())?;

@@ -69,7 +69,7 @@ pub enum StandingError {
         source: io::Error,
     },
     /// Its content is not what this program writes.
-    #[error("{}: {problem}; restore it", path.display())]
+    #[error("{}: {problem}; restore the file", path.display())]
     Malformed {
         /// The file.
         path: PathBuf,
@@ -122,7 +122,7 @@ fn parse(text: &str) -> Result<Standing, String> {
         }
         let (key, value) = line.split_once('=').ok_or_else(|| format!("{line:?} is not KEY = VALUE"))?;
         let (key, value) = (key.trim(), value.trim().trim_matches('"'));
-        let bad = |_: std::num::ParseIntError| format!("{value:?} cannot be the value of {key}");
+        let bad = |_: std::num::ParseIntError| format!("invalid value {value:?} for {key}");
         match key {
             "format" => format = Some(value.parse().map_err(bad)?),
             "generation" => standing.generation = value.parse().map_err(bad)?,
@@ -132,7 +132,7 @@ fn parse(text: &str) -> Result<Standing, String> {
                 standing.decides = match value {
                     "true" => Some(true),
                     "false" => Some(false),
-                    _ => return Err(format!("{value:?} cannot be the value of decides")),
+                    _ => return Err(format!("invalid value {value:?} for decides")),
                 };
             }
             "voter" => standing.voter = Some(value.parse().map_err(bad)?),
@@ -140,7 +140,7 @@ fn parse(text: &str) -> Result<Standing, String> {
                 standing.quorum = match value {
                     "taking-in" => Some(Forming::TakingIn),
                     "formed" => Some(Forming::Formed),
-                    _ => return Err(format!("{value:?} cannot be the value of quorum")),
+                    _ => return Err(format!("invalid value {value:?} for quorum")),
                 };
             }
             "sources" => {
@@ -153,7 +153,7 @@ fn parse(text: &str) -> Result<Standing, String> {
     match format {
         Some(1..=FORMAT) => Ok(standing),
         Some(other) => {
-            Err(format!("format {other} is not known to this version of Chronik, {FORMAT} is the newest"))
+            Err(format!("unsupported format {other}: this version of Chronik supports up to {FORMAT}"))
         }
         None => Err("the key format is missing".to_owned()),
     }

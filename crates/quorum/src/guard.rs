@@ -50,16 +50,15 @@ impl Transport for Marked {
 pub(crate) fn check(own: Uuid, from: NodeId, mut payload: Bytes) -> Result<Bytes, String> {
     if payload.len() < ID {
         return Err(
-            "a call of the quorum without a cluster id: run the same version of Chronik on all nodes"
-                .to_owned(),
+            "a Raft request has no cluster id: run the same version of Chronik on all nodes".to_owned()
         );
     }
     let id = payload.split_to(ID);
     if id.iter().any(|byte| *byte != 0) && !own.is_zero() && *id != own.0 {
         let other = id.as_ref().try_into().map(Uuid).unwrap_or(Uuid::ZERO);
         return Err(format!(
-            "node {from} belongs to cluster {other}, this node to cluster {own}: they don't work together; check the addresses, or start one with an empty \
-             --data-dir"
+            "node {from} belongs to cluster {other}, this node to cluster {own}: the cluster ids must \
+             match; check the addresses, or start one node with an empty --data-dir"
         ));
     }
     Ok(payload)

@@ -169,11 +169,11 @@ impl InviteAnswer {
     /// The bytes are not such an answer.
     pub fn decode(payload: Bytes) -> Result<Self, WireError> {
         message::read(payload, |input| {
-            Ok(match input.u8("an answer")? {
+            Ok(match input.u8("a response")? {
                 0 => InviteAnswer::Joining,
                 1 => InviteAnswer::Member,
-                2 => InviteAnswer::Refused(input.text("a problem")?),
-                _ => return Err(WireError::Malformed("an answer")),
+                2 => InviteAnswer::Refused(input.text("an error message")?),
+                _ => return Err(WireError::Malformed("a response")),
             })
         })
     }
@@ -202,7 +202,8 @@ pub fn decide_invitation(own: &Invited<'_>, invitation: &Invitation) -> InviteAn
             InviteAnswer::Member
         } else {
             InviteAnswer::Refused(format!(
-                "this node decides in cluster {cluster_id} itself: two nodes were started with the same data; one of them must go"
+                "this node is itself the metadata leader of cluster {cluster_id}: two nodes were \
+                 started with the same data; one of them must be stopped"
             ))
         };
     }
@@ -214,16 +215,17 @@ pub fn decide_invitation(own: &Invited<'_>, invitation: &Invitation) -> InviteAn
         "has topics of its own"
     } else if own.keeps_id && node_id != invitation.node_id {
         return InviteAnswer::Refused(format!(
-            "this node was started as node {node_id}, and node {} at {} wants it to be node {}: run the same version of Chronik on both, or start this \
-             one without --node-id and with an empty --data-dir",
+            "this node was started as node {node_id}, but node {} at {} invites it as node {}: run the \
+             same version of Chronik on both, or start this node without --node-id and with an empty \
+             --data-dir",
             invitation.leader, invitation.leader_address, invitation.node_id
         ));
     } else {
         return InviteAnswer::Joining;
     };
     InviteAnswer::Refused(format!(
-        "this node {what} (cluster {cluster_id}, {} topics) and won't give them up to follow node {} at {} (cluster {}): start it with an empty \
-         --data-dir to make it a follower",
+        "this node {what} (cluster {cluster_id}, {} topics) and will not discard its data to follow \
+         node {} at {} (cluster {}): start it with an empty --data-dir to make it a follower",
         image.topic_count(),
         invitation.leader,
         invitation.leader_address,
@@ -245,7 +247,7 @@ fn predecessor(
     let before = image.brokers().find(|broker| address_of(&broker.endpoints) == address);
     match before.filter(|broker| !address.is_empty() && voters.iter().all(|(id, _)| *id != broker.id)) {
         Some(broker) if !broker.fenced => {
-            Err(format!("node {} at {address} is still taken for alive: ask again in a moment", broker.id))
+            Err(format!("node {} at {address} is not fenced yet: retry in a moment", broker.id))
         }
         before => Ok(before.map(|broker| broker.id)),
     }
@@ -265,7 +267,8 @@ pub(crate) fn assign_id(
 ) -> Result<NodeId, String> {
     if !request.cluster_id.is_zero() && request.cluster_id != image.cluster_id() {
         return Err(format!(
-            "the node that asks to join has data of cluster {}, this is cluster {}: start it with an empty --data-dir",
+            "the joining node has data of cluster {}, but this is cluster {}: start it with an empty \
+             --data-dir",
             request.cluster_id,
             image.cluster_id()
         ));
@@ -274,18 +277,19 @@ pub(crate) fn assign_id(
     if let Some(id) = known.or_else(|| promised.get(&request.directory).copied()) {
         return match request.wanted {
             Some(wanted) if wanted != id => Err(format!(
-                "this data directory belongs to node {id}, it was started as node {wanted}: use --node-id {id}, or another --data-dir"
+                "this data directory belongs to node {id}, but was started as node {wanted}: use \
+                 --node-id {id}, or another --data-dir"
             )),
             _ => Ok(id),
         };
     }
     let is_promised = |id: NodeId| promised.values().any(|other| *other == id);
     match request.wanted {
-        Some(id) if id < 0 => Err(format!("node id {id}: it must be 0 at least")),
+        Some(id) if id < 0 => Err(format!("invalid node id {id}: it must be at least 0")),
         // A broker's disk was replaced, and its operator gives the id. Whether the earlier process is still
         // alive is checked at registration.
         Some(id) if !is_promised(id) => Ok(id),
-        Some(id) => Err(format!("node id {id} was just given to another node: use another --node-id")),
+        Some(id) => Err(format!("node id {id} was just assigned to another node: use another --node-id")),
         None => {
             let before = predecessor(image, voters, request)?.filter(|id| !is_promised(*id));
             if let Some(id) = before {
@@ -294,7 +298,7 @@ pub(crate) fn assign_id(
             let highest = image.brokers().map(|broker| broker.id).chain(promised.values().copied()).max();
             highest
                 .map_or(Some(1), |id| id.checked_add(1))
-                .ok_or_else(|| "all node ids are taken: give it one with --node-id".to_owned())
+                .ok_or_else(|| "no free node id to assign: give the node one with --node-id".to_owned())
         }
     }
 }

@@ -56,12 +56,7 @@ pub fn lost_identity(data_dir: &Path, started: Started) -> Result<Option<Identit
         None if !standing.sources.is_empty() => IdentityRole::Observer,
         _ => IdentityRole::Standalone,
     };
-    tracing::warn!(
-        "node.toml in {} is missing or empty: by its metadata this is node {} of cluster {}",
-        data_dir.display(),
-        broker.id,
-        image.cluster_id()
-    );
+    tracing::warn!(path = %data_dir.display(), node = broker.id, cluster = %image.cluster_id(), "node.toml is missing or empty; recovered the node identity from the metadata");
     Ok(Some(Identity {
         node_id: broker.id,
         cluster_id: Some(image.cluster_id()),

@@ -118,7 +118,7 @@ impl Submit {
         Ok(Self {
             incarnation: input.uuid("an incarnation")?,
             sequence: input.u64("a sequence")?,
-            wait_ms: input.u32("a time to wait")?,
+            wait_ms: input.u32("a timeout")?,
             commands: input.list("commands", |input| {
                 Command::decode(&input.blob("a command")?).map_err(|_| WireError::Malformed("a command"))
             })?,
@@ -144,14 +144,14 @@ impl Submitted {
     }
 
     pub(crate) fn get(input: &mut MessageReader) -> Result<Self, WireError> {
-        Ok(match input.u8("an answer")? {
+        Ok(match input.u8("a response")? {
             0 => Submitted::Done {
                 offset: input.u64("an offset")?,
                 results: chronik_meta::decode_results(&input.blob("results")?)
                     .map_err(|_| WireError::Malformed("results"))?,
             },
             1 => Submitted::NotLeader(input.optional_node("a leader")?),
-            _ => return Err(WireError::Malformed("an answer")),
+            _ => return Err(WireError::Malformed("a response")),
         })
     }
 }
@@ -221,11 +221,11 @@ impl Alive {
     }
 
     pub(crate) fn get(input: &mut MessageReader) -> Result<Self, WireError> {
-        Ok(match input.u8("an answer")? {
+        Ok(match input.u8("a response")? {
             0 => Alive::Known { fenced: input.flag("a flag")?, may_shut_down: input.flag("a flag")? },
             1 => Alive::Unknown,
             2 => Alive::NotLeader(input.optional_node("a leader")?),
-            _ => return Err(WireError::Malformed("an answer")),
+            _ => return Err(WireError::Malformed("a response")),
         })
     }
 }

@@ -92,7 +92,10 @@ async fn open_raft(
         let convert = move || -> Result<(), QuorumError> {
             // An earlier start may have done this.
             if chronik_raft::read_stored(&data_dir.host, &data_dir.path.join(RAFT))?.latest.offset() == 0 {
-                tracing::info!(offset = image.offset(), "the metadata of this node begin a quorum");
+                tracing::info!(
+                    offset = image.offset(),
+                    "bootstrapping a Raft quorum from this node's metadata"
+                );
                 create_quorum(&data_dir, (me, &address), term + 1, Arc::unwrap_or_clone(image))?;
             }
             Ok(())
@@ -162,14 +165,17 @@ fn observes(mode: &Mode, standing: &Standing) -> bool {
     match (mode, standing.decides) {
         (Mode::Raft { .. }, _) => false,
         (Mode::Observer { .. }, Some(true)) => {
-            tracing::info!("this node was promoted: it is the voter, in generation {}", standing.generation);
+            tracing::info!(
+                generation = standing.generation,
+                "starting as the voter because this node was promoted"
+            );
             false
         }
         // Whoever was in a quorum since is its last voter.
         (Mode::Single, Some(false)) if standing.quorum.is_none() => {
             tracing::warn!(
-                "node {} was promoted while this node was away: this node follows it",
-                standing.voter.map_or_else(|| "another".to_owned(), |voter| voter.to_string())
+                voter = standing.voter,
+                "another node was promoted while this node was unavailable; starting as its follower"
             );
             true
         }
@@ -225,7 +231,7 @@ fn leave_quorum(data_dir: &DataDir, node: NodeId, standing: &mut Standing) -> Re
     let generation = standing.generation + 1;
     *standing = Standing { generation, data: generation, term: standing.term, ..Standing::default() };
     standing.write(data_dir)?;
-    tracing::info!("this node left its quorum of one, and decides alone");
+    tracing::info!("left the single-voter Raft quorum; running standalone");
     Ok(())
 }
 
@@ -244,13 +250,7 @@ pub(crate) fn open_store(data_dir: &DataDir, existing: bool) -> Result<MetaStore
     let options = StoreOptions { flush: data_dir.durable, existing, ..StoreOptions::default() };
     let (store, recovery) = MetaStore::open_on(data_dir.host.clone(), &data_dir.path.join("meta"), options)?;
     if let Some(cut) = recovery.cut {
-        tracing::warn!(
-            path = %cut.path.display(),
-            position = cut.position,
-            bytes = cut.bytes,
-            "cut an unfinished metadata change: {}",
-            cut.reason
-        );
+        tracing::warn!(path = %cut.path.display(), position = cut.position, bytes = cut.bytes, reason = cut.reason, "truncated an incomplete write at the end of the metadata log");
     }
     Ok(store)
 }

@@ -98,7 +98,7 @@ impl Overhearing {
                             >= if has_voted { LEFT_OUT_MS } else { LEFT_WAITING_MS }
                         {
                             tracing::info!(
-                                "this node's vote was taken while it was away: it starts anew as an observer"
+                                "this node was removed from the voters while it was unavailable; restarting as an observer"
                             );
                             (self.context.on_restart)(Restart::Observe { sources: view.voters });
                             return;
@@ -107,16 +107,13 @@ impl Overhearing {
                         left_out_ms = None;
                     }
                     if let Err(problem) = self.take_overheard(after, fetched).await {
-                        tracing::debug!(
-                            source,
-                            "what it has heard of the metadata is of no use here: {problem}"
-                        );
+                        tracing::debug!(source, error = %problem, "cannot apply metadata fetched from another voter");
                         turn += 1;
                         sleep(WAIT).await;
                     }
                 }
                 Err(problem) => {
-                    tracing::debug!(source, "the metadata leader is silent, and so is this voter: {problem}");
+                    tracing::debug!(source, error = %problem, "neither the metadata leader nor this voter responds");
                     turn += 1;
                     sleep(patience / 5).await;
                 }
@@ -222,7 +219,7 @@ impl Overhearing {
             return Err("it belongs to another quorum".to_owned());
         }
         let Content::Commands(commands) = fetched.content else {
-            return Err("only a snapshot would do, and the leader will send one".to_owned());
+            return Err("a snapshot is required, which the leader will send".to_owned());
         };
         let before = self.context.image();
         if commands.is_empty() || before.offset() != offset {

@@ -80,7 +80,7 @@ impl Placement {
             }
             let results = self.submitter.commit(commands).await;
             if let Some(error) = results.iter().find_map(|result| result.as_ref().err()) {
-                tracing::debug!("a change that the leader proposed was refused: {error}");
+                tracing::debug!(%error, "controller command was rejected");
             }
             if results.iter().all(Result::is_err) {
                 return;

@@ -89,8 +89,8 @@ pub(crate) async fn complete_promotion(
     standing.data = standing.generation;
     standing.write(data_dir)?;
     tracing::warn!(
-        "this node ended while it was promoted: it is the voter from now on, in generation {}",
-        standing.generation
+        generation = standing.generation,
+        "completed an interrupted promotion; this node is now the voter"
     );
     Ok(())
 }
@@ -105,7 +105,7 @@ pub(crate) async fn promote(context: &Arc<Context>, authority: &Arc<Authority>) 
         let mut promoted = state.clone();
         promoted.promote(has_metadata)?;
         let Store::Local(store) = &authority.store else {
-            return Err("this node has no store of its own".to_owned());
+            return Err("this node has no local metadata store".to_owned());
         };
         // Unlike other changes, this one must not take effect unless it is stored.
         promoted.standing.write(&context.data_dir).map_err(|error| error.to_string())?;
@@ -114,8 +114,9 @@ pub(crate) async fn promote(context: &Arc<Context>, authority: &Arc<Authority>) 
         Ok((state.standing.generation, Succession::begin(store, context.me())))
     })?;
     tracing::warn!(
-        "this node is the voter from now on, in generation {generation}, with the metadata up to change {}; the earlier voter follows it when it returns",
-        context.image().offset()
+        generation,
+        offset = context.image().offset(),
+        "promoted this node to voter; the previous voter will follow it when it returns"
     );
     let (authority, (sender, receiver)) = (Arc::clone(authority), oneshot::channel());
     // The caller may go away.
@@ -177,7 +178,10 @@ pub(crate) async fn tell(context: &Context, authority: &Authority, node: NodeId)
             .hear_generation(voter.unwrap_or(node), Caller { cluster_id: probed.cluster_id, generation });
         if voter == Some(node) && authority.change(|state| state.on_rival(me < node, generation)) {
             tracing::warn!(
-                "nodes {me} and {node} were both promoted, in generation {generation}: node {me} goes on, and changes that only node {node} has are given up"
+                winner = me,
+                node,
+                generation,
+                "two nodes were promoted in the same generation; this node remains the voter, and changes that only the other node has are discarded"
             );
         }
     }

@@ -43,7 +43,7 @@ pub enum QuorumError {
     #[error(transparent)]
     Standing(#[from] StandingError),
     /// The node can't register.
-    #[error("the node can't be registered: {0}")]
+    #[error("failed to register the node: {0}")]
     Register(#[from] MetaError),
     /// The Raft log can't be used.
     #[error(transparent)]
@@ -58,14 +58,15 @@ pub enum QuorumError {
         voters: Vec<NodeId>,
     },
     /// An offline command finds no metadata.
-    #[error("{} has no metadata of a cluster: use the data directory of a node that has run in it", path.display())]
+    #[error("{} contains no cluster metadata: use the data directory of a node that has run in the cluster", path.display())]
     NoMetadata {
         /// The directory.
         path: PathBuf,
     },
     /// `node.toml` is gone, and the metadata know several nodes that this one could be.
     #[error(
-        "{} is missing or empty, and the metadata beside it know the nodes {known:?}: say with --node-id which of them this one is",
+        "{} is missing or empty, and the metadata lists the nodes {known:?}: use --node-id to specify \
+         which of them this is",
         path.display()
     )]
     IdentityLost {
@@ -75,10 +76,10 @@ pub enum QuorumError {
         known: Vec<NodeId>,
     },
     /// No thread could be started.
-    #[error("the metadata thread can't be started: {0}; see ulimit -u")]
+    #[error("failed to start the metadata thread: {0}; see ulimit -u")]
     Thread(#[from] std::io::Error),
     /// Other nodes are needed, and none can be reached.
-    #[error("a node that works with others on metadata needs a transport to reach them")]
+    #[error("a node that shares metadata with other nodes requires a transport")]
     NoTransport,
 }
 
@@ -385,7 +386,7 @@ impl Quorum {
             // This changes nothing, and leaders of all versions look at the placement after it.
             let results = self.parts.submitter.commit(vec![Command::UnfenceBroker { id, epoch }]).await;
             if let Some(Err(error)) = results.first() {
-                tracing::debug!("leaderships are not asked for: {error}");
+                tracing::debug!(%error, "failed to request preferred leader election");
             }
         }
     }

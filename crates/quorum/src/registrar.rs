@@ -38,13 +38,7 @@ impl Registrar {
         let answer = join::decide_invitation(&own, &invitation);
         match &answer {
             InviteAnswer::Joining => {
-                tracing::info!(
-                    "node {} at {} asks this node to follow it as node {} of cluster {}, and it does",
-                    invitation.leader,
-                    invitation.leader_address,
-                    invitation.node_id,
-                    invitation.cluster_id
-                );
+                tracing::info!(leader = invitation.leader, address = %invitation.leader_address, node = invitation.node_id, cluster = %invitation.cluster_id, "accepted an invitation to join a cluster as a follower");
                 (self.context.on_restart)(Restart::Follow(invitation));
             }
             InviteAnswer::Refused(problem) => {
@@ -62,13 +56,13 @@ impl Registrar {
     pub(crate) async fn join(self: &Arc<Self>, request: JoinRequest) -> Result<Joined, String> {
         let (context, cluster_id) = (&self.context, self.context.image().cluster_id());
         if cluster_id.is_zero() {
-            return Err("this node has no cluster yet: ask again when its quorum has formed".to_owned());
+            return Err("this node has no cluster yet: retry when its quorum has formed".to_owned());
         }
         if !self.authority.is_leader() {
             let leader = self
                 .authority
                 .other_leader()
-                .ok_or("nobody leads the metadata now: ask again in a moment")?;
+                .ok_or("there is currently no metadata leader: retry in a moment")?;
             let response = context.call(leader, kind::JOIN, request.encode(), context.timing.request).await;
             return Joined::decode(response.map_err(|error| error.to_string())?)
                 .map_err(|error| error.to_string());

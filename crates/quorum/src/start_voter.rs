@@ -115,7 +115,9 @@ impl Start {
                     self.take_part();
                     match self.raft.initialize(self.authority.listed.iter().cloned().collect()).await {
                         Ok(()) => return,
-                        Err(error) => problems.wait_outside(&format!("the quorum can't begin: {error}")),
+                        Err(error) => {
+                            problems.wait_outside(&format!("failed to bootstrap the quorum: {error}"))
+                        }
                     }
                 }
                 Step::Vote(why) => {
@@ -152,14 +154,14 @@ impl Start {
     fn wait(&self, round: usize, why: String) {
         let before = lock(&self.context.problems.waiting).replace(why.clone());
         if round == PAUSES_MS.len() || (round > PAUSES_MS.len() && before.as_ref() != Some(&why)) {
-            tracing::warn!("no quorum yet: {why}");
+            tracing::warn!(reason = %why, "no quorum yet");
         }
     }
 
     /// Asks the nodes of a quorum to admit this empty node.
     async fn ask_for_admission(&self, mut nodes: Vec<NodeId>) -> Result<(), String> {
         let (request, mut asked) = (Membership::TakeIn(self.context.me()), BTreeSet::new());
-        let mut problem = "the quorum has no leader now".to_owned();
+        let mut problem = "the quorum currently has no leader".to_owned();
         while let Some(node) = nodes.pop() {
             if !asked.insert(node) {
                 continue;
@@ -198,13 +200,15 @@ impl Start {
     fn obstacle(&self, probed: &Probed) -> Option<String> {
         if !probed.cluster_id.is_zero() && probed.cluster_id != self.context.cluster() {
             return Some(format!(
-                "it is listed as a voter, but has data of cluster {}, and this is cluster {}: correct `peers`, or, only if you don't need that node's data, start it with an empty --data-dir",
+                "the node is listed as a voter, but has data of cluster {}, and this is cluster {}: \
+                 correct `peers`, or, only if you do not need that node's data, start it with an empty \
+                 --data-dir",
                 probed.cluster_id,
                 self.context.cluster()
             ));
         }
         (probed.role != QuorumRole::Raft)
-            .then(|| "it is listed as a voter, but was not started with `raft-cluster`".to_owned())
+            .then(|| "the node is listed as a voter, but was not started with `raft-cluster`".to_owned())
     }
 
     /// Probes nodes, all at once.

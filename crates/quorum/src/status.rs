@@ -237,8 +237,8 @@ impl Parts {
             Some(broker) if !broker.fenced => None,
             // If it can't ask a voter, it serves the metadata that it has.
             _ if waiting.is_some() => waiting,
-            Some(_) => Some("the metadata leader has not let this node in yet".to_owned()),
-            None if image.cluster_id().is_zero() => Some("there is no metadata here yet".to_owned()),
+            Some(_) => Some("the metadata leader has not unfenced this node yet".to_owned()),
+            None if image.cluster_id().is_zero() => Some("this node has no metadata yet".to_owned()),
             None => Some("this node is not registered with the metadata leader yet".to_owned()),
         }
     }

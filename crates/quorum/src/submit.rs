@@ -297,7 +297,7 @@ impl Submitter {
             |error| {
                 attempt.may_be_done |=
                     !matches!(error, CallError::UnknownNode(_) | CallError::Refused { .. });
-                tracing::debug!(leader, "a change of metadata was not answered: {error}");
+                tracing::debug!(leader, %error, "no response to a forwarded metadata change");
                 Submitted::NotLeader(None)
             },
         )
@@ -418,12 +418,16 @@ impl Submitter {
         let address = address_of(&other.endpoints);
         let message = if other.directory != *directory {
             format!(
-                "node id {id} is in use by a live broker at {address} with another data directory: if that process has ended, this one soon takes its place; else give one of them another --node-id"
+                "node id {id} is in use by a live broker at {address} with another data directory: if \
+                 that process has exited, this one will replace it shortly; otherwise give one of them \
+                 a different --node-id"
             )
         } else if other.incarnation != *incarnation && !other.in_shutdown && address != address_of(endpoints)
         {
             format!(
-                "node {id} still counts as alive at {address}: if it has ended, this one soon takes its place; else this one has a copy of its data directory, so stop one of the two"
+                "node {id} still has a live session at {address}: if that process has exited, this one \
+                 will replace it shortly; otherwise this one has a copy of its data directory, so stop \
+                 one of the two"
             )
         } else {
             return None;

@@ -44,7 +44,7 @@ impl Voters {
         match answer {
             MembershipAnswer::Done => Ok(()),
             MembershipAnswer::NotLeader(_) => {
-                Err("nobody leads the metadata now: try again in a moment".to_owned())
+                Err("there is currently no metadata leader: retry in a moment".to_owned())
             }
             MembershipAnswer::Refused(problem) => Err(problem),
         }
@@ -58,7 +58,9 @@ impl Voters {
                 return not_leader();
             }
             return MembershipAnswer::Refused(
-                "this cluster has one voter that is not a Raft quorum: start it with `raft-cluster` on the same --data-dir to let others vote".to_owned(),
+                "this cluster has a single voter and no Raft quorum: start it with `raft-cluster` on \
+                 the same --data-dir to add voters"
+                    .to_owned(),
             );
         };
         let done = match change {
@@ -89,7 +91,7 @@ impl Voters {
             Admission::Replace => {
                 tracing::warn!(
                     node,
-                    "a voter is back without its metadata: it loses its vote until it has caught up"
+                    "voter returned without its metadata; demoting it to learner until it has caught up"
                 );
                 raft.remove_voter(node).await.map_err(text)?;
             }
@@ -155,7 +157,7 @@ impl Voters {
             if !ready.is_empty() {
                 match raft.promote(&ready).await {
                     Ok(()) => self.context.turn(),
-                    Err(error) => tracing::debug!("learners have no vote yet: {error}"),
+                    Err(error) => tracing::debug!(%error, "failed to promote learners"),
                 }
             }
         }
@@ -169,11 +171,14 @@ impl Voters {
         }
         let probed = self.authority.probe(node).await?;
         if !probed.cluster_id.is_zero() && probed.cluster_id != self.context.cluster() {
-            return Err(format!("node {node} belongs to cluster {}: it can't vote here", probed.cluster_id));
+            return Err(format!(
+                "node {node} belongs to cluster {}: it cannot be a voter of this cluster",
+                probed.cluster_id
+            ));
         }
         if probed.role == QuorumRole::Voter {
             return Err(format!(
-                "node {node} decides alone: start it with `raft-cluster` and an empty --data-dir"
+                "node {node} runs standalone: start it with `raft-cluster` and an empty --data-dir"
             ));
         }
         {
@@ -186,7 +191,8 @@ impl Voters {
         while !is_voter() {
             if Instant::now() >= deadline {
                 return Err(format!(
-                    "node {node} has not caught up within {} s; see its log. It gets its vote when it has, unless you run `chronik cluster remove-voter {node}`",
+                    "node {node} has not caught up within {} s; see its log. It becomes a voter once it \
+                     has, unless you run `chronik cluster remove-voter {node}`",
                     BECOME_VOTER.as_secs()
                 ));
             }
@@ -210,7 +216,7 @@ impl Voters {
         });
         if let Err(error) = self.context.call(node, kind::DISMISS, payload, self.context.timing.session).await
         {
-            tracing::warn!(node, "it votes no more, and hears of that when it is back: {error}");
+            tracing::warn!(node, %error, "failed to notify the removed voter; it will learn of its removal when it returns");
         }
         Ok(())
     }

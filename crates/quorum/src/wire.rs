@@ -8,13 +8,13 @@ use chronik_base::{NodeId, Uuid};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
     /// The bytes end too early.
-    #[error("the bytes end inside of {0}")]
+    #[error("unexpected end of data while reading {0}")]
     Short(&'static str),
     /// A field has an impossible value.
-    #[error("{0} can't be read")]
+    #[error("cannot decode {0}")]
     Malformed(&'static str),
     /// Bytes are left over.
-    #[error("{0} bytes are left over")]
+    #[error("{0} unexpected trailing bytes")]
     Trailing(usize),
     /// Another version of the exchange.
     #[error("version {0} of the call is not known here: run the same version of Chronik on all nodes")]

@@ -74,8 +74,8 @@ impl Core {
         }
         match ended {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::warn!("the metadata quorum ended by a failure: {error}"),
-            Err(_) => tracing::warn!("the metadata quorum still waits for its disk, and is left alone"),
+            Ok(Err(error)) => tracing::warn!(%error, "Raft stopped with an error"),
+            Err(_) => tracing::warn!("Raft is still waiting for the disk; continuing shutdown without it"),
         }
         let began = Instant::now();
         while !self.snapshots.is_closed() && began.elapsed() < CLOSE_TIMEOUT {
@@ -136,9 +136,7 @@ impl Core {
     /// Responds to a call of another node.
     pub(crate) async fn respond(&self, from: NodeId, kind: u8, payload: Bytes) -> Result<Bytes, String> {
         let unreadable = |error: chronik_meta::CodecError| {
-            format!(
-                "node {from} sent a message of the metadata quorum (kind {kind}) that can't be read: {error}"
-            )
+            format!("cannot decode a Raft message (kind {kind}) from node {from}: {error}")
         };
         if self.leadership.borrow().diverged_from.is_some() {
             return Err(self.diverged_text());
@@ -168,12 +166,15 @@ impl Core {
                     self.raft.handle_transfer_leader(request).await.map_err(|error| error.to_string())?;
                 done.map(|()| ().encode()).map_err(|error| error.to_string())
             }
-            kind => Err(format!("kind {kind} is not one of the metadata quorum's")),
+            kind => Err(format!("kind {kind} is not a Raft request")),
         }
     }
 
     fn diverged_text(&self) -> String {
-        format!("the metadata of node {} are from another history; it discards them and joins again", self.me)
+        format!(
+            "the metadata of node {} is from another history; the node will discard it and rejoin",
+            self.me
+        )
     }
 
     /// Takes this node out of the quorum, because its log is from another history.
@@ -267,10 +268,10 @@ impl Core {
         };
         let decode = move || {
             if crc32c::crc32c(&whole.bytes) != crc {
-                return Err("the snapshot's CRC is wrong: send it again".to_owned());
+                return Err("snapshot CRC mismatch: resend the snapshot".to_owned());
             }
-            let image =
-                Image::decode(&whole.bytes).map_err(|error| format!("the snapshot's image: {error}"))?;
+            let image = Image::decode(&whole.bytes)
+                .map_err(|error| format!("cannot decode the snapshot image: {error}"))?;
             Ok((whole.meta, image))
         };
         let (meta, image) =
@@ -278,7 +279,7 @@ impl Core {
         tracing::info!(
             from,
             entries = count(meta.last_log_id.map(|id| id.index)),
-            "metadata snapshot received"
+            "received metadata snapshot"
         );
         let snapshot = Snapshot { meta, snapshot: SnapshotImage(Arc::new(image)) };
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
@@ -300,7 +301,7 @@ impl Core {
         });
         if !fits {
             return Err(format!(
-                "a piece of a snapshot at byte {} does not continue what is here: begin again",
+                "the snapshot chunk at byte {} is out of sequence: resend from the beginning",
                 piece.position
             ));
         }

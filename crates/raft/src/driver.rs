@@ -57,13 +57,13 @@ impl Driver {
                 next_tick = Instant::now();
                 tracing::info!(
                     term = crate::term_in_era(metrics.current_term),
-                    "this node leads the metadata quorum"
+                    "this node was elected metadata leader"
                 );
             }
             self.publish(&metrics);
             if let Some(problem) = Core::stopped(&metrics) {
                 if !core.closing.load(Ordering::Relaxed) {
-                    tracing::error!("this node's part of the metadata quorum has stopped: {problem}");
+                    tracing::error!(error = %problem, "Raft has stopped on this node");
                 }
                 return;
             }
@@ -111,12 +111,12 @@ impl Driver {
             return;
         }
         self.joint_since = None;
-        tracing::info!(voters = ?target, "completing an unfinished change of the voters");
+        tracing::info!(voters = ?target, "completing an unfinished voter change");
         let core = Arc::clone(&self.core);
         tokio::spawn(async move {
             let change = core.raft.change_membership(ChangeMembers::ReplaceAllVoters(target), false);
             if !matches!(tokio::time::timeout(core.timing.write_timeout, change).await, Ok(Ok(_))) {
-                tracing::warn!("the change of the voters is still unfinished");
+                tracing::warn!("failed to complete an unfinished voter change");
             }
         });
     }

@@ -21,19 +21,21 @@ pub enum StartError {
         source: io::Error,
     },
     /// Another process, or an earlier run in this one, has the directory open.
-    #[error("{} is in use by another process: one data directory serves one node", path.display())]
+    #[error("{} is in use by another process: a data directory can be used by only one node", path.display())]
     InUse {
         /// The lock file.
         path: PathBuf,
     },
     /// A file does not begin like one of ours.
-    #[error("{} does not begin as a file of Chronik's quorum does: it is damaged, or belongs to another program; {REMEDY}", path.display())]
+    #[error("{} does not have the header of a Chronik Raft file: it is corrupt, or belongs to another \
+         program; {REMEDY}", path.display())]
     Foreign {
         /// The file.
         path: PathBuf,
     },
     /// A file is of a newer version.
-    #[error("{} has format version {version}, this version of Chronik knows {known}: run the newer one", path.display())]
+    #[error("{} has format version {version}, but this version of Chronik supports up to {known}: run the \
+         newer version", path.display())]
     Newer {
         /// The file.
         path: PathBuf,
@@ -53,7 +55,7 @@ pub enum StartError {
         source: CodecError,
     },
     /// A file is damaged.
-    #[error("{} is damaged at byte {position}: {problem}; {REMEDY}", path.display())]
+    #[error("{} is corrupt at byte {position}: {problem}; {REMEDY}", path.display())]
     Damaged {
         /// The file.
         path: PathBuf,
@@ -73,7 +75,7 @@ pub enum StartError {
         problem: &'static str,
     },
     /// The library does not start.
-    #[error("the quorum does not start: {0}")]
+    #[error("failed to start the quorum: {0}")]
     Library(String),
 }
 
@@ -98,14 +100,15 @@ const REMEDY: &str = "keep a copy of the data directory, and start the node with
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WriteError {
     /// This node does not lead; nothing was written.
-    #[error("this node does not lead the metadata quorum, {}", leader_text(*leader))]
+    #[error("this node is not the metadata leader; {}", leader_text(*leader))]
     NotLeader {
         /// The leader, if it is known here.
         leader: Option<NodeId>,
     },
     /// Less than a majority of the voters answers; nothing was written.
     #[error(
-        "the metadata quorum has no majority: {answering} of {voters} voters answer, {needed} are needed; metadata can't change until they are back"
+        "the metadata quorum has no majority: {answering} of {voters} voters respond, {needed} are \
+         needed; metadata cannot be changed until they return"
     )]
     NoQuorum {
         /// Voters that answered within the lease, including this one.
@@ -117,7 +120,8 @@ pub enum WriteError {
     },
     /// There is no outcome in time. The commands may have been written, or still be.
     #[error(
-        "no majority of the metadata quorum confirmed the change within {waited_ms} ms (`raft.write.timeout.ms`): it may or may not come into force"
+        "a majority of the metadata quorum did not confirm the change within {waited_ms} ms \
+         (`raft.write.timeout.ms`): it may or may not take effect"
     )]
     TimedOut {
         /// How long this node waited, in milliseconds.
@@ -129,7 +133,7 @@ pub enum WriteError {
     )]
     Deposed,
     /// The commands are too large for one entry.
-    #[error("{bytes} bytes of commands at once are over the limit of {limit}: send fewer at a time")]
+    #[error("a command batch of {bytes} bytes exceeds the limit of {limit}: send fewer commands at a time")]
     TooLarge {
         /// Their bytes.
         bytes: usize,
@@ -137,7 +141,7 @@ pub enum WriteError {
         limit: usize,
     },
     /// The disk failed, and this node has left the quorum until it is started again.
-    #[error("this node's part of the metadata quorum has stopped: {0}")]
+    #[error("Raft has stopped on this node: {0}")]
     Stopped(String),
     /// The node is shutting down.
     #[error("the metadata quorum is closed: the node is shutting down")]
@@ -151,12 +155,10 @@ pub enum ChangeError {
     #[error(transparent)]
     Write(#[from] WriteError),
     /// Another change of the voters is under way.
-    #[error(
-        "another change of the voters is under way: try again when it is through (`chronik cluster status`)"
-    )]
+    #[error("another voter change is in progress: retry when it has completed (`chronik cluster status`)")]
     InProgress,
     /// No such voter.
-    #[error("node {node} is no voter; the voters are {voters:?}")]
+    #[error("node {node} is not a voter; the voters are {voters:?}")]
     NotAVoter {
         /// The node.
         node: NodeId,
@@ -168,7 +170,8 @@ pub enum ChangeError {
     LastVoter(NodeId),
     /// The initial voters don't include this node, or one has an id below 0.
     #[error(
-        "the voters {voters:?} are not right to begin with on node {node}: it must be one of them, and ids are not negative"
+        "invalid initial voters {voters:?} on node {node}: they must include this node, and ids must \
+         not be negative"
     )]
     Voters {
         /// This node.
@@ -180,7 +183,7 @@ pub enum ChangeError {
 
 fn leader_text(leader: Option<NodeId>) -> String {
     match leader {
-        Some(leader) => format!("node {leader} does"),
-        None => "and no leader is known: it is being elected, or the quorum has no majority".to_owned(),
+        Some(leader) => format!("the leader is node {leader}"),
+        None => "no leader is known: an election is in progress, or the quorum has no majority".to_owned(),
     }
 }

@@ -53,7 +53,7 @@ impl RaftNode {
         let nodes = nodes(learners);
         let voters = ChangeMembers::AddVoterIds(nodes.keys().copied().collect());
         self.change(ChangeMembers::Batch(vec![ChangeMembers::SetNodes(nodes), voters])).await?;
-        tracing::info!(added = ?learners.keys(), voters = ?self.voters().keys(), "voters were added");
+        tracing::info!(added = ?learners.keys(), voters = ?self.voters().keys(), "added voters");
         Ok(())
     }
 
@@ -77,7 +77,7 @@ impl RaftNode {
             return Err(ChangeError::LastVoter(id));
         }
         self.change(ChangeMembers::RemoveVoters(ids)).await?;
-        tracing::info!(node = id, "a voter was removed");
+        tracing::info!(node = id, "removed voter");
         Ok(())
     }
 
@@ -101,7 +101,7 @@ impl RaftNode {
                 Err(WriteError::Deposed.into())
             }
             Err(RaftError::APIError(error)) => {
-                tracing::debug!("the voters were not changed: {error}");
+                tracing::debug!(%error, "voter change failed");
                 Err(ChangeError::InProgress)
             }
             Err(RaftError::Fatal(error)) => Err(WriteError::Stopped(error.to_string()).into()),

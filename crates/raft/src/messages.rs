@@ -78,7 +78,7 @@ impl Message for VoteResponse<TypeConfig> {
     fn decode(bytes: Bytes) -> Result<Self, CodecError> {
         let mut input = open(bytes)?;
         let vote = input.vote()?;
-        let vote_granted = input.flag("whether a vote is given")?;
+        let vote_granted = input.flag("the vote-granted flag")?;
         let last_log_id = input.optional_log_id()?;
         input.finish()?;
         Ok(Self { vote, vote_granted, last_log_id })
@@ -127,12 +127,12 @@ impl Message for AppendEntriesResponse<TypeConfig> {
 
     fn decode(bytes: Bytes) -> Result<Self, CodecError> {
         let mut input = open(bytes)?;
-        let answer = match input.u8("an answer's kind")? {
+        let answer = match input.u8("a response kind")? {
             0 => Self::Success,
             1 => Self::PartialSuccess(input.optional_log_id()?),
             2 => Self::Conflict,
             3 => Self::HigherVote(input.vote()?),
-            _ => return Err(CodecError::Malformed("an answer's kind")),
+            _ => return Err(CodecError::Malformed("a response kind")),
         };
         input.finish()?;
         Ok(answer)
@@ -173,10 +173,10 @@ impl Message for SnapshotPiece {
         let piece = Self {
             vote: input.vote()?,
             meta: input.snapshot_meta()?,
-            position: input.u64("a piece's position")?,
+            position: input.u64("a chunk's position")?,
             length: input.u64("a snapshot's length")?,
             crc: input.u32("a snapshot's CRC")?,
-            bytes: input.bytes("a piece of a snapshot")?,
+            bytes: input.bytes("a snapshot chunk")?,
         };
         input.finish()?;
         Ok(piece)
@@ -236,7 +236,7 @@ impl Message for PreVoteResponse {
 
     fn decode(bytes: Bytes) -> Result<Self, CodecError> {
         let mut input = open(bytes)?;
-        let granted = input.flag("whether a vote would be given")?;
+        let granted = input.flag("the pre-vote-granted flag")?;
         input.finish()?;
         Ok(Self { granted })
     }

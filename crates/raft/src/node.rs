@@ -82,13 +82,7 @@ impl RaftNode {
         let opened = blocking(&options.host, move || storage::open(&storage_options)).await;
         let opened = opened.map_err(|error| StartError::Library(error.to_string()))??;
         if let Some(cut) = &opened.cut {
-            tracing::warn!(
-                "cut {} bytes off {} at byte {}: {}; they were never acknowledged",
-                cut.bytes,
-                cut.path.display(),
-                cut.position,
-                cut.reason
-            );
+            tracing::warn!(path = %cut.path.display(), position = cut.position, bytes = cut.bytes, reason = %cut.reason, "truncated an incomplete, unacknowledged write at the end of the Raft log");
         }
         let log = opened.log.clone();
         let snapshots = opened.snapshot_file;
@@ -264,14 +258,14 @@ impl RaftNode {
         if core.allow_elections()
             && let Err(error) = core.raft.trigger().elect(true).await
         {
-            tracing::debug!("no election: {error}");
+            tracing::debug!(%error, "failed to trigger an election");
         }
     }
 
     /// Starts a snapshot. It is ready a little later.
     pub async fn snapshot(&self) {
         if let Err(error) = self.core().raft.trigger().snapshot().await {
-            tracing::debug!("no snapshot: {error}");
+            tracing::debug!(%error, "failed to trigger a snapshot");
         }
     }
 

@@ -73,12 +73,12 @@ impl Fetch {
             after: input.u64("an offset")?,
             generation: input.u64("a generation")?,
             view: View::get(input)?,
-            wait_ms: input.u32("a time to wait")?,
-            want: match input.u8("a form")? {
+            wait_ms: input.u32("a timeout")?,
+            want: match input.u8("a content type")? {
                 0 => Want::Changes,
                 1 => Want::Snapshot,
                 2 => Want::Rest { offset: input.u64("an offset")?, position: input.u64("a position")? },
-                _ => return Err(WireError::Malformed("a form")),
+                _ => return Err(WireError::Malformed("a content type")),
             },
         })
     }
@@ -111,15 +111,15 @@ impl Fetched {
             cluster_id: input.uuid("a cluster id")?,
             view: View::get(input)?,
             applied: input.u64("an offset")?,
-            content: match input.u8("a form")? {
+            content: match input.u8("a content type")? {
                 0 => Content::Commands(input.list("commands", |input| input.blob("a command"))?),
                 1 => Content::Snapshot {
                     offset: input.u64("an offset")?,
                     total: input.u64("a length")?,
                     position: input.u64("a position")?,
-                    piece: input.blob("a piece of a snapshot")?,
+                    piece: input.blob("a snapshot chunk")?,
                 },
-                _ => return Err(WireError::Malformed("a form")),
+                _ => return Err(WireError::Malformed("a content type")),
             },
         })
     }

@@ -132,11 +132,11 @@ impl MembershipAnswer {
     }
 
     pub(crate) fn get(input: &mut MessageReader) -> Result<Self, WireError> {
-        Ok(match input.u8("an answer")? {
+        Ok(match input.u8("a response")? {
             0 => MembershipAnswer::Done,
             1 => MembershipAnswer::NotLeader(input.optional_node("a leader")?),
-            2 => MembershipAnswer::Refused(input.text("a problem")?),
-            _ => return Err(WireError::Malformed("an answer")),
+            2 => MembershipAnswer::Refused(input.text("an error message")?),
+            _ => return Err(WireError::Malformed("a response")),
         })
     }
 }

@@ -95,7 +95,7 @@ impl Following {
         let begun = || (position == 0).then(|| Partial { source, generation, offset, bytes: Vec::new() });
         let Some(mut partial) = continued.or_else(begun) else { return Ok(Received::Nothing) };
         if piece.is_empty() && total > position {
-            return Err("it sends a snapshot without its bytes".to_owned());
+            return Err("received an empty snapshot chunk".to_owned());
         }
         partial.bytes.extend_from_slice(&piece);
         if (partial.bytes.len() as u64) < total {

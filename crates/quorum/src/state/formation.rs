@@ -67,7 +67,9 @@ impl Formation {
             && let Some((node, other)) = clusters.find(|(_, probed)| probed.cluster_id != own)
         {
             return Step::StayOut(format!(
-                "this node belongs to cluster {own}, node {node} to cluster {}: this node stays out; correct `peers`, or start the node whose data you don't need with an empty --data-dir",
+                "this node belongs to cluster {own}, node {node} to cluster {}: this node will not \
+                 join; correct `peers`, or start the node whose data you do not need with an empty \
+                 --data-dir",
                 other.cluster_id
             ));
         }
@@ -79,7 +81,8 @@ impl Formation {
             && let Some((second, other)) = quorums.find(|(_, probed)| probed.cluster_id != one.cluster_id)
         {
             return Step::StayOut(format!(
-                "node {first} belongs to cluster {}, node {second} to cluster {}: this node joins neither; stop the node that doesn't belong here, or correct `peers`",
+                "node {first} belongs to cluster {}, node {second} to cluster {}: this node joins \
+                 neither; stop the node that does not belong here, or correct `peers`",
                 one.cluster_id, other.cluster_id
             ));
         }
@@ -87,13 +90,14 @@ impl Formation {
             return Step::Ask(of_quorum().map(|(node, _)| *node).collect());
         }
         let leader = of_quorum().find_map(|(_, probed)| probed.view.leader);
-        leader.map_or_else(|| Step::Wait("the quorum has no leader now".to_owned()), Step::Register)
+        leader.map_or_else(|| Step::Wait("the quorum currently has no leader".to_owned()), Step::Register)
     }
 
     fn without_quorum(&self, heard: &BTreeMap<NodeId, Probed>) -> Step {
         if let Some(id) = self.cluster_id {
             return Step::Wait(format!(
-                "this node belongs to cluster {id} and has no metadata of its quorum (was its directory `raft` removed?): it waits for another voter"
+                "this node belongs to cluster {id} but has no quorum metadata (was its directory `raft` \
+                 removed?): waiting for another voter"
             ));
         }
         let listed = || heard.iter().filter(|(node, _)| self.listed.contains(node));
@@ -122,13 +126,14 @@ impl Formation {
         let is_enough = Mutant::MajorityBootstraps.is_planted() && 2 * missing.len() < self.listed.len();
         if !missing.is_empty() && !is_enough {
             return Step::Wait(format!(
-                "a new cluster starts when all {} nodes in `peers` run, because any of them may have data; still missing: {missing:?}",
+                "a new cluster starts only when all {} nodes in `peers` are running, because any of \
+                 them may have data; still missing: {missing:?}",
                 self.listed.len()
             ));
         }
         let begun = listed().find(|(_, probed)| probed.initialized);
         match begun.or(listed().next().filter(|(node, _)| **node < self.node)) {
-            Some((node, _)) => Step::Vote(format!("node {node} begins the quorum")),
+            Some((node, _)) => Step::Vote(format!("node {node} is bootstrapping the quorum")),
             None => Step::Begin,
         }
     }

@@ -54,16 +54,17 @@ impl Promotion {
         match self.role {
             QuorumRole::Raft => {
                 return Err(
-                    "this node is a voter of a Raft quorum, which elects its leader by itself".to_owned()
+                    "this node is a voter of a Raft quorum, which elects its leader automatically".to_owned()
                 );
             }
-            QuorumRole::Voter => return Err("this node is the voter already".to_owned()),
+            QuorumRole::Voter => return Err("this node is already the voter".to_owned()),
             QuorumRole::Observer => {}
         }
         let voters: Vec<NodeId> = self.view.voters.iter().map(|(node, _)| *node).collect();
         if voters.len() > 1 {
             return Err(format!(
-                "the voters are {voters:?}: they elect a leader by themselves as long as a majority of them lives; without one, see `chronik cluster recover`"
+                "the voters are {voters:?}: they elect a leader automatically while a majority of them \
+                 is running; without a majority, see `chronik cluster recover`"
             ));
         }
         if !has_metadata {
@@ -127,7 +128,8 @@ impl Promotion {
         let known = self.standing.generation;
         if view.generation < known {
             return Err(format!(
-                "it decides by generation {} of the voter, but there is generation {known}: another node was promoted while it was away",
+                "the source is in voter generation {}, but the current generation is {known}: another \
+                 node was promoted while it was unavailable",
                 view.generation
             ));
         }

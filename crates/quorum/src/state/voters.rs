@@ -56,7 +56,8 @@ pub(crate) fn admit(status: &RaftStatus, image: &Image, node: NodeId) -> Admissi
         // One of the first voters, at its first start.
         None => Admission::Admit,
         Some(broker) if !broker.fenced => Admission::Refuse(format!(
-            "node id {node} is in use by a live broker at {}: if that process has ended, this one takes its place in a moment; otherwise use another --node-id",
+            "node id {node} is in use by a live broker at {}: if that process has exited, this one will \
+             replace it shortly; otherwise use another --node-id",
             address_of(&broker.endpoints)
         )),
         Some(_) => Admission::Replace,

@@ -119,7 +119,8 @@ impl LogFile {
         }
         if replayed.purged.map(|id| id.index) > snapshot.map(|id| id.index) {
             let problem = format!(
-                "the log begins behind entry {}, and the snapshot ends at {}: what is between is missing",
+                "the log starts after entry {}, but the snapshot ends at {}: the entries in between are \
+                 missing",
                 replayed.purged.map_or(0, |id| id.index),
                 snapshot.map_or("nothing".to_owned(), |id| id.index.to_string()),
             );
@@ -169,7 +170,7 @@ impl LogFile {
         let bytes = Bytes::from(self.host.read_raw(&path)?.unwrap_or_default());
         let Some(before) = read_head(&path, &bytes, number, is_last)? else {
             // Nothing in it was ever acknowledged.
-            let reason = "the first write was cut short".to_owned();
+            let reason = "the first write was incomplete".to_owned();
             replayed.cut = Some(Cut { path, position: 0, bytes: bytes.len() as u64, reason });
             return Ok(());
         };
@@ -179,7 +180,7 @@ impl LogFile {
         } else if before != replayed.last {
             let text = |id: Option<LogId>| id.map_or("nothing".to_owned(), |id| id.to_string());
             let problem = format!(
-                "it continues from {}, the log before it ends at {}",
+                "the segment continues from {}, but the preceding log ends at {}",
                 text(before),
                 text(replayed.last)
             );
@@ -199,11 +200,11 @@ impl LogFile {
                 }
                 Found::Damaged { broken, next } => {
                     let reason = broken.reason();
-                    let problem = format!("{reason}, and there is a whole frame behind it at byte {next}");
+                    let problem = format!("{reason}, and a complete frame follows at byte {next}");
                     return Err(damaged(&path, position, problem));
                 }
                 Found::Torn(broken) if !is_last => {
-                    let problem = format!("{}, and there is a later file behind it", broken.reason());
+                    let problem = format!("{}, and a later segment exists", broken.reason());
                     return Err(damaged(&path, position, problem));
                 }
                 Found::Torn(broken) => {
@@ -361,7 +362,7 @@ fn with_room(mut bytes: Vec<u8>) -> Vec<u8> {
 
 /// After a failed flush the content of the disk is unknown, so this is never a temporary error.
 fn flush_failed(error: io::Error) -> io::Error {
-    io::Error::other(format!("flush failed: {error}"))
+    io::Error::other(format!("fsync failed: {error}"))
 }
 
 impl Replayed {
@@ -371,7 +372,7 @@ impl Replayed {
                 for entry in entries {
                     let next = self.last.map_or(0, |last| last.index + 1);
                     if entry.log_id.index != next {
-                        return Err(format!("entry {next} should follow, and it is {}", entry.log_id.index));
+                        return Err(format!("expected entry {next}, found {}", entry.log_id.index));
                     }
                     self.last = Some(entry.log_id);
                     self.entries.push_back(entry);
@@ -409,13 +410,13 @@ fn read_head(
     }
     check_head(path, bytes, NAME)?;
     let Some(body) = bytes.get(HEAD..SEGMENT_HEAD).and_then(check_crc) else {
-        return if torn { Ok(None) } else { Err(damaged(path, HEAD, "its head's CRC is wrong")) };
+        return if torn { Ok(None) } else { Err(damaged(path, HEAD, "segment header CRC mismatch")) };
     };
     let mut input = ByteReader::new(Bytes::copy_from_slice(body));
     let read = input.u64("a segment's number").and_then(|number| Ok((number, input.optional_log_id()?)));
     match read {
         Ok((stated, before)) if stated == number => Ok(Some(before)),
-        Ok((stated, _)) => Err(damaged(path, HEAD, format!("it is segment {stated}, by what it says"))),
+        Ok((stated, _)) => Err(damaged(path, HEAD, format!("the header has segment number {stated}"))),
         Err(error) => Err(unreadable(path, HEAD, error)),
     }
 }

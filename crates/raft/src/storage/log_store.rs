@@ -203,7 +203,7 @@ impl LogStore {
     async fn ask(&self, job: impl FnOnce(oneshot::Sender<io::Result<()>>) -> Job) -> io::Result<()> {
         let (sender, receiver) = oneshot::channel();
         self.send(job(sender));
-        receiver.await.unwrap_or_else(|_| Err(io::Error::other("the quorum's log is closed")))
+        receiver.await.unwrap_or_else(|_| Err(io::Error::other("the Raft log is closed")))
     }
 }
 

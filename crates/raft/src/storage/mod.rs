@@ -132,11 +132,7 @@ pub(crate) fn write_first(
 /// the last entry. Without any vote the node would stand for election in terms that are long over.
 fn least_vote(directory: &Path, last: Option<LogId>) -> Option<Vote> {
     let last = last?;
-    tracing::warn!(
-        "the file `vote` in {} is missing or empty: this node takes its last vote for one in term {}, as its log says",
-        directory.display(),
-        last.leader_id.term
-    );
+    tracing::warn!(path = %directory.display(), term = last.leader_id.term, "the file `vote` is missing or empty; assuming a vote in the term of the last log entry");
     Some(Vote::new(last.leader_id.term, last.leader_id.node_id))
 }
 
@@ -178,7 +174,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// was flushed before is not in doubt then, and the same write can succeed later.
 fn passing(error: &io::Error) -> Option<&'static str> {
     match error.kind() {
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Some("no room on the disk"),
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Some("no space left on the disk"),
         _ => are_too_many_open(error).then_some("too many open files"),
     }
 }

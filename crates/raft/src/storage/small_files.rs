@@ -45,11 +45,11 @@ impl VoteFile {
         let Some(bytes) = options.host.read(&path)? else { return Ok((Self::default(), None)) };
         let rest = check_head(&path, &bytes, VOTE_NAME)?;
         if bytes.len() != SLOT * SLOTS {
-            let problem = format!("it has {} bytes, and should have {}", bytes.len(), SLOT * SLOTS);
+            let problem = format!("the file has {} bytes, expected {}", bytes.len(), SLOT * SLOTS);
             return Err(damaged(&path, HEAD, problem));
         }
         if rest.iter().take(SLOT - HEAD).any(|byte| *byte != 0) {
-            return Err(damaged(&path, HEAD, "there is something behind its head"));
+            return Err(damaged(&path, HEAD, "unexpected data after the header"));
         }
         let slots = bytes.chunks_exact(SLOT).enumerate().skip(1);
         let is_blank = |slot: &[u8]| slot.iter().all(|byte| *byte == 0);
@@ -59,13 +59,13 @@ impl VoteFile {
                 continue;
             }
             if number != used {
-                return Err(damaged(&path, used * SLOT, "a vote is missing in front of another one"));
+                return Err(damaged(&path, used * SLOT, "an empty vote slot precedes a used one"));
             }
             vote = Some(read_slot(slot).map_err(|problem| damaged(&path, number * SLOT, problem))?);
             used += 1;
         }
         if vote.is_none() {
-            return Err(damaged(&path, SLOT, "no vote is in it"));
+            return Err(damaged(&path, SLOT, "the file contains no vote"));
         }
         let file = options.host.disk().open(&path, OpenMode::Write).map_err(io_error("open", &path))?;
         Ok((Self { file: Some(file), used }, vote))
@@ -80,7 +80,7 @@ impl VoteFile {
         if let Some(file) = self.file.as_ref().filter(|_| self.used < SLOTS) {
             file.write_all_at(&slot, (self.used * SLOT) as u64)?;
             if options.durable {
-                file.sync_data().map_err(|error| io::Error::other(format!("flush failed: {error}")))?;
+                file.sync_data().map_err(|error| io::Error::other(format!("fsync failed: {error}")))?;
             }
             self.used += 1;
             return Ok(());
@@ -97,11 +97,11 @@ impl VoteFile {
 }
 
 fn read_slot(slot: &[u8]) -> Result<Vote, String> {
-    let body = check_crc(slot).ok_or("a vote's CRC is wrong")?;
+    let body = check_crc(slot).ok_or("vote CRC mismatch")?;
     let mut input = ByteReader::new(Bytes::copy_from_slice(body));
     let vote = input.vote().map_err(|error| error.to_string())?;
     if input.rest().iter().any(|byte| *byte != 0) {
-        return Err("there is something behind a vote".to_owned());
+        return Err("unexpected data after a vote".to_owned());
     }
     Ok(vote)
 }
@@ -136,13 +136,14 @@ pub(super) fn read_committed(
     let Some(bytes) = options.host.read(&path)? else { return Ok(None) };
     let body = check_head(&path, &bytes, COMMITTED_NAME).ok().and_then(check_crc);
     let Some(Ok(committed)) = body.map(|body| ByteReader::new(Bytes::copy_from_slice(body)).log_id()) else {
-        tracing::warn!("{} is torn: it is only a hint, and left aside", path.display());
+        tracing::warn!(path = %path.display(), "ignoring a torn commit hint file");
         return Ok(None);
     };
     let known = last.map(|id| id.index).max(snapshot.map(|id| id.index));
     if Some(committed.index) > known {
         let problem = format!(
-            "entry {} is known to be committed ({}), and neither the log (it ends at {}) nor the snapshot has it: the log has lost its end",
+            "entry {} is known to be committed ({}), but is in neither the log (which ends at {}) nor \
+             the snapshot: the end of the log was lost",
             committed.index,
             path.display(),
             last.map_or("nothing".to_owned(), |last| last.index.to_string()),
@@ -208,7 +209,7 @@ impl SnapshotFile {
     /// Writes a snapshot, flushed, unless there is a later one. Blocks.
     pub(crate) fn write(&self, meta: &SnapshotMeta, image: &Arc<Image>) -> io::Result<()> {
         let Some(_lock) = self.lock.upgrade() else {
-            return Err(io::Error::other("the quorum's files are closed"));
+            return Err(io::Error::other("the Raft files are closed"));
         };
         let encoded = image.encode();
         let mut bytes = head(SNAPSHOT_NAME);
@@ -248,7 +249,7 @@ impl SnapshotFile {
                 return Err(io::Error::new(error.kind(), format!("{}: {error}", path.display())));
             };
             if !told {
-                tracing::error!("{reason}: a snapshot in {} waits", self.options.directory.display());
+                tracing::error!(path = %self.options.directory.display(), reason, "cannot write the Raft snapshot; retrying");
                 told = true;
             }
             std::thread::sleep(PAUSE);
@@ -263,11 +264,12 @@ impl SnapshotFile {
 fn read_snapshot(path: &Path, bytes: Vec<u8>) -> Result<Current, StartError> {
     let size = bytes.len() as u64;
     let rest = check_head(path, &bytes, SNAPSHOT_NAME)?;
-    let (length, rest) = rest.split_first_chunk().ok_or_else(|| damaged(path, HEAD, "it is cut short"))?;
+    let (length, rest) =
+        rest.split_first_chunk().ok_or_else(|| damaged(path, HEAD, "the file is truncated"))?;
     if u64::from_le_bytes(*length).saturating_add(4) != rest.len() as u64 {
-        return Err(damaged(path, HEAD, "its length is not the one it states"));
+        return Err(damaged(path, HEAD, "the file length does not match its header"));
     }
-    let body = check_crc(rest).ok_or_else(|| damaged(path, HEAD + 8, "its CRC is wrong"))?;
+    let body = check_crc(rest).ok_or_else(|| damaged(path, HEAD + 8, "CRC mismatch"))?;
     let mut input = ByteReader::new(Bytes::copy_from_slice(body));
     let read = input.snapshot_meta().and_then(|meta| Ok((meta, Image::decode(&input.rest())?)));
     let (meta, image) = read.map_err(|error| unreadable(path, HEAD + 8, error))?;

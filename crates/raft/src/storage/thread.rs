@@ -114,7 +114,7 @@ impl LogThread {
             Job::Committed(id) if Some(id.index) > self.last => {}
             Job::Committed(id) => {
                 if let Err(error) = self.committed.write(&id) {
-                    tracing::debug!("how far was committed is not noted: {error}");
+                    tracing::debug!(%error, "failed to write the commit hint file");
                 }
             }
             Job::Covered(_) => {}
@@ -128,7 +128,7 @@ impl LogThread {
         self.purge = None;
         match self.attempt(|this| this.log.purge(upto)) {
             Ok(()) => self.last = self.last.max(Some(upto.index)),
-            Err(error) => tracing::error!("the quorum's log keeps entries that it could do without: {error}"),
+            Err(error) => tracing::error!(%error, "failed to purge the Raft log"),
         }
     }
 
@@ -137,7 +137,7 @@ impl LogThread {
     fn attempt(&mut self, mut write: impl FnMut(&mut Self) -> io::Result<()>) -> io::Result<()> {
         if let Some(problem) = &self.broken {
             return Err(io::Error::other(format!(
-                "an earlier write failed ({problem}): start the node again when the disk is well"
+                "an earlier write failed ({problem}): restart the node when the disk is healthy"
             )));
         }
         let mut told = false;
@@ -149,15 +149,12 @@ impl LogThread {
             let reason = passing(&error).filter(|_| !self.closing.load(Ordering::Relaxed));
             let Some(reason) = reason else {
                 let problem = format!("{}: {error}", self.options.directory.display());
-                tracing::error!("this node leaves the metadata quorum until it is started again: {problem}");
+                tracing::error!(error = %problem, "failed to write the Raft log; leaving the metadata quorum until the node is restarted");
                 self.broken = Some(problem.clone());
                 return Err(io::Error::new(error.kind(), problem));
             };
             if !told {
-                tracing::error!(
-                    "{reason}: the quorum's log in {} can't be written, and this node takes part again when it can",
-                    self.options.directory.display()
-                );
+                tracing::error!(path = %self.options.directory.display(), reason, "cannot write the Raft log; this node rejoins the quorum when writes succeed again");
                 told = true;
             }
             std::thread::sleep(PAUSE);
