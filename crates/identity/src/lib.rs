@@ -6,13 +6,13 @@
 
 mod address_book;
 mod address_record;
-mod gate;
+mod admission;
 
 use chronik_base::{NodeId, Uuid};
 
 pub use address_book::{AddressBook, Configured};
 pub use address_record::AddressRecord;
-pub use gate::{Conflict, ConflictKind, ConnectionId, Decision, Gate, Mismatch};
+pub use admission::{Conflict, ConflictKind, ConnectionId, Decision, Gate, Mismatch};
 
 /// A running process of a node, as its greeting identifies it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use chronik_base::{NodeId, TopicId, Uuid};
 
-use crate::brokers::Registration;
+use crate::brokers::RegistrationFields;
 use crate::command::{Assignments, Command, ConfigChanges, PartitionChange, Reply};
 use crate::elections::{MIN_IN_SYNC, UNCLEAN};
 use crate::error::MetaError;
@@ -167,7 +167,7 @@ impl Image {
         match command {
             Command::SetClusterId { id } => self.cluster_id = *id,
             Command::RegisterBroker { id, rack, endpoints, incarnation, directory } => {
-                return self.register(&Registration {
+                return self.register(&RegistrationFields {
                     id: *id,
                     rack,
                     endpoints,

@@ -9,7 +9,7 @@ use crate::error::MetaError;
 use crate::image::{Broker, Endpoint, Image, Topic};
 
 /// The fields of a registration command.
-pub(crate) struct Registration<'a> {
+pub(crate) struct RegistrationFields<'a> {
     pub(crate) id: NodeId,
     pub(crate) rack: &'a Option<String>,
     pub(crate) endpoints: &'a [Endpoint],
@@ -51,7 +51,7 @@ impl Image {
     }
 
     /// Registers a broker. The image already has the offset of the command.
-    pub(crate) fn register(&mut self, new: &Registration<'_>) -> Reply {
+    pub(crate) fn register(&mut self, new: &RegistrationFields<'_>) -> Reply {
         let known = self.broker(new.id).cloned();
         // A registration from before brokers were fenced. Epochs were counted then, and a registered broker
         // was taken to be alive.

@@ -47,11 +47,11 @@ impl CodecError {
 
 /// Collects bytes.
 #[derive(Default)]
-pub(crate) struct Encoder {
+pub(crate) struct MetaEncoder {
     pub(crate) bytes: Vec<u8>,
 }
 
-impl Encoder {
+impl MetaEncoder {
     pub(crate) fn u8(&mut self, value: u8) {
         self.bytes.push(value);
     }
@@ -111,11 +111,11 @@ impl Encoder {
 }
 
 /// Reads bytes.
-pub(crate) struct Decoder<'a> {
+pub(crate) struct MetaDecoder<'a> {
     bytes: &'a [u8],
 }
 
-impl<'a> Decoder<'a> {
+impl<'a> MetaDecoder<'a> {
     pub(crate) fn new(bytes: &'a [u8]) -> Self {
         Self { bytes }
     }

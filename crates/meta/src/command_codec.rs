@@ -3,7 +3,7 @@
 
 use chronik_base::Uuid;
 
-use crate::codec::{CodecError, Decoder, Encoder};
+use crate::codec::{CodecError, MetaDecoder, MetaEncoder};
 use crate::command::{AlterPartition, Assignments, Command, ConfigChanges, PartitionChange};
 use crate::image::{Configs, Endpoint};
 use crate::level::Level;
@@ -80,7 +80,7 @@ fn known(kind: u8) -> Option<(&'static str, u8)> {
 impl Command {
     /// The command's bytes.
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = Encoder::default();
+        let mut out = MetaEncoder::default();
         out.u8(self.kind());
         out.u8(known(self.kind()).map_or(0, |(_, version)| version));
         match self {
@@ -153,7 +153,7 @@ impl Command {
                 out.uuid(id);
                 out.signed(*expires_ms);
             }
-            Command::DeleteTokens { ids } => out.list(ids.iter(), Encoder::uuid),
+            Command::DeleteTokens { ids } => out.list(ids.iter(), MetaEncoder::uuid),
             Command::BeginEpoch { id } => out.uuid(id),
             Command::RaiseEpochs { by } => out.unsigned(u64::from(*by)),
             Command::ChangePartition(change) => put_change(&mut out, change),
@@ -163,7 +163,7 @@ impl Command {
 
     /// Reads what [`Command::encode`] wrote, in this version or an earlier one.
     pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
-        let mut input = Decoder::new(bytes);
+        let mut input = MetaDecoder::new(bytes);
         let kind = input.u8("a command's kind")?;
         let version = input.u8("a command's version")?;
         let (name, newest) = known(kind).ok_or(CodecError::UnknownKind { what: "the command", kind })?;
@@ -295,14 +295,14 @@ impl Command {
 
     /// The bytes of several commands, as nodes send them to each other.
     pub fn encode_all(commands: &[Command]) -> Vec<u8> {
-        let mut out = Encoder::default();
+        let mut out = MetaEncoder::default();
         put_commands(&mut out, commands.iter().map(Command::encode));
         out.bytes
     }
 
     /// Reads what [`Command::encode_all`] wrote.
     pub fn decode_all(bytes: &[u8]) -> Result<Vec<Self>, CodecError> {
-        let mut input = Decoder::new(bytes);
+        let mut input = MetaDecoder::new(bytes);
         let commands = get_commands(&mut input)?;
         input.finish()?;
         Ok(commands)
@@ -310,21 +310,21 @@ impl Command {
 }
 
 /// A count, then each command with its length in front.
-pub(crate) fn put_commands(out: &mut Encoder, commands: impl ExactSizeIterator<Item = impl AsRef<[u8]>>) {
+pub(crate) fn put_commands(out: &mut MetaEncoder, commands: impl ExactSizeIterator<Item = impl AsRef<[u8]>>) {
     out.list(commands, |out, command| {
         out.unsigned(command.as_ref().len() as u64);
         out.bytes.extend_from_slice(command.as_ref());
     });
 }
 
-pub(crate) fn get_commands(input: &mut Decoder<'_>) -> Result<Vec<Command>, CodecError> {
+pub(crate) fn get_commands(input: &mut MetaDecoder<'_>) -> Result<Vec<Command>, CodecError> {
     input.list("commands", |input| {
         let length = input.count("a command's length")?;
         Command::decode(input.take(length, "a command")?)
     })
 }
 
-pub(crate) fn put_endpoints(out: &mut Encoder, endpoints: &[Endpoint]) {
+pub(crate) fn put_endpoints(out: &mut MetaEncoder, endpoints: &[Endpoint]) {
     out.list(endpoints.iter(), |out, endpoint| {
         out.text(&endpoint.listener);
         out.text(&endpoint.host);
@@ -332,7 +332,7 @@ pub(crate) fn put_endpoints(out: &mut Encoder, endpoints: &[Endpoint]) {
     });
 }
 
-pub(crate) fn get_endpoints(input: &mut Decoder<'_>) -> Result<Vec<Endpoint>, CodecError> {
+pub(crate) fn get_endpoints(input: &mut MetaDecoder<'_>) -> Result<Vec<Endpoint>, CodecError> {
     input.list("endpoints", |input| {
         Ok(Endpoint {
             listener: input.text("a listener's name")?.to_owned(),
@@ -343,7 +343,7 @@ pub(crate) fn get_endpoints(input: &mut Decoder<'_>) -> Result<Vec<Endpoint>, Co
 }
 
 pub(crate) fn put_levels<'a>(
-    out: &mut Encoder,
+    out: &mut MetaEncoder,
     levels: impl ExactSizeIterator<Item = (&'a String, &'a Level)>,
 ) {
     out.list(levels, |out, (feature, level)| {
@@ -352,50 +352,50 @@ pub(crate) fn put_levels<'a>(
     });
 }
 
-pub(crate) fn get_levels(input: &mut Decoder<'_>) -> Result<Vec<(String, Level)>, CodecError> {
+pub(crate) fn get_levels(input: &mut MetaDecoder<'_>) -> Result<Vec<(String, Level)>, CodecError> {
     input.list("features", |input| Ok((input.text("a feature")?.to_owned(), get_level(input)?)))
 }
 
-pub(crate) fn get_level(input: &mut Decoder<'_>) -> Result<Level, CodecError> {
+pub(crate) fn get_level(input: &mut MetaDecoder<'_>) -> Result<Level, CodecError> {
     Level::try_from(input.unsigned("a level")?).map_err(|_| CodecError::Malformed("a level"))
 }
 
-fn put_assignments(out: &mut Encoder, assignments: &Assignments) {
+fn put_assignments(out: &mut MetaEncoder, assignments: &Assignments) {
     out.list(assignments.iter(), |out, replicas| out.nodes(replicas));
 }
 
-fn get_assignments(input: &mut Decoder<'_>) -> Result<Assignments, CodecError> {
+fn get_assignments(input: &mut MetaDecoder<'_>) -> Result<Assignments, CodecError> {
     input.list("assignments", |input| input.nodes("replicas"))
 }
 
-pub(crate) fn put_configs(out: &mut Encoder, configs: &Configs) {
+pub(crate) fn put_configs(out: &mut MetaEncoder, configs: &Configs) {
     out.list(configs.iter(), |out, (name, value)| {
         out.text(name);
         out.text(value);
     });
 }
 
-pub(crate) fn get_configs(input: &mut Decoder<'_>) -> Result<Configs, CodecError> {
+pub(crate) fn get_configs(input: &mut MetaDecoder<'_>) -> Result<Configs, CodecError> {
     let pairs = input.list("settings", |input| {
         Ok((input.text("a setting's name")?.to_owned(), input.text("a setting's value")?.to_owned()))
     })?;
     Ok(pairs.into_iter().collect())
 }
 
-fn put_changes(out: &mut Encoder, changes: &ConfigChanges) {
+fn put_changes(out: &mut MetaEncoder, changes: &ConfigChanges) {
     out.list(changes.iter(), |out, (name, value)| {
         out.text(name);
         out.optional_text(value.as_deref());
     });
 }
 
-fn get_changes(input: &mut Decoder<'_>) -> Result<ConfigChanges, CodecError> {
+fn get_changes(input: &mut MetaDecoder<'_>) -> Result<ConfigChanges, CodecError> {
     input.list("changes of settings", |input| {
         Ok((input.text("a setting's name")?.to_owned(), input.optional_text("a setting's value")?))
     })
 }
 
-fn put_proposal(out: &mut Encoder, proposal: &AlterPartition) {
+fn put_proposal(out: &mut MetaEncoder, proposal: &AlterPartition) {
     out.uuid(&proposal.topic);
     out.signed(i64::from(proposal.partition));
     out.signed(i64::from(proposal.leader));
@@ -407,7 +407,7 @@ fn put_proposal(out: &mut Encoder, proposal: &AlterPartition) {
     });
 }
 
-fn get_proposal(input: &mut Decoder<'_>) -> Result<AlterPartition, CodecError> {
+fn get_proposal(input: &mut MetaDecoder<'_>) -> Result<AlterPartition, CodecError> {
     Ok(AlterPartition {
         topic: input.uuid("a topic id")?,
         partition: input.number("a partition's index")?,
@@ -419,7 +419,7 @@ fn get_proposal(input: &mut Decoder<'_>) -> Result<AlterPartition, CodecError> {
     })
 }
 
-fn put_change(out: &mut Encoder, change: &PartitionChange) {
+fn put_change(out: &mut MetaEncoder, change: &PartitionChange) {
     out.uuid(&change.topic);
     out.signed(i64::from(change.partition));
     out.signed(i64::from(change.partition_epoch));
@@ -433,7 +433,7 @@ fn put_change(out: &mut Encoder, change: &PartitionChange) {
     }
 }
 
-fn get_change(input: &mut Decoder<'_>) -> Result<PartitionChange, CodecError> {
+fn get_change(input: &mut MetaDecoder<'_>) -> Result<PartitionChange, CodecError> {
     Ok(PartitionChange {
         topic: input.uuid("a topic id")?,
         partition: input.number("a partition's index")?,

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use chronik_base::NodeId;
 
-use crate::image::{Broker, Configs, Image, Partition, Tally, Topic};
+use crate::image::{Broker, Configs, ElectionCounts, Image, Partition, Topic};
 use crate::ordered::OrderedMap;
 
 pub(crate) const MIN_IN_SYNC: &str = "min.insync.replicas";
@@ -28,13 +28,13 @@ pub(crate) fn min_in_sync(topic: &Topic, defaults: &Configs) -> usize {
 }
 
 /// Everything that the rules need to know for the partitions of one topic.
-pub(crate) struct Rules<'a> {
+pub(crate) struct ElectionRules<'a> {
     brokers: &'a OrderedMap<NodeId, Arc<Broker>>,
     min_in_sync: usize,
     unclean: bool,
 }
 
-impl<'a> Rules<'a> {
+impl<'a> ElectionRules<'a> {
     pub(crate) fn new(
         brokers: &'a OrderedMap<NodeId, Arc<Broker>>,
         defaults: &Configs,
@@ -81,12 +81,12 @@ impl<'a> Rules<'a> {
 
     /// Elects a leader: an in-sync replica, else an eligible one, else (if allowed) any that is alive. If no
     /// replica can lead, the partition has no leader and the ISR stays.
-    pub(crate) fn elect(&self, partition: &mut Partition, tally: &mut Tally) {
+    pub(crate) fn elect(&self, partition: &mut Partition, tally: &mut ElectionCounts) {
         self.elect_from(partition, self.unclean, tally);
     }
 
     /// Like `elect`, with `unclean` instead of the setting.
-    pub(crate) fn elect_from(&self, partition: &mut Partition, unclean: bool, tally: &mut Tally) {
+    pub(crate) fn elect_from(&self, partition: &mut Partition, unclean: bool, tally: &mut ElectionCounts) {
         if let Some(leader) = self.first_of(partition, &partition.isr) {
             let isr = partition.isr.clone();
             self.set_isr(partition, |id| isr.contains(&id) && self.is_unfenced(id));
@@ -106,7 +106,13 @@ impl<'a> Rules<'a> {
 
     /// `broker` was fenced. With `wiped` its copy is gone too, so it no longer counts among the replicas that
     /// hold everything.
-    pub(crate) fn fence(&self, partition: &mut Partition, broker: NodeId, wiped: bool, tally: &mut Tally) {
+    pub(crate) fn fence(
+        &self,
+        partition: &mut Partition,
+        broker: NodeId,
+        wiped: bool,
+        tally: &mut ElectionCounts,
+    ) {
         if wiped {
             let without = |list: &[NodeId]| list.iter().copied().filter(|id| *id != broker).collect();
             partition.isr = without(&partition.isr);
@@ -123,14 +129,19 @@ impl<'a> Rules<'a> {
     }
 
     /// `broker` is unfenced now.
-    pub(crate) fn unfence(&self, partition: &mut Partition, broker: NodeId, tally: &mut Tally) {
+    pub(crate) fn unfence(&self, partition: &mut Partition, broker: NodeId, tally: &mut ElectionCounts) {
         if partition.leader == -1 && partition.replicas.contains(&broker) {
             self.elect(partition, tally);
         }
     }
 
     /// `broker` may not lead any more, but is alive. It leaves where that does no harm.
-    pub(crate) fn begin_shutdown(&self, partition: &mut Partition, broker: NodeId, tally: &mut Tally) {
+    pub(crate) fn begin_shutdown(
+        &self,
+        partition: &mut Partition,
+        broker: NodeId,
+        tally: &mut ElectionCounts,
+    ) {
         if !partition.isr.contains(&broker) || partition.leader == -1 {
             return;
         }
@@ -147,7 +158,12 @@ impl<'a> Rules<'a> {
     }
 
     /// `broker` leads and can't write: another in-sync replica takes over, if there is one.
-    pub(crate) fn yield_leadership(&self, partition: &mut Partition, broker: NodeId, tally: &mut Tally) {
+    pub(crate) fn yield_leadership(
+        &self,
+        partition: &mut Partition,
+        broker: NodeId,
+        tally: &mut ElectionCounts,
+    ) {
         let others: Vec<NodeId> = partition.isr.iter().copied().filter(|id| *id != broker).collect();
         let Some(leader) = self.first_of(partition, &others) else { return };
         if partition.isr.len() > partition.needed_in_sync(self.min_in_sync) {
@@ -158,7 +174,7 @@ impl<'a> Rules<'a> {
 
     /// The topic's settings changed. Eligible leaders are dropped if fewer replicas suffice now, and a
     /// partition without a leader may get one if unclean elections are allowed now.
-    pub(crate) fn reconsider(&self, partition: &mut Partition, tally: &mut Tally) {
+    pub(crate) fn reconsider(&self, partition: &mut Partition, tally: &mut ElectionCounts) {
         let isr = partition.isr.clone();
         self.set_isr(partition, |id| isr.contains(&id));
         if partition.leader == -1 {
@@ -168,7 +184,7 @@ impl<'a> Rules<'a> {
 
     /// Ends a reassignment if the new replicas are in sync and one of them can lead. Call this at the end of
     /// each change.
-    fn finish_reassignment(&self, partition: &mut Partition, tally: &mut Tally) {
+    fn finish_reassignment(&self, partition: &mut Partition, tally: &mut ElectionCounts) {
         if !partition.is_reassigned() || partition.leader == -1 {
             return;
         }
@@ -194,8 +210,8 @@ impl<'a> Rules<'a> {
     pub(crate) fn changed(
         &self,
         partition: &Partition,
-        tally: &mut Tally,
-        change: impl FnOnce(&mut Partition, &mut Tally),
+        tally: &mut ElectionCounts,
+        change: impl FnOnce(&mut Partition, &mut ElectionCounts),
     ) -> Partition {
         let mut next = partition.clone();
         change(&mut next, tally);
@@ -208,7 +224,7 @@ impl<'a> Rules<'a> {
 }
 
 /// Gives the partition a leader, or none (-1). A new leader begins a new epoch.
-pub(crate) fn lead(partition: &mut Partition, leader: NodeId, tally: &mut Tally) {
+pub(crate) fn lead(partition: &mut Partition, leader: NodeId, tally: &mut ElectionCounts) {
     if partition.leader == leader {
         return;
     }
@@ -236,8 +252,8 @@ impl Image {
         next
     }
 
-    pub(crate) fn rules(&self, topic: &Topic) -> Rules<'_> {
-        Rules::new(&self.brokers, &self.default_broker_configs, topic)
+    pub(crate) fn rules(&self, topic: &Topic) -> ElectionRules<'_> {
+        ElectionRules::new(&self.brokers, &self.default_broker_configs, topic)
     }
 
     /// Changes every affected partition of the topics for which `concerned` is true.
@@ -245,7 +261,7 @@ impl Image {
         &mut self,
         topic_concerned: impl Fn(&Topic) -> bool,
         concerned: impl Fn(&Partition) -> bool,
-        change: impl Fn(&Rules<'_>, &mut Partition, &mut Tally),
+        change: impl Fn(&ElectionRules<'_>, &mut Partition, &mut ElectionCounts),
     ) {
         let mut tally = self.tally;
         let mut changed = Vec::new();
@@ -274,7 +290,7 @@ impl Image {
         &mut self,
         id: &chronik_base::TopicId,
         index: i32,
-        change: impl FnOnce(&Rules<'_>, &mut Partition, &mut Tally),
+        change: impl FnOnce(&ElectionRules<'_>, &mut Partition, &mut ElectionCounts),
     ) {
         let mut tally = self.tally;
         let Some(topic) = self.topic_by_id(id) else { return };

@@ -88,8 +88,8 @@ fn listener_of(feature: &str) -> &str {
 /// does not know it; the first release says nothing at all. This may not depend on [`FEATURES`]: nodes of two
 /// versions must decide alike.
 pub(crate) fn supported(endpoints: &[Endpoint], feature: &str) -> Level {
-    let said = endpoints.iter().find(|endpoint| endpoint.listener == listener_of(feature));
-    said.map_or(u16::from(feature == METADATA_LEVEL), |endpoint| endpoint.port)
+    let reported = endpoints.iter().find(|endpoint| endpoint.listener == listener_of(feature));
+    reported.map_or(u16::from(feature == METADATA_LEVEL), |endpoint| endpoint.port)
 }
 
 impl Broker {

@@ -5,7 +5,7 @@
 
 use chronik_files::frame::{self, Found, Marker};
 
-use crate::codec::{CodecError, Decoder, Encoder};
+use crate::codec::{CodecError, MetaDecoder, MetaEncoder};
 use crate::command::Command;
 use crate::command_codec::{get_commands, put_commands};
 use crate::image::MetaOffset;
@@ -15,7 +15,7 @@ const MARKER: Marker = *b"cmf\x01";
 
 /// The commands of one frame, and the number of its first command.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Frame {
+pub(crate) struct CommandFrame {
     pub(crate) first: MetaOffset,
     pub(crate) commands: Vec<Command>,
 }
@@ -23,7 +23,7 @@ pub(crate) struct Frame {
 /// The bytes of a frame of encoded commands, the first of them with number `first`.
 pub(crate) fn encode(first: MetaOffset, commands: &[Vec<u8>]) -> Vec<u8> {
     frame::encode(MARKER, |bytes| {
-        let mut payload = Encoder { bytes: std::mem::take(bytes) };
+        let mut payload = MetaEncoder { bytes: std::mem::take(bytes) };
         payload.unsigned(first);
         put_commands(&mut payload, commands.iter());
         *bytes = payload.bytes;
@@ -39,19 +39,19 @@ pub(crate) fn read(bytes: &[u8], position: usize) -> Found<'_> {
 }
 
 /// The commands that a payload holds.
-pub(crate) fn decode(payload: &[u8]) -> Result<Frame, CodecError> {
-    let mut input = Decoder::new(payload);
+pub(crate) fn decode(payload: &[u8]) -> Result<CommandFrame, CodecError> {
+    let mut input = MetaDecoder::new(payload);
     let first = input.unsigned("a frame's offset")?;
     let commands = get_commands(&mut input)?;
     input.finish()?;
-    Ok(Frame { first, commands })
+    Ok(CommandFrame { first, commands })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn read_one(log: &[u8]) -> Result<Frame, CodecError> {
+    fn read_one(log: &[u8]) -> Result<CommandFrame, CodecError> {
         let Found::Frame { payload, .. } = read(log, 0) else { panic!("no frame") };
         decode(payload)
     }
@@ -61,7 +61,7 @@ mod tests {
         let commands =
             vec![Command::AllocateProducerIds { count: 7 }, Command::AllocateProducerIds { count: 8 }];
         let encoded: Vec<_> = commands.iter().map(Command::encode).collect();
-        assert_eq!(read_one(&encode(300, &encoded)), Ok(Frame { first: 300, commands }));
+        assert_eq!(read_one(&encode(300, &encoded)), Ok(CommandFrame { first: 300, commands }));
     }
 
     #[test]

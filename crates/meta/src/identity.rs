@@ -62,7 +62,7 @@ impl IdentityRole {
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     /// The directory belongs to another node.
-    #[error("{} belongs to node {found}, but this node has node.id = {wanted}: use --node-id {found}, or \
+    #[error("{} belongs to node {found}, but this node has node.id = {configured}: use --node-id {found}, or \
          another --data-dir", path.display())]
     OtherNode {
         /// The file.
@@ -70,7 +70,7 @@ pub enum IdentityError {
         /// The node that the directory belongs to.
         found: NodeId,
         /// The id that the node was started with.
-        wanted: NodeId,
+        configured: NodeId,
     },
     /// The directory has a newer layout.
     #[error("{} has data format {found}, but this version of Chronik supports up to {FORMAT}: run the newer \
@@ -104,7 +104,7 @@ impl Identity {
             Some(Self { node_id: found, .. }) if *found != node_id => Err(IdentityError::OtherNode {
                 path: data_directory.join(FILE),
                 found: *found,
-                wanted: node_id,
+                configured: node_id,
             }),
             _ => Ok(identity),
         }
@@ -143,11 +143,11 @@ impl Identity {
 }
 
 /// Where and what is wrong.
-type Problem = (usize, String);
+type ParseProblem = (usize, String);
 
 /// The format, and the identity as far as this version can read it. Unknown keys are ignored, as a newer
 /// format may have more.
-fn parse(text: &str) -> Result<(u32, Result<Identity, Problem>), Problem> {
+fn parse(text: &str) -> Result<(u32, Result<Identity, ParseProblem>), ParseProblem> {
     let mut keys = BTreeMap::new();
     for (number, line) in (1..).zip(text.lines()) {
         let line = line.trim();
@@ -161,18 +161,22 @@ fn parse(text: &str) -> Result<(u32, Result<Identity, Problem>), Problem> {
     Ok((format, identity(&keys)))
 }
 
-type Keys<'a> = BTreeMap<&'a str, (usize, &'a str)>;
+type IdentityFields<'a> = BTreeMap<&'a str, (usize, &'a str)>;
 
-fn missing(key: &str) -> Problem {
+fn missing(key: &str) -> ParseProblem {
     (0, format!("the key {key} is missing"))
 }
 
-fn value<T>(keys: &Keys<'_>, key: &str, read: impl Fn(&str) -> Option<T>) -> Result<Option<T>, Problem> {
+fn value<T>(
+    keys: &IdentityFields<'_>,
+    key: &str,
+    read: impl Fn(&str) -> Option<T>,
+) -> Result<Option<T>, ParseProblem> {
     let Some((line, text)) = keys.get(key) else { return Ok(None) };
     read(text).map(Some).ok_or_else(|| (*line, format!("invalid value {text:?} for {key}")))
 }
 
-fn identity(keys: &Keys<'_>) -> Result<Identity, Problem> {
+fn identity(keys: &IdentityFields<'_>) -> Result<Identity, ParseProblem> {
     let id = |text: &str| text.parse::<Uuid>().ok();
     let node_id = value(keys, "node_id", |text| text.parse().ok())?.ok_or_else(|| missing("node_id"))?;
     let created =

@@ -11,7 +11,7 @@ use crate::elections::min_in_sync;
 use crate::level::Level;
 use crate::ordered::OrderedMap;
 use crate::partitions::Partitions;
-use crate::placement::Candidate;
+use crate::placement::PlacementCandidate;
 use crate::security::Security;
 use crate::tokens::DelegationToken;
 
@@ -36,7 +36,7 @@ pub struct Image {
     pub(crate) default_broker_configs: Arc<Configs>,
     pub(crate) next_producer_id: i64,
     pub(crate) partition_count: usize,
-    pub(crate) tally: Tally,
+    pub(crate) tally: ElectionCounts,
     pub(crate) security: Arc<Security>,
     /// The levels of features that were set. See [`Image::feature`].
     pub(crate) features: Arc<BTreeMap<String, Level>>,
@@ -50,7 +50,7 @@ pub struct Image {
 
 /// How often leaders were elected since the cluster exists.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Tally {
+pub struct ElectionCounts {
     /// Elections of a leader, including unclean ones.
     pub elections: u64,
     /// Elections of a replica that was neither in sync nor eligible. Acknowledged records may have been lost.
@@ -231,9 +231,9 @@ impl Image {
     }
 
     /// The brokers that may get new partitions: those that are neither fenced nor about to stop.
-    pub fn candidates(&self) -> Vec<Candidate> {
+    pub fn candidates(&self) -> Vec<PlacementCandidate> {
         let usable = self.brokers().filter(|broker| broker.may_lead());
-        usable.map(|broker| Candidate { id: broker.id, rack: broker.rack.clone() }).collect()
+        usable.map(|broker| PlacementCandidate { id: broker.id, rack: broker.rack.clone() }).collect()
     }
 
     /// `min.insync.replicas` as the cluster agrees on it: the topic's, else the one that was set for all
@@ -244,7 +244,7 @@ impl Image {
     }
 
     /// How often leaders were elected.
-    pub fn tally(&self) -> Tally {
+    pub fn tally(&self) -> ElectionCounts {
         self.tally
     }
 

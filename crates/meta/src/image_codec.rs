@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use chronik_base::Uuid;
 
-use crate::codec::{CodecError, Decoder, Encoder};
+use crate::codec::{CodecError, MetaDecoder, MetaEncoder};
 use crate::command_codec::{
     get_configs, get_endpoints, get_level, get_levels, put_configs, put_endpoints, put_levels,
 };
-use crate::image::{Broker, Image, Partition, Tally, Topic};
+use crate::image::{Broker, ElectionCounts, Image, Partition, Topic};
 use crate::level::Level;
 use crate::lineage::{get_epoch, put_epoch};
 use crate::partitions::Partitions;
@@ -33,7 +33,7 @@ fn version_for(level: Level) -> u8 {
 impl Image {
     /// The image's bytes. Equal images always have equal bytes.
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = Encoder::default();
+        let mut out = MetaEncoder::default();
         let version = version_for(self.level());
         out.u8(version);
         out.unsigned(self.offset);
@@ -74,7 +74,7 @@ impl Image {
 
     /// Reads what [`Image::encode`] wrote.
     pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
-        let mut input = Decoder::new(bytes);
+        let mut input = MetaDecoder::new(bytes);
         let version = input.u8("the image's version")?;
         if version > VERSION {
             return Err(CodecError::UnknownVersion { name: "image", version, known: VERSION });
@@ -83,7 +83,7 @@ impl Image {
             offset: input.unsigned("an offset")?,
             cluster_id: input.uuid("a cluster id")?,
             next_producer_id: input.signed("a producer id")?,
-            tally: if version == 0 { Tally::default() } else { get_tally(&mut input)? },
+            tally: if version == 0 { ElectionCounts::default() } else { get_tally(&mut input)? },
             default_broker_configs: Arc::new(get_configs(&mut input)?),
             ..Image::default()
         };
@@ -118,7 +118,7 @@ impl Image {
     }
 }
 
-fn put_broker(out: &mut Encoder, broker: &Broker) {
+fn put_broker(out: &mut MetaEncoder, broker: &Broker) {
     out.signed(i64::from(broker.id));
     out.optional_text(broker.rack.as_deref());
     put_endpoints(out, &broker.endpoints);
@@ -129,11 +129,14 @@ fn put_broker(out: &mut Encoder, broker: &Broker) {
     out.u8(u8::from(broker.in_shutdown));
 }
 
-fn get_tally(input: &mut Decoder<'_>) -> Result<Tally, CodecError> {
-    Ok(Tally { elections: input.unsigned("elections")?, unclean: input.unsigned("unclean elections")? })
+fn get_tally(input: &mut MetaDecoder<'_>) -> Result<ElectionCounts, CodecError> {
+    Ok(ElectionCounts {
+        elections: input.unsigned("elections")?,
+        unclean: input.unsigned("unclean elections")?,
+    })
 }
 
-fn get_broker(input: &mut Decoder<'_>, version: u8) -> Result<Broker, CodecError> {
+fn get_broker(input: &mut MetaDecoder<'_>, version: u8) -> Result<Broker, CodecError> {
     let mut broker = Broker {
         id: input.number("a broker id")?,
         rack: input.optional_text("a rack")?,
@@ -152,7 +155,7 @@ fn get_broker(input: &mut Decoder<'_>, version: u8) -> Result<Broker, CodecError
     Ok(broker)
 }
 
-fn put_topic(out: &mut Encoder, topic: &Topic) {
+fn put_topic(out: &mut MetaEncoder, topic: &Topic) {
     out.text(&topic.name);
     out.uuid(&topic.id);
     out.signed(topic.created);
@@ -163,7 +166,7 @@ fn put_topic(out: &mut Encoder, topic: &Topic) {
     }
 }
 
-fn get_topic(input: &mut Decoder<'_>) -> Result<Topic, CodecError> {
+fn get_topic(input: &mut MetaDecoder<'_>) -> Result<Topic, CodecError> {
     let name = input.text("a topic's name")?.into();
     let id = input.uuid("a topic id")?;
     let created = input.signed("a time")?;
@@ -184,7 +187,7 @@ fn is_plain(partition: &Partition) -> bool {
             .all(|list| list.is_empty())
 }
 
-fn put_partition(out: &mut Encoder, partition: &Partition) {
+fn put_partition(out: &mut MetaEncoder, partition: &Partition) {
     let plain = is_plain(partition);
     out.u8(u8::from(plain));
     out.signed(i64::from(partition.leader_epoch));
@@ -199,7 +202,7 @@ fn put_partition(out: &mut Encoder, partition: &Partition) {
     }
 }
 
-fn get_partition(input: &mut Decoder<'_>) -> Result<Partition, CodecError> {
+fn get_partition(input: &mut MetaDecoder<'_>) -> Result<Partition, CodecError> {
     let form = input.u8("a partition")?;
     if form > PLAIN {
         return Err(CodecError::Malformed("a partition"));

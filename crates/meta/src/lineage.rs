@@ -11,11 +11,11 @@ use std::sync::Arc;
 
 use chronik_base::Uuid;
 
-use crate::codec::{CodecError, Decoder, Encoder};
+use crate::codec::{CodecError, MetaDecoder, MetaEncoder};
 use crate::image::{Image, MetaOffset};
 
 /// How many epochs an image keeps. This is part of the format.
-const KEPT: usize = 256;
+const EPOCHS_MAX: usize = 256;
 
 /// The commands of one metadata leadership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub(crate) struct Epoch {
 
 /// A point in a history of the metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Position {
+pub struct HistoryPosition {
     /// The offset of the last command.
     pub offset: MetaOffset,
     /// The offset at which the epoch of that command starts.
@@ -38,7 +38,7 @@ pub struct Position {
     pub digest: u64,
 }
 
-/// How a [`Position`] relates to an image.
+/// How a [`HistoryPosition`] relates to an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lineage {
     /// The image's history passes through it, or it is older than the epochs that the image keeps.
@@ -51,9 +51,9 @@ pub enum Lineage {
 
 impl Image {
     /// Where this image is in its history; `None` before the first epoch.
-    pub fn position(&self) -> Option<Position> {
+    pub fn position(&self) -> Option<HistoryPosition> {
         let epoch = self.epochs.last()?;
-        Some(Position { offset: self.offset, epoch_start: epoch.start, digest: epoch.digest })
+        Some(HistoryPosition { offset: self.offset, epoch_start: epoch.start, digest: epoch.digest })
     }
 
     /// The id of the current epoch.
@@ -62,13 +62,13 @@ impl Image {
     }
 
     /// Compares another node's position with this image.
-    pub fn lineage_of(&self, other: Position) -> Lineage {
+    pub fn lineage_of(&self, other: HistoryPosition) -> Lineage {
         if other.epoch_start > self.offset {
             return Lineage::Ahead;
         }
         let at = match self.epochs.binary_search_by_key(&other.epoch_start, |epoch| epoch.start) {
             Ok(at) => at,
-            Err(0) if self.epochs.len() >= KEPT => return Lineage::Contained,
+            Err(0) if self.epochs.len() >= EPOCHS_MAX => return Lineage::Contained,
             Err(_) => return Lineage::Diverged,
         };
         let is_same = self.epochs.get(at).is_some_and(|epoch| epoch.digest == other.digest);
@@ -97,18 +97,18 @@ impl Image {
         let bytes = id.0.into_iter().chain(self.offset.to_le_bytes());
         let digest = bytes.fold(seed, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3));
         let epochs = Arc::make_mut(&mut self.epochs);
-        epochs.drain(..epochs.len().saturating_sub(KEPT - 1));
+        epochs.drain(..epochs.len().saturating_sub(EPOCHS_MAX - 1));
         epochs.push(Epoch { id, start: self.offset, digest });
     }
 }
 
-pub(crate) fn put_epoch(out: &mut Encoder, epoch: &Epoch) {
+pub(crate) fn put_epoch(out: &mut MetaEncoder, epoch: &Epoch) {
     out.uuid(&epoch.id);
     out.unsigned(epoch.start);
     out.unsigned(epoch.digest);
 }
 
-pub(crate) fn get_epoch(input: &mut Decoder<'_>) -> Result<Epoch, CodecError> {
+pub(crate) fn get_epoch(input: &mut MetaDecoder<'_>) -> Result<Epoch, CodecError> {
     Ok(Epoch {
         id: input.uuid("an epoch id")?,
         start: input.unsigned("an epoch's start")?,
@@ -159,8 +159,8 @@ mod tests {
 
     #[test]
     fn the_epochs_are_bounded_and_survive_a_snapshot() {
-        let image = history(&"ab".repeat(KEPT));
-        assert_eq!(image.epochs.len(), KEPT);
+        let image = history(&"ab".repeat(EPOCHS_MAX));
+        assert_eq!(image.epochs.len(), EPOCHS_MAX);
         assert_eq!(Image::decode(&image.encode()).unwrap(), image);
         assert_eq!(image.lineage_of(history("ab").position().unwrap()), Lineage::Contained);
     }

@@ -16,19 +16,19 @@ const FULL: Capacity = Capacity::new(64, 4);
 /// See the module's documentation.
 #[derive(Clone, Debug)]
 pub struct OrderedMap<K, V> {
-    root: Arc<Node<K, V>>,
+    root: Arc<TreeNode<K, V>>,
     len: usize,
 }
 
 #[derive(Clone, Debug)]
-enum Node<K, V> {
+enum TreeNode<K, V> {
     Leaf(Vec<(K, V)>),
-    Inner(Vec<(K, Arc<Node<K, V>>)>),
+    Inner(Vec<(K, Arc<TreeNode<K, V>>)>),
 }
 
 impl<K, V> Default for OrderedMap<K, V> {
     fn default() -> Self {
-        Self { root: Arc::new(Node::Leaf(Vec::new())), len: 0 }
+        Self { root: Arc::new(TreeNode::Leaf(Vec::new())), len: 0 }
     }
 }
 
@@ -57,11 +57,11 @@ impl<K: Ord + Clone, V: Clone> OrderedMap<K, V> {
         let mut node = &*self.root;
         loop {
             match node {
-                Node::Leaf(entries) => {
+                TreeNode::Leaf(entries) => {
                     let at = entries.binary_search_by(|(own, _)| own.borrow().cmp(key)).ok()?;
                     return entries.get(at).map(|(_, value)| value);
                 }
-                Node::Inner(children) => node = &children.get(child_of(children, key))?.1,
+                TreeNode::Inner(children) => node = &children.get(child_of(children, key))?.1,
             }
         }
     }
@@ -81,7 +81,7 @@ impl<K: Ord + Clone, V: Clone> OrderedMap<K, V> {
         if let Some((right_key, right)) = split {
             let left = Arc::clone(&self.root);
             if let Some(left_key) = first_key(&left) {
-                self.root = Arc::new(Node::Inner(vec![(left_key, left), (right_key, right)]));
+                self.root = Arc::new(TreeNode::Inner(vec![(left_key, left), (right_key, right)]));
             }
         }
         self.len += usize::from(old.is_none());
@@ -99,9 +99,9 @@ impl<K: Ord + Clone, V: Clone> OrderedMap<K, V> {
         }
         let old = remove(&mut self.root, key);
         self.len -= usize::from(old.is_some());
-        while let Node::Inner(children) = &*self.root {
+        while let TreeNode::Inner(children) = &*self.root {
             match children.as_slice() {
-                [] => self.root = Arc::new(Node::Leaf(Vec::new())),
+                [] => self.root = Arc::new(TreeNode::Leaf(Vec::new())),
                 [(_, only)] => self.root = Arc::clone(only),
                 _ => break,
             }
@@ -126,12 +126,12 @@ impl<K: Ord + Clone, V: Clone> OrderedMap<K, V> {
         let mut node = &*self.root;
         loop {
             match node {
-                Node::Leaf(entries) => {
+                TreeNode::Leaf(entries) => {
                     let at = entries.partition_point(|(key, _)| key.borrow() < from);
                     iter.leaf = entries.get(at..).unwrap_or(&[]).iter();
                     return iter;
                 }
-                Node::Inner(children) => {
+                TreeNode::Inner(children) => {
                     let at = child_of(children, from);
                     iter.stack.push(children.get(at + 1..).unwrap_or(&[]).iter());
                     match children.get(at) {
@@ -152,15 +152,15 @@ impl<K: Ord + Clone, V: Clone> OrderedMap<K, V> {
         same: impl Fn(&V, &V) -> bool,
         mut each: impl FnMut(&K, Option<&V>, Option<&V>),
     ) {
-        let (mut left, mut right) = (vec![Step::Node(&self.root)], vec![Step::Node(&other.root)]);
+        let (mut left, mut right) = (vec![DiffStep::Node(&self.root)], vec![DiffStep::Node(&other.root)]);
         loop {
             match (left.last().copied(), right.last().copied()) {
                 (None, None) => return,
-                (Some(Step::Node(a)), Some(Step::Node(b))) if Arc::ptr_eq(a, b) => {
+                (Some(DiffStep::Node(a)), Some(DiffStep::Node(b))) if Arc::ptr_eq(a, b) => {
                     left.pop();
                     right.pop();
                 }
-                (Some(Step::Node(a)), Some(Step::Node(b))) => {
+                (Some(DiffStep::Node(a)), Some(DiffStep::Node(b))) => {
                     // Descend into the node that is higher, or begins earlier: its children may be shared
                     // with the other one. If neither is, descend into both.
                     let order = (height(b), lowest(a)).cmp(&(height(a), lowest(b)));
@@ -171,7 +171,7 @@ impl<K: Ord + Clone, V: Clone> OrderedMap<K, V> {
                         expand(&mut right, b);
                     }
                 }
-                (Some(Step::Node(a)), Some(Step::Entry(key, value))) => {
+                (Some(DiffStep::Node(a)), Some(DiffStep::Entry(key, value))) => {
                     if lowest(a).is_some_and(|lowest| lowest > key) {
                         right.pop();
                         each(key, None, Some(value));
@@ -179,7 +179,7 @@ impl<K: Ord + Clone, V: Clone> OrderedMap<K, V> {
                         expand(&mut left, a);
                     }
                 }
-                (Some(Step::Entry(key, value)), Some(Step::Node(b))) => {
+                (Some(DiffStep::Entry(key, value)), Some(DiffStep::Node(b))) => {
                     if lowest(b).is_some_and(|lowest| lowest > key) {
                         left.pop();
                         each(key, Some(value), None);
@@ -187,7 +187,7 @@ impl<K: Ord + Clone, V: Clone> OrderedMap<K, V> {
                         expand(&mut right, b);
                     }
                 }
-                (Some(Step::Entry(a, old)), Some(Step::Entry(b, new))) => {
+                (Some(DiffStep::Entry(a, old)), Some(DiffStep::Entry(b, new))) => {
                     let order = a.cmp(b);
                     if order.is_le() {
                         left.pop();
@@ -202,13 +202,13 @@ impl<K: Ord + Clone, V: Clone> OrderedMap<K, V> {
                         Ordering::Equal => {}
                     }
                 }
-                (Some(Step::Node(a)), None) => expand(&mut left, a),
-                (None, Some(Step::Node(b))) => expand(&mut right, b),
-                (Some(Step::Entry(key, value)), None) => {
+                (Some(DiffStep::Node(a)), None) => expand(&mut left, a),
+                (None, Some(DiffStep::Node(b))) => expand(&mut right, b),
+                (Some(DiffStep::Entry(key, value)), None) => {
                     left.pop();
                     each(key, Some(value), None);
                 }
-                (None, Some(Step::Entry(key, value))) => {
+                (None, Some(DiffStep::Entry(key, value))) => {
                     right.pop();
                     each(key, None, Some(value));
                 }
@@ -218,46 +218,50 @@ impl<K: Ord + Clone, V: Clone> OrderedMap<K, V> {
 }
 
 /// The next part of one side of a [`OrderedMap::difference`].
-enum Step<'a, K, V> {
-    Node(&'a Arc<Node<K, V>>),
+enum DiffStep<'a, K, V> {
+    Node(&'a Arc<TreeNode<K, V>>),
     Entry(&'a K, &'a V),
 }
 
-impl<K, V> Clone for Step<'_, K, V> {
+impl<K, V> Clone for DiffStep<'_, K, V> {
     fn clone(&self) -> Self {
         *self
     }
 }
 
-impl<K, V> Copy for Step<'_, K, V> {}
+impl<K, V> Copy for DiffStep<'_, K, V> {}
 
 /// Replaces `node`, the last of `steps`, by its content.
-fn expand<'a, K, V>(steps: &mut Vec<Step<'a, K, V>>, node: &'a Node<K, V>) {
+fn expand<'a, K, V>(steps: &mut Vec<DiffStep<'a, K, V>>, node: &'a TreeNode<K, V>) {
     steps.pop();
     match node {
-        Node::Leaf(entries) => steps.extend(entries.iter().rev().map(|(key, value)| Step::Entry(key, value))),
-        Node::Inner(children) => steps.extend(children.iter().rev().map(|(_, child)| Step::Node(child))),
+        TreeNode::Leaf(entries) => {
+            steps.extend(entries.iter().rev().map(|(key, value)| DiffStep::Entry(key, value)))
+        }
+        TreeNode::Inner(children) => {
+            steps.extend(children.iter().rev().map(|(_, child)| DiffStep::Node(child)))
+        }
     }
 }
 
 /// Levels below a node.
-fn height<K, V>(node: &Node<K, V>) -> usize {
+fn height<K, V>(node: &TreeNode<K, V>) -> usize {
     match node {
-        Node::Leaf(_) => 0,
-        Node::Inner(children) => children.first().map_or(0, |(_, child)| 1 + height(child)),
+        TreeNode::Leaf(_) => 0,
+        TreeNode::Inner(children) => children.first().map_or(0, |(_, child)| 1 + height(child)),
     }
 }
 
 /// A lower bound for the keys in the node.
-fn lowest<K, V>(node: &Node<K, V>) -> Option<&K> {
+fn lowest<K, V>(node: &TreeNode<K, V>) -> Option<&K> {
     match node {
-        Node::Leaf(entries) => entries.first().map(|(key, _)| key),
-        Node::Inner(children) => children.first().map(|(key, _)| key),
+        TreeNode::Leaf(entries) => entries.first().map(|(key, _)| key),
+        TreeNode::Inner(children) => children.first().map(|(key, _)| key),
     }
 }
 
 /// The place of the child that `key` belongs to.
-fn child_of<K, V, Q>(children: &[(K, Arc<Node<K, V>>)], key: &Q) -> usize
+fn child_of<K, V, Q>(children: &[(K, Arc<TreeNode<K, V>>)], key: &Q) -> usize
 where
     K: Borrow<Q>,
     Q: Ord + ?Sized,
@@ -265,14 +269,14 @@ where
     children.partition_point(|(first, _)| first.borrow() <= key).saturating_sub(1)
 }
 
-fn first_key<K: Clone, V>(node: &Node<K, V>) -> Option<K> {
+fn first_key<K: Clone, V>(node: &TreeNode<K, V>) -> Option<K> {
     match node {
-        Node::Leaf(entries) => entries.first().map(|(key, _)| key.clone()),
-        Node::Inner(children) => children.first().map(|(key, _)| key.clone()),
+        TreeNode::Leaf(entries) => entries.first().map(|(key, _)| key.clone()),
+        TreeNode::Inner(children) => children.first().map(|(key, _)| key.clone()),
     }
 }
 
-type Split<K, V> = Option<(K, Arc<Node<K, V>>)>;
+type Split<K, V> = Option<(K, Arc<TreeNode<K, V>>)>;
 
 /// Where to split a full node. A node that grew at its end is split there, so keys that come in order fill
 /// their nodes.
@@ -281,12 +285,12 @@ fn split_at(len: usize, grew_at: usize) -> usize {
 }
 
 fn insert<K: Ord + Clone, V: Clone>(
-    node: &mut Arc<Node<K, V>>,
+    node: &mut Arc<TreeNode<K, V>>,
     key: K,
     value: V,
 ) -> (Option<V>, Split<K, V>) {
     match Arc::make_mut(node) {
-        Node::Leaf(entries) => match entries.binary_search_by(|(own, _)| own.cmp(&key)) {
+        TreeNode::Leaf(entries) => match entries.binary_search_by(|(own, _)| own.cmp(&key)) {
             Ok(at) => (entries.get_mut(at).map(|(_, own)| std::mem::replace(own, value)), None),
             Err(at) => {
                 entries.insert(at, (key, value));
@@ -295,10 +299,10 @@ fn insert<K: Ord + Clone, V: Clone>(
                 }
                 let right = entries.split_off(split_at(entries.len(), at));
                 let first = right.first().map(|(key, _)| key.clone());
-                (None, first.map(|first| (first, Arc::new(Node::Leaf(right)))))
+                (None, first.map(|first| (first, Arc::new(TreeNode::Leaf(right)))))
             }
         },
-        Node::Inner(children) => {
+        TreeNode::Inner(children) => {
             let at = child_of(children, &key);
             let Some((first, child)) = children.get_mut(at) else { return (None, None) };
             if key < *first {
@@ -312,28 +316,28 @@ fn insert<K: Ord + Clone, V: Clone>(
             }
             let right = children.split_off(split_at(children.len(), at + 1));
             let first = right.first().map(|(key, _)| key.clone());
-            (old, first.map(|first| (first, Arc::new(Node::Inner(right)))))
+            (old, first.map(|first| (first, Arc::new(TreeNode::Inner(right)))))
         }
     }
 }
 
-fn remove<K, V, Q>(node: &mut Arc<Node<K, V>>, key: &Q) -> Option<V>
+fn remove<K, V, Q>(node: &mut Arc<TreeNode<K, V>>, key: &Q) -> Option<V>
 where
     K: Ord + Clone + Borrow<Q>,
     V: Clone,
     Q: Ord + ?Sized,
 {
     match Arc::make_mut(node) {
-        Node::Leaf(entries) => {
+        TreeNode::Leaf(entries) => {
             let at = entries.binary_search_by(|(own, _)| own.borrow().cmp(key)).ok()?;
             Some(entries.remove(at).1)
         }
-        Node::Inner(children) => {
+        TreeNode::Inner(children) => {
             let at = child_of(children, key);
             let old = remove(&mut children.get_mut(at)?.1, key);
             let emptied = children.get(at).is_some_and(|(_, child)| match &**child {
-                Node::Leaf(entries) => entries.is_empty(),
-                Node::Inner(children) => children.is_empty(),
+                TreeNode::Leaf(entries) => entries.is_empty(),
+                TreeNode::Inner(children) => children.is_empty(),
             });
             if emptied {
                 children.remove(at);
@@ -343,7 +347,7 @@ where
     }
 }
 
-type Children<'a, K, V> = std::slice::Iter<'a, (K, Arc<Node<K, V>>)>;
+type Children<'a, K, V> = std::slice::Iter<'a, (K, Arc<TreeNode<K, V>>)>;
 
 /// Entries in the order of their keys.
 #[derive(Clone, Debug)]
@@ -353,14 +357,14 @@ pub struct Iter<'a, K, V> {
 }
 
 impl<'a, K, V> Iter<'a, K, V> {
-    fn descend_first(&mut self, mut node: &'a Node<K, V>) {
+    fn descend_first(&mut self, mut node: &'a TreeNode<K, V>) {
         loop {
             match node {
-                Node::Leaf(entries) => {
+                TreeNode::Leaf(entries) => {
                     self.leaf = entries.iter();
                     return;
                 }
-                Node::Inner(children) => {
+                TreeNode::Inner(children) => {
                     let mut rest = children.iter();
                     let first = rest.next();
                     self.stack.push(rest);

@@ -4,7 +4,7 @@ use chronik_base::NodeId;
 
 /// A broker that may hold partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Candidate {
+pub struct PlacementCandidate {
     /// Its identifier.
     pub id: NodeId,
     /// Its rack or zone.
@@ -31,13 +31,13 @@ pub struct TooFewBrokers {
 /// the pattern. `seed` moves the beginning, so that the first partitions of many topics don't all get the
 /// same broker. The same arguments always give the same result.
 pub fn place(
-    candidates: &[Candidate],
+    candidates: &[PlacementCandidate],
     partitions: usize,
     replicas: usize,
     first_partition: usize,
     seed: u64,
 ) -> Result<Vec<Vec<NodeId>>, TooFewBrokers> {
-    let ring = by_turns(candidates);
+    let ring = interleave_racks(candidates);
     if replicas > ring.len() || ring.is_empty() {
         return Err(TooFewBrokers { replicas, brokers: ring.len() });
     }
@@ -55,11 +55,11 @@ pub fn place(
 }
 
 /// The brokers, ordered so that neighbours are in different racks, as far as the sizes of the racks allow.
-fn by_turns(candidates: &[Candidate]) -> Vec<Candidate> {
+fn interleave_racks(candidates: &[PlacementCandidate]) -> Vec<PlacementCandidate> {
     let mut sorted = candidates.to_vec();
     sorted.sort_by(|a, b| (&a.rack, a.id).cmp(&(&b.rack, b.id)));
     sorted.dedup_by_key(|candidate| candidate.id);
-    let mut racks: Vec<Vec<Candidate>> = Vec::new();
+    let mut racks: Vec<Vec<PlacementCandidate>> = Vec::new();
     for candidate in sorted {
         match racks.last_mut() {
             Some(rack) if rack.first().is_some_and(|first| first.rack == candidate.rack) => {
@@ -75,15 +75,15 @@ fn by_turns(candidates: &[Candidate]) -> Vec<Candidate> {
 /// `replicas` brokers: `leader` first, then those of `others` in racks that are not used yet, then the rest
 /// in their order.
 fn choose(
-    ring: &[Candidate],
+    ring: &[PlacementCandidate],
     leader: usize,
     others: impl Iterator<Item = usize>,
     replicas: usize,
 ) -> Vec<NodeId> {
-    let mut chosen: Vec<&Candidate> = ring.get(leader).into_iter().collect();
-    let mut rest: Vec<&Candidate> = others.filter_map(|at| ring.get(at)).collect();
+    let mut chosen: Vec<&PlacementCandidate> = ring.get(leader).into_iter().collect();
+    let mut rest: Vec<&PlacementCandidate> = others.filter_map(|at| ring.get(at)).collect();
     while chosen.len() < replicas && !rest.is_empty() {
-        let used = |candidate: &Candidate| {
+        let used = |candidate: &PlacementCandidate| {
             candidate.rack.is_some() && chosen.iter().filter(|other| other.rack == candidate.rack).count() > 0
         };
         let at = rest.iter().position(|candidate| !used(candidate)).unwrap_or(0);
@@ -98,10 +98,10 @@ mod tests {
     use proptest::prelude::*;
     use std::collections::{BTreeMap, BTreeSet};
 
-    fn candidates(racks: &[Option<u8>]) -> Vec<Candidate> {
+    fn candidates(racks: &[Option<u8>]) -> Vec<PlacementCandidate> {
         (1..)
             .zip(racks)
-            .map(|(id, rack)| Candidate { id, rack: rack.map(|rack| format!("r{rack}")) })
+            .map(|(id, rack)| PlacementCandidate { id, rack: rack.map(|rack| format!("r{rack}")) })
             .collect()
     }
 

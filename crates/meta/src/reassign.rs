@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use chronik_base::{NodeId, TopicId};
 
-use crate::elections::{Rules, lead};
+use crate::elections::{ElectionRules, lead};
 use crate::error::MetaError;
-use crate::image::{Image, Partition, Tally};
+use crate::image::{ElectionCounts, Image, Partition};
 
 impl Image {
     pub(crate) fn check_reassign(
@@ -25,7 +25,7 @@ impl Image {
         }
         let Some(known) = self.topic_by_id(topic) else { return Err(MetaError::UnknownTopic(*topic)) };
         let mut next = current.clone();
-        begin(&self.rules(known), &mut next, target, &mut Tally::default());
+        begin(&self.rules(known), &mut next, target, &mut ElectionCounts::default());
         let leaderless = next.leader == -1 && current.leader != -1;
         if leaderless || next.isr.is_empty() && !current.isr.is_empty() {
             let replicas = next.replicas.to_vec();
@@ -55,7 +55,12 @@ impl Image {
 
 /// Begins a move to `target`, or cancels the one that is under way. A replica that an earlier move was
 /// adding, and that is not in the new target, is removed at once.
-fn begin(rules: &Rules<'_>, partition: &mut Partition, target: Option<&[NodeId]>, tally: &mut Tally) {
+fn begin(
+    rules: &ElectionRules<'_>,
+    partition: &mut Partition,
+    target: Option<&[NodeId]>,
+    tally: &mut ElectionCounts,
+) {
     let original: Vec<NodeId> =
         partition.replicas.iter().copied().filter(|id| !partition.adding.contains(id)).collect();
     let target = target.unwrap_or(&original);

@@ -3,7 +3,7 @@
 
 use chronik_base::ErrorCode;
 
-use crate::codec::{CodecError, Decoder, Encoder};
+use crate::codec::{CodecError, MetaDecoder, MetaEncoder};
 use crate::command::Reply;
 use crate::error::MetaError;
 use crate::writer::Results;
@@ -21,7 +21,7 @@ const STALE_BROKER_EPOCH: u8 = 20;
 
 /// The bytes of the results of some commands.
 pub fn encode_results(results: &[Result<Reply, MetaError>]) -> Vec<u8> {
-    let mut out = Encoder::default();
+    let mut out = MetaEncoder::default();
     out.u8(VERSION);
     out.list(results.iter(), |out, result| match result {
         Ok(Reply::Done) => out.u8(DONE),
@@ -39,7 +39,7 @@ pub fn encode_results(results: &[Result<Reply, MetaError>]) -> Vec<u8> {
     out.bytes
 }
 
-fn put_error(out: &mut Encoder, error: &MetaError) {
+fn put_error(out: &mut MetaEncoder, error: &MetaError) {
     let mut optional = |kind: u8, value: Option<i64>| {
         out.u8(kind);
         out.u8(u8::from(value.is_some()));
@@ -70,7 +70,7 @@ fn put_error(out: &mut Encoder, error: &MetaError) {
 /// Reads the output of [`encode_results`]. Most errors become [`MetaError::Remote`], with the same code and
 /// text.
 pub fn decode_results(bytes: &[u8]) -> Result<Results, CodecError> {
-    let mut input = Decoder::new(bytes);
+    let mut input = MetaDecoder::new(bytes);
     let version = input.u8("the results' version")?;
     if version > VERSION {
         return Err(CodecError::UnknownVersion { name: "results", version, known: VERSION });
@@ -80,7 +80,7 @@ pub fn decode_results(bytes: &[u8]) -> Result<Results, CodecError> {
     Ok(results)
 }
 
-fn get_result(input: &mut Decoder<'_>) -> Result<Result<Reply, MetaError>, CodecError> {
+fn get_result(input: &mut MetaDecoder<'_>) -> Result<Result<Reply, MetaError>, CodecError> {
     Ok(match input.u8("a result")? {
         DONE => Ok(Reply::Done),
         PRODUCER_IDS => {

@@ -5,10 +5,10 @@ use chronik_access::{
     ScramCredential, ScramMechanism,
 };
 
-use crate::codec::{CodecError, Decoder, Encoder};
+use crate::codec::{CodecError, MetaDecoder, MetaEncoder};
 use crate::security::Security;
 
-pub(crate) fn put_acls<'a>(out: &mut Encoder, acls: impl ExactSizeIterator<Item = &'a Acl>) {
+pub(crate) fn put_acls<'a>(out: &mut MetaEncoder, acls: impl ExactSizeIterator<Item = &'a Acl>) {
     out.list(acls, |out, acl| {
         out.u8(acl.kind.code() as u8);
         out.u8(acl.pattern.code() as u8);
@@ -20,7 +20,7 @@ pub(crate) fn put_acls<'a>(out: &mut Encoder, acls: impl ExactSizeIterator<Item 
     });
 }
 
-pub(crate) fn get_acls(input: &mut Decoder<'_>) -> Result<Vec<Acl>, CodecError> {
+pub(crate) fn get_acls(input: &mut MetaDecoder<'_>) -> Result<Vec<Acl>, CodecError> {
     input.list("ACLs", |input| {
         let kind = coded(input, "a resource type", ResourceKind::from_code)?;
         let pattern = input.u8("a pattern type")? as i8;
@@ -44,24 +44,26 @@ pub(crate) fn get_acls(input: &mut Decoder<'_>) -> Result<Vec<Acl>, CodecError> 
 }
 
 fn coded<T>(
-    input: &mut Decoder<'_>,
+    input: &mut MetaDecoder<'_>,
     what: &'static str,
     from_code: impl FnOnce(i8) -> Option<T>,
 ) -> Result<T, CodecError> {
     from_code(input.u8(what)? as i8).ok_or(CodecError::Malformed(what))
 }
 
-pub(crate) fn put_credential_key(out: &mut Encoder, user: &str, mechanism: ScramMechanism) {
+pub(crate) fn put_credential_key(out: &mut MetaEncoder, user: &str, mechanism: ScramMechanism) {
     out.text(user);
     out.u8(mechanism.code() as u8);
 }
 
-pub(crate) fn get_credential_key(input: &mut Decoder<'_>) -> Result<(String, ScramMechanism), CodecError> {
+pub(crate) fn get_credential_key(
+    input: &mut MetaDecoder<'_>,
+) -> Result<(String, ScramMechanism), CodecError> {
     let user = input.text("a user")?.to_owned();
     Ok((user, coded(input, "a mechanism", ScramMechanism::from_code)?))
 }
 
-pub(crate) fn put_credential(out: &mut Encoder, credential: &ScramCredential) {
+pub(crate) fn put_credential(out: &mut MetaEncoder, credential: &ScramCredential) {
     out.unsigned(u64::from(credential.iterations));
     for bytes in [&credential.salt, &credential.stored_key, &credential.server_key] {
         out.unsigned(bytes.len() as u64);
@@ -69,7 +71,7 @@ pub(crate) fn put_credential(out: &mut Encoder, credential: &ScramCredential) {
     }
 }
 
-pub(crate) fn get_credential(input: &mut Decoder<'_>) -> Result<ScramCredential, CodecError> {
+pub(crate) fn get_credential(input: &mut MetaDecoder<'_>) -> Result<ScramCredential, CodecError> {
     let iterations = input.unsigned("iterations")?;
     let mut bytes = |what| {
         let length = input.count(what)?;
@@ -84,38 +86,38 @@ pub(crate) fn get_credential(input: &mut Decoder<'_>) -> Result<ScramCredential,
 }
 
 /// The number of one of `all`: its place among them.
-fn place_of<T: PartialEq>(all: &[T], one: &T) -> u8 {
+fn index_of<T: PartialEq>(all: &[T], one: &T) -> u8 {
     all.iter().position(|other| other == one).and_then(|at| u8::try_from(at).ok()).unwrap_or(u8::MAX)
 }
 
-fn at_place<T: Copy>(input: &mut Decoder<'_>, all: &[T], what: &'static str) -> Result<T, CodecError> {
+fn at_index<T: Copy>(input: &mut MetaDecoder<'_>, all: &[T], what: &'static str) -> Result<T, CodecError> {
     all.get(usize::from(input.u8(what)?)).copied().ok_or(CodecError::Malformed(what))
 }
 
-pub(crate) fn put_entity(out: &mut Encoder, entity: &QuotaEntity) {
+pub(crate) fn put_entity(out: &mut MetaEncoder, entity: &QuotaEntity) {
     out.list(entity.iter(), |out, (kind, name)| {
-        out.u8(place_of(EntityKind::ALL, kind));
+        out.u8(index_of(EntityKind::ALL, kind));
         out.optional_text(name.as_deref());
     });
 }
 
-pub(crate) fn get_entity(input: &mut Decoder<'_>) -> Result<QuotaEntity, CodecError> {
+pub(crate) fn get_entity(input: &mut MetaDecoder<'_>) -> Result<QuotaEntity, CodecError> {
     let parts = input.list("an entity", |input| {
-        Ok((at_place(input, EntityKind::ALL, "an entity type")?, input.optional_text("an entity's name")?))
+        Ok((at_index(input, EntityKind::ALL, "an entity type")?, input.optional_text("an entity's name")?))
     })?;
     Ok(parts.into_iter().collect())
 }
 
-pub(crate) fn put_limit(out: &mut Encoder, key: QuotaKey, limit: Option<Limit>) {
-    out.u8(place_of(QuotaKey::ALL, &key));
+pub(crate) fn put_limit(out: &mut MetaEncoder, key: QuotaKey, limit: Option<Limit>) {
+    out.u8(index_of(QuotaKey::ALL, &key));
     out.u8(u8::from(limit.is_some()));
     if let Some(limit) = limit {
         out.bytes.extend_from_slice(&f64::from(limit).to_bits().to_le_bytes());
     }
 }
 
-pub(crate) fn get_limit(input: &mut Decoder<'_>) -> Result<(QuotaKey, Option<Limit>), CodecError> {
-    let key = at_place(input, QuotaKey::ALL, "a quota")?;
+pub(crate) fn get_limit(input: &mut MetaDecoder<'_>) -> Result<(QuotaKey, Option<Limit>), CodecError> {
+    let key = at_index(input, QuotaKey::ALL, "a quota")?;
     if !input.flag("a flag")? {
         return Ok((key, None));
     }
@@ -124,7 +126,7 @@ pub(crate) fn get_limit(input: &mut Decoder<'_>) -> Result<(QuotaKey, Option<Lim
 }
 
 /// All of it, as an image has it.
-pub(crate) fn put_security(out: &mut Encoder, security: &Security) {
+pub(crate) fn put_security(out: &mut MetaEncoder, security: &Security) {
     let acls: Vec<&Acl> = security.acls.iter().collect();
     put_acls(out, acls.into_iter());
     out.list(security.credentials.iter(), |out, ((user, mechanism), credential)| {
@@ -137,7 +139,7 @@ pub(crate) fn put_security(out: &mut Encoder, security: &Security) {
     });
 }
 
-pub(crate) fn get_security(input: &mut Decoder<'_>) -> Result<Security, CodecError> {
+pub(crate) fn get_security(input: &mut MetaDecoder<'_>) -> Result<Security, CodecError> {
     let mut security = Security::default();
     security.create_acls(&get_acls(input)?);
     let credentials =

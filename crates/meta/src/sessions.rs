@@ -43,45 +43,45 @@ pub struct SessionStatus {
 #[derive(Clone, Debug)]
 pub struct Sessions {
     timeout_ms: u64,
-    sessions: BTreeMap<NodeId, Session>,
+    sessions: BTreeMap<NodeId, BrokerSession>,
     ticked_ms: u64,
 }
 
 #[derive(Clone, Debug)]
-struct Session {
+struct BrokerSession {
     epoch: i64,
-    heard_ms: Option<u64>,
+    last_seen_ms: Option<u64>,
     deadline_ms: u64,
     connected: bool,
     /// Its address refused a connection.
     refused: bool,
     /// It sent a heartbeat after it had been fenced for a refused connection. So refused connections prove
     /// nothing about this broker.
-    refusals_lie: bool,
+    ignores_refusals: bool,
     /// The last command that was sent (true: fence), and when.
-    asked: Option<(bool, u64)>,
+    last_sent: Option<(bool, u64)>,
 }
 
-impl Session {
+impl BrokerSession {
     fn new(epoch: i64, now_ms: u64, timeout_ms: u64) -> Self {
         Self {
             epoch,
-            heard_ms: None,
+            last_seen_ms: None,
             deadline_ms: now_ms.saturating_add(timeout_ms),
             connected: true,
             refused: false,
-            refusals_lie: false,
-            asked: None,
+            ignores_refusals: false,
+            last_sent: None,
         }
     }
 
     /// True if a command should be sent now, and not the same one is already on its way.
-    fn ask(&mut self, fence: bool, now_ms: u64, again_after_ms: u64) -> bool {
+    fn should_send(&mut self, fence: bool, now_ms: u64, again_after_ms: u64) -> bool {
         let on_its_way = self
-            .asked
+            .last_sent
             .is_some_and(|(what, when)| what == fence && now_ms < when.saturating_add(again_after_ms));
         if !on_its_way {
-            self.asked = Some((fence, now_ms));
+            self.last_sent = Some((fence, now_ms));
         }
         !on_its_way
     }
@@ -113,15 +113,15 @@ impl Sessions {
             // until it is fenced and heard again.
             return Ok(None);
         }
-        session.refusals_lie |= session.refused;
+        session.ignores_refusals |= session.refused;
         session.refused = false;
-        session.heard_ms = Some(now_ms);
+        session.last_seen_ms = Some(now_ms);
         session.connected = true;
         session.deadline_ms = now_ms.saturating_add(timeout_ms);
         let caught_up = i64::try_from(beat.offset).is_ok_and(|offset| offset >= broker.epoch);
         let let_in = broker.fenced && !broker.in_shutdown && beat.ready && caught_up;
-        let ask = let_in && session.ask(false, now_ms, timeout_ms);
-        Ok(ask.then_some(Command::UnfenceBroker { id: beat.node, epoch: beat.epoch }))
+        let should_send = let_in && session.should_send(false, now_ms, timeout_ms);
+        Ok(should_send.then_some(Command::UnfenceBroker { id: beat.node, epoch: beat.epoch }))
     }
 
     /// The connection to a broker broke. That proves nothing, but the broker must now be heard again within
@@ -139,7 +139,7 @@ impl Sessions {
     pub fn on_refused(&mut self, node: NodeId) {
         if let Some(session) = self.sessions.get_mut(&node) {
             session.connected = false;
-            session.refused = !session.refusals_lie;
+            session.refused = !session.ignores_refusals;
         }
     }
 
@@ -162,7 +162,7 @@ impl Sessions {
             let session = self.session(broker, now_ms);
             let stopped = broker.in_shutdown && !session.connected;
             let dead = session.refused || stopped || session.deadline_ms <= now_ms;
-            if dead && !broker.fenced && session.ask(true, now_ms, timeout_ms) {
+            if dead && !broker.fenced && session.should_send(true, now_ms, timeout_ms) {
                 commands.push(Command::FenceBroker { id: broker.id, epoch: broker.epoch });
             }
         }
@@ -171,10 +171,10 @@ impl Sessions {
 
     /// The sessions of all brokers.
     pub fn status(&self, now_ms: u64) -> Vec<SessionStatus> {
-        let status = |(node, session): (&NodeId, &Session)| SessionStatus {
+        let status = |(node, session): (&NodeId, &BrokerSession)| SessionStatus {
             node: *node,
             epoch: session.epoch,
-            heard_ms_ago: session.heard_ms.map(|heard| now_ms.saturating_sub(heard)),
+            heard_ms_ago: session.last_seen_ms.map(|heard| now_ms.saturating_sub(heard)),
             left_ms: if session.refused { 0 } else { session.deadline_ms.saturating_sub(now_ms) },
             connected: session.connected,
         };
@@ -182,8 +182,8 @@ impl Sessions {
     }
 
     /// The session of a broker; a new one if it has registered since.
-    fn session(&mut self, broker: &Broker, now_ms: u64) -> &mut Session {
-        let new = || Session::new(broker.epoch, now_ms, self.timeout_ms);
+    fn session(&mut self, broker: &Broker, now_ms: u64) -> &mut BrokerSession {
+        let new = || BrokerSession::new(broker.epoch, now_ms, self.timeout_ms);
         let session = self.sessions.entry(broker.id).or_insert_with(new);
         if session.epoch != broker.epoch {
             *session = new();

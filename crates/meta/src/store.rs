@@ -18,7 +18,7 @@ use chronik_files::{FileError, Host};
 use crate::codec::CodecError;
 use crate::command::{Command, Reply};
 use crate::error::MetaError;
-use crate::frame::{self, Frame};
+use crate::frame::{self, CommandFrame};
 use crate::image::{Image, MetaOffset};
 use crate::snapshot;
 
@@ -134,18 +134,18 @@ impl StoreError {
 
 /// What opening found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Recovery {
+pub struct StoreRecovery {
     /// The number of the last command in the snapshot; 0 without one.
     pub snapshot_offset: MetaOffset,
     /// Commands of the log that were applied.
     pub replayed: usize,
     /// The torn end of the log that was cut off, if there was one.
-    pub cut: Option<Cut>,
+    pub truncation: Option<MetaLogTruncation>,
 }
 
 /// The end of a log that was cut off. Its write had not finished, so it was never acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Cut {
+pub struct MetaLogTruncation {
     /// The file.
     pub path: PathBuf,
     /// Where the cut is.
@@ -182,7 +182,7 @@ impl std::fmt::Debug for MetaStore {
 impl MetaStore {
     /// Opens the metadata in `directory`, or creates it there. A torn end is cut off and reported; damage is
     /// an error.
-    pub fn open(directory: &Path, options: StoreOptions) -> Result<(Self, Recovery), StoreError> {
+    pub fn open(directory: &Path, options: StoreOptions) -> Result<(Self, StoreRecovery), StoreError> {
         Self::open_on(Host::default(), directory, options)
     }
 
@@ -191,7 +191,7 @@ impl MetaStore {
         host: Host,
         directory: &Path,
         options: StoreOptions,
-    ) -> Result<(Self, Recovery), StoreError> {
+    ) -> Result<(Self, StoreRecovery), StoreError> {
         host.make_folder(directory, false)?;
         let log_path = directory.join(LOG);
         let snapshot_path = directory.join(SNAPSHOT);
@@ -204,7 +204,7 @@ impl MetaStore {
             Some(bytes) => (snapshot::decode(&snapshot_path, &bytes)?, Some(bytes.len() as u64)),
             None => (Image::default(), None),
         };
-        let mut recovery = Recovery { snapshot_offset: image.offset, ..Recovery::default() };
+        let mut recovery = StoreRecovery { snapshot_offset: image.offset, ..StoreRecovery::default() };
         let log_bytes = match host.read_raw(&log_path)? {
             Some(bytes) if !is_blank(&bytes) => {
                 check_head(&log_path, &bytes, LOG_HEAD)?;
@@ -221,18 +221,22 @@ impl MetaStore {
             }
             Some(bytes) if !bytes.is_empty() => {
                 let reason = "the first write was incomplete";
-                recovery.cut =
-                    Some(Cut { path: log_path.clone(), position: 0, bytes: bytes.len() as u64, reason });
+                recovery.truncation = Some(MetaLogTruncation {
+                    path: log_path.clone(),
+                    position: 0,
+                    bytes: bytes.len() as u64,
+                    reason,
+                });
                 0
             }
             _ => 0,
         };
         let log = host.disk().open(&log_path, OpenMode::Create).map_err(io("open", &log_path))?;
-        if recovery.cut.is_some() {
+        if recovery.truncation.is_some() {
             log.set_len(log_bytes).map_err(io("cut", &log_path))?;
         }
         // The last run may have ended between a write and its flush. Other nodes can fetch what was read here.
-        if recovery.cut.is_some() || (options.flush && recovery.replayed > 0) {
+        if recovery.truncation.is_some() || (options.flush && recovery.replayed > 0) {
             log.sync_data().map_err(io("flush", &log_path))?;
         }
         let store = Self {
@@ -490,7 +494,12 @@ pub(crate) fn check_head(path: &Path, bytes: &[u8], head: [u8; 12]) -> Result<()
 }
 
 /// Applies the log's commands to `image`. Returns the length of the valid part.
-fn replay(path: &Path, bytes: &[u8], image: &mut Image, recovery: &mut Recovery) -> Result<u64, StoreError> {
+fn replay(
+    path: &Path,
+    bytes: &[u8],
+    image: &mut Image,
+    recovery: &mut StoreRecovery,
+) -> Result<u64, StoreError> {
     let mut position = LOG_HEAD.len();
     let damaged = |position: usize, problem: String| StoreError::Damaged {
         path: path.to_owned(),
@@ -501,7 +510,7 @@ fn replay(path: &Path, bytes: &[u8], image: &mut Image, recovery: &mut Recovery)
         match frame::read(bytes, position) {
             Found::End => return Ok(position as u64),
             Found::Frame { payload, end } => {
-                let Frame { first, commands } = frame::decode(payload).map_err(|source| {
+                let CommandFrame { first, commands } = frame::decode(payload).map_err(|source| {
                     StoreError::Unreadable { path: path.to_owned(), position: position as u64, source }
                 })?;
                 if first > image.offset + 1 {
@@ -526,7 +535,7 @@ fn replay(path: &Path, bytes: &[u8], image: &mut Image, recovery: &mut Recovery)
                 return Err(damaged(position, problem));
             }
             Found::Torn(broken) => {
-                recovery.cut = Some(Cut {
+                recovery.truncation = Some(MetaLogTruncation {
                     path: path.to_owned(),
                     position: position as u64,
                     bytes: (bytes.len() - position) as u64,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use chronik_access::Principal;
 use chronik_base::{Timestamp, Uuid};
 
-use crate::codec::{CodecError, Decoder, Encoder};
+use crate::codec::{CodecError, MetaDecoder, MetaEncoder};
 use crate::error::MetaError;
 use crate::image::Image;
 
@@ -52,7 +52,7 @@ impl Image {
     }
 }
 
-pub(crate) fn put_token(out: &mut Encoder, token: &DelegationToken) {
+pub(crate) fn put_token(out: &mut MetaEncoder, token: &DelegationToken) {
     out.uuid(&token.id);
     out.text(&token.owner.to_string());
     out.text(&token.requester.to_string());
@@ -62,7 +62,7 @@ pub(crate) fn put_token(out: &mut Encoder, token: &DelegationToken) {
     out.signed(token.max_ms);
 }
 
-pub(crate) fn get_token(input: &mut Decoder<'_>) -> Result<DelegationToken, CodecError> {
+pub(crate) fn get_token(input: &mut MetaDecoder<'_>) -> Result<DelegationToken, CodecError> {
     Ok(DelegationToken {
         id: input.uuid("a token's id")?,
         owner: get_principal(input)?,
@@ -74,6 +74,6 @@ pub(crate) fn get_token(input: &mut Decoder<'_>) -> Result<DelegationToken, Code
     })
 }
 
-fn get_principal(input: &mut Decoder<'_>) -> Result<Principal, CodecError> {
+fn get_principal(input: &mut MetaDecoder<'_>) -> Result<Principal, CodecError> {
     input.text("a principal")?.parse().map_err(|_| CodecError::Malformed("a principal"))
 }

@@ -29,31 +29,31 @@ pub struct ImageChange<'a> {
 /// The most commands that share a flush. It limits the size of a frame, and so the wait for it.
 const COMMIT_MAX: Capacity = Capacity::new(10_000, 2);
 
-struct Submission {
+struct StoreSubmission {
     commands: Vec<Command>,
     done: Box<dyn FnOnce(Results) + Send>,
 }
 
 /// Tells a node that follows other voters that what it was given is durable.
-type Kept = Box<dyn FnOnce(Result<(), MetaError>) + Send>;
+type DurableCallback = Box<dyn FnOnce(Result<(), MetaError>) + Send>;
 
-enum Work {
-    Commit(Submission),
+enum WriterJob {
+    Commit(StoreSubmission),
     /// Commands that were decided on another node.
     Follow {
         first: MetaOffset,
         commands: Vec<Command>,
-        done: Kept,
+        done: DurableCallback,
     },
     /// An image that came from another node.
     Install {
         image: Image,
-        done: Kept,
+        done: DurableCallback,
     },
     /// From here on, changes are decided on this node, in epochs that are so much further.
     TakeOver {
         epochs: i32,
-        done: Kept,
+        done: DurableCallback,
     },
     /// From here on, changes are decided on another node.
     StepBack,
@@ -62,7 +62,7 @@ enum Work {
 /// The metadata for the rest of the node: the image to read, and a way to change it.
 pub struct MetaHandle {
     image: Arc<RwLock<Arc<Image>>>,
-    worker: Worker<Work>,
+    worker: Worker<WriterJob>,
 }
 
 impl MetaHandle {
@@ -89,7 +89,7 @@ impl MetaHandle {
     /// of each. It is called on the writer's thread (or on this one, if the writer has stopped) and must not
     /// block.
     pub fn submit(&self, commands: Vec<Command>, done: impl FnOnce(Results) + Send + 'static) {
-        self.give(Work::Commit(Submission { commands, done: Box::new(done) }));
+        self.give(WriterJob::Commit(StoreSubmission { commands, done: Box::new(done) }));
     }
 
     /// Takes commands that were decided elsewhere and are already numbered: see [`MetaStore::follow`]. `done`
@@ -100,7 +100,7 @@ impl MetaHandle {
         commands: Vec<Command>,
         done: impl FnOnce(Result<(), MetaError>) + Send + 'static,
     ) {
-        self.give(Work::Follow { first, commands, done: Box::new(done) });
+        self.give(WriterJob::Follow { first, commands, done: Box::new(done) });
     }
 
     /// From here on, this node decides: what another one decided is refused with [`MetaError::Leads`]. It is
@@ -108,22 +108,22 @@ impl MetaHandle {
     /// on for a while, and two leaders must never write in the same one. `done` is called when that is durable,
     /// or with the error.
     pub fn take_over(&self, epochs: i32, done: impl FnOnce(Result<(), MetaError>) + Send + 'static) {
-        self.give(Work::TakeOver { epochs, done: Box::new(done) });
+        self.give(WriterJob::TakeOver { epochs, done: Box::new(done) });
     }
 
     /// From here on, another node decides: submissions are refused with [`MetaError::NotLeader`], also those
     /// that were on their way here. Applied after that node's changes, they would never be undone.
     pub fn follow(&self) {
-        self.give(Work::StepBack);
+        self.give(WriterJob::StepBack);
     }
 
     /// Replaces everything by an image: see [`MetaStore::install`]. `done` is called when it is durable, or
     /// with the error.
     pub fn install(&self, image: Image, done: impl FnOnce(Result<(), MetaError>) + Send + 'static) {
-        self.give(Work::Install { image, done: Box::new(done) });
+        self.give(WriterJob::Install { image, done: Box::new(done) });
     }
 
-    fn give(&self, work: Work) {
+    fn give(&self, work: WriterJob) {
         if let Err(work) = self.worker.send(work) {
             refuse(work);
         }
@@ -161,15 +161,17 @@ impl std::fmt::Debug for MetaHandle {
     }
 }
 
-fn refuse(work: Work) {
+fn refuse(work: WriterJob) {
     match work {
-        Work::Commit(Submission { commands, done }) => {
+        WriterJob::Commit(StoreSubmission { commands, done }) => {
             done(commands.iter().map(|_| Err(MetaError::Closed)).collect());
         }
-        Work::Follow { done, .. } | Work::Install { done, .. } | Work::TakeOver { done, .. } => {
+        WriterJob::Follow { done, .. }
+        | WriterJob::Install { done, .. }
+        | WriterJob::TakeOver { done, .. } => {
             done(Err(MetaError::Closed));
         }
-        Work::StepBack => {}
+        WriterJob::StepBack => {}
     }
 }
 
@@ -177,33 +179,33 @@ fn refuse(work: Work) {
 fn run(
     store: &mut MetaStore,
     decides: &mut bool,
-    (work, receiver): (Work, &Receiver<Work>),
+    (work, receiver): (WriterJob, &Receiver<WriterJob>),
     published: &RwLock<Arc<Image>>,
     mut on_change: impl FnMut(ImageChange<'_>),
 ) {
     let mut next = Some(work);
     while let Some(work) = next.take() {
         match work {
-            Work::StepBack => *decides = false,
-            Work::TakeOver { epochs, done } => {
+            WriterJob::StepBack => *decides = false,
+            WriterJob::TakeOver { epochs, done } => {
                 *decides = true;
                 let before = Arc::clone(store.image());
                 let result = store.install(Arc::new(before.ahead_by(epochs)));
                 publish(store, &before, &[], published, &mut on_change);
                 done(result.map_err(|error| MetaError::Storage(error.to_string())));
             }
-            Work::Commit(Submission { commands, done }) if !*decides => {
+            WriterJob::Commit(StoreSubmission { commands, done }) if !*decides => {
                 done(commands.iter().map(|_| Err(MetaError::NotLeader { leader: None })).collect());
             }
-            Work::Follow { done, .. } | Work::Install { done, .. } if *decides => {
+            WriterJob::Follow { done, .. } | WriterJob::Install { done, .. } if *decides => {
                 done(Err(MetaError::Leads));
             }
-            Work::Commit(first) => {
+            WriterJob::Commit(first) => {
                 let mut count = first.commands.len();
                 let mut submissions = vec![first];
                 while count < COMMIT_MAX.get() {
                     match receiver.try_recv() {
-                        Ok(Work::Commit(more)) => {
+                        Ok(WriterJob::Commit(more)) => {
                             count += more.commands.len();
                             submissions.push(more);
                         }
@@ -215,7 +217,7 @@ fn run(
                 }
                 commit(store, submissions, published, &mut on_change);
             }
-            Work::Follow { first, commands, done } => {
+            WriterJob::Follow { first, commands, done } => {
                 let before = Arc::clone(store.image());
                 let result = store.follow(first, &commands);
                 let applied = store.image().offset().saturating_sub(before.offset());
@@ -223,7 +225,7 @@ fn run(
                 publish(store, &before, commands.get(known..).unwrap_or(&[]), published, &mut on_change);
                 done(result);
             }
-            Work::Install { image, done } => {
+            WriterJob::Install { image, done } => {
                 let before = Arc::clone(store.image());
                 let result = store.install(Arc::new(image));
                 publish(store, &before, &[], published, &mut on_change);
@@ -255,7 +257,7 @@ fn publish(
 
 fn commit(
     store: &mut MetaStore,
-    submissions: Vec<Submission>,
+    submissions: Vec<StoreSubmission>,
     published: &RwLock<Arc<Image>>,
     on_change: &mut impl FnMut(ImageChange<'_>),
 ) {

@@ -185,9 +185,9 @@ async fn main() -> Result<()> {
     link.set_source(Arc::new(Endless { chunks: one(&memory), checked_bytes: 0 }));
     let (began, mut waits) = (Instant::now(), Vec::new());
     while began.elapsed() < time {
-        let asked = Instant::now();
+        let requested = Instant::now();
         dialler.call(2, 1, Bytes::from_static(&[7; 64]), Duration::from_secs(10)).await?;
-        waits.push(asked.elapsed());
+        waits.push(requested.elapsed());
     }
     waits.sort_unstable();
     let at = |share: usize| waits.get((waits.len() - 1) * share / 1000).copied().unwrap_or_default();

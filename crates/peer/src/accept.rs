@@ -18,13 +18,13 @@ use crate::admission::NotAdmitted;
 use crate::dial::write_frame;
 use crate::error::LinkEnd;
 use crate::frame::{FrameError, FrameType, GREETING_BYTES_MAX, PAYLOAD_BYTES_MAX, PROTOCOL_VERSION};
-use crate::hello::{Greeting, Hello, Refusal, RefusalCode};
+use crate::hello::{Greeting, Hello, RejectionCode, RejectionFrame};
 use crate::inbound::InboundLink;
-use crate::link::{Link, LinkSide};
+use crate::link::{LinkSide, PeerLink};
 use crate::link_socket::LinkSocket;
 use crate::peers::PeersShared;
-use crate::proof::{self, Offer, PROOF_BYTES_MAX};
-use crate::reader::{FrameReader, ReadError};
+use crate::proof::{self, EncryptionOffer, PROOF_BYTES_MAX};
+use crate::reader::{FrameReadError, PeerFrameReader};
 use crate::secret::ClusterSecret;
 use crate::socket_options;
 
@@ -35,17 +35,17 @@ const LINGER: Duration = Duration::from_secs(1);
 const REPLACE_WAIT: Duration = Duration::from_secs(1);
 
 /// Why a connection is refused, in one line, and the text for the other side.
-struct TurnAway {
+struct HandshakeRejection {
     problem: String,
-    refusal: Option<RefusalCode>,
+    refusal: Option<RejectionCode>,
 }
 
-impl TurnAway {
+impl HandshakeRejection {
     fn silently(problem: String) -> Self {
         Self { problem, refusal: None }
     }
 
-    fn saying(refusal: RefusalCode, problem: String) -> Self {
+    fn with_code(refusal: RejectionCode, problem: String) -> Self {
         Self { problem, refusal: Some(refusal) }
     }
 }
@@ -60,14 +60,14 @@ pub(crate) async fn serve(
 ) {
     socket_options::set(&socket);
     let mut socket = LinkSocket::new(socket);
-    let mut reader = FrameReader::new(GREETING_BYTES_MAX, &read);
+    let mut reader = PeerFrameReader::new(GREETING_BYTES_MAX, &read);
     drop(read);
     let (greeting, proofs) = match admit(&peers, &mut socket, &mut reader).await {
         Ok(admitted) => admitted,
-        Err(turned_away) => return turn_away(&peers, socket, address, turned_away).await,
+        Err(rejected) => return reject(&peers, socket, address, rejected).await,
     };
-    if let Err(turned_away) = judge(&peers.hello(), &greeting) {
-        return turn_away(&peers, socket, address, turned_away).await;
+    if let Err(rejected) = judge(&peers.hello(), &greeting) {
+        return reject(&peers, socket, address, rejected).await;
     }
     let shared = peers.new_link(greeting.hello.clone(), address, socket.is_encrypted());
     // The node id on a passing connection is provisional, so the gate does not see it.
@@ -76,22 +76,22 @@ pub(crate) async fn serve(
         Some(_) => match peers.admit(&shared).await {
             Ok(ticket) => Some(ticket),
             Err(NotAdmitted { conflict, problem }) => {
-                let code = conflict.map_or(RefusalCode::Superseded, RefusalCode::IdInUse);
-                return turn_away(&peers, socket, address, TurnAway::saying(code, problem)).await;
+                let code = conflict.map_or(RejectionCode::Superseded, RejectionCode::IdInUse);
+                return reject(&peers, socket, address, HandshakeRejection::with_code(code, problem)).await;
             }
         },
     };
     let link = InboundLink::new(shared, greeting.expected.is_some());
-    let mut registered = match Registered::register(&peers, link.clone(), greeting.dial).await {
+    let mut registered = match InboundRegistration::register(&peers, link.clone(), greeting.dial).await {
         Ok(registered) => registered,
-        Err(turned_away) => return turn_away(&peers, socket, address, turned_away).await,
+        Err(rejected) => return reject(&peers, socket, address, rejected).await,
     };
     // From here on the link ends if this node's identity changes. Before, the link had not told it to
     // anybody.
     let me = peers.hello();
-    if let Err(turned_away) = judge(&me, &greeting) {
+    if let Err(rejected) = judge(&me, &greeting) {
         drop(registered);
-        return turn_away(&peers, socket, address, turned_away).await;
+        return reject(&peers, socket, address, rejected).await;
     }
     if let Err(error) = greet(&mut socket, proofs, &me).await {
         tracing::debug!(%address, %error, "inbound peer connection failed");
@@ -101,7 +101,7 @@ pub(crate) async fn serve(
     on_authenticated();
     registered.accepted();
     peers.nudge(link.peer().node());
-    let end = Link::new(
+    let end = PeerLink::new(
         (socket, reader),
         link.shared().clone(),
         peers.handler.clone(),
@@ -128,20 +128,21 @@ async fn greet(socket: &mut LinkSocket, proofs: Option<Bytes>, me: &Hello) -> io
 async fn admit(
     peers: &PeersShared,
     socket: &mut LinkSocket,
-    reader: &mut FrameReader,
-) -> Result<(Greeting, Option<Bytes>), TurnAway> {
+    reader: &mut PeerFrameReader,
+) -> Result<(Greeting, Option<Bytes>), HandshakeRejection> {
     let time = peers.settings.greeting_timeout;
     let deadline = tokio::time::Instant::now() + time;
-    let late = |what| TurnAway::silently(format!("no {what} received within {} ms", time.as_millis()));
+    let late =
+        |what| HandshakeRejection::silently(format!("no {what} received within {} ms", time.as_millis()));
     let mut greeting =
         timeout_at(deadline, greeting(socket, reader)).await.map_err(|_| late("greeting"))??;
     let secret = peers.secret();
     let mut binding = secret.unencrypted();
-    if let Some(tls) = secret.tls().filter(|_| greeting.claim.encryption != Offer::None) {
+    if let Some(tls) = secret.tls().filter(|_| greeting.claim.encryption != EncryptionOffer::None) {
         let encrypted = timeout_at(deadline, encrypt(tls, &peers.turns, socket, reader)).await;
         (binding, greeting) = encrypted.map_err(|_| late("encrypted hello"))??;
     } else if let Some(problem) = unencrypted(&secret, &greeting, peers.hello().node_id) {
-        return Err(TurnAway::saying(RefusalCode::Unencrypted, problem));
+        return Err(HandshakeRejection::with_code(RejectionCode::Unencrypted, problem));
     }
     let proofs = timeout_at(deadline, proofs(&secret, &greeting, binding, socket, reader)).await;
     let proofs = proofs.map_err(|_| late("authentication proof"))??;
@@ -149,13 +150,13 @@ async fn admit(
         return Ok((greeting, proofs));
     }
     let known = secret.check(socket);
-    let is_wanted = secret.is_required() && known.is_err() || greeting.claim.wants_proof;
-    if known.is_ok() && !is_wanted {
+    let is_auth_required = secret.is_required() && known.is_err() || greeting.claim.wants_proof;
+    if known.is_ok() && !is_auth_required {
         return Ok((greeting, None));
     }
-    let problem = unproven(&secret, &greeting, known, peers.hello().node_id);
-    if is_wanted {
-        return Err(TurnAway::saying(RefusalCode::Unproven, problem));
+    let problem = authentication_problem(&secret, &greeting, known, peers.hello().node_id);
+    if is_auth_required {
+        return Err(HandshakeRejection::with_code(RejectionCode::Unauthenticated, problem));
     }
     if secret.is_set() {
         let node = greeting.hello.node_id;
@@ -172,21 +173,25 @@ async fn encrypt(
     tls: &LinkTls,
     turns: &Semaphore,
     socket: &mut LinkSocket,
-    reader: &mut FrameReader,
-) -> Result<(Binding, Greeting), TurnAway> {
+    reader: &mut PeerFrameReader,
+) -> Result<(Binding, Greeting), HandshakeRejection> {
     if !reader.buffered().is_empty() {
         let problem = "the peer sent data before the TLS handshake".to_owned();
-        return Err(TurnAway::saying(RefusalCode::Protocol, problem));
+        return Err(HandshakeRejection::with_code(RejectionCode::Protocol, problem));
     }
-    let broken = |error: io::Error| TurnAway::silently(format!("TLS handshake failed: {error}"));
+    let broken = |error: io::Error| HandshakeRejection::silently(format!("TLS handshake failed: {error}"));
     write_frame(socket, FrameType::Encrypt, Bytes::new()).await.map_err(broken)?;
     let binding = socket.encrypt_accepted(tls, turns).await.map_err(broken)?;
     Ok((binding, greeting(socket, reader).await?))
 }
 
-async fn greeting(socket: &mut LinkSocket, reader: &mut FrameReader) -> Result<Greeting, TurnAway> {
+async fn greeting(
+    socket: &mut LinkSocket,
+    reader: &mut PeerFrameReader,
+) -> Result<Greeting, HandshakeRejection> {
     let payload = payload(FrameType::Hello, "its hello", socket, reader).await?;
-    Greeting::decode(payload).map_err(|error| TurnAway::saying(RefusalCode::Protocol, error.to_string()))
+    Greeting::decode(payload)
+        .map_err(|error| HandshakeRejection::with_code(RejectionCode::Protocol, error.to_string()))
 }
 
 /// Lets the dialler prove that it knows the secret. If it does, gives this node's own proof.
@@ -195,15 +200,15 @@ async fn proofs(
     greeting: &Greeting,
     binding: Binding,
     socket: &mut LinkSocket,
-    reader: &mut FrameReader,
-) -> Result<Option<Bytes>, TurnAway> {
-    let broken = |error: io::Error| TurnAway::silently(error.to_string());
+    reader: &mut PeerFrameReader,
+) -> Result<Option<Bytes>, HandshakeRejection> {
+    let broken = |error: io::Error| HandshakeRejection::silently(error.to_string());
     let Some((acceptor, challenges)) = secret.accept(greeting, binding) else { return Ok(None) };
     write_frame(socket, FrameType::Proof, proof::encode(&challenges)).await.map_err(broken)?;
     reader.set_limit(PROOF_BYTES_MAX);
     let proofs = payload(FrameType::Proof, "its authentication proof", socket, reader).await?;
-    let proofs =
-        proof::decode(proofs).map_err(|error| TurnAway::saying(RefusalCode::Protocol, error.to_string()))?;
+    let proofs = proof::decode(proofs)
+        .map_err(|error| HandshakeRejection::with_code(RejectionCode::Protocol, error.to_string()))?;
     Ok(acceptor.check(&proofs).map(|own| proof::encode(&own)))
 }
 
@@ -211,7 +216,7 @@ async fn proofs(
 /// missing, that is to be said first.
 fn unencrypted(secret: &ClusterSecret, greeting: &Greeting, me: NodeId) -> Option<String> {
     let node = greeting.hello.node_id;
-    if !secret.has_secret() || greeting.claim.openings.is_empty() {
+    if !secret.has_secret() || greeting.claim.first_messages.is_empty() {
         return None;
     }
     if secret.is_encryption_required() {
@@ -221,7 +226,7 @@ fn unencrypted(secret: &ClusterSecret, greeting: &Greeting, me: NodeId) -> Optio
              cluster.encryption = preferred on it"
         ));
     }
-    (greeting.claim.encryption == Offer::Required).then(|| {
+    (greeting.claim.encryption == EncryptionOffer::Required).then(|| {
         format!(
             "node {node} accepts only encrypted connections (cluster.encryption = required), but node \
              {me} does not encrypt: set cluster.encryption = preferred on node {me}"
@@ -230,7 +235,12 @@ fn unencrypted(secret: &ClusterSecret, greeting: &Greeting, me: NodeId) -> Optio
 }
 
 /// What is missing for a proof. The operators of both nodes read this.
-fn unproven(secret: &ClusterSecret, greeting: &Greeting, known: Result<(), String>, me: NodeId) -> String {
+fn authentication_problem(
+    secret: &ClusterSecret,
+    greeting: &Greeting,
+    known: Result<(), String>,
+    me: NodeId,
+) -> String {
     let node = greeting.hello.node_id;
     if secret.is_nobody() {
         format!(
@@ -243,8 +253,8 @@ fn unproven(secret: &ClusterSecret, greeting: &Greeting, known: Result<(), Strin
              node {me}"
         )
     } else if !secret.has_secret()
-        && greeting.claim.openings.is_empty()
-        && greeting.claim.encryption != Offer::None
+        && greeting.claim.first_messages.is_empty()
+        && greeting.claim.encryption != EncryptionOffer::None
     {
         format!(
             "node {node} requires certificate authentication, but node {me} presents no certificate: \
@@ -255,12 +265,14 @@ fn unproven(secret: &ClusterSecret, greeting: &Greeting, known: Result<(), Strin
             "node {node} requires authentication with the cluster secret, but node {me} has none: set \
              cluster.secret.file on node {me}"
         )
-    } else if greeting.claim.openings.is_empty() {
+    } else if greeting.claim.first_messages.is_empty() {
         format!(
             "node {node} did not authenticate with the cluster secret: upgrade it if it runs an earlier \
              version, and set cluster.secret.file on it"
         )
-    } else if secret.tls().is_some() && greeting.claim.openings.iter().any(|first| first.starts_with(b"y")) {
+    } else if secret.tls().is_some()
+        && greeting.claim.first_messages.iter().any(|first| first.starts_with(b"y"))
+    {
         format!(
             "nodes {node} and {me} both support encryption, but the connection was downgraded in \
              transit: check the proxies and network devices between them"
@@ -274,78 +286,88 @@ fn unproven(secret: &ClusterSecret, greeting: &Greeting, known: Result<(), Strin
     }
 }
 
-/// The payload of the next frame, which must be of the type `wanted`.
+/// The payload of the next frame, which must be of the type `expected_type`.
 async fn payload(
-    wanted: FrameType,
+    expected_type: FrameType,
     what: &str,
     socket: &mut LinkSocket,
-    reader: &mut FrameReader,
-) -> Result<Bytes, TurnAway> {
+    reader: &mut PeerFrameReader,
+) -> Result<Bytes, HandshakeRejection> {
     let frame = match reader.read_frame(socket).await {
         Ok(Some(frame)) => frame,
-        Ok(None) => return Err(TurnAway::silently(format!("the peer closed the connection before {what}"))),
-        Err(ReadError::Socket(error)) => return Err(TurnAway::silently(error.to_string())),
-        Err(ReadError::Frame(FrameError::Version(theirs))) => {
+        Ok(None) => {
+            return Err(HandshakeRejection::silently(format!("the peer closed the connection before {what}")));
+        }
+        Err(FrameReadError::Socket(error)) => return Err(HandshakeRejection::silently(error.to_string())),
+        Err(FrameReadError::Frame(FrameError::Version(theirs))) => {
             let problem = format!(
                 "the peer uses version {theirs} of the peer protocol, this node version \
                  {PROTOCOL_VERSION}: upgrade the older of the two"
             );
-            return Err(TurnAway::saying(RefusalCode::Version, problem));
+            return Err(HandshakeRejection::with_code(RejectionCode::Version, problem));
         }
-        Err(ReadError::Frame(error)) => {
-            return Err(TurnAway::saying(RefusalCode::Protocol, error.to_string()));
+        Err(FrameReadError::Frame(error)) => {
+            return Err(HandshakeRejection::with_code(RejectionCode::Protocol, error.to_string()));
         }
     };
-    if frame.frame_type != wanted {
+    if frame.frame_type != expected_type {
         let problem = format!("the peer sent a {:?} frame before {what}", frame.frame_type);
-        return Err(TurnAway::saying(RefusalCode::Protocol, problem));
+        return Err(HandshakeRejection::with_code(RejectionCode::Protocol, problem));
     }
     Ok(frame.payload)
 }
 
 /// Checks the greeting against this node's identity.
-fn judge(me: &Hello, greeting: &Greeting) -> Result<(), TurnAway> {
+fn judge(me: &Hello, greeting: &Greeting) -> Result<(), HandshakeRejection> {
     let Greeting { hello, expected, .. } = greeting;
     let node = hello.node_id;
     Gate::check(&hello.process(), &me.process(), *expected).map_err(|mismatch| match mismatch {
-        Mismatch::Myself => TurnAway::saying(
-            RefusalCode::Myself,
+        Mismatch::Myself => HandshakeRejection::with_code(
+            RejectionCode::Myself,
             "this node connected to itself: its own address is listed for another node".to_owned(),
         ),
-        Mismatch::WrongNode { expected } => TurnAway::saying(
-            RefusalCode::WrongNode,
+        Mismatch::WrongNode { expected } => HandshakeRejection::with_code(
+            RejectionCode::WrongNode,
             format!("node {node} expects node {expected} at this address, but this is node {}", me.node_id),
         ),
-        Mismatch::OtherCluster => TurnAway::saying(
-            RefusalCode::OtherCluster,
+        Mismatch::OtherCluster => HandshakeRejection::with_code(
+            RejectionCode::OtherCluster,
             format!(
                 "node {node} belongs to cluster {}, this node to {}: a node cannot be in two clusters",
                 hello.cluster_id, me.cluster_id
             ),
         ),
-        Mismatch::SameNodeId => TurnAway::saying(
-            RefusalCode::SameNodeId,
+        Mismatch::SameNodeId => HandshakeRejection::with_code(
+            RejectionCode::SameNodeId,
             format!("another node also has id {node}: give one of the two a different id"),
         ),
     })
 }
 
-async fn turn_away(peers: &PeersShared, mut socket: LinkSocket, address: SocketAddr, turned_away: TurnAway) {
-    let TurnAway { problem, refusal } = turned_away;
+async fn reject(
+    peers: &PeersShared,
+    mut socket: LinkSocket,
+    address: SocketAddr,
+    rejected: HandshakeRejection,
+) {
+    let HandshakeRejection { problem, refusal } = rejected;
     // The admission has reported a conflict itself.
-    if !matches!(refusal, Some(RefusalCode::IdInUse(_))) {
-        peers.turned_away(address, &problem);
+    if !matches!(refusal, Some(RejectionCode::IdInUse(_))) {
+        peers.rejected(address, &problem);
     }
     let Some(code) = refusal else { return };
     let hello = match code {
-        RefusalCode::Unproven | RefusalCode::Unencrypted | RefusalCode::Protocol | RefusalCode::Version
+        RejectionCode::Unauthenticated
+        | RejectionCode::Unencrypted
+        | RejectionCode::Protocol
+        | RejectionCode::Version
             if peers.secret().is_required() =>
         {
             Hello::unknown()
         }
         _ => peers.hello(),
     };
-    let payload = Refusal { code, hello, text: problem }.encode();
+    let payload = RejectionFrame { code, hello, text: problem }.encode();
     // Closing a socket with unread bytes would discard the refusal. So they are read for a while.
     let _ = timeout(LINGER, async {
         write_frame(&mut socket, FrameType::Refused, payload).await?;
@@ -364,15 +386,19 @@ async fn turn_away(peers: &PeersShared, mut socket: LinkSocket, address: SocketA
 }
 
 /// Keeps a link registered until this is dropped.
-struct Registered {
+struct InboundRegistration {
     peers: Arc<PeersShared>,
     link: InboundLink,
     is_accepted: bool,
 }
 
-impl Registered {
+impl InboundRegistration {
     /// Registers `link`, and replaces an earlier one of the same node.
-    async fn register(peers: &Arc<PeersShared>, link: InboundLink, dial: u64) -> Result<Self, TurnAway> {
+    async fn register(
+        peers: &Arc<PeersShared>,
+        link: InboundLink,
+        dial: u64,
+    ) -> Result<Self, HandshakeRejection> {
         let deadline = Instant::now() + REPLACE_WAIT;
         loop {
             let changed = peers.inbound_changed.notified();
@@ -384,15 +410,15 @@ impl Registered {
                     earlier.shared().close(LinkEnd::Replaced);
                     if tokio::time::timeout_at(deadline.into(), changed).await.is_err() {
                         let problem = "an earlier connection from the same node has not closed".to_owned();
-                        return Err(TurnAway::saying(RefusalCode::Superseded, problem));
+                        return Err(HandshakeRejection::with_code(RejectionCode::Superseded, problem));
                     }
                 }
                 Err(code) => {
                     let problem = match code {
-                        RefusalCode::Stopping => "this node is shutting down",
+                        RejectionCode::Stopping => "this node is shutting down",
                         _ => "a newer connection from the same node is open",
                     };
-                    return Err(TurnAway::saying(code, problem.to_owned()));
+                    return Err(HandshakeRejection::with_code(code, problem.to_owned()));
                 }
             }
         }
@@ -404,7 +430,7 @@ impl Registered {
     }
 }
 
-impl Drop for Registered {
+impl Drop for InboundRegistration {
     fn drop(&mut self) {
         self.link.shared().end(LinkEnd::Stopped);
         if self.is_accepted {

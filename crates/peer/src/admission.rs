@@ -11,8 +11,8 @@ use tokio::sync::{Notify, watch};
 use crate::error::LinkEnd;
 use crate::handler::PeerInfo;
 use crate::link_shared::LinkShared;
-use crate::log_limit::LogLimit;
-use crate::status::{Rejection, TurnedAway};
+use crate::log_limit::PeerLogLimiter;
+use crate::status::{RejectedConnection, Rejection};
 
 /// How often a waiting connection checks whether the incumbent was heard. Polling the byte counters keeps the
 /// gate off the read path.
@@ -22,24 +22,24 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const CONFLICTS_MAX: usize = 16;
 
 /// The gate, with the connections that it has admitted.
-pub(crate) struct Admission {
-    state: Mutex<State>,
+pub(crate) struct PeerAdmission {
+    state: Mutex<AdmissionState>,
     /// Notified when a connection ends or the registrations change.
     changed: Notify,
     started: Instant,
     wait_max: Duration,
-    log: LogLimit,
+    log: PeerLogLimiter,
     /// The last rejection of this process by another node.
     pub(crate) rejection: watch::Sender<Option<Rejection>>,
 }
 
-struct State {
-    gate: Gate,
-    links: BTreeMap<ConnectionId, Admitted>,
+struct AdmissionState {
+    control: Gate,
+    links: BTreeMap<ConnectionId, AdmittedLink>,
     conflicts: VecDeque<(PeerInfo, String, Instant)>,
 }
 
-struct Admitted {
+struct AdmittedLink {
     link: Arc<LinkShared>,
     /// Its received bytes at `sampled_ms`.
     received_bytes: u64,
@@ -55,26 +55,26 @@ pub(crate) struct NotAdmitted {
 
 /// Keeps a connection admitted until it is dropped.
 pub(crate) struct Ticket<'a> {
-    admission: &'a Admission,
+    admission: &'a PeerAdmission,
     node: NodeId,
     connection: ConnectionId,
 }
 
-impl Admission {
+impl PeerAdmission {
     /// `silence_max` is the time after which the connections of a dead process end at the latest.
     pub(crate) fn new(silence_max: Duration) -> Self {
-        let gate = Gate::new(millis(silence_max));
+        let control = Gate::new(millis(silence_max));
         Self {
-            state: Mutex::new(State { gate, links: BTreeMap::new(), conflicts: VecDeque::new() }),
+            state: Mutex::new(AdmissionState { control, links: BTreeMap::new(), conflicts: VecDeque::new() }),
             changed: Notify::new(),
             started: Instant::now(),
             wait_max: silence_max.saturating_mul(2),
-            log: LogLimit::default(),
+            log: PeerLogLimiter::default(),
             rejection: watch::Sender::new(None),
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, AdmissionState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -112,7 +112,7 @@ impl Admission {
     fn report(&self, peer: &PeerInfo, incumbent: Option<ConnectionId>) -> String {
         let mut state = self.lock();
         let node = peer.node();
-        let registered = state.gate.registration(node);
+        let registered = state.control.registration(node);
         let incumbent = incumbent.and_then(|connection| state.links.get(&connection));
         let incumbent = incumbent.map(|admitted| &admitted.link.peer);
         let holder = match (incumbent, registered) {
@@ -154,7 +154,7 @@ impl Admission {
     /// Passes the registrations of a new image to the gate, and closes the connections of stale processes.
     pub(crate) fn on_image(&self, registrations: &[Registration]) {
         let mut state = self.lock();
-        let stale = state.gate.on_image(registrations);
+        let stale = state.control.on_image(registrations);
         state.evict(&stale);
         drop(state);
         self.changed.notify_waiters();
@@ -162,13 +162,13 @@ impl Admission {
 
     /// See [`Gate::connected_as_registered`].
     pub(crate) fn connected_as_registered(&self) -> Vec<NodeId> {
-        self.lock().gate.connected_as_registered()
+        self.lock().control.connected_as_registered()
     }
 
     /// The last rejected processes, the latest first.
-    pub(crate) fn conflicts(&self) -> Vec<TurnedAway> {
+    pub(crate) fn conflicts(&self) -> Vec<RejectedConnection> {
         let state = self.lock();
-        let describe = |(peer, problem, at): &(PeerInfo, String, Instant)| TurnedAway {
+        let describe = |(peer, problem, at): &(PeerInfo, String, Instant)| RejectedConnection {
             address: peer.address,
             problem: problem.clone(),
             ago: at.elapsed(),
@@ -177,20 +177,20 @@ impl Admission {
     }
 }
 
-impl State {
+impl AdmissionState {
     fn decide(&mut self, link: &Arc<LinkShared>, arrived_ms: u64, now_ms: u64) -> Decision {
         let node = link.node();
         for (connection, admitted) in self.links.iter_mut().filter(|(_, other)| other.link.node() == node) {
             let (received_bytes, _) = admitted.link.counted();
             if received_bytes != admitted.received_bytes {
-                self.gate.on_heard(node, *connection, admitted.sampled_ms);
+                self.control.on_heard(node, *connection, admitted.sampled_ms);
             }
             (admitted.received_bytes, admitted.sampled_ms) = (received_bytes, now_ms);
         }
-        let decision = self.gate.admit(link.peer.link, &link.peer.hello.process(), arrived_ms);
+        let decision = self.control.admit(link.peer.link, &link.peer.hello.process(), arrived_ms);
         if let Decision::Admit { evict } = &decision {
             self.evict(evict);
-            let admitted = Admitted { link: link.clone(), received_bytes: 0, sampled_ms: now_ms };
+            let admitted = AdmittedLink { link: link.clone(), received_bytes: 0, sampled_ms: now_ms };
             self.links.insert(link.peer.link, admitted);
         }
         decision
@@ -207,7 +207,7 @@ impl Drop for Ticket<'_> {
     fn drop(&mut self) {
         let mut state = self.admission.lock();
         state.links.remove(&self.connection);
-        state.gate.on_closed(self.node, self.connection);
+        state.control.on_closed(self.node, self.connection);
         drop(state);
         self.admission.changed.notify_waiters();
     }

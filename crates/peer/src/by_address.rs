@@ -5,22 +5,22 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::dial::{Dialled, dial};
 use crate::error::{AddressCallError, LinkEnd};
-use crate::link::{Link, LinkSide};
+use crate::link::{LinkSide, PeerLink};
 use crate::link_shared::LinkShared;
 use crate::peers::PeersShared;
 
 /// The links by address.
 #[derive(Default)]
 pub(crate) struct Addresses {
-    slots: Mutex<HashMap<String, Arc<Slot>>>,
+    slots: Mutex<HashMap<String, Arc<LinkSlot>>>,
 }
 
 /// The connection to one address. The task that dials holds the lock, so that others wait for the same
 /// connection.
-type Slot = tokio::sync::Mutex<Option<Arc<LinkShared>>>;
+type LinkSlot = tokio::sync::Mutex<Option<Arc<LinkShared>>>;
 
 impl Addresses {
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, Arc<Slot>>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<String, Arc<LinkSlot>>> {
         self.slots.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -47,7 +47,7 @@ impl Addresses {
         let Dialled { socket, reader, address: peer, hello } = dialled?;
         let link = peers.new_link(hello, peer, socket.is_encrypted());
         *place = Some(link.clone());
-        let future = Link::new(
+        let future = PeerLink::new(
             (socket, reader),
             link.clone(),
             peers.handler.clone(),

@@ -12,12 +12,12 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 
 use crate::error::DialError;
-use crate::frame::{Frame, FrameError, FrameType, GREETING_BYTES_MAX, HEADER_BYTES, PAYLOAD_BYTES_MAX};
-use crate::hello::{Greeting, Hello, Refusal, RefusalCode};
+use crate::frame::{FrameError, FrameType, GREETING_BYTES_MAX, HEADER_BYTES, PAYLOAD_BYTES_MAX, PeerFrame};
+use crate::hello::{Greeting, Hello, RejectionCode, RejectionFrame};
 use crate::link_socket::LinkSocket;
 use crate::out_frame::Outgoing;
 use crate::proof;
-use crate::reader::{FrameReader, ReadError};
+use crate::reader::{FrameReadError, PeerFrameReader};
 use crate::secret::{ClusterSecret, Dialler};
 use crate::socket_options;
 use crate::status::Rejection;
@@ -41,7 +41,7 @@ pub(crate) struct DialTimes {
 /// A connection on which both sides have greeted.
 pub(crate) struct Dialled {
     pub(crate) socket: LinkSocket,
-    pub(crate) reader: FrameReader,
+    pub(crate) reader: PeerFrameReader,
     pub(crate) address: SocketAddr,
     pub(crate) hello: Hello,
 }
@@ -57,7 +57,7 @@ pub(crate) async fn dial(
     let (socket, peer) = connect(address, times.connect).await?;
     socket_options::set(&socket);
     let mut socket = LinkSocket::new(socket);
-    let mut reader = FrameReader::new(GREETING_BYTES_MAX, &[]);
+    let mut reader = PeerFrameReader::new(GREETING_BYTES_MAX, &[]);
     let greeted = timeout(times.greeting, greet(&mut socket, &mut reader, address, me, secret)).await;
     let hello = greeted.unwrap_or_else(|_| {
         let waited_ms = u64::try_from(times.greeting.as_millis()).unwrap_or(u64::MAX);
@@ -103,27 +103,27 @@ async fn connect(address: &str, time: Duration) -> Result<(TcpStream, SocketAddr
 
 async fn greet(
     socket: &mut LinkSocket,
-    reader: &mut FrameReader,
+    reader: &mut PeerFrameReader,
     address: &str,
     me: &Greeting,
     secret: &ClusterSecret,
 ) -> Result<Hello, DialError> {
     let not_chronik = |what: String| DialError::NotChronik { address: address.to_owned(), what };
     let (mut dialler, greeting) = begin(me, secret, secret.unencrypted(), false);
-    let mut is_proven = false;
+    let mut is_authenticated = false;
     write_frame(socket, FrameType::Hello, greeting).await.map_err(|error| broken(address, &error))?;
-    let mut frame = answer(socket, reader, address).await?;
+    let mut frame = response(socket, reader, address).await?;
     if let (FrameType::Encrypt, Some(tls)) = (frame.frame_type, secret.tls()) {
         let binding = encrypt(socket, reader, tls).await.map_err(|error| broken(address, &error))?;
         let known = secret.check(socket);
-        is_proven = known.is_ok();
+        is_authenticated = known.is_ok();
         if let Some(problem) = known.err().filter(|_| secret.is_required() && secret.wants_certificates()) {
             return Err(DialError::Uncertified { address: address.to_owned(), problem });
         }
         let greeting;
-        (dialler, greeting) = begin(me, secret, binding, is_proven);
+        (dialler, greeting) = begin(me, secret, binding, is_authenticated);
         write_frame(socket, FrameType::Hello, greeting).await.map_err(|error| broken(address, &error))?;
-        frame = answer(socket, reader, address).await?;
+        frame = response(socket, reader, address).await?;
     } else if frame.frame_type == FrameType::Proof && secret.is_encryption_required() {
         return Err(DialError::Unencrypted { address: address.to_owned() });
     }
@@ -132,23 +132,23 @@ async fn greet(
         let (dialler, proofs) = prove(dialler, challenges).await;
         let proofs = proof::encode(&proofs);
         write_frame(socket, FrameType::Proof, proofs).await.map_err(|error| broken(address, &error))?;
-        frame = answer(socket, reader, address).await?;
+        frame = response(socket, reader, address).await?;
         if frame.frame_type == FrameType::Proof {
             let theirs = proof::decode(frame.payload).map_err(|error| not_chronik(error.to_string()))?;
-            is_proven |= dialler.is_some_and(|dialler| dialler.check(&theirs));
-            frame = answer(socket, reader, address).await?;
+            is_authenticated |= dialler.is_some_and(|dialler| dialler.check(&theirs));
+            frame = response(socket, reader, address).await?;
         }
     }
     match frame.frame_type {
-        FrameType::Hello if !is_proven && secret.is_required() && secret.wants_certificates() => {
+        FrameType::Hello if !is_authenticated && secret.is_required() && secret.wants_certificates() => {
             let problem = "presents no certificate".to_owned();
             Err(DialError::Uncertified { address: address.to_owned(), problem })
         }
-        FrameType::Hello if !is_proven && secret.is_required() => {
-            Err(DialError::Unproven { address: address.to_owned() })
+        FrameType::Hello if !is_authenticated && secret.is_required() => {
+            Err(DialError::Unauthenticated { address: address.to_owned() })
         }
         FrameType::Hello => Hello::decode(frame.payload).map_err(|error| not_chronik(error.to_string())),
-        FrameType::Refused => match Refusal::decode(frame.payload) {
+        FrameType::Refused => match RejectionFrame::decode(frame.payload) {
             Ok(refusal) => Err(refused(address, me, refusal)),
             Err(error) => Err(not_chronik(error.to_string())),
         },
@@ -156,16 +156,25 @@ async fn greet(
     }
 }
 
-/// The greeting, with the first messages about the secret. `is_proven` says that this node already knows who
+/// The greeting, with the first messages about the secret. `is_authenticated` says that this node already knows who
 /// the other one is.
-fn begin(me: &Greeting, secret: &ClusterSecret, binding: Binding, is_proven: bool) -> (Dialler, Bytes) {
+fn begin(
+    me: &Greeting,
+    secret: &ClusterSecret,
+    binding: Binding,
+    is_authenticated: bool,
+) -> (Dialler, Bytes) {
     let (dialler, mut claim) = secret.dial(me, binding);
-    claim.wants_proof &= !is_proven;
+    claim.wants_proof &= !is_authenticated;
     (dialler, Greeting { claim, ..me.clone() }.encode())
 }
 
 /// Encrypts the connection. What was said before counts for nothing.
-async fn encrypt(socket: &mut LinkSocket, reader: &mut FrameReader, tls: &LinkTls) -> io::Result<Binding> {
+async fn encrypt(
+    socket: &mut LinkSocket,
+    reader: &mut PeerFrameReader,
+    tls: &LinkTls,
+) -> io::Result<Binding> {
     if !reader.buffered().is_empty() {
         return Err(io::Error::new(
             io::ErrorKind::InvalidData,
@@ -176,35 +185,35 @@ async fn encrypt(socket: &mut LinkSocket, reader: &mut FrameReader, tls: &LinkTl
 }
 
 /// The acceptor's next frame.
-async fn answer(
+async fn response(
     socket: &mut LinkSocket,
-    reader: &mut FrameReader,
+    reader: &mut PeerFrameReader,
     address: &str,
-) -> Result<Frame, DialError> {
+) -> Result<PeerFrame, DialError> {
     let not_chronik = |what: String| DialError::NotChronik { address: address.to_owned(), what };
     match reader.read_frame(socket).await {
         Ok(Some(frame)) => Ok(frame),
         Ok(None) => Err(not_chronik(CLOSES.to_owned())),
-        Err(ReadError::Socket(error)) => Err(broken(address, &error)),
-        Err(ReadError::Frame(FrameError::Version(theirs))) => {
+        Err(FrameReadError::Socket(error)) => Err(broken(address, &error)),
+        Err(FrameReadError::Frame(FrameError::Version(theirs))) => {
             Err(DialError::Version { address: address.to_owned(), theirs })
         }
-        Err(ReadError::Frame(FrameError::Magic(_))) => {
+        Err(FrameReadError::Frame(FrameError::Magic(_))) => {
             let shown = reader.buffered();
             let shown = shown.get(..SHOWN_BYTES).unwrap_or(shown).escape_ascii();
             Err(not_chronik(format!("answers \"{shown}\"")))
         }
-        Err(ReadError::Frame(error)) => Err(not_chronik(format!("sends an invalid response: {error}"))),
+        Err(FrameReadError::Frame(error)) => Err(not_chronik(format!("sends an invalid response: {error}"))),
     }
 }
 
 /// Answers the acceptor's challenges. It says how long that takes, so this must not hold up other links.
 async fn prove(mut dialler: Dialler, challenges: Vec<Vec<u8>>) -> (Option<Dialler>, Vec<Vec<u8>>) {
-    let answered = tokio::task::spawn_blocking(move || {
+    let computed = tokio::task::spawn_blocking(move || {
         let proofs = dialler.prove(&challenges);
         (Some(dialler), proofs)
     });
-    answered.await.unwrap_or_default()
+    computed.await.unwrap_or_default()
 }
 
 /// Judges who answered.
@@ -222,19 +231,19 @@ fn check(address: &str, me: &Greeting, found: &Hello) -> Result<(), DialError> {
 }
 
 /// The error for the other node's refusal.
-fn refused(address: &str, me: &Greeting, refusal: Refusal) -> DialError {
-    let Refusal { code, hello, text } = refusal;
+fn refused(address: &str, me: &Greeting, refusal: RejectionFrame) -> DialError {
+    let RejectionFrame { code, hello, text } = refusal;
     let address = address.to_owned();
     match (code, me.expected) {
-        (RefusalCode::WrongNode, Some(expected)) => {
+        (RejectionCode::WrongNode, Some(expected)) => {
             DialError::WrongNode { address, expected, found: hello.node_id }
         }
-        (RefusalCode::OtherCluster, _) => {
+        (RejectionCode::OtherCluster, _) => {
             DialError::OtherCluster { address, theirs: hello.cluster_id, ours: me.hello.cluster_id }
         }
-        (RefusalCode::Myself, _) => DialError::Myself { address },
-        (RefusalCode::SameNodeId, _) => DialError::SameNodeId { address, node: hello.node_id },
-        (RefusalCode::IdInUse(conflict), _) => {
+        (RejectionCode::Myself, _) => DialError::Myself { address },
+        (RejectionCode::SameNodeId, _) => DialError::SameNodeId { address, node: hello.node_id },
+        (RejectionCode::IdInUse(conflict), _) => {
             DialError::Rejected(Rejection { address, conflict, problem: text })
         }
         _ => DialError::Declined { address, problem: text },

@@ -108,7 +108,7 @@ pub enum DialError {
         "the node at {address} did not authenticate with the cluster secret: upgrade it if it runs an \
          earlier version, and set cluster.secret.file on it"
     )]
-    Unproven {
+    Unauthenticated {
         /// The address.
         address: String,
     },
@@ -215,7 +215,7 @@ pub enum LinkEnd {
     Frame(#[from] FrameError),
     /// The other side sent a frame that is not allowed there.
     #[error("the other node sent an unexpected frame: {0}")]
-    OutOfPlace(String),
+    UnexpectedFrame(String),
     /// A later connection of the same node replaced it.
     #[error("replaced by a newer connection from the same node")]
     Replaced,

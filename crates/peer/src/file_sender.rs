@@ -25,13 +25,13 @@ const WARMING_READ_BYTES: usize = 64 << 10;
 #[derive(Debug, Default)]
 pub struct FileSender {
     /// The piece that is known to be in the cache.
-    warm: Piece,
+    warm: FileSpan,
     /// The piece that is being read into it.
-    warming: Option<(Piece, JoinHandle<()>)>,
+    warming: Option<(FileSpan, JoinHandle<()>)>,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
-struct Piece {
+struct FileSpan {
     start: u64,
     end: u64,
 }
@@ -60,7 +60,7 @@ impl FileSender {
                     let sent = sent as u64;
                     if sent >= self.warm.end.saturating_sub(range.position) {
                         // The next piece may be of another file.
-                        self.warm = Piece::default();
+                        self.warm = FileSpan::default();
                     }
                     return Poll::Ready(Ok(sent));
                 }
@@ -89,7 +89,7 @@ impl FileSender {
             0 if count > 0 => Poll::Ready(Err(file_too_short(range))),
             read => {
                 if read as u64 >= self.warm.end.saturating_sub(range.position) {
-                    self.warm = Piece::default();
+                    self.warm = FileSpan::default();
                 }
                 Poll::Ready(Ok(read))
             }
@@ -106,7 +106,7 @@ impl FileSender {
         }
         if !(self.warm.start..self.warm.end).contains(&range.position) {
             let end = range.position.saturating_add(range.length.min(PIECE_BYTES_MAX));
-            let piece = Piece { start: range.position, end };
+            let piece = FileSpan { start: range.position, end };
             if !is_cached(range, piece) {
                 let range = range.clone();
                 let mut task = tokio::task::spawn_blocking(move || read_through(&range, piece));
@@ -123,7 +123,7 @@ impl FileSender {
 
 /// Whether both ends of a piece can be read without waiting for the disk. If the system can't tell, the
 /// answer is yes.
-fn is_cached(range: &FileRange, piece: Piece) -> bool {
+fn is_cached(range: &FileRange, piece: FileSpan) -> bool {
     let is_there = |position| {
         let mut byte = [0];
         let read =
@@ -133,7 +133,7 @@ fn is_cached(range: &FileRange, piece: Piece) -> bool {
     is_there(piece.start) && is_there(piece.end.saturating_sub(1))
 }
 
-fn read_through(range: &FileRange, piece: Piece) {
+fn read_through(range: &FileRange, piece: FileSpan) {
     let mut bytes = vec![0; WARMING_READ_BYTES];
     let mut position = piece.start;
     while position < piece.end {

@@ -36,7 +36,7 @@ pub(crate) enum FrameType {
     /// A request.
     Call,
     /// The answer to the call with the same request id.
-    Answer,
+    Response,
     /// The refusal of the call with the same request id; the payload is its text.
     CallRefused,
     /// One way, not answered.
@@ -54,7 +54,7 @@ impl FrameType {
             FrameType::Refused => 2,
             FrameType::Heartbeat => 3,
             FrameType::Call => 4,
-            FrameType::Answer => 5,
+            FrameType::Response => 5,
             FrameType::CallRefused => 6,
             FrameType::Message => 7,
             FrameType::Proof => 8,
@@ -68,7 +68,7 @@ impl FrameType {
             2 => FrameType::Refused,
             3 => FrameType::Heartbeat,
             4 => FrameType::Call,
-            5 => FrameType::Answer,
+            5 => FrameType::Response,
             6 => FrameType::CallRefused,
             7 => FrameType::Message,
             8 => FrameType::Proof,
@@ -80,7 +80,7 @@ impl FrameType {
 
 /// A frame's header, without its checksums.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Header {
+pub(crate) struct PeerFrameHeader {
     pub(crate) frame_type: FrameType,
     /// The kind of a call or a message; 0 in other frames.
     pub(crate) kind: u8,
@@ -96,7 +96,7 @@ pub(crate) struct Header {
 
 /// A frame that arrived.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Frame {
+pub(crate) struct PeerFrame {
     pub(crate) frame_type: FrameType,
     pub(crate) kind: u8,
     pub(crate) request: u64,
@@ -142,7 +142,7 @@ pub enum FrameError {
     PayloadChecksum,
 }
 
-impl Header {
+impl PeerFrameHeader {
     /// The header's bytes.
     pub(crate) fn encode(&self) -> [u8; HEADER_BYTES] {
         let mut bytes = [0; HEADER_BYTES];
@@ -225,7 +225,7 @@ impl Header {
         if checked > length {
             return Err(FrameError::Checked { checked, length });
         }
-        Ok(Header {
+        Ok(PeerFrameHeader {
             frame_type,
             kind,
             request: u64::from_be_bytes([r0, r1, r2, r3, r4, r5, r6, r7]),
@@ -255,8 +255,8 @@ impl Header {
 mod tests {
     use super::*;
 
-    fn header() -> Header {
-        Header {
+    fn header() -> PeerFrameHeader {
+        PeerFrameHeader {
             frame_type: FrameType::Call,
             kind: 17,
             request: 0x0102_0304_0506_0708,
@@ -268,7 +268,7 @@ mod tests {
 
     #[test]
     fn a_header_is_read_as_it_was_written() {
-        assert_eq!(Header::decode(&header().encode(), 300), Ok(header()));
+        assert_eq!(PeerFrameHeader::decode(&header().encode(), 300), Ok(header()));
     }
 
     #[test]
@@ -286,26 +286,26 @@ mod tests {
         for bit in 0..8 * HEADER_BYTES {
             let mut bytes = header().encode();
             bytes[bit / 8] ^= 1 << (bit % 8);
-            assert!(Header::decode(&bytes, 300).is_err(), "bit {bit}");
+            assert!(PeerFrameHeader::decode(&bytes, 300).is_err(), "bit {bit}");
         }
     }
 
     #[test]
     fn lengths_beyond_the_limit_are_refused_by_name() {
-        let refused = Header::decode(&header().encode(), 299);
+        let refused = PeerFrameHeader::decode(&header().encode(), 299);
         assert_eq!(refused, Err(FrameError::TooLong { length: 300, limit: 299 }));
-        let checked = Header { checked: 301, ..header() };
+        let checked = PeerFrameHeader { checked: 301, ..header() };
         assert_eq!(
-            Header::decode(&checked.encode(), 300),
+            PeerFrameHeader::decode(&checked.encode(), 300),
             Err(FrameError::Checked { checked: 301, length: 300 })
         );
     }
 
     #[test]
     fn the_start_is_judged_before_the_header_is_whole() {
-        assert_eq!(Header::check_start(&[]), Ok(()));
-        assert_eq!(Header::check_start(&[0xC7, b'C']), Ok(()));
-        assert_eq!(Header::check_start(b"HT"), Err(FrameError::Magic([b'H', b'T', b'H', b'K'])));
-        assert_eq!(Header::check_start(&[0xC7, b'C', b'H', b'K', 9]), Err(FrameError::Version(9)));
+        assert_eq!(PeerFrameHeader::check_start(&[]), Ok(()));
+        assert_eq!(PeerFrameHeader::check_start(&[0xC7, b'C']), Ok(()));
+        assert_eq!(PeerFrameHeader::check_start(b"HT"), Err(FrameError::Magic([b'H', b'T', b'H', b'K'])));
+        assert_eq!(PeerFrameHeader::check_start(&[0xC7, b'C', b'H', b'K', 9]), Err(FrameError::Version(9)));
     }
 }

@@ -4,7 +4,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use chronik_base::{NodeId, Uuid};
 use chronik_identity::{Conflict, ConflictKind, Process};
 
-use crate::proof::Claim;
+use crate::proof::AuthClaim;
 
 /// The longest software version in a greeting, in bytes. A longer one is cut.
 const VERSION_BYTES_MAX: usize = 64;
@@ -42,12 +42,12 @@ pub(crate) struct Greeting {
     /// the other way round.
     pub(crate) dial: u64,
     /// Begins to prove that the node knows the cluster's secret.
-    pub(crate) claim: Claim,
+    pub(crate) claim: AuthClaim,
 }
 
 /// Why a node ends a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RefusalCode {
+pub(crate) enum RejectionCode {
     Version,
     WrongNode,
     OtherCluster,
@@ -56,15 +56,15 @@ pub(crate) enum RefusalCode {
     Superseded,
     Stopping,
     Protocol,
-    Unproven,
+    Unauthenticated,
     Unencrypted,
     IdInUse(Conflict),
 }
 
 /// The payload of a frame that ends a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Refusal {
-    pub(crate) code: RefusalCode,
+pub(crate) struct RejectionFrame {
+    pub(crate) code: RejectionCode,
     /// Who refuses.
     pub(crate) hello: Hello,
     pub(crate) text: String,
@@ -73,7 +73,7 @@ pub(crate) struct Refusal {
 /// A greeting or refusal that can't be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot decode the peer's {0}")]
-pub(crate) struct Unreadable(pub(crate) &'static str);
+pub(crate) struct MalformedField(pub(crate) &'static str);
 
 impl Hello {
     /// For those who must not learn who this is.
@@ -112,29 +112,29 @@ impl Hello {
         out.put_slice(&self.directory.0);
         out.put_i32(self.node_id);
         out.put_u8(u8::from(self.has_metadata));
-        let version = cut(&self.version, VERSION_BYTES_MAX);
+        let version = truncated(&self.version, VERSION_BYTES_MAX);
         out.put_u8(u8::try_from(version.len()).unwrap_or(0));
         out.put_slice(version.as_bytes());
     }
 
     /// Reads a greeting. Ignores bytes that follow it, for later versions of the protocol.
-    pub(crate) fn decode(mut bytes: Bytes) -> Result<Self, Unreadable> {
+    pub(crate) fn decode(mut bytes: Bytes) -> Result<Self, MalformedField> {
         let hello = Self::take(&mut bytes)?;
         Ok(Self { keeps_id: bytes.first().map(|flag| *flag != 0), ..hello })
     }
 
-    fn take(input: &mut Bytes) -> Result<Self, Unreadable> {
+    fn take(input: &mut Bytes) -> Result<Self, MalformedField> {
         let cluster_id = take_uuid(input, "cluster id")?;
         let incarnation = take_uuid(input, "incarnation")?;
         let directory = take_uuid(input, "directory")?;
-        let node_id = input.try_get_i32().map_err(|_| Unreadable("node id"))?;
-        let has_metadata = input.try_get_u8().map_err(|_| Unreadable("state"))? != 0;
-        let length = usize::from(input.try_get_u8().map_err(|_| Unreadable("version"))?);
+        let node_id = input.try_get_i32().map_err(|_| MalformedField("node id"))?;
+        let has_metadata = input.try_get_u8().map_err(|_| MalformedField("state"))? != 0;
+        let length = usize::from(input.try_get_u8().map_err(|_| MalformedField("version"))?);
         if length > VERSION_BYTES_MAX || length > input.len() {
-            return Err(Unreadable("version"));
+            return Err(MalformedField("version"));
         }
         let version =
-            String::from_utf8(input.split_to(length).to_vec()).map_err(|_| Unreadable("version"))?;
+            String::from_utf8(input.split_to(length).to_vec()).map_err(|_| MalformedField("version"))?;
         Ok(Self { cluster_id, node_id, incarnation, directory, version, has_metadata, keeps_id: None })
     }
 }
@@ -149,60 +149,60 @@ impl Greeting {
         out.freeze()
     }
 
-    pub(crate) fn decode(mut bytes: Bytes) -> Result<Self, Unreadable> {
+    pub(crate) fn decode(mut bytes: Bytes) -> Result<Self, MalformedField> {
         let hello = Hello::take(&mut bytes)?;
-        let expected = bytes.try_get_i32().map_err(|_| Unreadable("expected node"))?;
-        let dial = bytes.try_get_u64().map_err(|_| Unreadable("dial number"))?;
-        let claim = Claim::take(&mut bytes)?;
+        let expected = bytes.try_get_i32().map_err(|_| MalformedField("expected node"))?;
+        let dial = bytes.try_get_u64().map_err(|_| MalformedField("dial number"))?;
+        let claim = AuthClaim::take(&mut bytes)?;
         Ok(Self { hello, expected: (expected >= 0).then_some(expected), dial, claim })
     }
 }
 
-impl RefusalCode {
+impl RejectionCode {
     fn code(self) -> u8 {
         match self {
-            RefusalCode::Version => 1,
-            RefusalCode::WrongNode => 2,
-            RefusalCode::OtherCluster => 3,
-            RefusalCode::Myself => 4,
-            RefusalCode::SameNodeId => 5,
-            RefusalCode::Superseded => 6,
-            RefusalCode::Stopping => 7,
-            RefusalCode::Protocol => 8,
-            RefusalCode::Unproven => 9,
-            RefusalCode::Unencrypted => 10,
-            RefusalCode::IdInUse(_) => 11,
+            RejectionCode::Version => 1,
+            RejectionCode::WrongNode => 2,
+            RejectionCode::OtherCluster => 3,
+            RejectionCode::Myself => 4,
+            RejectionCode::SameNodeId => 5,
+            RejectionCode::Superseded => 6,
+            RejectionCode::Stopping => 7,
+            RejectionCode::Protocol => 8,
+            RejectionCode::Unauthenticated => 9,
+            RejectionCode::Unencrypted => 10,
+            RejectionCode::IdInUse(_) => 11,
         }
     }
 
     /// `rest` follows the text of the refusal.
     fn from_code(code: u8, rest: &mut Bytes) -> Self {
         match code {
-            1 => RefusalCode::Version,
-            2 => RefusalCode::WrongNode,
-            3 => RefusalCode::OtherCluster,
-            4 => RefusalCode::Myself,
-            5 => RefusalCode::SameNodeId,
-            6 => RefusalCode::Superseded,
-            7 => RefusalCode::Stopping,
-            9 => RefusalCode::Unproven,
-            10 => RefusalCode::Unencrypted,
-            11 => take_conflict(rest).map_or(RefusalCode::Protocol, RefusalCode::IdInUse),
+            1 => RejectionCode::Version,
+            2 => RejectionCode::WrongNode,
+            3 => RejectionCode::OtherCluster,
+            4 => RejectionCode::Myself,
+            5 => RejectionCode::SameNodeId,
+            6 => RejectionCode::Superseded,
+            7 => RejectionCode::Stopping,
+            9 => RejectionCode::Unauthenticated,
+            10 => RejectionCode::Unencrypted,
+            11 => take_conflict(rest).map_or(RejectionCode::Protocol, RejectionCode::IdInUse),
             // A later version may have more reasons. The text names them.
-            _ => RefusalCode::Protocol,
+            _ => RejectionCode::Protocol,
         }
     }
 }
 
-impl Refusal {
+impl RejectionFrame {
     pub(crate) fn encode(&self) -> Bytes {
         let mut out = BytesMut::with_capacity(256);
         out.put_u8(self.code.code());
         self.hello.put(&mut out);
-        let text = cut(&self.text, TEXT_BYTES_MAX);
+        let text = truncated(&self.text, TEXT_BYTES_MAX);
         out.put_u16(u16::try_from(text.len()).unwrap_or(0));
         out.put_slice(text.as_bytes());
-        if let RefusalCode::IdInUse(Conflict { kind, epoch }) = self.code {
+        if let RejectionCode::IdInUse(Conflict { kind, epoch }) = self.code {
             out.put_u8(match kind {
                 ConflictKind::DuplicateOfRegistered => 1,
                 ConflictKind::DuplicateOfUnregistered => 2,
@@ -213,15 +213,15 @@ impl Refusal {
         out.freeze()
     }
 
-    pub(crate) fn decode(mut bytes: Bytes) -> Result<Self, Unreadable> {
-        let code = bytes.try_get_u8().map_err(|_| Unreadable("reason"))?;
+    pub(crate) fn decode(mut bytes: Bytes) -> Result<Self, MalformedField> {
+        let code = bytes.try_get_u8().map_err(|_| MalformedField("reason"))?;
         let hello = Hello::take(&mut bytes)?;
-        let length = usize::from(bytes.try_get_u16().map_err(|_| Unreadable("text"))?);
+        let length = usize::from(bytes.try_get_u16().map_err(|_| MalformedField("text"))?);
         if length > TEXT_BYTES_MAX || length > bytes.len() {
-            return Err(Unreadable("text"));
+            return Err(MalformedField("text"));
         }
         let text = String::from_utf8_lossy(&bytes.split_to(length)).into_owned();
-        Ok(Self { code: RefusalCode::from_code(code, &mut bytes), hello, text })
+        Ok(Self { code: RejectionCode::from_code(code, &mut bytes), hello, text })
     }
 }
 
@@ -236,14 +236,14 @@ fn take_conflict(input: &mut Bytes) -> Option<Conflict> {
     Some(Conflict { kind, epoch: (epoch >= 0).then_some(epoch) })
 }
 
-fn take_uuid(input: &mut Bytes, what: &'static str) -> Result<Uuid, Unreadable> {
+fn take_uuid(input: &mut Bytes, what: &'static str) -> Result<Uuid, MalformedField> {
     let mut id = [0; 16];
-    input.try_copy_to_slice(&mut id).map_err(|_| Unreadable(what))?;
+    input.try_copy_to_slice(&mut id).map_err(|_| MalformedField(what))?;
     Ok(Uuid(id))
 }
 
 /// The start of `text` that fits into `bytes_max` bytes.
-fn cut(text: &str, bytes_max: usize) -> &str {
+fn truncated(text: &str, bytes_max: usize) -> &str {
     let end = (0..=bytes_max.min(text.len())).rev().find(|end| text.is_char_boundary(*end));
     text.get(..end.unwrap_or(0)).unwrap_or_default()
 }
@@ -251,7 +251,7 @@ fn cut(text: &str, bytes_max: usize) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::proof::Offer;
+    use crate::proof::EncryptionOffer;
 
     fn hello() -> Hello {
         Hello {
@@ -265,8 +265,12 @@ mod tests {
         }
     }
 
-    fn claim() -> Claim {
-        Claim { wants_proof: true, openings: vec![b"one".to_vec(), Vec::new()], encryption: Offer::None }
+    fn claim() -> AuthClaim {
+        AuthClaim {
+            wants_proof: true,
+            first_messages: vec![b"one".to_vec(), Vec::new()],
+            encryption: EncryptionOffer::None,
+        }
     }
 
     #[test]
@@ -276,15 +280,23 @@ mod tests {
             assert_eq!(Hello::decode(hello.encode()), Ok(hello));
         }
         for expected in [None, Some(0), Some(7)] {
-            let encrypts = |encryption| Claim { encryption, ..claim() };
-            for claim in [Claim::default(), claim(), encrypts(Offer::Possible), encrypts(Offer::Required)] {
+            let encrypts = |encryption| AuthClaim { encryption, ..claim() };
+            for claim in [
+                AuthClaim::default(),
+                claim(),
+                encrypts(EncryptionOffer::Possible),
+                encrypts(EncryptionOffer::Required),
+            ] {
                 let greeting = Greeting { hello: hello(), expected, dial: 9, claim };
                 assert_eq!(Greeting::decode(greeting.encode()), Ok(greeting));
             }
         }
-        let refusal =
-            Refusal { code: RefusalCode::OtherCluster, hello: hello(), text: "another cluster".to_owned() };
-        assert_eq!(Refusal::decode(refusal.encode()), Ok(refusal));
+        let refusal = RejectionFrame {
+            code: RejectionCode::OtherCluster,
+            hello: hello(),
+            text: "another cluster".to_owned(),
+        };
+        assert_eq!(RejectionFrame::decode(refusal.encode()), Ok(refusal));
     }
 
     #[test]
@@ -298,7 +310,7 @@ mod tests {
     #[test]
     fn a_greeting_that_is_cut_anywhere_is_refused() {
         let greeting =
-            Greeting { hello: hello(), expected: Some(1), dial: 1, claim: Claim::default() }.encode();
+            Greeting { hello: hello(), expected: Some(1), dial: 1, claim: AuthClaim::default() }.encode();
         for length in 0..greeting.len() {
             assert!(Greeting::decode(greeting.slice(..length)).is_err(), "{length}");
         }
@@ -307,9 +319,9 @@ mod tests {
             assert!(Greeting::decode(claiming.slice(..length)).is_err(), "{length}");
         }
         let refusal =
-            Refusal { code: RefusalCode::Stopping, hello: hello(), text: "bye".to_owned() }.encode();
+            RejectionFrame { code: RejectionCode::Stopping, hello: hello(), text: "bye".to_owned() }.encode();
         for length in 0..refusal.len() {
-            assert!(Refusal::decode(refusal.slice(..length)).is_err(), "{length}");
+            assert!(RejectionFrame::decode(refusal.slice(..length)).is_err(), "{length}");
         }
     }
 

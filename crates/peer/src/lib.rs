@@ -62,4 +62,4 @@ pub use reader::count_frames;
 pub use routes::PersistAddresses;
 pub use secret::{ClusterSecret, UnusableSecret};
 pub use send_queue::SendQueue;
-pub use status::{InboundStatus, PeerState, PeerStatus, Rejection, TurnedAway};
+pub use status::{InboundStatus, PeerLinkStatus, PeerState, RejectedConnection, Rejection};

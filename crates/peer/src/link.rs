@@ -17,15 +17,15 @@ use bytes::Bytes;
 use tokio::time::{Interval, MissedTickBehavior};
 
 use crate::error::{LinkEnd, SendError};
-use crate::frame::{BULK_FRAME_BYTES, Frame, FrameError, FrameType};
+use crate::frame::{BULK_FRAME_BYTES, FrameError, FrameType, PeerFrame};
 use crate::handler::Handler;
-use crate::hello::{Hello, Refusal, RefusalCode};
+use crate::hello::{Hello, RejectionCode, RejectionFrame};
 use crate::inbound::InboundLink;
-use crate::link_shared::{LinkShared, Taken};
+use crate::link_shared::{LinkPoll, LinkShared};
 use crate::link_socket::LinkSocket;
 use crate::out_frame::Outgoing;
-use crate::output::Output;
-use crate::reader::{Filled, FrameReader};
+use crate::output::FrameOutput;
+use crate::reader::{FillResult, PeerFrameReader};
 
 /// With more unsent bytes than this, nothing is taken from the queue: 1 MiB.
 const UNSENT_BYTES_MAX: usize = 1 << 20;
@@ -55,7 +55,7 @@ pub(crate) enum LinkSide {
 
 /// How a link is kept.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct LinkSettings {
+pub(crate) struct LinkTimeouts {
     /// A link that has sent nothing for this long sends a heartbeat.
     pub(crate) heartbeat: Duration,
     /// A link that has received nothing for this long ends.
@@ -65,10 +65,10 @@ pub(crate) struct LinkSettings {
 }
 
 /// The future of a link. It ends with the reason.
-pub(crate) struct Link {
+pub(crate) struct PeerLink {
     socket: LinkSocket,
-    reader: FrameReader,
-    output: Output,
+    reader: PeerFrameReader,
+    output: FrameOutput,
     /// False while a sender writes to the socket: nothing is added to the output then.
     may_write: bool,
     /// The socket, for senders. They have it for as long as the link lasts.
@@ -77,12 +77,12 @@ pub(crate) struct Link {
     handler: Arc<dyn Handler>,
     side: LinkSide,
     me: Hello,
-    settings: LinkSettings,
+    settings: LinkTimeouts,
     /// A message that the handler can't take yet.
-    held_up: Option<Frame>,
+    held_up: Option<PeerFrame>,
     calls: Arc<RunningCalls>,
     ticks: Interval,
-    heard_at: Instant,
+    received_at: Instant,
     used_at: Instant,
     is_tick_silent: bool,
     /// Kept for its memory.
@@ -97,7 +97,7 @@ struct RunningCalls {
 }
 
 /// What reading came to.
-enum Read {
+enum ReadOutcome {
     Bytes(u64),
     Nothing,
     /// Something else must happen first, which wakes the task.
@@ -106,14 +106,14 @@ enum Read {
     Unread,
 }
 
-impl Link {
+impl PeerLink {
     pub(crate) fn new(
-        (socket, reader): (LinkSocket, FrameReader),
+        (socket, reader): (LinkSocket, PeerFrameReader),
         shared: Arc<LinkShared>,
         handler: Arc<dyn Handler>,
         side: LinkSide,
         me: Hello,
-        settings: LinkSettings,
+        settings: LinkTimeouts,
     ) -> Self {
         let mut ticks =
             tokio::time::interval_at(tokio::time::Instant::now() + settings.heartbeat, settings.heartbeat);
@@ -130,7 +130,7 @@ impl Link {
         Self {
             socket,
             reader,
-            output: Output::default(),
+            output: FrameOutput::default(),
             may_write: false,
             for_senders,
             shared,
@@ -141,7 +141,7 @@ impl Link {
             held_up: None,
             calls: Arc::default(),
             ticks,
-            heard_at: now,
+            received_at: now,
             used_at: now,
             is_tick_silent: true,
             taken: Vec::new(),
@@ -160,14 +160,14 @@ impl Link {
             };
             self.is_tick_silent &= sent_bytes == 0;
             let (received_bytes, is_held_up) = match self.read(cx)? {
-                Read::Bytes(bytes) => (bytes, false),
-                Read::Nothing => (0, false),
-                Read::HeldUp => (0, true),
+                ReadOutcome::Bytes(bytes) => (bytes, false),
+                ReadOutcome::Nothing => (0, false),
+                ReadOutcome::HeldUp => (0, true),
                 // A side that takes bytes is alive.
-                Read::Unread => (0, sent_bytes > 0),
+                ReadOutcome::Unread => (0, sent_bytes > 0),
             };
             if received_bytes > 0 || is_held_up {
-                self.heard_at = Instant::now();
+                self.received_at = Instant::now();
             }
             self.shared.count(received_bytes, sent_bytes);
             moved_bytes += sent_bytes + received_bytes;
@@ -175,7 +175,7 @@ impl Link {
                 self.tick()?;
             }
             // What found no room behind a large frame has it now, and nobody else wakes the task for it.
-            let has_more = !has_taken || !self.output.is_empty() || self.shared.is_source_asked();
+            let has_more = !has_taken || !self.output.is_empty() || self.shared.is_source_pending();
             let can_send = is_writable && has_more;
             if received_bytes == 0 && !can_send {
                 return Ok(());
@@ -190,7 +190,7 @@ impl Link {
     /// Takes the queued frames if there is room for them, and says whether there was.
     fn take_queued(&mut self, cx: &mut Context<'_>) -> Result<bool, LinkEnd> {
         let has_room = self.output.unsent_bytes() < UNSENT_BYTES_MAX;
-        let Taken { may_write, begun, closing } =
+        let LinkPoll { may_write, begun, closing } =
             self.shared.take(has_room.then_some(&mut self.taken), cx.waker());
         self.may_write = may_write;
         self.output.push_rest(begun);
@@ -213,7 +213,7 @@ impl Link {
         if self.output.unsent_bytes() >= BULK_FRAME_BYTES {
             return Ok(());
         }
-        let Some(source) = self.shared.take_asked_source() else { return Ok(()) };
+        let Some(source) = self.shared.take_pending_source() else { return Ok(()) };
         while let Some(frame) = source.next() {
             let frame = frame.into_outgoing();
             if frame.is_too_large() {
@@ -221,7 +221,7 @@ impl Link {
             }
             self.output.push(frame);
             if self.output.unsent_bytes() >= BULK_FRAME_BYTES {
-                self.shared.keep_source_asked();
+                self.shared.keep_source_pending();
                 break;
             }
         }
@@ -229,14 +229,14 @@ impl Link {
     }
 
     /// Passes on the frames that have arrived, then reads once.
-    fn read(&mut self, cx: &mut Context<'_>) -> Result<Read, LinkEnd> {
+    fn read(&mut self, cx: &mut Context<'_>) -> Result<ReadOutcome, LinkEnd> {
         let mut any_message = false;
         let outcome = loop {
             if self.calls.is_full() {
-                break Ok(Read::HeldUp);
+                break Ok(ReadOutcome::HeldUp);
             }
             if self.is_unread() {
-                break Ok(Read::Unread);
+                break Ok(ReadOutcome::Unread);
             }
             let frame = match self.held_up.take() {
                 Some(frame) => frame,
@@ -249,7 +249,7 @@ impl Link {
             if frame.frame_type == FrameType::Message {
                 if self.handler.poll_ready(&self.shared.peer, frame.kind, cx).is_pending() {
                     self.held_up = Some(frame);
-                    break Ok(Read::HeldUp);
+                    break Ok(ReadOutcome::HeldUp);
                 }
                 any_message = true;
             }
@@ -273,22 +273,22 @@ impl Link {
             && unsent_bytes + self.shared.queued_bytes() >= UNREAD_BYTES_MAX
     }
 
-    fn fill(&mut self, cx: &mut Context<'_>) -> Result<Read, LinkEnd> {
+    fn fill(&mut self, cx: &mut Context<'_>) -> Result<ReadOutcome, LinkEnd> {
         match self.reader.poll_fill(&mut self.socket, cx) {
-            Poll::Ready(Ok(Filled::Bytes(count))) => Ok(Read::Bytes(count as u64)),
-            Poll::Ready(Ok(Filled::End)) => Err(LinkEnd::Closed),
+            Poll::Ready(Ok(FillResult::Bytes(count))) => Ok(ReadOutcome::Bytes(count as u64)),
+            Poll::Ready(Ok(FillResult::End)) => Err(LinkEnd::Closed),
             Poll::Ready(Err(error)) => Err(socket_error(error)),
-            Poll::Pending => Ok(Read::Nothing),
+            Poll::Pending => Ok(ReadOutcome::Nothing),
         }
     }
 
-    fn take_frame(&mut self, frame: Frame, cx: &mut Context<'_>) -> Result<(), LinkEnd> {
-        let Frame { frame_type, kind, request, payload } = frame;
+    fn take_frame(&mut self, frame: PeerFrame, cx: &mut Context<'_>) -> Result<(), LinkEnd> {
+        let PeerFrame { frame_type, kind, request, payload } = frame;
         match (frame_type, &self.side) {
             (FrameType::Heartbeat, _) => {}
             (FrameType::Refused, _) => {
-                let text =
-                    Refusal::decode(payload).map_or_else(|error| error.to_string(), |refusal| refusal.text);
+                let text = RejectionFrame::decode(payload)
+                    .map_or_else(|error| error.to_string(), |refusal| refusal.text);
                 return Err(LinkEnd::Ended(text));
             }
             (FrameType::Call, LinkSide::Acceptor(_)) => self.take_call(kind, request, payload, cx),
@@ -296,7 +296,7 @@ impl Link {
             (FrameType::Message, LinkSide::Dialler) => {
                 self.handler.reply_message(&self.shared.peer, kind, payload);
             }
-            (FrameType::Answer, LinkSide::Dialler) => self.shared.complete(request, Ok(payload)),
+            (FrameType::Response, LinkSide::Dialler) => self.shared.complete(request, Ok(payload)),
             (FrameType::CallRefused, LinkSide::Dialler) => {
                 let text = String::from_utf8_lossy(&payload).into_owned();
                 self.shared.complete(request, Err(text));
@@ -306,11 +306,11 @@ impl Link {
                 | FrameType::Proof
                 | FrameType::Encrypt
                 | FrameType::Call
-                | FrameType::Answer
+                | FrameType::Response
                 | FrameType::CallRefused,
                 _,
             ) => {
-                return Err(LinkEnd::OutOfPlace(format!("{frame_type:?}")));
+                return Err(LinkEnd::UnexpectedFrame(format!("{frame_type:?}")));
             }
         }
         Ok(())
@@ -320,8 +320,8 @@ impl Link {
     fn take_call(&mut self, kind: u8, request: u64, payload: Bytes, cx: &mut Context<'_>) {
         let bytes = payload.len();
         let mut future = self.handler.call(&self.shared.peer, kind, payload);
-        if let Poll::Ready(answer) = future.as_mut().poll(cx) {
-            self.output.push(answer_frame(request, answer));
+        if let Poll::Ready(response) = future.as_mut().poll(cx) {
+            self.output.push(response_frame(request, response));
             return;
         }
         let running = RunningCall::begin(&self.calls, self.shared.clone(), request, bytes);
@@ -333,7 +333,7 @@ impl Link {
         if std::mem::replace(&mut self.is_tick_silent, true) && self.output.is_empty() && self.may_write {
             self.output.push(Outgoing::empty(FrameType::Heartbeat));
         }
-        let silent = self.heard_at.elapsed();
+        let silent = self.received_at.elapsed();
         if silent >= self.settings.silence_max {
             let silent_ms = u64::try_from(silent.as_millis()).unwrap_or(u64::MAX);
             return Err(LinkEnd::Silent { silent_ms });
@@ -354,24 +354,24 @@ impl Link {
     }
 
     /// Tells the other side why, if the socket takes it at once.
-    fn say_why(&mut self, why: &LinkEnd, cx: &mut Context<'_>) {
+    fn send_close_reason(&mut self, why: &LinkEnd, cx: &mut Context<'_>) {
         if !self.may_write {
             return;
         }
         let (code, text) = match why {
-            LinkEnd::Replaced => (RefusalCode::Superseded, why.to_string()),
-            LinkEnd::Ours(reason) => (RefusalCode::Stopping, (*reason).to_owned()),
-            LinkEnd::Frame(FrameError::Version(_)) => (RefusalCode::Version, why.to_string()),
-            LinkEnd::Frame(_) | LinkEnd::OutOfPlace(_) => (RefusalCode::Protocol, why.to_string()),
+            LinkEnd::Replaced => (RejectionCode::Superseded, why.to_string()),
+            LinkEnd::Ours(reason) => (RejectionCode::Stopping, (*reason).to_owned()),
+            LinkEnd::Frame(FrameError::Version(_)) => (RejectionCode::Version, why.to_string()),
+            LinkEnd::Frame(_) | LinkEnd::UnexpectedFrame(_) => (RejectionCode::Protocol, why.to_string()),
             _ => return,
         };
-        let payload = Refusal { code, hello: self.me.clone(), text }.encode();
+        let payload = RejectionFrame { code, hello: self.me.clone(), text }.encode();
         self.output.push(Outgoing::new(FrameType::Refused, 0, 0, payload));
         let _ = self.output.poll_send(&mut self.socket, cx, &mut 0);
     }
 }
 
-impl Future for Link {
+impl Future for PeerLink {
     type Output = LinkEnd;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<LinkEnd> {
@@ -385,7 +385,7 @@ impl Future for Link {
                 Poll::Pending
             }
             Err(end) => {
-                this.say_why(&end, cx);
+                this.send_close_reason(&end, cx);
                 Poll::Ready(end)
             }
         }
@@ -405,21 +405,21 @@ struct RunningCall {
     link: Arc<LinkShared>,
     request: u64,
     bytes: usize,
-    answer: Result<Bytes, String>,
+    response: Result<Bytes, String>,
 }
 
 impl RunningCall {
     fn begin(calls: &Arc<RunningCalls>, link: Arc<LinkShared>, request: u64, bytes: usize) -> Self {
         calls.count.fetch_add(1, Ordering::AcqRel);
         calls.bytes.fetch_add(bytes, Ordering::AcqRel);
-        let answer = Err("the call was dropped by its handler".to_owned());
-        Self { calls: calls.clone(), link, request, bytes, answer }
+        let response = Err("the call was dropped by its handler".to_owned());
+        Self { calls: calls.clone(), link, request, bytes, response }
     }
 }
 
 impl RunningCall {
-    fn finish(mut self, answer: Result<Bytes, String>) {
-        self.answer = answer;
+    fn finish(mut self, response: Result<Bytes, String>) {
+        self.response = response;
     }
 }
 
@@ -427,17 +427,17 @@ impl Drop for RunningCall {
     fn drop(&mut self) {
         self.calls.count.fetch_sub(1, Ordering::AcqRel);
         self.calls.bytes.fetch_sub(self.bytes, Ordering::AcqRel);
-        let answer = std::mem::replace(&mut self.answer, Ok(Bytes::new()));
+        let response = std::mem::replace(&mut self.response, Ok(Bytes::new()));
         // This wakes the link's task, which may have stopped reading because of this call.
-        self.link.answer(answer_frame(self.request, answer));
+        self.link.response(response_frame(self.request, response));
     }
 }
 
-fn answer_frame(request: u64, answer: Result<Bytes, String>) -> Outgoing {
+fn response_frame(request: u64, response: Result<Bytes, String>) -> Outgoing {
     let refusal = |text: String| Outgoing::new(FrameType::CallRefused, 0, request, text.into());
-    match answer {
+    match response {
         Ok(payload) => {
-            let frame = Outgoing::new(FrameType::Answer, 0, request, payload);
+            let frame = Outgoing::new(FrameType::Response, 0, request, payload);
             if frame.is_too_large() {
                 return refusal(SendError::TooLarge { bytes: frame.payload_bytes() }.to_string());
             }
@@ -492,13 +492,13 @@ mod tests {
         let mut theirs = listener.accept().await.unwrap().0.into_std().unwrap();
         let peer = PeerInfo { hello: Hello::unknown(), address, is_encrypted: false, link: 1 };
         let hour = Duration::from_secs(3_600);
-        let mut link = Link::new(
-            (socket, FrameReader::new(0, &[])),
+        let mut link = PeerLink::new(
+            (socket, PeerFrameReader::new(0, &[])),
             LinkShared::new(peer, usize::MAX),
             Arc::new(Answers(Bytes::new())),
             LinkSide::Dialler,
             Hello::unknown(),
-            LinkSettings { heartbeat: hour, silence_max: 2 * hour, idle_max: None },
+            LinkTimeouts { heartbeat: hour, silence_max: 2 * hour, idle_max: None },
         );
         let woken: Arc<Woken> = Arc::default();
         let waker = Waker::from(woken.clone());
@@ -537,14 +537,14 @@ mod tests {
         let peer = PeerInfo { hello: Hello::unknown(), address, is_encrypted: false, link: 1 };
         let shared = LinkShared::new(peer, usize::MAX);
         let hour = Duration::from_secs(3_600);
-        let answer = Bytes::from(vec![1; 4 << 20]);
-        let mut link = Link::new(
-            (socket, FrameReader::new(1_000, &[])),
+        let response = Bytes::from(vec![1; 4 << 20]);
+        let mut link = PeerLink::new(
+            (socket, PeerFrameReader::new(1_000, &[])),
             shared.clone(),
-            Arc::new(Answers(answer.clone())),
+            Arc::new(Answers(response.clone())),
             LinkSide::Acceptor(InboundLink::new(shared, true)),
             Hello::unknown(),
-            LinkSettings { heartbeat: hour, silence_max: 2 * hour, idle_max: None },
+            LinkTimeouts { heartbeat: hour, silence_max: 2 * hour, idle_max: None },
         );
         for request in 0..CALLS as u64 {
             let call = Outgoing::new(FrameType::Call, 5, request, Bytes::new());
@@ -552,12 +552,12 @@ mod tests {
         }
         let mut cx = Context::from_waker(Waker::noop());
         let (mut read, mut read_bytes) = (vec![0; 1 << 20], 0);
-        let expected = CALLS * (answer.len() + HEADER_BYTES);
+        let expected = CALLS * (response.len() + HEADER_BYTES);
         let deadline = Instant::now() + Duration::from_secs(60);
         for turn in 0.. {
             assert!(Pin::new(&mut link).poll(&mut cx).is_pending());
             let waiting = link.output.unsent_bytes();
-            assert!(waiting <= UNREAD_BYTES_MAX + answer.len() + HEADER_BYTES, "{waiting} bytes wait");
+            assert!(waiting <= UNREAD_BYTES_MAX + response.len() + HEADER_BYTES, "{waiting} bytes wait");
             // At first the other side only asks.
             while turn > 50
                 && let Ok(bytes @ 1..) = theirs.read(&mut read)

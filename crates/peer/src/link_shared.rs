@@ -23,7 +23,7 @@ pub(crate) struct LinkShared {
     pub(crate) opened_at: Instant,
     queued_bytes_max: usize,
     /// Set while the source has to be asked.
-    source_asked: AtomicBool,
+    source_pending: AtomicBool,
     received_bytes: AtomicU64,
     sent_bytes: AtomicU64,
     state: Mutex<LinkState>,
@@ -40,7 +40,7 @@ struct LinkState {
     calls: HashMap<u64, oneshot::Sender<Result<Bytes, String>>>,
     next_request: u64,
     source: Option<Arc<dyn Source>>,
-    writer: Writer,
+    writer: SocketWriter,
     /// The socket, if senders may write to it.
     socket: Weak<TcpStream>,
     /// What the socket did not take of a sender's frame. It goes out before all else.
@@ -53,18 +53,18 @@ struct LinkState {
 
 /// Who writes to the socket.
 #[derive(Debug, Default)]
-enum Writer {
+enum SocketWriter {
     /// The link's task: it runs, or has something left to send.
     #[default]
     Task,
     /// Nobody: the task has sent everything, and sleeps.
-    Nobody,
+    Idle,
     /// A sender, for a moment. If the task comes by meanwhile, it is to be woken.
     Sender { is_awaited: bool },
 }
 
 /// What the link's task finds when it looks.
-pub(crate) struct Taken {
+pub(crate) struct LinkPoll {
     /// False while a sender writes to the socket. It wakes the task afterwards.
     pub(crate) may_write: bool,
     /// The rest of a sender's frame.
@@ -79,7 +79,7 @@ impl LinkShared {
             peer,
             opened_at: Instant::now(),
             queued_bytes_max,
-            source_asked: AtomicBool::new(false),
+            source_pending: AtomicBool::new(false),
             received_bytes: AtomicU64::new(0),
             sent_bytes: AtomicU64::new(0),
             state: Mutex::default(),
@@ -129,12 +129,12 @@ impl LinkShared {
     /// A sender has written its frame, except for `rest`.
     fn return_socket(&self, rest: Bytes) {
         let mut state = self.lock();
-        let is_awaited = matches!(state.writer, Writer::Sender { is_awaited: true });
+        let is_awaited = matches!(state.writer, SocketWriter::Sender { is_awaited: true });
         if rest.is_empty() && !is_awaited {
-            state.writer = Writer::Nobody;
+            state.writer = SocketWriter::Idle;
             return;
         }
-        (state.writer, state.begun) = (Writer::Task, rest);
+        (state.writer, state.begun) = (SocketWriter::Task, rest);
         let waker = state.waker.take();
         drop(state);
         wake(waker);
@@ -147,11 +147,11 @@ impl LinkShared {
 
     /// The task, which may write, has sent everything and will sleep.
     pub(crate) fn rest(&self) {
-        self.lock().writer = Writer::Nobody;
+        self.lock().writer = SocketWriter::Idle;
     }
 
     /// Queues an answer. Its number is limited by that of calls, and not by the queue.
-    pub(crate) fn answer(&self, frame: Outgoing) {
+    pub(crate) fn response(&self, frame: Outgoing) {
         let mut state = self.lock();
         if state.ended.is_none() {
             let waker = state.push(frame);
@@ -198,9 +198,9 @@ impl LinkShared {
             wake(waker);
             waiting
         };
-        let answer = tokio::time::timeout(timeout, receiver).await;
+        let response = tokio::time::timeout(timeout, receiver).await;
         drop(waiting);
-        match answer {
+        match response {
             Ok(Ok(Ok(payload))) => Ok(payload),
             Ok(Ok(Err(problem))) => Err(CallError::Refused { node, problem }),
             Ok(Err(_)) => Err(disconnected(self.problem())),
@@ -212,10 +212,10 @@ impl LinkShared {
     }
 
     /// Gives an answer to the caller that waits for it. An answer that comes too late is dropped.
-    pub(crate) fn complete(&self, request: u64, answer: Result<Bytes, String>) {
+    pub(crate) fn complete(&self, request: u64, response: Result<Bytes, String>) {
         let waiting = self.lock().calls.remove(&request);
         if let Some(waiting) = waiting {
-            let _ = waiting.send(answer);
+            let _ = waiting.send(response);
         }
     }
 
@@ -226,24 +226,24 @@ impl LinkShared {
 
     /// Moves all queued frames into `frames`, if given (it must be empty) and the task may write. From now on a
     /// change wakes the task.
-    pub(crate) fn take(&self, frames: Option<&mut Vec<Outgoing>>, waker: &Waker) -> Taken {
+    pub(crate) fn take(&self, frames: Option<&mut Vec<Outgoing>>, waker: &Waker) -> LinkPoll {
         let mut state = self.lock();
         match &mut state.waker {
             Some(old) if old.will_wake(waker) => {}
             place => *place = Some(waker.clone()),
         }
-        if let Writer::Sender { is_awaited } = &mut state.writer {
+        if let SocketWriter::Sender { is_awaited } = &mut state.writer {
             *is_awaited = true;
             // A link that has to end does so when the socket is free: the other side is to hear why.
-            return Taken { may_write: false, begun: Bytes::new(), closing: None };
+            return LinkPoll { may_write: false, begun: Bytes::new(), closing: None };
         }
-        state.writer = Writer::Task;
+        state.writer = SocketWriter::Task;
         if let Some(frames) = frames {
             std::mem::swap(&mut state.queued, frames);
             (state.queued_bytes, state.queued_message_bytes) = (0, 0);
         }
         let begun = std::mem::take(&mut state.begun);
-        Taken { may_write: true, begun, closing: state.closing.clone() }
+        LinkPoll { may_write: true, begun, closing: state.closing.clone() }
     }
 
     pub(crate) fn set_source(&self, source: Arc<dyn Source>) {
@@ -257,28 +257,28 @@ impl LinkShared {
 
     /// Makes the task ask the source. Cheap if it already has to.
     pub(crate) fn wake_source(&self) {
-        if !self.source_asked.swap(true, Ordering::AcqRel) {
+        if !self.source_pending.swap(true, Ordering::AcqRel) {
             let waker = self.lock().waker.take();
             wake(waker);
         }
     }
 
     /// The source, if it has to be asked. A wake after this call counts again.
-    pub(crate) fn take_asked_source(&self) -> Option<Arc<dyn Source>> {
-        if !self.source_asked.swap(false, Ordering::AcqRel) {
+    pub(crate) fn take_pending_source(&self) -> Option<Arc<dyn Source>> {
+        if !self.source_pending.swap(false, Ordering::AcqRel) {
             return None;
         }
         self.lock().source.clone()
     }
 
     /// Asks the source again without waking the task, which is running.
-    pub(crate) fn keep_source_asked(&self) {
-        self.source_asked.store(true, Ordering::Release);
+    pub(crate) fn keep_source_pending(&self) {
+        self.source_pending.store(true, Ordering::Release);
     }
 
     /// Whether the source has to be asked.
-    pub(crate) fn is_source_asked(&self) -> bool {
-        self.source_asked.load(Ordering::Acquire)
+    pub(crate) fn is_source_pending(&self) -> bool {
+        self.source_pending.load(Ordering::Acquire)
     }
 
     /// Asks the task to end the link.
@@ -358,12 +358,12 @@ impl LinkState {
 
     /// The socket of an open link, if nothing else is being sent. [`LinkShared::return_socket`] must follow.
     fn lend_socket(&mut self, frame: &Outgoing) -> Option<Arc<TcpStream>> {
-        let is_idle = matches!(self.writer, Writer::Nobody) && self.queued.is_empty();
+        let is_idle = matches!(self.writer, SocketWriter::Idle) && self.queued.is_empty();
         if !is_idle || !frame.is_small() {
             return None;
         }
         let socket = self.socket.upgrade()?;
-        self.writer = Writer::Sender { is_awaited: false };
+        self.writer = SocketWriter::Sender { is_awaited: false };
         Some(socket)
     }
 }
@@ -399,9 +399,9 @@ mod tests {
     use crate::frame::HEADER_BYTES;
     use crate::handler::Handler;
     use crate::hello::Hello;
-    use crate::link::{Link, LinkSettings, LinkSide};
+    use crate::link::{LinkSide, LinkTimeouts, PeerLink};
     use crate::link_socket::LinkSocket;
-    use crate::reader::FrameReader;
+    use crate::reader::PeerFrameReader;
 
     struct Deaf;
 
@@ -422,7 +422,7 @@ mod tests {
     }
 
     /// A link that was dialled, and the other end of its socket, which does not block.
-    async fn linked() -> (Link, Arc<LinkShared>, TcpStream) {
+    async fn linked() -> (PeerLink, Arc<LinkShared>, TcpStream) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let socket = LinkSocket::new(tokio::net::TcpStream::connect(address).await.unwrap());
@@ -430,13 +430,13 @@ mod tests {
         let peer = PeerInfo { hello: Hello::unknown(), address, is_encrypted: false, link: 1 };
         let shared = LinkShared::new(peer, usize::MAX);
         let hour = Duration::from_secs(3_600);
-        let link = Link::new(
-            (socket, FrameReader::new(0, &[])),
+        let link = PeerLink::new(
+            (socket, PeerFrameReader::new(0, &[])),
             shared.clone(),
             Arc::new(Deaf),
             LinkSide::Dialler,
             Hello::unknown(),
-            LinkSettings { heartbeat: hour, silence_max: 2 * hour, idle_max: None },
+            LinkTimeouts { heartbeat: hour, silence_max: 2 * hour, idle_max: None },
         );
         (link, shared, theirs)
     }
@@ -484,7 +484,7 @@ mod tests {
         theirs.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
         let mut received = Vec::new();
         theirs.read_to_end(&mut received).unwrap();
-        let mut reader = FrameReader::new(1 << 20, &received);
+        let mut reader = PeerFrameReader::new(1 << 20, &received);
         let mut next = || reader.next_frame().unwrap().map(|frame| frame.frame_type);
         assert_eq!([next(), next(), next()], [Some(FrameType::Message), Some(FrameType::Refused), None]);
     }
@@ -514,7 +514,7 @@ mod tests {
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
         }
-        let mut reader = FrameReader::new(1 << 20, &received);
+        let mut reader = PeerFrameReader::new(1 << 20, &received);
         for number in 0..sent {
             let frame = reader.next_frame().unwrap().unwrap();
             assert_eq!(frame.payload.first_chunk(), Some(&number.to_be_bytes()));

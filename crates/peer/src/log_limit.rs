@@ -13,7 +13,7 @@ const SUBJECTS_MAX: usize = 256;
 
 /// Decides which lines are written.
 #[derive(Debug, Default)]
-pub(crate) struct LogLimit {
+pub(crate) struct PeerLogLimiter {
     subjects: Mutex<HashMap<String, Logged>>,
 }
 
@@ -24,7 +24,7 @@ struct Logged {
     left_out: u64,
 }
 
-impl LogLimit {
+impl PeerLogLimiter {
     /// Whether `line` may be written about `subject` at `now`. If so, returns how often it was left out since
     /// the last time.
     pub(crate) fn admit(&self, subject: &str, line: &str, now: Instant) -> Option<u64> {
@@ -72,7 +72,7 @@ mod tests {
 
     #[test]
     fn a_line_is_written_when_it_changes_or_after_half_a_minute() {
-        let limit = LogLimit::default();
+        let limit = PeerLogLimiter::default();
         let start = Instant::now();
         assert_eq!(limit.admit("node 1", "refused", start), Some(0));
         assert_eq!(limit.admit("node 1", "refused", start), None);
@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn the_number_of_subjects_is_bounded() {
-        let limit = LogLimit::default();
+        let limit = PeerLogLimiter::default();
         let start = Instant::now();
         for i in 0..2 * SUBJECTS_MAX {
             limit.admit(&i.to_string(), "line", start);

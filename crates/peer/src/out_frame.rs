@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use chronik_base::Chunk;
 
-use crate::frame::{FrameType, HEADER_BYTES, Header, PAYLOAD_BYTES_MAX};
+use crate::frame::{FrameType, HEADER_BYTES, PAYLOAD_BYTES_MAX, PeerFrameHeader};
 
 /// A small frame has at most so much payload: 16 KiB.
 const SMALL_BYTES_MAX: usize = 16 << 10;
@@ -40,14 +40,14 @@ impl OutFrame {
             kind: self.kind,
             request: 0,
             checked_bytes: self.checked_bytes,
-            payload: Payload::Many(self.chunks),
+            payload: FramePayload::Many(self.chunks),
         }
     }
 }
 
 /// A payload. Most have one piece, and need no list.
 #[derive(Debug)]
-pub(crate) enum Payload {
+pub(crate) enum FramePayload {
     One(Bytes),
     Many(Vec<Chunk>),
 }
@@ -59,13 +59,13 @@ pub(crate) struct Outgoing {
     pub(crate) kind: u8,
     pub(crate) request: u64,
     pub(crate) checked_bytes: usize,
-    pub(crate) payload: Payload,
+    pub(crate) payload: FramePayload,
 }
 
 impl Outgoing {
     /// A frame with one piece of memory, all of it checked.
     pub(crate) fn new(frame_type: FrameType, kind: u8, request: u64, payload: Bytes) -> Self {
-        Self { frame_type, kind, request, checked_bytes: payload.len(), payload: Payload::One(payload) }
+        Self { frame_type, kind, request, checked_bytes: payload.len(), payload: FramePayload::One(payload) }
     }
 
     /// A frame without a payload.
@@ -76,8 +76,8 @@ impl Outgoing {
     /// Bytes of the payload.
     pub(crate) fn payload_bytes(&self) -> usize {
         match &self.payload {
-            Payload::One(bytes) => bytes.len(),
-            Payload::Many(chunks) => total(chunks),
+            FramePayload::One(bytes) => bytes.len(),
+            FramePayload::Many(chunks) => total(chunks),
         }
     }
 
@@ -94,8 +94,8 @@ impl Outgoing {
     /// Whether it is quickly copied: it is small, and nothing of it is in a file.
     pub(crate) fn is_small(&self) -> bool {
         let is_in_memory = match &self.payload {
-            Payload::One(_) => true,
-            Payload::Many(chunks) => chunks.iter().all(|chunk| matches!(chunk, Chunk::Bytes(_))),
+            FramePayload::One(_) => true,
+            FramePayload::Many(chunks) => chunks.iter().all(|chunk| matches!(chunk, Chunk::Bytes(_))),
         };
         is_in_memory && self.payload_bytes() <= SMALL_BYTES_MAX
     }
@@ -105,8 +105,8 @@ impl Outgoing {
         let mut frame = BytesMut::with_capacity(self.queued_bytes());
         frame.extend_from_slice(&self.header());
         match &self.payload {
-            Payload::One(bytes) => frame.extend_from_slice(bytes),
-            Payload::Many(chunks) => chunks.iter().for_each(|chunk| {
+            FramePayload::One(bytes) => frame.extend_from_slice(bytes),
+            FramePayload::Many(chunks) => chunks.iter().for_each(|chunk| {
                 if let Chunk::Bytes(bytes) = chunk {
                     frame.extend_from_slice(bytes);
                 }
@@ -125,14 +125,14 @@ impl Outgoing {
             left -= count;
         };
         match &self.payload {
-            Payload::One(bytes) => check(bytes),
-            Payload::Many(chunks) => chunks.iter().for_each(|chunk| {
+            FramePayload::One(bytes) => check(bytes),
+            FramePayload::Many(chunks) => chunks.iter().for_each(|chunk| {
                 if let Chunk::Bytes(bytes) = chunk {
                     check(bytes);
                 }
             }),
         }
-        Header {
+        PeerFrameHeader {
             frame_type: self.frame_type,
             kind: self.kind,
             request: self.request,

@@ -9,7 +9,7 @@ use chronik_base::Chunk;
 use tokio::io::AsyncWrite;
 
 use crate::link_socket::LinkSocket;
-use crate::out_frame::{Outgoing, Payload};
+use crate::out_frame::{FramePayload, Outgoing};
 use crate::send_queue::SendQueue;
 
 /// At this size the copied bytes become a piece of their own, so that one buffer does not grow without end:
@@ -18,11 +18,11 @@ const COPIED_BYTES_MAX: usize = 128 << 10;
 
 /// Frames that are being sent, in order.
 #[derive(Debug, Default)]
-pub(crate) struct Output {
+pub(crate) struct FrameOutput {
     queue: SendQueue,
 }
 
-impl Output {
+impl FrameOutput {
     /// True if everything was sent.
     pub(crate) fn is_empty(&self) -> bool {
         self.queue.is_empty()
@@ -37,8 +37,8 @@ impl Output {
     pub(crate) fn push(&mut self, frame: Outgoing) {
         self.queue.copy(&frame.header());
         match frame.payload {
-            Payload::One(bytes) => self.push_chunk(Chunk::Bytes(bytes)),
-            Payload::Many(chunks) => chunks.into_iter().for_each(|chunk| self.push_chunk(chunk)),
+            FramePayload::One(bytes) => self.push_chunk(Chunk::Bytes(bytes)),
+            FramePayload::Many(chunks) => chunks.into_iter().for_each(|chunk| self.push_chunk(chunk)),
         }
     }
 

@@ -14,28 +14,28 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, watch};
 
 use crate::accept;
-use crate::admission::{Admission, NotAdmitted, Ticket};
+use crate::admission::{NotAdmitted, PeerAdmission, Ticket};
 use crate::by_address::Addresses;
 use crate::dial::{DialTimes, dial};
 use crate::error::{AddressCallError, DialError, SendError};
 use crate::handler::{Handler, PeerInfo};
-use crate::hello::{Greeting, Hello, RefusalCode};
+use crate::hello::{Greeting, Hello, RejectionCode};
 use crate::inbound::InboundLink;
-use crate::link::LinkSettings;
+use crate::link::LinkTimeouts;
 use crate::link_shared::LinkShared;
-use crate::log_limit::LogLimit;
+use crate::log_limit::PeerLogLimiter;
 use crate::out_frame::OutFrame;
-use crate::proof::Claim;
-use crate::routes::{PersistAddresses, Routes};
+use crate::proof::AuthClaim;
+use crate::routes::{PeerRoutes, PersistAddresses};
 use crate::secret::ClusterSecret;
-use crate::status::{InboundStatus, PeerStatus, Rejection, TurnedAway};
-use crate::target::Target;
+use crate::status::{InboundStatus, PeerLinkStatus, RejectedConnection, Rejection};
+use crate::target::DialTarget;
 
 /// How many handshakes of TLS are computed at the same time. Few nodes connect, but anybody may try.
 const HANDSHAKES_MAX: usize = 1;
 
 /// How many refused connections are remembered.
-const TURNED_AWAY_MAX: usize = 16;
+const REJECTED_MAX: usize = 16;
 
 /// The options of the connections between nodes.
 #[derive(Clone)]
@@ -94,8 +94,8 @@ impl PeerSettings {
         DialTimes { connect: self.connect_timeout, greeting: self.greeting_timeout }
     }
 
-    pub(crate) fn link_settings(&self, idle_max: Option<Duration>) -> LinkSettings {
-        LinkSettings { heartbeat: self.heartbeat, silence_max: self.silence_max, idle_max }
+    pub(crate) fn link_settings(&self, idle_max: Option<Duration>) -> LinkTimeouts {
+        LinkTimeouts { heartbeat: self.heartbeat, silence_max: self.silence_max, idle_max }
     }
 }
 
@@ -109,20 +109,20 @@ pub(crate) struct PeersShared {
     pub(crate) handler: Arc<dyn Handler>,
     pub(crate) runtime: Handle,
     pub(crate) settings: PeerSettings,
-    pub(crate) log: LogLimit,
+    pub(crate) log: PeerLogLimiter,
     /// Notified when an inbound link is gone.
     pub(crate) inbound_changed: Notify,
     /// One for each handshake of TLS that may be computed at the same time.
     pub(crate) turns: Semaphore,
-    pub(crate) admission: Admission,
-    pub(crate) routes: Routes,
+    pub(crate) admission: PeerAdmission,
+    pub(crate) routes: PeerRoutes,
     me: Mutex<Hello>,
     secret: Mutex<Arc<ClusterSecret>>,
-    targets: Mutex<HashMap<NodeId, Arc<Target>>>,
+    targets: Mutex<HashMap<NodeId, Arc<DialTarget>>>,
     second_addresses: Mutex<Vec<(Option<NodeId>, String)>>,
     inbound: Mutex<Inbound>,
     addresses: Addresses,
-    turned_away: Mutex<VecDeque<(SocketAddr, String, Instant)>>,
+    rejected: Mutex<VecDeque<(SocketAddr, String, Instant)>>,
     links: AtomicU64,
     dials: AtomicU64,
     is_closed: AtomicBool,
@@ -145,18 +145,18 @@ impl Peers {
                 handler,
                 runtime,
                 settings,
-                log: LogLimit::default(),
+                log: PeerLogLimiter::default(),
                 inbound_changed: Notify::new(),
                 turns: Semaphore::new(HANDSHAKES_MAX),
-                admission: Admission::new(settings.silence_max),
-                routes: Routes::default(),
+                admission: PeerAdmission::new(settings.silence_max),
+                routes: PeerRoutes::default(),
                 me: Mutex::new(me),
                 secret: Mutex::new(Arc::new(secret)),
                 targets: Mutex::default(),
                 second_addresses: Mutex::default(),
                 inbound: Mutex::default(),
                 addresses: Addresses::default(),
-                turned_away: Mutex::default(),
+                rejected: Mutex::default(),
                 links: AtomicU64::new(0),
                 dials: AtomicU64::new(0),
                 is_closed: AtomicBool::new(false),
@@ -196,7 +196,7 @@ impl Peers {
     }
 
     /// The last processes that this node rejected because their node id is in use, the latest first.
-    pub fn id_conflicts(&self) -> Vec<TurnedAway> {
+    pub fn id_conflicts(&self) -> Vec<RejectedConnection> {
         self.shared.admission.conflicts()
     }
 
@@ -345,8 +345,8 @@ impl Peers {
             None => self.link_at(address, timeout, false).await?,
         };
         let left = deadline.saturating_duration_since(Instant::now());
-        let answer = link.call(kind, payload, left).await?;
-        Ok((answer, link.peer.hello.clone()))
+        let response = link.call(kind, payload, left).await?;
+        Ok((response, link.peer.hello.clone()))
     }
 
     /// Asks the node at `address` (`HOST:PORT`) for its greeting, on a new connection. Further calls use that
@@ -380,7 +380,7 @@ impl Peers {
     }
 
     /// The nodes that this node dials, by id, each with the link that it dials to this node.
-    pub fn status(&self) -> Vec<PeerStatus> {
+    pub fn status(&self) -> Vec<PeerLinkStatus> {
         let targets: Vec<_> = lock(&self.shared.targets).values().cloned().collect();
         let inbound = lock(&self.shared.inbound);
         let mut list: Vec<_> = targets
@@ -408,14 +408,14 @@ impl Peers {
     }
 
     /// The last connections that were refused, the latest first.
-    pub fn turned_away(&self) -> Vec<TurnedAway> {
-        let list = lock(&self.shared.turned_away);
-        let turned_away = |(address, problem, at): &(SocketAddr, String, Instant)| TurnedAway {
+    pub fn rejected(&self) -> Vec<RejectedConnection> {
+        let list = lock(&self.shared.rejected);
+        let rejected = |(address, problem, at): &(SocketAddr, String, Instant)| RejectedConnection {
             address: *address,
             problem: problem.clone(),
             ago: at.elapsed(),
         };
-        list.iter().rev().map(turned_away).collect()
+        list.iter().rev().map(rejected).collect()
     }
 
     /// Ends every connection, and tells the other sides that the node stops. No new ones are made.
@@ -431,7 +431,7 @@ impl Peers {
         shared.addresses.close(STOPS);
     }
 
-    fn target(&self, node: NodeId) -> Option<Arc<Target>> {
+    fn target(&self, node: NodeId) -> Option<Arc<DialTarget>> {
         lock(&self.shared.targets).get(&node).cloned()
     }
 }
@@ -464,11 +464,12 @@ impl PeersShared {
     /// See [`Peers::set_addresses`].
     pub(crate) fn set_addresses(self: &Arc<Self>, addresses: Vec<(NodeId, String)>) {
         let me = self.hello().node_id;
-        let wanted: HashMap<NodeId, String> = addresses.into_iter().filter(|(node, _)| *node != me).collect();
+        let desired: HashMap<NodeId, String> =
+            addresses.into_iter().filter(|(node, _)| *node != me).collect();
         let mut targets = lock(&self.targets);
         let mut turns = HashMap::new();
         targets.retain(|node, target| {
-            let stays = wanted.get(node).is_some_and(|address| address == target.address());
+            let stays = desired.get(node).is_some_and(|address| address == target.address());
             if !stays {
                 target.stop("the peer's address was removed or changed");
                 turns.insert(*node, target.turn());
@@ -478,9 +479,9 @@ impl PeersShared {
         if self.is_closed() {
             return;
         }
-        for (node, address) in wanted {
+        for (node, address) in desired {
             targets.entry(node).or_insert_with(|| {
-                let target = Target::new(node, address, turns.remove(&node).unwrap_or_default());
+                let target = DialTarget::new(node, address, turns.remove(&node).unwrap_or_default());
                 self.runtime.spawn(target.clone().run(self.clone()));
                 target
             });
@@ -524,13 +525,13 @@ impl PeersShared {
     /// The greeting of the next dial.
     pub(crate) fn greeting(&self, expected: Option<NodeId>) -> Greeting {
         let dial = self.dials.fetch_add(1, Ordering::Relaxed) + 1;
-        Greeting { hello: self.hello(), expected, dial, claim: Claim::default() }
+        Greeting { hello: self.hello(), expected, dial, claim: AuthClaim::default() }
     }
 
-    /// Whether a link on which this node sent the greeting `said` must end, because the greeting would be
+    /// Whether a link on which this node sent the greeting `sent` must end, because the greeting would be
     /// another one now.
-    pub(crate) fn contradicts(&self, said: &Hello, theirs: &Hello) -> bool {
-        contradicts(said, &self.hello(), theirs)
+    pub(crate) fn contradicts(&self, sent: &Hello, theirs: &Hello) -> bool {
+        contradicts(sent, &self.hello(), theirs)
     }
 
     pub(crate) fn new_link(&self, hello: Hello, address: SocketAddr, is_encrypted: bool) -> Arc<LinkShared> {
@@ -548,10 +549,10 @@ impl PeersShared {
         &self,
         link: &InboundLink,
         dial: u64,
-    ) -> Result<Option<InboundLink>, RefusalCode> {
+    ) -> Result<Option<InboundLink>, RejectionCode> {
         let mut inbound = lock(&self.inbound);
         if self.is_closed() {
-            return Err(RefusalCode::Stopping);
+            return Err(RejectionCode::Stopping);
         }
         if !link.is_lasting() {
             inbound.passing.insert(link.id(), link.clone());
@@ -560,7 +561,7 @@ impl PeersShared {
         let hello = &link.peer().hello;
         if let Some((earlier, earlier_dial)) = inbound.lasting.get(&hello.node_id) {
             if earlier.peer().hello.incarnation == hello.incarnation && *earlier_dial > dial {
-                return Err(RefusalCode::Superseded);
+                return Err(RejectionCode::Superseded);
             }
             return Ok(Some(earlier.clone()));
         }
@@ -592,22 +593,22 @@ impl PeersShared {
         self.addresses.forget(address, link).await;
     }
 
-    pub(crate) fn turned_away(&self, address: SocketAddr, problem: &str) {
+    pub(crate) fn rejected(&self, address: SocketAddr, problem: &str) {
         self.log.warn(&format!("rejected a peer connection from {}", address.ip()), problem);
-        let mut list = lock(&self.turned_away);
+        let mut list = lock(&self.rejected);
         list.retain(|(other, line, _)| other.ip() != address.ip() || line != problem);
-        if list.len() >= TURNED_AWAY_MAX {
+        if list.len() >= REJECTED_MAX {
             list.pop_front();
         }
         list.push_back((address, problem.to_owned(), Instant::now()));
     }
 }
 
-/// Whether a link must end: this node greeted the other one (`theirs`) as `said`, but is `now` another node,
+/// Whether a link must end: this node greeted the other one (`theirs`) as `sent`, but is `now` another node,
 /// or belongs to another cluster.
-fn contradicts(said: &Hello, now: &Hello, theirs: &Hello) -> bool {
-    let is_another = said.node_id != now.node_id || said.directory != now.directory;
-    let left_cluster = !said.cluster_id.is_zero() && said.cluster_id != now.cluster_id;
+fn contradicts(sent: &Hello, now: &Hello, theirs: &Hello) -> bool {
+    let is_another = sent.node_id != now.node_id || sent.directory != now.directory;
+    let left_cluster = !sent.cluster_id.is_zero() && sent.cluster_id != now.cluster_id;
     is_another || left_cluster || now.is_of_another_cluster(theirs)
 }
 

@@ -2,7 +2,7 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use crate::hello::Unreadable;
+use crate::hello::MalformedField;
 use crate::secret::SECRETS_MAX;
 
 /// The longest message of SCRAM between nodes, in bytes. They need about 160.
@@ -13,18 +13,18 @@ pub(crate) const PROOF_BYTES_MAX: usize = 1 + SECRETS_MAX * (2 + MESSAGE_BYTES_M
 
 /// What a dialler adds to its greeting if its cluster has a secret. Earlier versions ignore it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Claim {
+pub(crate) struct AuthClaim {
     /// It takes only acceptors that prove that they know the secret.
     pub(crate) wants_proof: bool,
     /// The first message of each conversation.
-    pub(crate) openings: Vec<Vec<u8>>,
+    pub(crate) first_messages: Vec<Vec<u8>>,
     /// Whether it can encrypt the connection.
-    pub(crate) encryption: Offer,
+    pub(crate) encryption: EncryptionOffer,
 }
 
 /// Whether a dialler can encrypt the connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Offer {
+pub(crate) enum EncryptionOffer {
     /// It can't, or must not.
     #[default]
     None,
@@ -34,30 +34,30 @@ pub(crate) enum Offer {
     Required,
 }
 
-impl Claim {
+impl AuthClaim {
     /// A cluster without a secret greets as in earlier versions.
     pub(crate) fn put(&self, out: &mut BytesMut) {
-        if self.wants_proof || !self.openings.is_empty() || self.encryption != Offer::None {
+        if self.wants_proof || !self.first_messages.is_empty() || self.encryption != EncryptionOffer::None {
             out.put_u8(u8::from(self.wants_proof));
-            out.put_slice(&encode(&self.openings));
+            out.put_slice(&encode(&self.first_messages));
             match self.encryption {
                 // As in versions that can't.
-                Offer::None => {}
-                Offer::Possible => out.put_u8(1),
-                Offer::Required => out.put_u8(2),
+                EncryptionOffer::None => {}
+                EncryptionOffer::Possible => out.put_u8(1),
+                EncryptionOffer::Required => out.put_u8(2),
             }
         }
     }
 
-    pub(crate) fn take(input: &mut Bytes) -> Result<Self, Unreadable> {
+    pub(crate) fn take(input: &mut Bytes) -> Result<Self, MalformedField> {
         let Ok(wants_proof) = input.try_get_u8() else { return Ok(Self::default()) };
-        let openings = take(input)?;
+        let first_messages = take(input)?;
         let encryption = match input.try_get_u8() {
-            Err(_) | Ok(0) => Offer::None,
-            Ok(1) => Offer::Possible,
-            Ok(_) => Offer::Required,
+            Err(_) | Ok(0) => EncryptionOffer::None,
+            Ok(1) => EncryptionOffer::Possible,
+            Ok(_) => EncryptionOffer::Required,
         };
-        Ok(Self { wants_proof: wants_proof != 0, openings, encryption })
+        Ok(Self { wants_proof: wants_proof != 0, first_messages, encryption })
     }
 }
 
@@ -73,12 +73,12 @@ pub(crate) fn encode(messages: &[Vec<u8>]) -> Bytes {
 }
 
 /// Reads such a payload.
-pub(crate) fn decode(mut bytes: Bytes) -> Result<Vec<Vec<u8>>, Unreadable> {
+pub(crate) fn decode(mut bytes: Bytes) -> Result<Vec<Vec<u8>>, MalformedField> {
     take(&mut bytes)
 }
 
-fn take(input: &mut Bytes) -> Result<Vec<Vec<u8>>, Unreadable> {
-    const PROOF: Unreadable = Unreadable("authentication proof");
+fn take(input: &mut Bytes) -> Result<Vec<Vec<u8>>, MalformedField> {
+    const PROOF: MalformedField = MalformedField("authentication proof");
     let count = usize::from(input.try_get_u8().map_err(|_| PROOF)?);
     if count > SECRETS_MAX {
         return Err(PROOF);

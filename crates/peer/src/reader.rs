@@ -9,7 +9,7 @@ use std::task::{Context, Poll, ready};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 
-use crate::frame::{Frame, FrameError, HEADER_BYTES, Header};
+use crate::frame::{FrameError, HEADER_BYTES, PeerFrame, PeerFrameHeader};
 
 /// The size of the read buffer that the links of a thread share: 64 KiB.
 const SHARED_BYTES: usize = 64 << 10;
@@ -28,23 +28,23 @@ thread_local! {
 
 /// Splits the received bytes into frames.
 #[derive(Debug)]
-pub(crate) struct FrameReader {
+pub(crate) struct PeerFrameReader {
     buffer: BytesMut,
     /// The header of the frame whose payload is arriving.
-    header: Option<Header>,
+    header: Option<PeerFrameHeader>,
     payload_bytes_max: usize,
 }
 
 /// What one read brought.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Filled {
+pub(crate) enum FillResult {
     /// The other side sends nothing more.
     End,
     /// This many bytes, at least one.
     Bytes(usize),
 }
 
-impl FrameReader {
+impl PeerFrameReader {
     /// A reader that refuses payloads of more than `payload_bytes_max` bytes. `read` has already been read
     /// from the socket.
     pub(crate) fn new(payload_bytes_max: usize, read: &[u8]) -> Self {
@@ -68,15 +68,15 @@ impl FrameReader {
     }
 
     /// The next whole frame; `None` if it has not arrived yet.
-    pub(crate) fn next_frame(&mut self) -> Result<Option<Frame>, FrameError> {
+    pub(crate) fn next_frame(&mut self) -> Result<Option<PeerFrame>, FrameError> {
         let header = match self.header {
             Some(header) => header,
             None => {
                 let Some(bytes) = self.buffer.first_chunk::<HEADER_BYTES>() else {
-                    Header::check_start(&self.buffer)?;
+                    PeerFrameHeader::check_start(&self.buffer)?;
                     return Ok(None);
                 };
-                let header = Header::decode(bytes, self.payload_bytes_max)?;
+                let header = PeerFrameHeader::decode(bytes, self.payload_bytes_max)?;
                 self.buffer.advance(HEADER_BYTES);
                 *self.header.insert(header)
             }
@@ -95,8 +95,8 @@ impl FrameReader {
         if crc32c::crc32c(checked) != header.payload_crc {
             return Err(FrameError::PayloadChecksum);
         }
-        let Header { frame_type, kind, request, .. } = header;
-        Ok(Some(Frame { frame_type, kind, request, payload }))
+        let PeerFrameHeader { frame_type, kind, request, .. } = header;
+        Ok(Some(PeerFrame { frame_type, kind, request, payload }))
     }
 
     /// Reads once.
@@ -104,21 +104,21 @@ impl FrameReader {
         &mut self,
         source: &mut T,
         cx: &mut Context<'_>,
-    ) -> Poll<io::Result<Filled>> {
+    ) -> Poll<io::Result<FillResult>> {
         let missing =
             self.header.map_or(0, |header| (header.length as usize).saturating_sub(self.buffer.len()));
         let read = if missing > DIRECT_BYTES_MIN {
             // Reads the next header too, so that the next payload can also be read directly.
-            let wanted = missing + HEADER_BYTES;
-            if self.buffer.capacity() - self.buffer.len() < wanted.min(DIRECT_BYTES_MIN) {
-                self.buffer.reserve(wanted.min(self.buffer.len().max(GROWTH_BYTES_MIN)));
+            let read_size = missing + HEADER_BYTES;
+            if self.buffer.capacity() - self.buffer.len() < read_size.min(DIRECT_BYTES_MIN) {
+                self.buffer.reserve(read_size.min(self.buffer.len().max(GROWTH_BYTES_MIN)));
             }
-            let mut target = (&mut self.buffer).limit(wanted);
+            let mut target = (&mut self.buffer).limit(read_size);
             ready!(pin!(source.read_buf(&mut target)).poll(cx))?
         } else {
             ready!(self.poll_fill_shared(source, cx))?
         };
-        Poll::Ready(Ok(if read == 0 { Filled::End } else { Filled::Bytes(read) }))
+        Poll::Ready(Ok(if read == 0 { FillResult::End } else { FillResult::Bytes(read) }))
     }
 
     fn poll_fill_shared<T: AsyncRead + Unpin>(
@@ -138,12 +138,12 @@ impl FrameReader {
     pub(crate) async fn read_frame<T: AsyncRead + Unpin>(
         &mut self,
         source: &mut T,
-    ) -> Result<Option<Frame>, ReadError> {
+    ) -> Result<Option<PeerFrame>, FrameReadError> {
         loop {
             if let Some(frame) = self.next_frame()? {
                 return Ok(Some(frame));
             }
-            if std::future::poll_fn(|cx| self.poll_fill(source, cx)).await? == Filled::End {
+            if std::future::poll_fn(|cx| self.poll_fill(source, cx)).await? == FillResult::End {
                 return Ok(None);
             }
         }
@@ -152,7 +152,7 @@ impl FrameReader {
 
 /// Why no frame came.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ReadError {
+pub(crate) enum FrameReadError {
     #[error(transparent)]
     Frame(#[from] FrameError),
     #[error(transparent)]
@@ -162,7 +162,7 @@ pub(crate) enum ReadError {
 /// Splits `bytes` into frames as a link would, for the fuzzer: this must never panic, whatever the bytes are.
 /// Returns the number of frames and their payload bytes.
 pub fn count_frames(bytes: &Bytes, payload_bytes_max: usize) -> Result<(usize, usize), FrameError> {
-    let mut reader = FrameReader::new(payload_bytes_max, bytes);
+    let mut reader = PeerFrameReader::new(payload_bytes_max, bytes);
     let (mut frames, mut payload_bytes) = (0, 0);
     while let Some(frame) = reader.next_frame()? {
         frames += 1;
@@ -191,17 +191,17 @@ mod tests {
         let mut stream = bytes_of(b"one");
         stream.extend(bytes_of(b""));
         stream.extend(bytes_of(b"three"));
-        for cut in 0..=stream.len() {
-            let mut reader = FrameReader::new(100, &stream[..cut]);
+        for split in 0..=stream.len() {
+            let mut reader = PeerFrameReader::new(100, &stream[..split]);
             let mut payloads = Vec::new();
             while let Some(frame) = reader.next_frame().unwrap() {
                 payloads.push(frame.payload);
             }
-            reader.buffer.extend_from_slice(&stream[cut..]);
+            reader.buffer.extend_from_slice(&stream[split..]);
             while let Some(frame) = reader.next_frame().unwrap() {
                 payloads.push(frame.payload);
             }
-            assert_eq!(payloads, [&b"one"[..], b"", b"three"], "cut at {cut}");
+            assert_eq!(payloads, [&b"one"[..], b"", b"three"], "cut at {split}");
             assert_eq!(reader.held_bytes(), 0);
         }
     }
@@ -210,12 +210,12 @@ mod tests {
     fn a_damaged_payload_is_noticed() {
         let mut stream = bytes_of(b"payload");
         *stream.last_mut().unwrap() ^= 1;
-        assert_eq!(FrameReader::new(100, &stream).next_frame(), Err(FrameError::PayloadChecksum));
+        assert_eq!(PeerFrameReader::new(100, &stream).next_frame(), Err(FrameError::PayloadChecksum));
     }
 
     #[tokio::test]
     async fn a_claimed_length_does_not_reserve_memory() {
-        let header = Header {
+        let header = PeerFrameHeader {
             frame_type: FrameType::Message,
             kind: 0,
             request: 0,
@@ -225,7 +225,7 @@ mod tests {
         };
         let (mut client, mut server) = tokio::io::duplex(1 << 20);
         client.write_all(&header.encode()).await.unwrap();
-        let mut reader = FrameReader::new(128 << 20, &[]);
+        let mut reader = PeerFrameReader::new(128 << 20, &[]);
         for _ in 0..3 {
             client.write_all(&[7]).await.unwrap();
             std::future::poll_fn(|cx| reader.poll_fill(&mut server, cx)).await.unwrap();
@@ -244,7 +244,7 @@ mod tests {
                 client.write_all(&sent).await.unwrap();
             }
         });
-        let mut reader = FrameReader::new(4_000_000, &[]);
+        let mut reader = PeerFrameReader::new(4_000_000, &[]);
         for _ in 0..3 {
             let frame = reader.read_frame(&mut server).await.unwrap().unwrap();
             assert!(frame.payload == body);

@@ -13,23 +13,23 @@ pub type PersistAddresses = Box<dyn Fn(&AddressRecord) + Send>;
 
 /// The address book with its inputs.
 #[derive(Default)]
-pub(crate) struct Routes {
+pub(crate) struct PeerRoutes {
     /// Locked while a changed record is written, so that no route is used before its record is on disk.
-    state: Mutex<State>,
+    state: Mutex<RoutesState>,
     /// [`AddressBook::hidden`], for requests of clients.
     hidden: Mutex<Vec<NodeId>>,
     is_relocated: AtomicBool,
 }
 
 #[derive(Default)]
-struct State {
+struct RoutesState {
     book: AddressBook,
     persist: Option<PersistAddresses>,
     registrations: Vec<Registration>,
     known: Vec<(NodeId, String)>,
 }
 
-impl Routes {
+impl PeerRoutes {
     pub(crate) fn set_book(&self, book: AddressBook, persist: PersistAddresses) {
         let mut state = lock(&self.state);
         (state.book, state.persist) = (book, Some(persist));
@@ -56,12 +56,12 @@ impl Routes {
         }
     }
 
-    fn update(&self, state: &mut State, peers: &Arc<PeersShared>) {
+    fn update(&self, state: &mut RoutesState, peers: &Arc<PeersShared>) {
         // After the close, the data directory may belong to a restarted node.
         if peers.is_closed() {
             return;
         }
-        let State { book, persist, registrations, known } = state;
+        let RoutesState { book, persist, registrations, known } = state;
         let changed = book.update(registrations, &peers.admission.connected_as_registered());
         if let (Some(record), Some(persist)) = (changed, persist) {
             persist(record);

@@ -14,7 +14,7 @@ use chronik_auth::{
 
 use crate::hello::Greeting;
 use crate::link_socket::LinkSocket;
-use crate::proof::{Claim, Offer};
+use crate::proof::{AuthClaim, EncryptionOffer};
 
 /// Secrets that a node accepts at most: 2.
 pub(crate) const SECRETS_MAX: usize = 2;
@@ -26,7 +26,7 @@ const MECHANISM: ScramMechanism = ScramMechanism::Sha512;
 #[derive(Clone, Default)]
 pub struct ClusterSecret {
     /// The first is used for dialling. All are accepted.
-    accepted: Vec<Accepted>,
+    accepted: Vec<AcceptedSecret>,
     is_required: bool,
     encryption: Option<Encryption>,
     /// Whose certificates prove the same as the secret.
@@ -41,7 +41,7 @@ struct Encryption {
 }
 
 #[derive(Clone)]
-struct Accepted {
+struct AcceptedSecret {
     secret: Secret,
     credential: ScramCredential,
 }
@@ -61,7 +61,7 @@ impl ClusterSecret {
         if secrets.is_empty() || secrets.len() > SECRETS_MAX {
             return Err(UnusableSecret);
         }
-        let accepted = secrets.iter().map(Accepted::new).collect::<Result<_, _>>()?;
+        let accepted = secrets.iter().map(AcceptedSecret::new).collect::<Result<_, _>>()?;
         Ok(Self { accepted, is_required, ..Self::default() })
     }
 
@@ -151,29 +151,29 @@ impl ClusterSecret {
     }
 
     /// Begins the dialler's side, for its greeting.
-    pub(crate) fn dial(&self, greeting: &Greeting, binding: Binding) -> (Dialler, Claim) {
+    pub(crate) fn dial(&self, greeting: &Greeting, binding: Binding) -> (Dialler, AuthClaim) {
         let user = user_of(greeting);
         let begin = |secret| SaslClient::with_bound_password(MECHANISM, &user, secret, binding).ok();
         let first = self.accepted.first().map(|accepted| &accepted.secret);
         let conversations = std::iter::repeat_n(first, SECRETS_MAX).flatten().filter_map(begin);
-        let (clients, openings) = conversations.unzip();
+        let (clients, first_messages) = conversations.unzip();
         let encryption = match binding {
-            Binding::Possible if self.is_encryption_required() => Offer::Required,
-            Binding::Possible => Offer::Possible,
-            Binding::Unsupported | Binding::Session(_) => Offer::None,
+            Binding::Possible if self.is_encryption_required() => EncryptionOffer::Required,
+            Binding::Possible => EncryptionOffer::Possible,
+            Binding::Unsupported | Binding::Session(_) => EncryptionOffer::None,
         };
-        (Dialler(clients), Claim { wants_proof: self.is_required, openings, encryption })
+        (Dialler(clients), AuthClaim { wants_proof: self.is_required, first_messages, encryption })
     }
 
     /// Begins the acceptor's side. Gives what to answer, or `None` if one of the two has no secret.
     pub(crate) fn accept(&self, greeting: &Greeting, binding: Binding) -> Option<(Acceptor, Vec<Vec<u8>>)> {
         let user = user_of(greeting);
-        let begin = |accepted: &Accepted| {
-            let expected = Expected { user: user.clone(), credential: accepted.credential.clone() };
+        let begin = |accepted: &AcceptedSecret| {
+            let expected = ExpectedCredential { user: user.clone(), credential: accepted.credential.clone() };
             (SaslServer::new(Mechanism::Scram(MECHANISM)).bound(binding), expected)
         };
         let mut acceptor = Acceptor(self.accepted.iter().map(begin).collect());
-        let challenges = acceptor.step(&greeting.claim.openings, |step| match step {
+        let challenges = acceptor.step(&greeting.claim.first_messages, |step| match step {
             Step::Challenge(challenge) => Some(challenge),
             Step::Done(_) => None,
         });
@@ -191,7 +191,7 @@ fn user_of(greeting: &Greeting) -> String {
     }
 }
 
-impl Accepted {
+impl AcceptedSecret {
     fn new(secret: &Secret) -> Result<Self, UnusableSecret> {
         // This also refuses what could not be used for dialling.
         SaslClient::with_password(Mechanism::Scram(MECHANISM), "node", secret).map_err(|_| UnusableSecret)?;
@@ -202,12 +202,12 @@ impl Accepted {
 }
 
 /// The only one who can prove anything in a conversation.
-struct Expected {
+struct ExpectedCredential {
     user: String,
     credential: ScramCredential,
 }
 
-impl Credentials for Expected {
+impl Credentials for ExpectedCredential {
     fn credential(&self, user: &str, mechanism: ScramMechanism) -> Option<ScramCredential> {
         (user == self.user && mechanism == MECHANISM).then(|| self.credential.clone())
     }
@@ -233,22 +233,22 @@ impl Dialler {
 }
 
 /// The acceptor's side of the conversations.
-pub(crate) struct Acceptor(Vec<(SaslServer, Expected)>);
+pub(crate) struct Acceptor(Vec<(SaslServer, ExpectedCredential)>);
 
 impl Acceptor {
     /// If the dialler has proven that it knows one of the secrets: the proof that this node does.
     pub(crate) fn check(mut self, proofs: &[Vec<u8>]) -> Option<Vec<Vec<u8>>> {
-        let answers = self.step(proofs, |step| match step {
-            Step::Done(done) => Some(done.answer),
+        let responses = self.step(proofs, |step| match step {
+            Step::Done(done) => Some(done.response),
             Step::Challenge(_) => None,
         });
-        answers.iter().any(|answer| !answer.is_empty()).then_some(answers)
+        responses.iter().any(|response| !response.is_empty()).then_some(responses)
     }
 
-    fn step(&mut self, messages: &[Vec<u8>], wanted: impl Fn(Step) -> Option<Vec<u8>>) -> Vec<Vec<u8>> {
+    fn step(&mut self, messages: &[Vec<u8>], select: impl Fn(Step) -> Option<Vec<u8>>) -> Vec<Vec<u8>> {
         // The time is only for tokens that expire, and there are none here.
-        let mut step = |((server, expected), message): (&mut (SaslServer, Expected), &Vec<u8>)| {
-            server.step(message, expected, 0).ok().and_then(&wanted).unwrap_or_default()
+        let mut step = |((server, expected), message): (&mut (SaslServer, ExpectedCredential), &Vec<u8>)| {
+            server.step(message, expected, 0).ok().and_then(&select).unwrap_or_default()
         };
         self.0.iter_mut().zip(messages).map(&mut step).collect()
     }

@@ -22,7 +22,7 @@ pub enum PeerState {
 
 /// One node that this node dials.
 #[derive(Clone, Debug)]
-pub struct PeerStatus {
+pub struct PeerLinkStatus {
     /// The node.
     pub node: NodeId,
     /// Where it is dialled; empty if only a former address is known.
@@ -43,7 +43,7 @@ pub struct PeerStatus {
     pub hello: Option<Hello>,
     /// Bytes received and sent on this link, over all its connections.
     pub received_bytes: u64,
-    /// See [`PeerStatus::received_bytes`].
+    /// See [`PeerLinkStatus::received_bytes`].
     pub sent_bytes: u64,
     /// The link that the node dials to this node, if there is one.
     pub inbound: Option<InboundStatus>,
@@ -66,7 +66,7 @@ pub struct InboundStatus {
 
 /// A connection that this node refused.
 #[derive(Clone, Debug)]
-pub struct TurnedAway {
+pub struct RejectedConnection {
     /// Where it came from.
     pub address: SocketAddr,
     /// Why, in one line.

@@ -13,10 +13,10 @@ use crate::dial::{Dialled, dial};
 use crate::error::{DialError, LinkEnd, SendError};
 use crate::handler::PeerEvent;
 use crate::hello::{Greeting, Hello};
-use crate::link::{Link, LinkSide};
+use crate::link::{LinkSide, PeerLink};
 use crate::link_shared::LinkShared;
 use crate::peers::PeersShared;
-use crate::status::{PeerState, PeerStatus};
+use crate::status::{PeerLinkStatus, PeerState};
 
 /// How long a call waits for a dial that has just begun: 200 ms.
 const DIAL_WAIT: Duration = Duration::from_millis(200);
@@ -27,15 +27,15 @@ const SUCCESS: Duration = Duration::from_secs(1);
 
 /// What a node's targets share when its address changes. The end of the old connection must not be told after the
 /// beginning of the new one: the owner would take that for gone.
-pub(crate) type Turn = Arc<tokio::sync::Mutex<()>>;
+pub(crate) type DialLock = Arc<tokio::sync::Mutex<()>>;
 
 /// One node that is dialled.
-pub(crate) struct Target {
+pub(crate) struct DialTarget {
     node: NodeId,
     address: String,
     /// Held while the node is dialled or connected.
-    turn: Turn,
-    state: Mutex<TargetState>,
+    turn: DialLock,
+    state: Mutex<DialTargetState>,
     /// Counts changes of the link's state.
     changes: watch::Sender<u64>,
     /// Cuts a wait short.
@@ -43,7 +43,7 @@ pub(crate) struct Target {
     is_stopped: AtomicBool,
 }
 
-struct TargetState {
+struct DialTargetState {
     state: PeerState,
     link: Option<Arc<LinkShared>>,
     since: Instant,
@@ -57,15 +57,15 @@ struct TargetState {
     sent_bytes: u64,
 }
 
-impl Target {
+impl DialTarget {
     /// `turn` is that of the node's last target, if there was one.
-    pub(crate) fn new(node: NodeId, address: String, turn: Turn) -> Arc<Self> {
+    pub(crate) fn new(node: NodeId, address: String, turn: DialLock) -> Arc<Self> {
         let now = Instant::now();
         Arc::new(Self {
             node,
             address,
             turn,
-            state: Mutex::new(TargetState {
+            state: Mutex::new(DialTargetState {
                 state: PeerState::Dialling,
                 link: None,
                 since: now,
@@ -88,11 +88,11 @@ impl Target {
     }
 
     /// For the node's next target.
-    pub(crate) fn turn(&self) -> Turn {
+    pub(crate) fn turn(&self) -> DialLock {
         self.turn.clone()
     }
 
-    fn lock(&self) -> MutexGuard<'_, TargetState> {
+    fn lock(&self) -> MutexGuard<'_, DialTargetState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -129,7 +129,7 @@ impl Target {
             .ok_or_else(|| SendError::Disconnected { node: self.node, problem: problem(&state) })
     }
 
-    fn disconnected(&self, state: &TargetState) -> CallError {
+    fn disconnected(&self, state: &DialTargetState) -> CallError {
         CallError::Disconnected { node: self.node, problem: problem(state) }
     }
 
@@ -154,10 +154,10 @@ impl Target {
         }
     }
 
-    pub(crate) fn status(&self) -> PeerStatus {
+    pub(crate) fn status(&self) -> PeerLinkStatus {
         let state = self.lock();
         let (received, sent) = state.link.as_ref().map_or((0, 0), |link| link.counted());
-        PeerStatus {
+        PeerLinkStatus {
             node: self.node,
             address: self.address.clone(),
             state: state.state,
@@ -173,7 +173,7 @@ impl Target {
         }
     }
 
-    fn change(&self, change: impl FnOnce(&mut TargetState)) {
+    fn change(&self, change: impl FnOnce(&mut DialTargetState)) {
         change(&mut self.lock());
         self.changes.send_modify(|count| *count += 1);
     }
@@ -234,15 +234,15 @@ impl Target {
         &self,
         greeting: &Greeting,
         peers: &'a Arc<PeersShared>,
-    ) -> Option<(Connection<'a>, String)> {
+    ) -> Option<(AdmittedConnection<'a>, String)> {
         let address = peers.second_address(self.node, &self.address).await?;
         Some((connect(&address, greeting, peers).await.ok()?, address))
     }
 
     /// Serves a connection to its end. The node was dialled `at` this address.
-    async fn serve(&self, connection: Connection<'_>, at: &str, me: Hello, peers: &Arc<PeersShared>) {
-        let Connection { dialled: Dialled { socket, reader, hello, .. }, link, ticket } = connection;
-        let future = Link::new(
+    async fn serve(&self, connection: AdmittedConnection<'_>, at: &str, me: Hello, peers: &Arc<PeersShared>) {
+        let AdmittedConnection { dialled: Dialled { socket, reader, hello, .. }, link, ticket } = connection;
+        let future = PeerLink::new(
             (socket, reader),
             link.clone(),
             peers.handler.clone(),
@@ -310,7 +310,7 @@ impl Target {
 }
 
 /// A connection that both sides have admitted.
-struct Connection<'a> {
+struct AdmittedConnection<'a> {
     dialled: Dialled,
     link: Arc<LinkShared>,
     ticket: Ticket<'a>,
@@ -321,7 +321,7 @@ async fn connect<'a>(
     address: &str,
     greeting: &Greeting,
     peers: &'a Arc<PeersShared>,
-) -> Result<Connection<'a>, DialError> {
+) -> Result<AdmittedConnection<'a>, DialError> {
     if address.is_empty() {
         return Err(DialError::FormerAddress);
     }
@@ -332,14 +332,14 @@ async fn connect<'a>(
     let dialled = dialled?;
     let link = peers.new_link(dialled.hello.clone(), dialled.address, dialled.socket.is_encrypted());
     match peers.admit(&link).await {
-        Ok(ticket) => Ok(Connection { dialled, link, ticket }),
+        Ok(ticket) => Ok(AdmittedConnection { dialled, link, ticket }),
         Err(NotAdmitted { problem, .. }) => {
             Err(DialError::NotAdmitted { address: address.to_owned(), problem })
         }
     }
 }
 
-fn problem(state: &TargetState) -> String {
+fn problem(state: &DialTargetState) -> String {
     state.problem.clone().unwrap_or_else(|| "still connecting".to_owned())
 }
 

@@ -10,9 +10,9 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use crate::authority::Authority;
-use crate::context::{Context, Matter, address_of, lock};
+use crate::context::{ProblemCategory, QuorumContext, address_of, lock};
 use crate::controller::Controller;
-use crate::message::{Alive, kind};
+use crate::message::{HeartbeatReply, kind};
 use crate::quorum::QuorumError;
 use crate::submit::Submitter;
 
@@ -20,13 +20,13 @@ use crate::submit::Submitter;
 const RETRY: Duration = Duration::from_millis(50);
 
 /// How often a node that waits for permission to stop checks whether enough voters are left to decide.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The period of heartbeats while the node waits for permission to stop.
 const STOPPING: Duration = Duration::from_millis(20);
 
 pub(crate) struct Agent {
-    pub(crate) context: Arc<Context>,
+    pub(crate) context: Arc<QuorumContext>,
     pub(crate) authority: Arc<Authority>,
     pub(crate) submitter: Arc<Submitter>,
     pub(crate) controller: Arc<Controller>,
@@ -79,7 +79,7 @@ impl Agent {
             let (mut turns, mut applied) = (self.context.turns.subscribe(), self.context.published.watch());
             let cluster = self.context.image().cluster_id();
             if self.context.cluster_id.is_some_and(|own| !cluster.is_zero() && own != cluster) {
-                self.context.problems.stay_out(&format!(
+                self.context.problems.set_fatal(&format!(
                     "the data directory belongs to cluster {}, but the quorum is cluster {cluster}: \
                      this node will not join; start it with another --data-dir, or configure nodes of \
                      its own cluster",
@@ -115,8 +115,8 @@ impl Agent {
         let command = self.context.register_command();
         let result = if self.authority.leader().is_none() && self.has_moved() {
             // It hears no leader before that one knows its new address.
-            let overheard = lock(&self.authority.leaders).overheard;
-            match overheard {
+            let reported_leader = lock(&self.authority.leaders).reported_leader;
+            match reported_leader {
                 Some(leader) => self.submitter.submit_to(leader, command).await,
                 None => Err(MetaError::NoQuorum),
             }
@@ -125,7 +125,7 @@ impl Agent {
         };
         match result {
             Ok(_) => {
-                self.context.problems.note(self.context.me(), Matter::Registration, None);
+                self.context.problems.note(self.context.me(), ProblemCategory::Registration, None);
                 self.context.turn();
                 Some(Duration::ZERO)
             }
@@ -134,7 +134,7 @@ impl Agent {
                 if error.code() == ErrorCode::DuplicateBrokerRegistration {
                     self.context.problems.note(
                         self.context.me(),
-                        Matter::Registration,
+                        ProblemCategory::Registration,
                         Some(error.to_string()),
                     );
                 }
@@ -161,7 +161,7 @@ impl Agent {
                 && self.was_registered.load(Ordering::Acquire)
         });
         if let Some(other) = other {
-            self.context.problems.stay_out(&format!(
+            self.context.problems.set_fatal(&format!(
                 "another process registered as node {} (at {}), so this process has left the cluster: \
                  give one of them a different --node-id",
                 self.context.me(),
@@ -175,22 +175,22 @@ impl Agent {
     /// a change.
     async fn beat(self: &Arc<Self>, epoch: i64) -> Option<Duration> {
         if !self.was_registered.swap(true, Ordering::AcqRel) {
-            self.context.problems.note(self.context.me(), Matter::Registration, None);
+            self.context.problems.note(self.context.me(), ProblemCategory::Registration, None);
         }
         let heartbeat = self.context.heartbeat(epoch);
         let leader = self.authority.leader()?;
-        let answer = if leader == self.context.me() {
+        let response = if leader == self.context.me() {
             Ok(self.controller.on_heartbeat(leader, heartbeat))
         } else {
             let call = (kind::HEARTBEAT, self.context.timing.session / 2);
-            self.authority.request(leader, call, |out| heartbeat.put(out), Alive::get).await
+            self.authority.request(leader, call, |out| heartbeat.put(out), HeartbeatReply::get).await
         };
-        match answer {
-            Ok(Alive::Known { may_shut_down, .. }) => {
+        match response {
+            Ok(HeartbeatReply::Known { may_shut_down, .. }) => {
                 // The only voter sends no further heartbeats, and is never cut off.
                 let is_only_voter = leader == self.context.me() && self.authority.raft().is_none();
-                let answered_ms = if is_only_voter { u64::MAX } else { self.context.now() };
-                self.context.presence.answered_ms.store(answered_ms, Ordering::Release);
+                let last_response_ms = if is_only_voter { u64::MAX } else { self.context.now() };
+                self.context.presence.last_response_ms.store(last_response_ms, Ordering::Release);
                 if may_shut_down {
                     self.may_shut_down.send_replace(true);
                 }
@@ -198,10 +198,10 @@ impl Agent {
                 (leader != self.context.me()).then_some(self.context.timing.heartbeat)
             }
             // The leader has not heard of the registration yet, or knows another one.
-            Ok(Alive::Unknown) => self.register().await.map(|pause| pause.max(RETRY)),
-            Ok(Alive::NotLeader(other)) => {
+            Ok(HeartbeatReply::Unknown) => self.register().await.map(|pause| pause.max(RETRY)),
+            Ok(HeartbeatReply::NotLeader(other)) => {
                 if other.is_some() {
-                    self.authority.hear_leader(other);
+                    self.authority.observe_leader(other);
                 }
                 Some(RETRY)
             }
@@ -246,7 +246,7 @@ impl Agent {
         };
         let undecidable = async {
             while self.can_decide() {
-                sleep(LOOK).await;
+                sleep(POLL_INTERVAL).await;
             }
             false
         };

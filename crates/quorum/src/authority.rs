@@ -9,11 +9,13 @@ use chronik_base::{CallError, NodeId, Uuid};
 use chronik_meta::{Image, MetaHandle, MetaOffset};
 use chronik_raft::{Mutant, RaftNode, era_of};
 
-use crate::context::{Context, lock, registered_at};
+use crate::context::{QuorumContext, lock, registered_at};
 use crate::divergence;
-use crate::message::{self, Caller, Checked, Probed, QuorumRole, Verdict, View, kind};
+use crate::message::{
+    self, CheckedRequest, CheckedResponse, LeaderView, ProbeResponse, QuorumRole, RequestOrigin, kind,
+};
 use crate::options::Restart;
-use crate::state::lineage::Claim;
+use crate::state::lineage::HistoryClaim;
 use crate::state::promotion::{Deposed, Promotion};
 use crate::wire::{MessageReader, MessageWriter, WireError};
 
@@ -31,14 +33,14 @@ pub(crate) struct Leaders {
     /// The last two that this node heard of.
     pub(crate) last: [Option<NodeId>; 2],
     /// The leader that another voter named while this node heard none.
-    pub(crate) overheard: Option<NodeId>,
+    pub(crate) reported_leader: Option<NodeId>,
     /// Since when no leader is known, on the monotonic clock in milliseconds.
     pub(crate) none_since: Option<u64>,
 }
 
 /// The owner of the store and of [`Promotion`].
 pub(crate) struct Authority {
-    context: Arc<Context>,
+    context: Arc<QuorumContext>,
     pub(crate) store: Store,
     /// The voters that this node was started with.
     pub(crate) listed: Vec<(NodeId, String)>,
@@ -57,7 +59,7 @@ pub(crate) struct Authority {
 
 impl Authority {
     pub(crate) fn new(
-        context: Arc<Context>,
+        context: Arc<QuorumContext>,
         store: Store,
         listed: Vec<(NodeId, String)>,
         former_nodes: Vec<(NodeId, String)>,
@@ -139,14 +141,14 @@ impl Authority {
     }
 
     /// This node's view of the metadata leader, for other nodes.
-    pub(crate) fn view(&self) -> View {
+    pub(crate) fn view(&self) -> LeaderView {
         let (role, generation) = self.read(|state| (state.role, state.standing.generation));
         let Some(raft) = self.raft() else {
             if role == QuorumRole::Observer {
                 return self.read(|state| state.view.clone());
             }
             let me = self.context.me();
-            return View {
+            return LeaderView {
                 leader: Some(me),
                 term: generation,
                 generation,
@@ -163,7 +165,7 @@ impl Authority {
                 *address = registered;
             }
         }
-        View { leader: raft.leader(), term: raft.term(), generation, voters }
+        LeaderView { leader: raft.leader(), term: raft.term(), generation, voters }
     }
 
     /// The store's own image. On the leader it can be ahead of the published one.
@@ -183,20 +185,20 @@ impl Authority {
         }
     }
 
-    pub(crate) fn caller(&self) -> Caller {
-        Caller {
+    pub(crate) fn caller(&self) -> RequestOrigin {
+        RequestOrigin {
             cluster_id: self.context.cluster(),
             generation: self.read(|state| state.standing.generation),
         }
     }
 
     /// An observer hears of another leader, or that none of its sources responds.
-    pub(crate) fn hear_leader(&self, leader: Option<NodeId>) {
+    pub(crate) fn observe_leader(&self, leader: Option<NodeId>) {
         self.change(|state| state.on_leader(leader));
     }
 
     /// Takes note of a voter of a later generation.
-    pub(crate) fn hear_generation(&self, voter: NodeId, caller: Caller) {
+    pub(crate) fn observe_generation(&self, voter: NodeId, caller: RequestOrigin) {
         let own = self.caller();
         if caller.cluster_id.is_zero()
             || caller.cluster_id != own.cluster_id
@@ -225,14 +227,14 @@ impl Authority {
     ) -> Result<T, CallError> {
         let payload = message::request(self.caller(), put);
         let problem = match self.exchange(to, kind, payload, timeout).await? {
-            Verdict::Served(_, response) => {
+            CheckedResponse::Served(_, response) => {
                 return message::read(response, get).map_err(|error| unreadable(to, &error));
             }
-            Verdict::Conflict(leader) => {
-                self.hear_leader(leader.or(self.leader()));
+            CheckedResponse::Conflict(leader) => {
+                self.observe_leader(leader.or(self.leader()));
                 "its metadata is from another history"
             }
-            Verdict::Diverged(_) | Verdict::Replaced => "this node's metadata is outdated",
+            CheckedResponse::Diverged(_) | CheckedResponse::Replaced => "this node's metadata is outdated",
         };
         Err(CallError::Refused { node: to, problem: problem.to_owned() })
     }
@@ -244,46 +246,48 @@ impl Authority {
         kind: u8,
         payload: Bytes,
         timeout: Duration,
-    ) -> Result<Verdict, CallError> {
+    ) -> Result<CheckedResponse, CallError> {
         let (context, (role, generation)) =
             (&self.context, self.read(|state| (state.role, state.standing.data)));
-        let claim = Claim::of(&context.image(), generation, context.me(), context.registration.directory);
+        let claim =
+            HistoryClaim::of(&context.image(), generation, context.me(), context.registration.directory);
         let Some(claim) = claim.filter(|_| role != QuorumRole::Voter) else {
-            return Ok(Verdict::Served(0, context.call(to, kind, payload, timeout).await?));
+            return Ok(CheckedResponse::Served(0, context.call(to, kind, payload, timeout).await?));
         };
-        let checked = message::request(self.caller(), |out| Checked { claim, kind, payload }.put(out));
+        let checked = message::request(self.caller(), |out| CheckedRequest { claim, kind, payload }.put(out));
         let response = context.call(to, kind::CHECKED, checked, timeout).await?;
-        let verdict = message::read(response, Verdict::get).map_err(|error| unreadable(to, &error))?;
+        let verdict =
+            message::read(response, CheckedResponse::get).map_err(|error| unreadable(to, &error))?;
         match verdict {
             // This node may have been elected or promoted since.
             _ if self.is_leader() => {}
-            Verdict::Diverged(term) => {
+            CheckedResponse::Diverged(term) => {
                 self.diverge(Some(term), &format!("node {to} leads the cluster with a different history"))
             }
-            Verdict::Replaced => {
+            CheckedResponse::Replaced => {
                 self.diverge(None, "another data directory has since registered with this node's id")
             }
-            Verdict::Served(..) | Verdict::Conflict(_) => {}
+            CheckedResponse::Served(..) | CheckedResponse::Conflict(_) => {}
         }
         Ok(verdict)
     }
 
     /// Asks a node who it is. A voter learns from that whether its quorum was replaced by a recovery.
-    pub(crate) async fn probe(&self, node: NodeId) -> Result<Probed, String> {
+    pub(crate) async fn probe(&self, node: NodeId) -> Result<ProbeResponse, String> {
         let call = self.context.call(
             node,
             kind::PROBE,
             message::request(self.caller(), |_| {}),
             self.context.timing.session,
         );
-        let probed = message::read(call.await.map_err(|error| error.to_string())?, Probed::get);
+        let probed = message::read(call.await.map_err(|error| error.to_string())?, ProbeResponse::get);
         let probed = probed.map_err(|error| unreadable(node, &error).to_string())?;
-        self.hear_term(node, probed.cluster_id, probed.view.term);
+        self.observe_term(node, probed.cluster_id, probed.view.term);
         Ok(probed)
     }
 
     /// `node` knows `term`. A voter of an earlier era has been replaced by a recovery.
-    pub(crate) fn hear_term(&self, node: NodeId, cluster_id: Uuid, term: u64) {
+    pub(crate) fn observe_term(&self, node: NodeId, cluster_id: Uuid, term: u64) {
         let is_replaced = |raft: &RaftNode| raft.is_initialized() && era_of(term) > era_of(raft.term());
         if cluster_id == self.context.cluster()
             && self.raft().is_some_and(is_replaced)
@@ -314,10 +318,10 @@ impl Authority {
         let problem = format!("this node's metadata has diverged from the cluster because {cause}");
         match divergence::mark(&context.data_dir, term, &context.image()) {
             Ok(()) => {
-                context.problems.stay_out(&format!("{problem}: discarding it, restarting and rejoining"));
+                context.problems.set_fatal(&format!("{problem}: discarding it, restarting and rejoining"));
                 (context.on_restart)(Restart::Rejoin);
             }
-            Err(error) => context.problems.stay_out(&format!(
+            Err(error) => context.problems.set_fatal(&format!(
                 "{problem}, and cannot be discarded ({error}): repair the disk and restart the node"
             )),
         }

@@ -15,9 +15,9 @@ use tokio::sync::{broadcast, watch};
 use tokio::task::JoinSet;
 
 use crate::guard::cluster_of;
-use crate::message::Heartbeat;
+use crate::message::HeartbeatMessage;
 use crate::options::{OnRestart, PeerEvent, Registration, Timing};
-use crate::published::Published;
+use crate::published::PublishedImage;
 use crate::status::Counts;
 
 /// A node's data directory.
@@ -38,7 +38,7 @@ impl DataDir {
     }
 }
 
-pub(crate) struct Context {
+pub(crate) struct QuorumContext {
     pub(crate) registration: Registration,
     /// The cluster of the data directory, if it is not new.
     pub(crate) cluster_id: Option<Uuid>,
@@ -47,13 +47,13 @@ pub(crate) struct Context {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) transport: Option<Arc<dyn Transport>>,
     pub(crate) on_restart: OnRestart,
-    pub(crate) published: Arc<Published>,
+    pub(crate) published: Arc<PublishedImage>,
     /// Counts changes of the leader, the mode, the connections and the registration. Tasks that wait for one of
     /// them look again.
     pub(crate) turns: watch::Sender<u64>,
     pub(crate) connections: Connections,
     pub(crate) presence: Presence,
-    pub(crate) problems: Problems,
+    pub(crate) problems: QuorumProblems,
     pub(crate) counts: Counts,
     pub(crate) tasks: Mutex<JoinSet<()>>,
     /// Needed because `submit` may be called on a thread outside of the runtime.
@@ -69,7 +69,7 @@ pub(crate) struct Presence {
     pub(crate) is_repairing: AtomicBool,
     pub(crate) wants_shutdown: AtomicBool,
     /// On the monotonic clock, in milliseconds.
-    pub(crate) answered_ms: AtomicU64,
+    pub(crate) last_response_ms: AtomicU64,
 }
 
 /// The state of the connections to other nodes.
@@ -104,7 +104,7 @@ impl Connections {
 
 /// The subject of a problem with another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Matter {
+pub(crate) enum ProblemCategory {
     /// Its registration. Only for this node itself.
     Registration,
     /// Its calls.
@@ -119,17 +119,17 @@ pub(crate) enum Matter {
 
 /// What the operator is told, each logged once.
 #[derive(Default)]
-pub(crate) struct Problems {
+pub(crate) struct QuorumProblems {
     /// Why this process can't take part any more.
     pub(crate) fatal: Mutex<Option<String>>,
     /// What this node still waits for.
     pub(crate) waiting: Mutex<Option<String>>,
-    pub(crate) with_nodes: Mutex<BTreeMap<(NodeId, Matter), String>>,
+    pub(crate) with_nodes: Mutex<BTreeMap<(NodeId, ProblemCategory), String>>,
 }
 
-impl Problems {
+impl QuorumProblems {
     /// Logs a problem with a node once, for each matter; `None` when it is solved.
-    pub(crate) fn note(&self, node: NodeId, matter: Matter, problem: Option<String>) {
+    pub(crate) fn note(&self, node: NodeId, matter: ProblemCategory, problem: Option<String>) {
         let mut problems = lock(&self.with_nodes);
         match problem {
             Some(problem) if problems.get(&(node, matter)) != Some(&problem) => {
@@ -144,7 +144,7 @@ impl Problems {
     }
 
     /// Notes a problem that keeps this process out of its cluster for good.
-    pub(crate) fn stay_out(&self, problem: &str) {
+    pub(crate) fn set_fatal(&self, problem: &str) {
         log_once(&self.fatal, problem);
     }
 
@@ -154,7 +154,7 @@ impl Problems {
     }
 
     /// Notes why this node can't join until something changes elsewhere.
-    pub(crate) fn wait_outside(&self, problem: &str) {
+    pub(crate) fn set_blocked(&self, problem: &str) {
         log_once(&self.waiting, problem);
     }
 }
@@ -169,7 +169,7 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Context {
+impl QuorumContext {
     pub(crate) fn me(&self) -> NodeId {
         self.registration.node_id
     }
@@ -243,9 +243,9 @@ impl Context {
     }
 
     /// This node's own heartbeat.
-    pub(crate) fn heartbeat(&self, broker_epoch: i64) -> Heartbeat {
+    pub(crate) fn heartbeat(&self, broker_epoch: i64) -> HeartbeatMessage {
         let Presence { ready, is_repairing, wants_shutdown, .. } = &self.presence;
-        Heartbeat {
+        HeartbeatMessage {
             broker_epoch,
             offset: self.published.applied(),
             wants_shutdown: wants_shutdown.load(Ordering::Acquire),

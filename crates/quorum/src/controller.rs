@@ -12,8 +12,8 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 
 use crate::authority::Authority;
-use crate::context::{Context, lock};
-use crate::message::{Alive, Heartbeat};
+use crate::context::{QuorumContext, lock};
+use crate::message::{HeartbeatMessage, HeartbeatReply};
 use crate::options::PeerEvent;
 use crate::plan;
 use crate::publisher::Publisher;
@@ -28,13 +28,13 @@ pub(crate) const LEADERSHIPS: u8 = 4;
 
 /// Tells the leader's tasks which changes of the image may need them.
 #[derive(Default)]
-pub(crate) struct Signals {
+pub(crate) struct ControllerSignals {
     placement: AtomicU8,
     pub(crate) sessions_changed: Notify,
     pub(crate) placement_changed: Notify,
 }
 
-impl Signals {
+impl ControllerSignals {
     /// Looks at a change of the image. Costs nothing for changes that no task needs.
     pub(crate) fn on_change(&self, image: &Image, commands: &[Command]) {
         let mut what = if commands.is_empty() { BROKERS | PARTITIONS | LEADERSHIPS } else { 0 };
@@ -75,7 +75,7 @@ impl Signals {
 }
 
 /// The state that belongs to one leadership of this node.
-pub(crate) struct Leading {
+pub(crate) struct LeadershipState {
     term: u64,
     sessions: Sessions,
     /// The last command that each broker has applied, from its heartbeats.
@@ -85,22 +85,26 @@ pub(crate) struct Leading {
 }
 
 pub(crate) struct Controller {
-    pub(crate) context: Arc<Context>,
+    pub(crate) context: Arc<QuorumContext>,
     pub(crate) authority: Arc<Authority>,
     pub(crate) submitter: Arc<Submitter>,
     pub(crate) publisher: Arc<Publisher>,
-    pub(crate) signals: Arc<Signals>,
+    pub(crate) signals: Arc<ControllerSignals>,
     /// The id that this node gives a cluster without one.
     pub(crate) cluster_id: Uuid,
-    pub(crate) leading: Mutex<Option<Leading>>,
+    pub(crate) leading: Mutex<Option<LeadershipState>>,
 }
 
 impl Controller {
     /// The leader's answer to a heartbeat.
-    pub(crate) fn on_heartbeat(self: &Arc<Self>, from: NodeId, heartbeat: Heartbeat) -> Alive {
+    pub(crate) fn on_heartbeat(
+        self: &Arc<Self>,
+        from: NodeId,
+        heartbeat: HeartbeatMessage,
+    ) -> HeartbeatReply {
         let image = self.context.image();
-        let mut wanted = Vec::new();
-        let answer = self.while_leading(&image, |leading| {
+        let mut proposals = Vec::new();
+        let response = self.while_leading(&image, |leading| {
             let beat = chronik_meta::Heartbeat {
                 node: from,
                 epoch: heartbeat.broker_epoch,
@@ -108,45 +112,48 @@ impl Controller {
                 ready: heartbeat.ready,
             };
             match leading.sessions.on_heartbeat(&image, &beat, self.context.now()) {
-                Ok(let_in) => wanted.extend(let_in),
-                Err(_) => return Alive::Unknown,
+                Ok(let_in) => proposals.extend(let_in),
+                Err(_) => return HeartbeatReply::Unknown,
             }
             leading.offsets.insert(from, heartbeat.offset);
             let may_shut_down =
-                heartbeat.wants_shutdown && self.may_stop(leading, &image, from, heartbeat, &mut wanted);
-            Alive::Known { fenced: image.broker(from).is_none_or(|broker| broker.fenced), may_shut_down }
+                heartbeat.wants_shutdown && self.may_stop(leading, &image, from, heartbeat, &mut proposals);
+            HeartbeatReply::Known {
+                fenced: image.broker(from).is_none_or(|broker| broker.fenced),
+                may_shut_down,
+            }
         });
-        self.propose(wanted);
-        answer.unwrap_or_else(|| Alive::NotLeader(self.authority.other_leader()))
+        self.propose(proposals);
+        response.unwrap_or_else(|| HeartbeatReply::NotLeader(self.authority.other_leader()))
     }
 
     /// Whether a broker that wants to stop may do so: its leaderships have moved, and every live broker has
     /// applied that.
     fn may_stop(
         &self,
-        leading: &mut Leading,
+        leading: &mut LeadershipState,
         image: &Image,
         from: NodeId,
-        heartbeat: Heartbeat,
-        wanted: &mut Vec<Command>,
+        heartbeat: HeartbeatMessage,
+        proposals: &mut Vec<Command>,
     ) -> bool {
         let epoch = heartbeat.broker_epoch;
-        let asked = leading.stopping.get(&from).copied().filter(|(of, _)| *of == epoch);
+        let requested = leading.stopping.get(&from).copied().filter(|(of, _)| *of == epoch);
         if !image.broker(from).is_some_and(|broker| broker.in_shutdown) {
-            if asked.is_none() {
+            if requested.is_none() {
                 leading.stopping.insert(from, (epoch, None));
-                wanted.push(Command::BeginShutdown { id: from, epoch });
+                proposals.push(Command::BeginShutdown { id: from, epoch });
             }
             return false;
         }
-        let moved_at = asked.and_then(|(_, at)| at).unwrap_or(image.offset());
+        let moved_at = requested.and_then(|(_, at)| at).unwrap_or(image.offset());
         leading.stopping.insert(from, (epoch, Some(moved_at)));
         let fetched = lock(&self.publisher.feed).observers(self.context.now());
         let knows = |id: NodeId| {
-            let heard = leading.offsets.get(&id).copied().unwrap_or(0);
+            let reported = leading.offsets.get(&id).copied().unwrap_or(0);
             let fetched = fetched.get(&id).map_or(0, |seen| seen.offset);
             let own = if id == self.context.me() { self.context.published.applied() } else { 0 };
-            heard.max(fetched).max(own) >= moved_at
+            reported.max(fetched).max(own) >= moved_at
         };
         image.brokers().filter(|broker| !broker.fenced).all(|broker| knows(broker.id))
     }
@@ -190,7 +197,7 @@ impl Controller {
     }
 
     /// Runs `act` with the state that this node keeps while it leads; `None` if it doesn't lead.
-    fn while_leading<T>(&self, image: &Image, act: impl FnOnce(&mut Leading) -> T) -> Option<T> {
+    fn while_leading<T>(&self, image: &Image, act: impl FnOnce(&mut LeadershipState) -> T) -> Option<T> {
         let mut leading = lock(&self.leading);
         if !self.authority.is_leader() {
             *leading = None;
@@ -205,7 +212,7 @@ impl Controller {
     }
 
     /// Gives every broker a full session, except those whose address refuses connections.
-    fn begin_to_lead(&self, term: u64, image: &Image) -> Leading {
+    fn begin_to_lead(&self, term: u64, image: &Image) -> LeadershipState {
         let now = self.context.now();
         let mut sessions =
             Sessions::new(u64::try_from(self.context.timing.session.as_millis()).unwrap_or(u64::MAX), now);
@@ -228,7 +235,7 @@ impl Controller {
         }
         self.signals.sessions_changed.notify_one();
         self.signals.raise(BROKERS | PARTITIONS | LEADERSHIPS);
-        Leading { term, sessions, offsets: BTreeMap::new(), stopping: BTreeMap::new() }
+        LeadershipState { term, sessions, offsets: BTreeMap::new(), stopping: BTreeMap::new() }
     }
 
     /// Watches the sessions while this node leads. No timer runs while there is no other broker to watch.
@@ -310,7 +317,10 @@ mod tests {
         let shared = &quorum.parts.controller;
         let beat = |wants_shutdown| {
             let offset = quorum.image().offset();
-            shared.on_heartbeat(2, Heartbeat { broker_epoch: epoch, offset, wants_shutdown, ready: true })
+            shared.on_heartbeat(
+                2,
+                HeartbeatMessage { broker_epoch: epoch, offset, wants_shutdown, ready: true },
+            )
         };
         beat(false);
         // As if it had been proposed in the node's name, and could not be written.

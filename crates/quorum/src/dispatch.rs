@@ -7,22 +7,23 @@ use bytes::Bytes;
 use chronik_base::NodeId;
 use chronik_raft::RaftNode;
 
-use crate::context::{Matter, lock, registered_at};
+use crate::context::{ProblemCategory, lock, registered_at};
 use crate::guard;
 use crate::join::{Invitation, JoinRequest};
 use crate::message::{
-    self, Caller, Checked, Fetch, Heartbeat, Membership, Probed, QuorumRole, Submit, Verdict, kind,
+    self, CheckedRequest, CheckedResponse, HeartbeatMessage, MetadataFetch, ProbeResponse, QuorumRole,
+    RequestOrigin, Submit, VoterChange, kind,
 };
 use crate::options::{PeerEvent, Restart};
 use crate::promote;
-use crate::quorum::Parts;
-use crate::state::lineage::{Claim, Finding};
+use crate::quorum::QuorumComponents;
+use crate::state::lineage::{HistoryClaim, HistoryComparison};
 use crate::wire::{MessageReader, WireError};
 
 /// How often a node that has connected is probed, until it responds.
 const GREETINGS: usize = 20;
 
-impl Parts {
+impl QuorumComponents {
     /// Responds to a call of the kinds 1 to 31.
     ///
     /// # Errors
@@ -32,7 +33,7 @@ impl Parts {
             1..=15 => self.on_raft(from, what, payload).await,
             kind::CHECKED => {
                 let (caller, input) = message::open(payload).map_err(bad)?;
-                Ok(self.on_checked(from, caller, whole(input, Checked::get)?).await?.encode())
+                Ok(self.on_checked(from, caller, whole(input, CheckedRequest::get)?).await?.encode())
             }
             _ => self.serve(from, what, payload).await,
         }
@@ -42,8 +43,9 @@ impl Parts {
         let (context, me) = (&self.context, self.context.me());
         let raft =
             self.authority.raft().ok_or_else(|| format!("node {me} is not a voter of a Raft quorum"))?;
-        let payload = guard::check(context.cluster(), from, payload)
-            .inspect_err(|problem| context.problems.note(from, Matter::Calls, Some(problem.clone())))?;
+        let payload = guard::check(context.cluster(), from, payload).inspect_err(|problem| {
+            context.problems.note(from, ProblemCategory::Calls, Some(problem.clone()))
+        })?;
         if self.authority.takes_part.load(Ordering::Acquire) {
             return raft.handle(from, what, payload).await;
         }
@@ -61,9 +63,9 @@ impl Parts {
     async fn on_checked(
         &self,
         from: NodeId,
-        caller: Caller,
-        Checked { claim, kind, payload }: Checked,
-    ) -> Result<Verdict, String> {
+        caller: RequestOrigin,
+        CheckedRequest { claim, kind, payload }: CheckedRequest,
+    ) -> Result<CheckedResponse, String> {
         let is_ours = caller.cluster_id == self.context.image().cluster_id();
         if is_ours && let Some(verdict) = self.judge(from, &claim).await {
             return Ok(verdict);
@@ -76,27 +78,28 @@ impl Parts {
         {
             return Ok(verdict);
         }
-        Ok(Verdict::Served(self.context.image().offset(), response))
+        Ok(CheckedResponse::Served(self.context.image().offset(), response))
     }
 
     /// Why a caller is not served, if it isn't.
-    async fn judge(&self, from: NodeId, claim: &Claim) -> Option<Verdict> {
+    async fn judge(&self, from: NodeId, claim: &HistoryClaim) -> Option<CheckedResponse> {
         let authority = &self.authority;
         let generation = authority.read(|state| state.is_settled().then_some(state.standing.data))?;
         let finding = claim.judge(from, &self.context.image(), generation);
         match finding {
-            Finding::Consistent => return None,
-            Finding::Replaced => return Some(Verdict::Replaced),
-            Finding::Ahead | Finding::Conflict => {}
+            HistoryComparison::Consistent => return None,
+            HistoryComparison::Replaced => return Some(CheckedResponse::Replaced),
+            HistoryComparison::Ahead | HistoryComparison::Conflict => {}
         }
         let term = authority.term();
         if authority.decided().await.is_none() {
-            return (finding == Finding::Conflict).then(|| Verdict::Conflict(authority.leader()));
+            return (finding == HistoryComparison::Conflict)
+                .then(|| CheckedResponse::Conflict(authority.leader()));
         }
         // This node has everything that was committed before the claim was made.
         let is_diverged = matches!(
             claim.judge(from, &authority.stored_image(), generation),
-            Finding::Ahead | Finding::Conflict
+            HistoryComparison::Ahead | HistoryComparison::Conflict
         );
         if is_diverged {
             tracing::warn!(
@@ -104,7 +107,7 @@ impl Parts {
                 "node has metadata from another history; instructing it to discard its metadata"
             );
         }
-        is_diverged.then_some(Verdict::Diverged(term))
+        is_diverged.then_some(CheckedResponse::Diverged(term))
     }
 
     async fn serve(&self, from: NodeId, what: u8, payload: Bytes) -> Result<Bytes, String> {
@@ -120,7 +123,7 @@ impl Parts {
             }
             kind::PROBE => {
                 input.finish().map_err(bad)?;
-                self.authority.hear_generation(from, caller);
+                self.authority.observe_generation(from, caller);
                 return Ok(self.probed().encode());
             }
             _ => {}
@@ -139,21 +142,21 @@ impl Parts {
                 Ok(self.submitter.on_submit(from, submit).await.encode())
             }
             kind::HEARTBEAT => {
-                let heartbeat = whole(input, Heartbeat::get)?;
+                let heartbeat = whole(input, HeartbeatMessage::get)?;
                 Ok(self.controller.on_heartbeat(from, heartbeat).encode())
             }
             kind::FETCH_METADATA => {
-                let fetch = whole(input, Fetch::get)?;
+                let fetch = whole(input, MetadataFetch::get)?;
                 Ok(self.publisher.on_fetch(from, fetch).await.encode())
             }
             kind::ANNOUNCE => {
                 let voter = input.node("a node").map_err(bad)?;
                 input.finish().map_err(bad)?;
-                self.authority.hear_generation(voter, caller);
+                self.authority.observe_generation(voter, caller);
                 Ok(Bytes::new())
             }
             kind::MEMBERSHIP => {
-                let change = whole(input, Membership::get)?;
+                let change = whole(input, VoterChange::get)?;
                 Ok(self.voters.on_request(change).await.encode())
             }
             kind::VOTE => {
@@ -188,7 +191,7 @@ impl Parts {
 
     /// Refuses nodes of another cluster. Takes note of a later voter, and informs callers that know only an
     /// earlier one.
-    fn check_caller(&self, from: NodeId, caller: Caller) -> Result<(), String> {
+    fn check_caller(&self, from: NodeId, caller: RequestOrigin) -> Result<(), String> {
         let own = self.context.cluster();
         if !own.is_zero() && !caller.cluster_id.is_zero() && own != caller.cluster_id {
             let problem = format!(
@@ -197,18 +200,18 @@ impl Parts {
                 caller.cluster_id,
                 self.context.me()
             );
-            self.context.problems.note(from, Matter::Calls, Some(problem.clone()));
+            self.context.problems.note(from, ProblemCategory::Calls, Some(problem.clone()));
             return Err(problem);
         }
-        self.context.problems.note(from, Matter::Calls, None);
-        self.authority.hear_generation(from, caller);
+        self.context.problems.note(from, ProblemCategory::Calls, None);
+        self.authority.observe_generation(from, caller);
         Ok(())
     }
 
     /// This node's answer to a probe.
-    pub(crate) fn probed(&self) -> Probed {
+    pub(crate) fn probed(&self) -> ProbeResponse {
         let initialized = self.authority.raft().is_none_or(RaftNode::is_initialized);
-        Probed {
+        ProbeResponse {
             node: self.context.me(),
             incarnation: self.context.registration.incarnation,
             role: self.authority.role(),
@@ -238,7 +241,7 @@ impl Parts {
                 let is_settled = match authority.role() {
                     QuorumRole::Raft => authority.probe(node).await.is_ok(),
                     QuorumRole::Voter if shared.image().broker(node).is_some() => {
-                        promote::tell(&shared, &authority, node).await
+                        promote::announce_to(&shared, &authority, node).await
                     }
                     QuorumRole::Voter | QuorumRole::Observer => true,
                 };

@@ -15,7 +15,7 @@ use chronik_meta::{Image, MetaError};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::context::{Context, DataDir, registered_at};
+use crate::context::{DataDir, QuorumContext, registered_at};
 use crate::open::{open_store, set_aside};
 use crate::quorum::QuorumError;
 use crate::state::loss;
@@ -49,7 +49,7 @@ impl Discarded {
 
 /// The steps that involve the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Repair {
+pub(crate) enum RepairStep {
     Idle,
     /// The broker is to distrust its replicas.
     DistrustReplicas,
@@ -99,10 +99,10 @@ pub(crate) fn forget(data_dir: &DataDir) -> Result<(), FileError> {
 
 /// Steps 3 and 4.
 pub(crate) async fn repair(
-    context: Arc<Context>,
+    context: Arc<QuorumContext>,
     submitter: Arc<Submitter>,
     discarded: Discarded,
-    step: watch::Sender<Repair>,
+    step: watch::Sender<RepairStep>,
 ) {
     let mut applied = context.published.watch();
     while context.broker_epoch().is_none() && applied.changed().await.is_ok() {}
@@ -119,12 +119,12 @@ pub(crate) async fn repair(
         }
     }
     report(&context.data_dir, &discarded.image, &context.image());
-    step.send_replace(Repair::DistrustReplicas);
+    step.send_replace(RepairStep::DistrustReplicas);
     // The sender is right here.
-    drop(step.subscribe().wait_for(|step| *step == Repair::Idle).await);
+    drop(step.subscribe().wait_for(|step| *step == RepairStep::Idle).await);
     let DataDir { host, path, durable } = &context.data_dir;
     while let Err(error) = host.remove(&path.join(DISCARDED), *durable) {
-        context.problems.wait_outside(&format!("this node stays fenced: {error}"));
+        context.problems.set_blocked(&format!("this node stays fenced: {error}"));
         sleep(context.timing.session).await;
     }
     context.presence.is_repairing.store(false, Ordering::Release);

@@ -11,9 +11,9 @@ use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use crate::authority::{Authority, Store};
-use crate::context::{Context, Matter};
-use crate::message::{Fetch, Fetched, QuorumRole, Want, kind};
-use crate::state::following::{Following, Received};
+use crate::context::{ProblemCategory, QuorumContext};
+use crate::message::{FetchMode, MetadataFetch, MetadataFetchResponse, QuorumRole, kind};
+use crate::state::following::{ObserverState, ReceivedMetadata};
 use crate::state::promotion::Promotion;
 use crate::submit::millis;
 
@@ -23,31 +23,31 @@ const WAIT_LEADER: Duration = Duration::from_secs(5);
 /// The same for a voter that doesn't lead: the leader should be found soon.
 const WAIT_OTHER: Duration = Duration::from_secs(1);
 
-struct Follower<'a> {
-    context: &'a Context,
+struct MetadataFetcher<'a> {
+    context: &'a QuorumContext,
     authority: &'a Authority,
     store: &'a MetaHandle,
-    state: Following,
+    state: ObserverState,
 }
 
 /// Follows the voters whenever this node is an observer.
-pub(crate) async fn follow(context: Arc<Context>, authority: Arc<Authority>) {
+pub(crate) async fn follow(context: Arc<QuorumContext>, authority: Arc<Authority>) {
     let Store::Local(store) = &authority.store else { return };
     let mut follower =
-        Follower { context: &context, authority: &authority, store, state: Following::default() };
+        MetadataFetcher { context: &context, authority: &authority, store, state: ObserverState::default() };
     while !authority.is_diverged() {
         let mut turns = context.turns.subscribe();
         if authority.role() == QuorumRole::Observer {
             follower.step().await;
         } else {
-            follower.state = Following::default();
+            follower.state = ObserverState::default();
             // The sender lives as long as `context`.
             let _ = turns.changed().await;
         }
     }
 }
 
-impl Follower<'_> {
+impl MetadataFetcher<'_> {
     async fn step(&mut self) {
         let Self { context, authority, .. } = *self;
         // After a recovery the voters may be none of those that this node knows.
@@ -58,7 +58,7 @@ impl Follower<'_> {
         let (source, want) = match self.state.next(context.now(), candidates) {
             Ok(next) => next,
             Err(pause_ms) => {
-                authority.hear_leader(None);
+                authority.observe_leader(None);
                 let mut turns = context.turns.subscribe();
                 return tokio::select! {
                     () = sleep(Duration::from_millis(pause_ms)) => {}
@@ -69,15 +69,15 @@ impl Follower<'_> {
         };
         let is_voter = voters.contains(&source);
         if !is_voter {
-            authority.hear_leader(None);
+            authority.observe_leader(None);
         }
-        match self.ask(source, want, is_voter).await {
+        match self.fetch_from(source, want, is_voter).await {
             // Another observer may only repeat what it last heard.
             Ok(fetched) if !is_voter && fetched.view.voters.iter().all(|(voter, _)| *voter != source) => {}
             Ok(fetched) => {
                 let problem = self.store(source, fetched).await.err();
                 let is_stored = problem.is_none();
-                context.problems.note(source, Matter::Metadata, problem);
+                context.problems.note(source, ProblemCategory::Metadata, problem);
                 if is_stored {
                     return context.problems.set_waiting(None);
                 }
@@ -92,23 +92,33 @@ impl Follower<'_> {
         self.state.on_failure(context.now(), source);
     }
 
-    async fn ask(&self, source: NodeId, want: Want, waits: bool) -> Result<Fetched, String> {
+    async fn fetch_from(
+        &self,
+        source: NodeId,
+        want: FetchMode,
+        waits: bool,
+    ) -> Result<MetadataFetchResponse, String> {
         let (view, generation) = self.authority.read(|state| (state.view.clone(), state.standing.data));
         let wait = match view.leader {
             _ if !waits => Duration::ZERO,
             Some(leader) if leader == source => WAIT_LEADER,
             _ => WAIT_OTHER,
         };
-        let fetch =
-            Fetch { after: self.context.image().offset(), generation, view, wait_ms: millis(wait), want };
+        let fetch = MetadataFetch {
+            after: self.context.image().offset(),
+            generation,
+            view,
+            wait_ms: millis(wait),
+            want,
+        };
         let call = (kind::FETCH_METADATA, wait + self.context.timing.session);
         tokio::select! {
-            fetched = self.authority.request(source, call, |out| fetch.put(out), Fetched::get) => fetched.map_err(|error| error.to_string()),
+            fetched = self.authority.request(source, call, |out| fetch.put(out), MetadataFetchResponse::get) => fetched.map_err(|error| error.to_string()),
             () = self.context.connections.lost(source) => Err("the node does not respond to heartbeats".to_owned()),
         }
     }
 
-    async fn store(&mut self, source: NodeId, fetched: Fetched) -> Result<(), String> {
+    async fn store(&mut self, source: NodeId, fetched: MetadataFetchResponse) -> Result<(), String> {
         let own = self.context.cluster();
         if !own.is_zero() && !fetched.cluster_id.is_zero() && own != fetched.cluster_id {
             let problem = format!(
@@ -116,20 +126,20 @@ impl Follower<'_> {
                  join; start it with another --data-dir, or configure nodes of its own cluster",
                 fetched.cluster_id
             );
-            self.context.problems.wait_outside(&problem);
+            self.context.problems.set_blocked(&problem);
             return Err(problem);
         }
         self.authority.change(|state| state.on_view(&fetched.view))?;
         let generation = fetched.view.generation;
         match self.state.on_content(source, generation, fetched.content)? {
-            Received::Nothing => {}
-            Received::Commands(commands) => {
+            ReceivedMetadata::Nothing => {}
+            ReceivedMetadata::Commands(commands) => {
                 if let Err(problem) = self.append(&commands).await {
                     tracing::warn!(source, error = %problem, "cannot apply fetched metadata changes; requesting a snapshot");
                     self.state.on_mismatch();
                 }
             }
-            Received::Image(bytes) => {
+            ReceivedMetadata::Image(bytes) => {
                 let image = Image::decode(&bytes)
                     .map_err(|error| format!("cannot decode the metadata snapshot: {error}"))?;
                 let (sender, receiver) = oneshot::channel();

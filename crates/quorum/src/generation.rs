@@ -19,7 +19,7 @@ const FORMAT: u32 = 1;
 
 /// Who decides.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Standing {
+pub(crate) struct VoterState {
     /// The highest generation that this node knows.
     pub(crate) generation: u64,
     /// The generation of the metadata in the data directory. Metadata of an earlier generation may hold
@@ -33,14 +33,14 @@ pub(crate) struct Standing {
     /// The last known voters.
     pub(crate) sources: Vec<NodeId>,
     /// The state of this node's Raft quorum, if it was ever part of one.
-    pub(crate) quorum: Option<Forming>,
+    pub(crate) quorum: Option<FormationPhase>,
     /// The last term of the Raft quorum that this node left. Its next quorum continues from there.
     pub(crate) term: u64,
 }
 
 /// The state of a Raft quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Forming {
+pub(crate) enum FormationPhase {
     /// This node began the quorum with the metadata of its standalone run, and takes the listed nodes in.
     TakingIn,
     /// It has begun, and the listed nodes are in it.
@@ -51,13 +51,13 @@ pub(crate) enum Forming {
 ///
 /// # Errors
 /// `quorum.toml` can't be used.
-pub fn has_voted(data_dir: &Path) -> Result<bool, StandingError> {
-    Ok(Standing::read(&DataDir::at(data_dir))?.quorum.is_some())
+pub fn has_voted(data_dir: &Path) -> Result<bool, VoterStateError> {
+    Ok(VoterState::read(&DataDir::at(data_dir))?.quorum.is_some())
 }
 
 /// Why `quorum.toml` can't be used.
 #[derive(Debug, thiserror::Error)]
-pub enum StandingError {
+pub enum VoterStateError {
     /// The operating system refuses.
     #[error("cannot {action} {}: {source}", path.display())]
     Io {
@@ -78,25 +78,26 @@ pub enum StandingError {
     },
 }
 
-impl From<FileError> for StandingError {
+impl From<FileError> for VoterStateError {
     fn from(FileError { action, path, source }: FileError) -> Self {
-        StandingError::Io { action, path, source }
+        VoterStateError::Io { action, path, source }
     }
 }
 
-impl Standing {
+impl VoterState {
     /// Reads the file. If it is missing, the node decides alone.
-    pub(crate) fn read(data_dir: &DataDir) -> Result<Self, StandingError> {
+    pub(crate) fn read(data_dir: &DataDir) -> Result<Self, VoterStateError> {
         let path = data_dir.path.join(FILE);
         let Some(bytes) = data_dir.host.read(&path)? else { return Ok(Self::default()) };
-        parse(&String::from_utf8_lossy(&bytes)).map_err(|problem| StandingError::Malformed { path, problem })
+        parse(&String::from_utf8_lossy(&bytes))
+            .map_err(|problem| VoterStateError::Malformed { path, problem })
     }
 
     /// Writes the file. After a crash there is the old one or the new one, complete.
-    pub(crate) fn write(&self, data_dir: &DataDir) -> Result<(), StandingError> {
+    pub(crate) fn write(&self, data_dir: &DataDir) -> Result<(), VoterStateError> {
         let quorum = match self.quorum {
-            Some(Forming::TakingIn) => "quorum = taking-in\n",
-            Some(Forming::Formed) => "quorum = formed\n",
+            Some(FormationPhase::TakingIn) => "quorum = taking-in\n",
+            Some(FormationPhase::Formed) => "quorum = formed\n",
             None => "",
         };
         let sources: Vec<_> = self.sources.iter().map(NodeId::to_string).collect();
@@ -113,8 +114,8 @@ impl Standing {
     }
 }
 
-fn parse(text: &str) -> Result<Standing, String> {
-    let mut standing = Standing::default();
+fn parse(text: &str) -> Result<VoterState, String> {
+    let mut standing = VoterState::default();
     let mut format = None;
     for line in text.lines().map(str::trim) {
         if line.is_empty() || line.starts_with('#') {
@@ -138,8 +139,8 @@ fn parse(text: &str) -> Result<Standing, String> {
             "voter" => standing.voter = Some(value.parse().map_err(bad)?),
             "quorum" => {
                 standing.quorum = match value {
-                    "taking-in" => Some(Forming::TakingIn),
-                    "formed" => Some(Forming::Formed),
+                    "taking-in" => Some(FormationPhase::TakingIn),
+                    "formed" => Some(FormationPhase::Formed),
                     _ => return Err(format!("invalid value {value:?} for quorum")),
                 };
             }
@@ -168,9 +169,9 @@ mod tests {
     #[test]
     fn what_is_written_is_read() {
         let dir = tempfile::tempdir().unwrap();
-        assert_eq!(Standing::read(&DataDir::at(dir.path())).unwrap(), Standing::default());
+        assert_eq!(VoterState::read(&DataDir::at(dir.path())).unwrap(), VoterState::default());
         for standing in [
-            Standing {
+            VoterState {
                 generation: 3,
                 data: 2,
                 decides: Some(false),
@@ -179,18 +180,18 @@ mod tests {
                 quorum: None,
                 term: 7,
             },
-            Standing {
+            VoterState {
                 generation: 4,
                 data: 4,
                 decides: Some(true),
                 voter: None,
                 sources: Vec::new(),
-                quorum: Some(Forming::Formed),
+                quorum: Some(FormationPhase::Formed),
                 term: 7,
             },
         ] {
             standing.write(&DataDir::at(dir.path())).unwrap();
-            assert_eq!(Standing::read(&DataDir::at(dir.path())).unwrap(), standing);
+            assert_eq!(VoterState::read(&DataDir::at(dir.path())).unwrap(), standing);
         }
     }
 
@@ -199,7 +200,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let read = |text: &str| {
             fs::write(dir.path().join(FILE), text).unwrap();
-            Standing::read(&DataDir::at(dir.path())).unwrap_err().to_string()
+            VoterState::read(&DataDir::at(dir.path())).unwrap_err().to_string()
         };
         assert!(read("format = 2\n").contains("format 2"));
         assert!(read("generation = 2\n").contains("format is missing"));

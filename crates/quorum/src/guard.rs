@@ -7,13 +7,13 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use chronik_base::{BoxFuture, CallError, NodeId, Transport, Uuid};
 
-use crate::published::Published;
+use crate::published::PublishedImage;
 
 /// Bytes of a cluster's id.
 const ID: usize = 16;
 
 /// The cluster that this node belongs to: by its metadata, else by its data directory.
-pub(crate) fn cluster_of(published: &Published, of_directory: Option<Uuid>) -> Uuid {
+pub(crate) fn cluster_of(published: &PublishedImage, of_directory: Option<Uuid>) -> Uuid {
     match published.image().cluster_id() {
         Uuid::ZERO => of_directory.unwrap_or(Uuid::ZERO),
         id => id,
@@ -23,7 +23,7 @@ pub(crate) fn cluster_of(published: &Published, of_directory: Option<Uuid>) -> U
 /// Adds the cluster's id to each call of Raft.
 pub(crate) struct Marked {
     pub(crate) transport: Arc<dyn Transport>,
-    pub(crate) published: Arc<Published>,
+    pub(crate) published: Arc<PublishedImage>,
     pub(crate) of_directory: Option<Uuid>,
 }
 

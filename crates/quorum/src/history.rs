@@ -8,7 +8,7 @@ use chronik_meta::{Command, MetaOffset};
 
 /// The last commands in encoded form, up to a number of bytes.
 #[derive(Debug)]
-pub(crate) struct History {
+pub(crate) struct CommandHistory {
     /// The number of the first command here; without any, that of the next one.
     first: MetaOffset,
     commands: VecDeque<Bytes>,
@@ -19,7 +19,7 @@ pub(crate) struct History {
 /// About how much memory a command takes in addition to its bytes.
 const OVERHEAD: usize = 64;
 
-impl History {
+impl CommandHistory {
     /// A history after the command `applied`, which keeps about `limit` bytes.
     pub(crate) fn new(applied: MetaOffset, limit: usize) -> Self {
         Self { first: applied + 1, commands: VecDeque::new(), bytes: 0, limit }
@@ -79,7 +79,7 @@ mod tests {
 
     #[test]
     fn keeps_the_last_ones_and_says_what_is_gone() {
-        let mut history = History::new(10, 10 * (OVERHEAD + 4));
+        let mut history = CommandHistory::new(10, 10 * (OVERHEAD + 4));
         assert_eq!(history.after(10, 1000), Some(Vec::new()));
         assert_eq!(history.after(9, 1000), None);
         assert_eq!(history.after(11, 1000), None);
@@ -95,7 +95,7 @@ mod tests {
 
     #[test]
     fn begins_anew_after_a_snapshot() {
-        let mut history = History::new(0, 1 << 20);
+        let mut history = CommandHistory::new(0, 1 << 20);
         history.push(0, 2, &[command(1), command(2)]);
         history.push(7, 8, &[command(3)]);
         assert_eq!(history.after(1, 1000), None);

@@ -8,7 +8,7 @@ use chronik_base::{NodeId, Uuid};
 use chronik_meta::{Endpoint, Image};
 
 use crate::context::address_of;
-use crate::message::{self, Caller};
+use crate::message::{self, RequestOrigin};
 use crate::wire::{MessageReader, MessageWriter, WireError};
 
 /// A node that asks to become a broker of the cluster.
@@ -68,7 +68,7 @@ pub enum InviteAnswer {
 impl JoinRequest {
     /// The payload of a [`kind::JOIN`](crate::kind::JOIN).
     pub fn encode(&self) -> Bytes {
-        message::request(Caller { cluster_id: self.cluster_id, generation: 0 }, |out| {
+        message::request(RequestOrigin { cluster_id: self.cluster_id, generation: 0 }, |out| {
             out.uuid(&self.directory);
             out.uuid(&self.incarnation);
             out.optional_node(self.wanted);
@@ -81,7 +81,7 @@ impl JoinRequest {
         })
     }
 
-    pub(crate) fn get(caller: Caller, mut input: MessageReader) -> Result<Self, WireError> {
+    pub(crate) fn get(caller: RequestOrigin, mut input: MessageReader) -> Result<Self, WireError> {
         let request = Self {
             cluster_id: caller.cluster_id,
             directory: input.uuid("a directory id")?,
@@ -130,14 +130,14 @@ impl Joined {
 impl Invitation {
     /// The payload of a [`kind::INVITE`](crate::kind::INVITE).
     pub fn encode(&self) -> Bytes {
-        message::request(Caller { cluster_id: self.cluster_id, generation: 0 }, |out| {
+        message::request(RequestOrigin { cluster_id: self.cluster_id, generation: 0 }, |out| {
             out.node(self.leader);
             out.text(&self.leader_address);
             out.node(self.node_id);
         })
     }
 
-    pub(crate) fn get(caller: Caller, mut input: MessageReader) -> Result<Self, WireError> {
+    pub(crate) fn get(caller: RequestOrigin, mut input: MessageReader) -> Result<Self, WireError> {
         let invitation = Self {
             cluster_id: caller.cluster_id,
             leader: input.node("a leader")?,

@@ -11,7 +11,7 @@ use chronik_base::{NodeId, Timestamp};
 use chronik_meta::{Broker, Identity, IdentityRole, Image, StoreError};
 
 use crate::context::{DataDir, address_of};
-use crate::generation::Standing;
+use crate::generation::VoterState;
 use crate::open::open_store;
 use crate::quorum::QuorumError;
 
@@ -45,11 +45,11 @@ pub fn lost_identity(data_dir: &Path, started: Started) -> Result<Option<Identit
     if image.brokers().next().is_none() {
         return Ok(None);
     }
-    let broker = who(&image, started).ok_or_else(|| {
+    let broker = find_self(&image, started).ok_or_else(|| {
         let known = image.brokers().map(|broker| broker.id).collect();
         QuorumError::IdentityLost { path: data_dir.join("node.toml"), known }
     })?;
-    let standing = Standing::read(&DataDir::at(data_dir))?;
+    let standing = VoterState::read(&DataDir::at(data_dir))?;
     let role = match standing.decides {
         _ if is_voter => IdentityRole::Voter,
         Some(false) => IdentityRole::Observer,
@@ -67,7 +67,7 @@ pub fn lost_identity(data_dir: &Path, started: Started) -> Result<Option<Identit
 }
 
 /// The broker that the node was started as, else the one that is reached on its port, else the only one.
-fn who(image: &Image, started: Started) -> Option<&Arc<Broker>> {
+fn find_self(image: &Image, started: Started) -> Option<&Arc<Broker>> {
     if let Some(id) = started.node_id {
         return image.broker(id);
     }

@@ -11,10 +11,10 @@ use chronik_meta::{Command, MetaOffset, Results};
 
 use crate::wire::{MessageReader, MessageWriter, WireError};
 
-pub(crate) use checked::{Checked, Verdict};
-pub(crate) use fetch::{Content, Fetch, Fetched, Want};
+pub(crate) use checked::{CheckedRequest, CheckedResponse};
+pub(crate) use fetch::{FetchMode, FetchedContent, MetadataFetch, MetadataFetchResponse};
 pub use members::QuorumRole;
-pub(crate) use members::{Membership, MembershipAnswer, Probed};
+pub(crate) use members::{ProbeResponse, VoterChange, VoterChangeResponse};
 
 /// Kinds of calls (1 to 15 are Raft's).
 pub mod kind {
@@ -47,7 +47,7 @@ const VERSION: u8 = 1;
 
 /// Who asks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Caller {
+pub(crate) struct RequestOrigin {
     /// The cluster; [`Uuid::ZERO`] for none yet.
     pub(crate) cluster_id: Uuid,
     /// The highest generation of a voter that it knows.
@@ -55,7 +55,7 @@ pub(crate) struct Caller {
 }
 
 /// A request's bytes: the caller, then what `put` adds.
-pub(crate) fn request(caller: Caller, put: impl FnOnce(&mut MessageWriter)) -> Bytes {
+pub(crate) fn request(caller: RequestOrigin, put: impl FnOnce(&mut MessageWriter)) -> Bytes {
     let mut out = MessageWriter::default();
     out.u8(VERSION);
     out.uuid(&caller.cluster_id);
@@ -65,13 +65,14 @@ pub(crate) fn request(caller: Caller, put: impl FnOnce(&mut MessageWriter)) -> B
 }
 
 /// Reads a request's beginning. The rest stays in the reader.
-pub(crate) fn open(payload: Bytes) -> Result<(Caller, MessageReader), WireError> {
+pub(crate) fn open(payload: Bytes) -> Result<(RequestOrigin, MessageReader), WireError> {
     let mut input = MessageReader::new(payload);
     match input.u8("a call's version")? {
         VERSION => {}
         other => return Err(WireError::Version(other)),
     }
-    let caller = Caller { cluster_id: input.uuid("a cluster id")?, generation: input.u64("a generation")? };
+    let caller =
+        RequestOrigin { cluster_id: input.uuid("a cluster id")?, generation: input.u64("a generation")? };
     Ok((caller, input))
 }
 
@@ -158,7 +159,7 @@ impl Submitted {
 
 /// A broker's sign of life.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Heartbeat {
+pub(crate) struct HeartbeatMessage {
     pub(crate) broker_epoch: i64,
     /// The number of the last command that the broker's image has and its owner has handled.
     pub(crate) offset: MetaOffset,
@@ -168,9 +169,9 @@ pub(crate) struct Heartbeat {
     pub(crate) ready: bool,
 }
 
-/// The leader's answer to [`Heartbeat`].
+/// The leader's answer to [`HeartbeatMessage`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Alive {
+pub(crate) enum HeartbeatReply {
     /// The registration is known.
     Known {
         /// The broker counts as dead, still or again.
@@ -184,7 +185,7 @@ pub(crate) enum Alive {
     NotLeader(Option<NodeId>),
 }
 
-impl Heartbeat {
+impl HeartbeatMessage {
     pub(crate) fn put(&self, out: &mut MessageWriter) {
         out.i64(self.broker_epoch);
         out.u64(self.offset);
@@ -202,17 +203,17 @@ impl Heartbeat {
     }
 }
 
-impl Alive {
+impl HeartbeatReply {
     pub(crate) fn encode(self) -> Bytes {
         let mut out = MessageWriter::default();
         match self {
-            Alive::Known { fenced, may_shut_down } => {
+            HeartbeatReply::Known { fenced, may_shut_down } => {
                 out.u8(0);
                 out.flag(fenced);
                 out.flag(may_shut_down);
             }
-            Alive::Unknown => out.u8(1),
-            Alive::NotLeader(leader) => {
+            HeartbeatReply::Unknown => out.u8(1),
+            HeartbeatReply::NotLeader(leader) => {
                 out.u8(2);
                 out.optional_node(leader);
             }
@@ -222,9 +223,11 @@ impl Alive {
 
     pub(crate) fn get(input: &mut MessageReader) -> Result<Self, WireError> {
         Ok(match input.u8("a response")? {
-            0 => Alive::Known { fenced: input.flag("a flag")?, may_shut_down: input.flag("a flag")? },
-            1 => Alive::Unknown,
-            2 => Alive::NotLeader(input.optional_node("a leader")?),
+            0 => {
+                HeartbeatReply::Known { fenced: input.flag("a flag")?, may_shut_down: input.flag("a flag")? }
+            }
+            1 => HeartbeatReply::Unknown,
+            2 => HeartbeatReply::NotLeader(input.optional_node("a leader")?),
             _ => return Err(WireError::Malformed("a response")),
         })
     }
@@ -232,7 +235,7 @@ impl Alive {
 
 /// A node's view of the metadata leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct View {
+pub(crate) struct LeaderView {
     pub(crate) leader: Option<NodeId>,
     /// Raft's term, or the voter's generation.
     pub(crate) term: u64,
@@ -241,7 +244,7 @@ pub(crate) struct View {
     pub(crate) voters: Vec<(NodeId, String)>,
 }
 
-impl View {
+impl LeaderView {
     pub(crate) fn put(&self, out: &mut MessageWriter) {
         out.optional_node(self.leader);
         out.u64(self.term);
@@ -285,8 +288,8 @@ mod tests {
         out.finish()
     }
 
-    fn view() -> View {
-        View {
+    fn view() -> LeaderView {
+        LeaderView {
             leader: Some(3),
             term: 9,
             generation: 2,
@@ -303,14 +306,17 @@ mod tests {
             commands: vec![Command::AllocateProducerIds { count: 3 }, Command::UnregisterBroker { id: 4 }],
         };
         exact(submit.clone(), put(|out| submit.put(out)), Submit::get);
-        let heartbeat = Heartbeat { broker_epoch: 12, offset: 40, wants_shutdown: true, ready: false };
-        exact(heartbeat, put(|out| heartbeat.put(out)), Heartbeat::get);
-        for want in [Want::Changes, Want::Snapshot, Want::Rest { offset: 5, position: 1 << 20 }] {
-            let fetch = Fetch { after: 8, generation: 1, view: view(), wait_ms: 100, want };
-            exact(fetch.clone(), put(|out| fetch.put(out)), Fetch::get);
+        let heartbeat = HeartbeatMessage { broker_epoch: 12, offset: 40, wants_shutdown: true, ready: false };
+        exact(heartbeat, put(|out| heartbeat.put(out)), HeartbeatMessage::get);
+        for want in
+            [FetchMode::Changes, FetchMode::Snapshot, FetchMode::Rest { offset: 5, position: 1 << 20 }]
+        {
+            let fetch = MetadataFetch { after: 8, generation: 1, view: view(), wait_ms: 100, want };
+            exact(fetch.clone(), put(|out| fetch.put(out)), MetadataFetch::get);
         }
-        for change in [Membership::Add(4, "b:1".to_owned()), Membership::Remove(2), Membership::TakeIn(3)] {
-            exact(change.clone(), put(|out| change.put(out)), Membership::get);
+        for change in [VoterChange::Add(4, "b:1".to_owned()), VoterChange::Remove(2), VoterChange::TakeIn(3)]
+        {
+            exact(change.clone(), put(|out| change.put(out)), VoterChange::get);
         }
     }
 
@@ -320,21 +326,32 @@ mod tests {
         for submitted in [Submitted::Done { offset: 5, results }, Submitted::NotLeader(Some(2))] {
             exact(submitted.clone(), submitted.encode(), Submitted::get);
         }
-        for alive in
-            [Alive::Known { fenced: true, may_shut_down: false }, Alive::Unknown, Alive::NotLeader(None)]
-        {
-            exact(alive, alive.encode(), Alive::get);
+        for alive in [
+            HeartbeatReply::Known { fenced: true, may_shut_down: false },
+            HeartbeatReply::Unknown,
+            HeartbeatReply::NotLeader(None),
+        ] {
+            exact(alive, alive.encode(), HeartbeatReply::get);
         }
         for content in [
-            Content::Commands(vec![Bytes::from_static(b"one"), Bytes::new()]),
-            Content::Snapshot { offset: 4, total: 10, position: 2, piece: Bytes::from_static(b"piece") },
+            FetchedContent::Commands(vec![Bytes::from_static(b"one"), Bytes::new()]),
+            FetchedContent::Snapshot {
+                offset: 4,
+                total: 10,
+                position: 2,
+                piece: Bytes::from_static(b"piece"),
+            },
         ] {
-            let fetched =
-                Fetched { cluster_id: Uuid::from_random([3; 16]), view: view(), applied: 9, content };
-            exact(fetched.clone(), fetched.encode(), Fetched::get);
+            let fetched = MetadataFetchResponse {
+                cluster_id: Uuid::from_random([3; 16]),
+                view: view(),
+                applied: 9,
+                content,
+            };
+            exact(fetched.clone(), fetched.encode(), MetadataFetchResponse::get);
         }
         for role in [QuorumRole::Voter, QuorumRole::Raft, QuorumRole::Observer] {
-            let probed = Probed {
+            let probed = ProbeResponse {
                 node: 2,
                 incarnation: Uuid::from_random([4; 16]),
                 role,
@@ -343,14 +360,14 @@ mod tests {
                 initialized: true,
                 view: view(),
             };
-            exact(probed.clone(), probed.encode(), Probed::get);
+            exact(probed.clone(), probed.encode(), ProbeResponse::get);
         }
-        for answer in [
-            MembershipAnswer::Done,
-            MembershipAnswer::NotLeader(Some(1)),
-            MembershipAnswer::Refused("no".to_owned()),
+        for response in [
+            VoterChangeResponse::Done,
+            VoterChangeResponse::NotLeader(Some(1)),
+            VoterChangeResponse::Refused("no".to_owned()),
         ] {
-            exact(answer.clone(), answer.encode(), MembershipAnswer::get);
+            exact(response.clone(), response.encode(), VoterChangeResponse::get);
         }
     }
 

@@ -8,7 +8,7 @@ use chronik_raft::{era_of, first_term_of};
 
 use crate::context::{DataDir, registered_at};
 use crate::divergence;
-use crate::generation::{Forming, Standing};
+use crate::generation::{FormationPhase, VoterState};
 use crate::open::{RAFT, create_quorum, open_store};
 use crate::promote::PRODUCER_IDS;
 use crate::quorum::QuorumError;
@@ -37,7 +37,7 @@ pub struct StoredMetadata {
 /// They can't be read, or there are none.
 pub fn read_metadata(data_dir: &DataDir) -> Result<StoredMetadata, QuorumError> {
     let DataDir { host, path, .. } = data_dir;
-    let Standing { sources, term, quorum, .. } = Standing::read(data_dir)?;
+    let VoterState { sources, term, quorum, .. } = VoterState::read(data_dir)?;
     let stored = if host.exists(&path.join(RAFT))? {
         let stored = chronik_raft::read_stored(host, &path.join(RAFT))?;
         let (committed, voters) = (stored.committed.offset(), stored.voters.into_keys().collect());
@@ -86,8 +86,8 @@ pub fn recover(data_dir: &DataDir, recovery: Recovery) -> Result<(), QuorumError
     let seconds = u64::try_from(recovery.now_ms / 1000 - ERA_ZERO_S).unwrap_or_default();
     let era = u32::try_from(seconds.max(era_of(term) + 1)).unwrap_or(u32::MAX);
     let address = registered_at(&image, recovery.node).unwrap_or_default();
-    let mut standing = Standing::read(data_dir)?;
-    (standing.quorum, standing.data) = (Some(Forming::Formed), standing.generation);
+    let mut standing = VoterState::read(data_dir)?;
+    (standing.quorum, standing.data) = (Some(FormationPhase::Formed), standing.generation);
     create_quorum(data_dir, (recovery.node, &address), first_term_of(era, term), image)?;
     standing.write(data_dir)?;
     Ok(divergence::forget(data_dir)?)

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use chronik_base::{NodeId, Uuid};
 use chronik_meta::{Image, MetaHandle, MetaStore, StoreOptions};
-use chronik_raft::{RaftNode, RaftOptions, StartError, blocking};
+use chronik_raft::{RaftNode, RaftOptions, RaftStartError, blocking};
 use tokio::time::{Instant, sleep};
 
 use crate::authority::Store;
-use crate::context::{Context, DataDir};
+use crate::context::{DataDir, QuorumContext};
 use crate::divergence::{self, Discarded};
-use crate::generation::{Forming, Standing};
+use crate::generation::{FormationPhase, VoterState};
 use crate::guard::Marked;
 use crate::message::QuorumRole;
 use crate::options::Mode;
@@ -25,7 +25,7 @@ pub(crate) const RAFT: &str = "raft";
 const DIRECTORY_FREE: Duration = Duration::from_secs(3);
 
 /// What a start finds.
-pub(crate) struct Opened {
+pub(crate) struct OpenedMetadata {
     pub(crate) store: Store,
     pub(crate) state: Promotion,
     pub(crate) discarded: Option<Discarded>,
@@ -33,13 +33,13 @@ pub(crate) struct Opened {
 
 /// Opens the store of `mode`, and publishes its image.
 pub(crate) async fn open(
-    context: &Context,
+    context: &QuorumContext,
     mode: &Mode,
     timing: chronik_raft::Timing,
-) -> Result<Opened, QuorumError> {
+) -> Result<OpenedMetadata, QuorumError> {
     let data_dir = &context.data_dir;
     data_dir.host.make_folder(&data_dir.path, false)?;
-    let mut standing = Standing::read(data_dir)?;
+    let mut standing = VoterState::read(data_dir)?;
     let discarded = divergence::discard(data_dir)?;
     let (store, role) = match mode {
         Mode::Raft { .. } => {
@@ -64,17 +64,20 @@ pub(crate) async fn open(
         Mode::Single => {
             let observes = observes(mode, &standing);
             if standing.quorum.is_some() {
-                patiently(|| std::future::ready(leave_quorum(data_dir, context.me(), &mut standing))).await?;
+                retry_while_in_use(|| {
+                    std::future::ready(leave_quorum(data_dir, context.me(), &mut standing))
+                })
+                .await?;
             }
             open_local(context, observes, &mut standing).await?
         }
     };
-    Ok(Opened { store, state: Promotion::new(role, standing), discarded })
+    Ok(OpenedMetadata { store, state: Promotion::new(role, standing), discarded })
 }
 
 async fn open_raft(
-    context: &Context,
-    standing: &mut Standing,
+    context: &QuorumContext,
+    standing: &mut VoterState,
     timing: chronik_raft::Timing,
     min_term: u64,
 ) -> Result<RaftNode, QuorumError> {
@@ -85,7 +88,7 @@ async fn open_raft(
         of_directory: context.cluster_id,
     });
     if let Some(image) = standalone_image(data_dir, standing)? {
-        standing.quorum = Some(Forming::TakingIn);
+        standing.quorum = Some(FormationPhase::TakingIn);
         standing.write(data_dir)?;
         let (data_dir, me, address, term) =
             (data_dir.clone(), context.me(), context.address(), standing.term);
@@ -116,15 +119,15 @@ async fn open_raft(
         };
         Ok(RaftNode::start(options).await?)
     };
-    let raft = patiently(start).await?;
+    let raft = retry_while_in_use(start).await?;
     context.published.begin(raft.image());
     Ok(raft)
 }
 
 async fn open_local(
-    context: &Context,
+    context: &QuorumContext,
     observes: bool,
-    standing: &mut Standing,
+    standing: &mut VoterState,
 ) -> Result<(Store, QuorumRole), QuorumError> {
     if observes && context.transport.is_none() {
         return Err(QuorumError::NoTransport);
@@ -147,13 +150,13 @@ async fn open_local(
 }
 
 /// Repeats `attempt` while the Raft directory is in use. The same process may just have closed it.
-async fn patiently<T, F: Future<Output = Result<T, QuorumError>>>(
+async fn retry_while_in_use<T, F: Future<Output = Result<T, QuorumError>>>(
     mut attempt: impl FnMut() -> F,
 ) -> Result<T, QuorumError> {
     let deadline = Instant::now() + DIRECTORY_FREE;
     loop {
         match attempt().await {
-            Err(QuorumError::Raft(StartError::InUse { .. })) if Instant::now() < deadline => {}
+            Err(QuorumError::Raft(RaftStartError::InUse { .. })) if Instant::now() < deadline => {}
             result => return result,
         }
         sleep(Duration::from_millis(20)).await;
@@ -161,7 +164,7 @@ async fn patiently<T, F: Future<Output = Result<T, QuorumError>>>(
 }
 
 /// Whether a node follows: as it was started, unless it was promoted or replaced since.
-fn observes(mode: &Mode, standing: &Standing) -> bool {
+fn observes(mode: &Mode, standing: &VoterState) -> bool {
     match (mode, standing.decides) {
         (Mode::Raft { .. }, _) => false,
         (Mode::Observer { .. }, Some(true)) => {
@@ -185,9 +188,9 @@ fn observes(mode: &Mode, standing: &Standing) -> bool {
 }
 
 /// The metadata of this node's standalone run, unless it has been in a quorum since.
-fn standalone_image(data_dir: &DataDir, standing: &Standing) -> Result<Option<Arc<Image>>, QuorumError> {
+fn standalone_image(data_dir: &DataDir, standing: &VoterState) -> Result<Option<Arc<Image>>, QuorumError> {
     let follows = standing.decides != Some(true) && !standing.sources.is_empty();
-    if standing.quorum == Some(Forming::Formed)
+    if standing.quorum == Some(FormationPhase::Formed)
         || follows
         || !data_dir.host.exists(&data_dir.path.join("meta"))?
     {
@@ -214,7 +217,7 @@ pub(crate) fn create_quorum(
 
 /// Moves the metadata of a quorum of one into the node's own store, in a new generation. After a crash it starts
 /// over.
-fn leave_quorum(data_dir: &DataDir, node: NodeId, standing: &mut Standing) -> Result<(), QuorumError> {
+fn leave_quorum(data_dir: &DataDir, node: NodeId, standing: &mut VoterState) -> Result<(), QuorumError> {
     let directory = data_dir.path.join(RAFT);
     if data_dir.host.exists(&directory)? {
         let stored = chronik_raft::read_stored(&data_dir.host, &directory)?;
@@ -229,7 +232,7 @@ fn leave_quorum(data_dir: &DataDir, node: NodeId, standing: &mut Standing) -> Re
         set_aside(data_dir)?;
     }
     let generation = standing.generation + 1;
-    *standing = Standing { generation, data: generation, term: standing.term, ..Standing::default() };
+    *standing = VoterState { generation, data: generation, term: standing.term, ..VoterState::default() };
     standing.write(data_dir)?;
     tracing::info!("left the single-voter Raft quorum; running standalone");
     Ok(())
@@ -249,8 +252,8 @@ pub(crate) fn set_aside(DataDir { host, path, durable }: &DataDir) -> Result<(),
 pub(crate) fn open_store(data_dir: &DataDir, existing: bool) -> Result<MetaStore, QuorumError> {
     let options = StoreOptions { flush: data_dir.durable, existing, ..StoreOptions::default() };
     let (store, recovery) = MetaStore::open_on(data_dir.host.clone(), &data_dir.path.join("meta"), options)?;
-    if let Some(cut) = recovery.cut {
-        tracing::warn!(path = %cut.path.display(), position = cut.position, bytes = cut.bytes, reason = cut.reason, "truncated an incomplete write at the end of the metadata log");
+    if let Some(truncation) = recovery.truncation {
+        tracing::warn!(path = %truncation.path.display(), position = truncation.position, bytes = truncation.bytes, reason = truncation.reason, "truncated an incomplete write at the end of the metadata log");
     }
     Ok(store)
 }

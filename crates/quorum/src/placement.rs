@@ -10,24 +10,24 @@ use chronik_meta::{Command, Image};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::authority::Authority;
-use crate::context::Context;
-use crate::controller::{BROKERS, LEADERSHIPS, PARTITIONS, Signals};
+use crate::context::QuorumContext;
+use crate::controller::{BROKERS, ControllerSignals, LEADERSHIPS, PARTITIONS};
 use crate::plan;
 use crate::submit::Submitter;
 
 /// The pause between two steps.
 const PAUSE: Duration = Duration::from_millis(100);
 
-pub(crate) struct Placement {
-    pub(crate) context: Arc<Context>,
+pub(crate) struct PlacementTask {
+    pub(crate) context: Arc<QuorumContext>,
     pub(crate) authority: Arc<Authority>,
     pub(crate) submitter: Arc<Submitter>,
-    pub(crate) signals: Arc<Signals>,
+    pub(crate) signals: Arc<ControllerSignals>,
     pub(crate) replicate_everything: bool,
     pub(crate) rebalance_leaders: AtomicBool,
 }
 
-impl Placement {
+impl PlacementTask {
     /// Gives leaderships back to preferred replicas, and adds the replicas that are missing.
     pub(crate) async fn keep_placement(self: Arc<Self>) {
         let mut rebalance_at: Option<Instant> = None;

@@ -10,13 +10,13 @@ use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use crate::authority::{Authority, Store};
-use crate::context::{Context, DataDir};
-use crate::generation::Standing;
-use crate::message::{self, Caller, QuorumRole, kind};
+use crate::context::{DataDir, QuorumContext};
+use crate::generation::VoterState;
+use crate::message::{self, QuorumRole, RequestOrigin, kind};
 use crate::quorum::QuorumError;
 
 /// The pause between two attempts to reach nodes that have not heard of the new voter.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// So many producer ids may have been given out by each node that decides beside another one.
 pub(crate) const PRODUCER_IDS: u32 = 1_000_000;
 
@@ -78,7 +78,7 @@ pub(crate) async fn complete_promotion(
     store: &MetaHandle,
     node: NodeId,
     data_dir: &DataDir,
-    standing: &mut Standing,
+    standing: &mut VoterState,
 ) -> Result<(), QuorumError> {
     if standing.decides != Some(true) || standing.data == standing.generation {
         return Ok(());
@@ -99,7 +99,7 @@ pub(crate) async fn complete_promotion(
 ///
 /// # Errors
 /// The reason, for the operator.
-pub(crate) async fn promote(context: &Arc<Context>, authority: &Arc<Authority>) -> Result<(), String> {
+pub(crate) async fn promote(context: &Arc<QuorumContext>, authority: &Arc<Authority>) -> Result<(), String> {
     let has_metadata = !context.image().cluster_id().is_zero() && !authority.is_diverged();
     let (generation, succession) = authority.change(|state| {
         let mut promoted = state.clone();
@@ -136,8 +136,8 @@ pub(crate) async fn promote(context: &Arc<Context>, authority: &Arc<Authority>) 
 }
 
 /// Whenever this node is the only voter: tells every registered broker so, until each has heard it.
-pub(crate) async fn announce(context: Arc<Context>, authority: Arc<Authority>) {
-    let mut told: BTreeSet<NodeId> = BTreeSet::new();
+pub(crate) async fn announce(context: Arc<QuorumContext>, authority: Arc<Authority>) {
+    let mut notified: BTreeSet<NodeId> = BTreeSet::new();
     let mut generation = 0;
     loop {
         let (mut turns, mut applied) = (context.turns.subscribe(), context.published.watch());
@@ -147,21 +147,21 @@ pub(crate) async fn announce(context: Arc<Context>, authority: Arc<Authority>) {
             continue;
         }
         if std::mem::replace(&mut generation, authority.term()) != generation {
-            told.clear();
+            notified.clear();
         }
         let image = context.image();
-        let untold: Vec<NodeId> = image
+        let pending: Vec<NodeId> = image
             .brokers()
             .map(|broker| broker.id)
-            .filter(|id| *id != context.me() && !told.contains(id))
+            .filter(|id| *id != context.me() && !notified.contains(id))
             .collect();
-        for node in &untold {
-            if tell(&context, &authority, *node).await {
-                told.insert(*node);
+        for node in &pending {
+            if announce_to(&context, &authority, *node).await {
+                notified.insert(*node);
             }
         }
         tokio::select! {
-            () = sleep(AGAIN), if untold.iter().any(|node| !told.contains(node)) => {}
+            () = sleep(RETRY_INTERVAL), if pending.iter().any(|node| !notified.contains(node)) => {}
             _ = turns.changed() => {}
             _ = applied.changed() => {}
         }
@@ -169,13 +169,15 @@ pub(crate) async fn announce(context: Arc<Context>, authority: Arc<Authority>) {
 }
 
 /// Tells a node that this one is the voter, unless it knows a later one. True if that is settled.
-pub(crate) async fn tell(context: &Context, authority: &Authority, node: NodeId) -> bool {
+pub(crate) async fn announce_to(context: &QuorumContext, authority: &Authority, node: NodeId) -> bool {
     let Ok(probed) = authority.probe(node).await else { return false };
     let (me, generation) = (context.me(), probed.view.generation);
     if probed.cluster_id == context.cluster() {
         let voter = probed.view.leader.filter(|leader| *leader != me);
-        authority
-            .hear_generation(voter.unwrap_or(node), Caller { cluster_id: probed.cluster_id, generation });
+        authority.observe_generation(
+            voter.unwrap_or(node),
+            RequestOrigin { cluster_id: probed.cluster_id, generation },
+        );
         if voter == Some(node) && authority.change(|state| state.on_rival(me < node, generation)) {
             tracing::warn!(
                 winner = me,

@@ -8,32 +8,32 @@ use chronik_base::Capacity;
 use chronik_meta::{Image, ImageChange, MetaOffset};
 use tokio::sync::watch;
 
-use crate::controller::Signals;
-use crate::history::History;
+use crate::controller::ControllerSignals;
+use crate::history::CommandHistory;
 use crate::options::OnChange;
 
 /// How many bytes of commands are kept for observers.
 const HISTORY_BYTES: Capacity = Capacity::new(4 << 20, 512);
 
 /// The most bytes of commands in one answer to an observer. A single larger command is sent alone.
-const ANSWER_BYTES: Capacity = Capacity::new(1 << 20, 64);
+const RESPONSE_BYTES: Capacity = Capacity::new(1 << 20, 64);
 
 /// The image after the last change that the owner has handled.
-pub(crate) struct Published {
+pub(crate) struct PublishedImage {
     image: RwLock<Arc<Image>>,
     /// The number of the last command that the image has and the owner has handled.
     applied: watch::Sender<MetaOffset>,
-    history: Mutex<History>,
+    history: Mutex<CommandHistory>,
     owner: Mutex<OnChange>,
-    signals: Arc<Signals>,
+    signals: Arc<ControllerSignals>,
 }
 
-impl Published {
-    pub(crate) fn new(on_change: OnChange, signals: Arc<Signals>) -> Self {
+impl PublishedImage {
+    pub(crate) fn new(on_change: OnChange, signals: Arc<ControllerSignals>) -> Self {
         Self {
             image: RwLock::default(),
             applied: watch::Sender::new(0),
-            history: Mutex::new(History::new(0, HISTORY_BYTES.get())),
+            history: Mutex::new(CommandHistory::new(0, HISTORY_BYTES.get())),
             owner: Mutex::new(on_change),
             signals,
         }
@@ -111,7 +111,7 @@ impl Published {
     /// The image, and the commands after `offset` for an observer, if they are still available.
     pub(crate) fn image_and_commands_after(&self, offset: MetaOffset) -> (Arc<Image>, Option<Vec<Bytes>>) {
         let history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
-        (self.image(), history.after(offset, ANSWER_BYTES.get()))
+        (self.image(), history.after(offset, RESPONSE_BYTES.get()))
     }
 
     /// Everything that was decided after `offset`, if it is still available.
@@ -128,7 +128,7 @@ mod tests {
 
     #[test]
     fn an_image_that_is_there_twice_is_kept_once() {
-        let published = Published::new(Box::new(|_| {}), Arc::default());
+        let published = PublishedImage::new(Box::new(|_| {}), Arc::default());
         let commands = [Command::AllocateProducerIds { count: 1 }];
         let before = published.image();
         let next = || {

@@ -8,22 +8,22 @@ use chronik_base::NodeId;
 use tokio::time::{Instant, sleep_until};
 
 use crate::authority::Authority;
-use crate::context::{Context, Matter, lock};
-use crate::message::{Content, Fetch, Fetched, View};
-use crate::state::feed::{Feed, Source};
+use crate::context::{ProblemCategory, QuorumContext, lock};
+use crate::message::{FetchedContent, LeaderView, MetadataFetch, MetadataFetchResponse};
+use crate::state::feed::{FeedSource, ObserverFeed};
 
 /// The longest that a response waits for a change.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
 pub(crate) struct Publisher {
-    pub(crate) context: Arc<Context>,
+    pub(crate) context: Arc<QuorumContext>,
     pub(crate) authority: Arc<Authority>,
-    pub(crate) feed: Mutex<Feed>,
+    pub(crate) feed: Mutex<ObserverFeed>,
 }
 
 impl Publisher {
     /// Responds at once if there is news, else when there is, or without content when the caller's time is over.
-    pub(crate) async fn on_fetch(&self, from: NodeId, fetch: Fetch) -> Fetched {
+    pub(crate) async fn on_fetch(&self, from: NodeId, fetch: MetadataFetch) -> MetadataFetchResponse {
         let context = &self.context;
         let until = Instant::now() + Duration::from_millis(u64::from(fetch.wait_ms)).min(WAIT_MAX);
         // A voter's heartbeats say how far it is.
@@ -31,15 +31,15 @@ impl Publisher {
             lock(&self.feed).on_fetch(context.now(), from, fetch.after);
         }
         // A voter that comes back invites its successor before it hears of it. Now it follows.
-        context.problems.note(from, Matter::Invitation, None);
+        context.problems.note(from, ProblemCategory::Invitation, None);
         loop {
             let (mut applied, mut turns) = (context.published.watch(), context.turns.subscribe());
             let view = self.authority.view();
             let content = self
                 .news(&fetch, &view)
-                .or_else(|| (Instant::now() >= until).then(|| Content::Commands(Vec::new())));
+                .or_else(|| (Instant::now() >= until).then(|| FetchedContent::Commands(Vec::new())));
             if let Some(content) = content {
-                return Fetched {
+                return MetadataFetchResponse {
                     cluster_id: context.image().cluster_id(),
                     view,
                     applied: context.published.applied(),
@@ -54,7 +54,7 @@ impl Publisher {
         }
     }
 
-    fn news(&self, fetch: &Fetch, view: &View) -> Option<Content> {
+    fn news(&self, fetch: &MetadataFetch, view: &LeaderView) -> Option<FetchedContent> {
         let is_current = |state: &crate::state::promotion::Promotion| {
             state.is_settled() && state.standing.generation == view.generation
         };
@@ -63,17 +63,17 @@ impl Publisher {
         lock(&self.feed).respond(
             self.context.now(),
             fetch,
-            Source { image: &image, generation, view, commands },
+            FeedSource { image: &image, generation, view, commands },
         )
     }
 
     /// The answer to an observer of another cluster.
-    pub(crate) fn foreign(&self) -> Fetched {
-        Fetched {
+    pub(crate) fn foreign(&self) -> MetadataFetchResponse {
+        MetadataFetchResponse {
             cluster_id: self.context.cluster(),
-            view: View::default(),
+            view: LeaderView::default(),
             applied: 0,
-            content: Content::Commands(Vec::new()),
+            content: FetchedContent::Commands(Vec::new()),
         }
     }
 }

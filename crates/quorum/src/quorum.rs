@@ -14,20 +14,20 @@ use tokio::sync::watch;
 
 use crate::agent::Agent;
 use crate::authority::{Authority, Store};
-use crate::context::{Connections, Context, DataDir, Presence, lock};
-use crate::controller::{Controller, LEADERSHIPS, Signals};
-use crate::divergence::{self, Discarded, Repair};
-use crate::generation::StandingError;
+use crate::context::{Connections, DataDir, Presence, QuorumContext, lock};
+use crate::controller::{Controller, ControllerSignals, LEADERSHIPS};
+use crate::divergence::{self, Discarded, RepairStep};
+use crate::generation::VoterStateError;
 use crate::join::{JoinRequest, Joined};
-use crate::message::{Membership, QuorumRole};
-use crate::open::{Opened, open};
+use crate::message::{QuorumRole, VoterChange};
+use crate::metadata_push::MetadataPush;
+use crate::open::{OpenedMetadata, open};
 use crate::options::{Mode, PeerEvent, QuorumOptions};
-use crate::overhear::Overhearing;
-use crate::placement::Placement;
-use crate::published::Published;
+use crate::placement::PlacementTask;
+use crate::published::PublishedImage;
 use crate::publisher::Publisher;
 use crate::registrar::Registrar;
-use crate::start_voter::Start;
+use crate::start_voter::VoterStartup;
 use crate::status::{QuorumCounters, QuorumStatus};
 use crate::submit::Submitter;
 use crate::voters::Voters;
@@ -41,13 +41,13 @@ pub enum QuorumError {
     Store(#[from] StoreError),
     /// `quorum.toml` can't be used.
     #[error(transparent)]
-    Standing(#[from] StandingError),
+    Standing(#[from] VoterStateError),
     /// The node can't register.
     #[error("failed to register the node: {0}")]
     Register(#[from] MetaError),
     /// The Raft log can't be used.
     #[error(transparent)]
-    Raft(#[from] chronik_raft::StartError),
+    Raft(#[from] chronik_raft::RaftStartError),
     /// The directory belongs to a Raft quorum with other voters.
     #[error(
         "this data directory belongs to a voter of a Raft quorum (voters {voters:?}): start it with `raft-cluster`; to make it standalone again, first remove the \
@@ -104,22 +104,22 @@ impl QuorumError {
 /// cluster.
 #[derive(Clone)]
 pub struct Quorum {
-    pub(crate) parts: Arc<Parts>,
+    pub(crate) parts: Arc<QuorumComponents>,
 }
 
 /// The parts of a [`Quorum`]. Each owns its state, and uses only parts above it in this list.
-pub(crate) struct Parts {
-    pub(crate) context: Arc<Context>,
+pub(crate) struct QuorumComponents {
+    pub(crate) context: Arc<QuorumContext>,
     pub(crate) authority: Arc<Authority>,
     pub(crate) submitter: Arc<Submitter>,
     pub(crate) publisher: Arc<Publisher>,
     pub(crate) controller: Arc<Controller>,
     agent: Arc<Agent>,
-    placement: Arc<Placement>,
-    overhearing: Arc<Overhearing>,
+    placement: Arc<PlacementTask>,
+    push: Arc<MetadataPush>,
     pub(crate) voters: Arc<Voters>,
     pub(crate) registrar: Arc<Registrar>,
-    repair: watch::Sender<Repair>,
+    repair: watch::Sender<RepairStep>,
 }
 
 impl std::fmt::Debug for Quorum {
@@ -137,8 +137,8 @@ impl Quorum {
     /// # Errors
     /// The files can't be used, or the disk or the system refuses.
     pub async fn start(options: QuorumOptions) -> Result<Self, QuorumError> {
-        let signals: Arc<Signals> = Arc::default();
-        let context = Arc::new(Context {
+        let signals: Arc<ControllerSignals> = Arc::default();
+        let context = Arc::new(QuorumContext {
             registration: options.registration,
             cluster_id: options.cluster_id,
             data_dir: DataDir { host: options.host, path: options.data_dir, durable: options.durable },
@@ -146,7 +146,7 @@ impl Quorum {
             clock: options.clock,
             transport: options.transport,
             on_restart: options.on_restart,
-            published: Arc::new(Published::new(options.on_change, Arc::clone(&signals))),
+            published: Arc::new(PublishedImage::new(options.on_change, Arc::clone(&signals))),
             turns: watch::Sender::new(0),
             connections: Connections::new(),
             presence: Presence { ready: AtomicBool::new(options.ready), ..Presence::default() },
@@ -155,7 +155,7 @@ impl Quorum {
             tasks: Mutex::default(),
             runtime: Handle::current(),
         });
-        let Opened { store, state, discarded } = open(&context, &options.mode, options.raft).await?;
+        let OpenedMetadata { store, state, discarded } = open(&context, &options.mode, options.raft).await?;
         context.presence.is_repairing.store(discarded.is_some(), Ordering::Release);
         let listed = match options.mode {
             Mode::Raft { voters } => voters,
@@ -179,7 +179,7 @@ impl Quorum {
             cluster_id: options.cluster_id.unwrap_or(options.new_cluster_id),
             leading: Mutex::default(),
         });
-        let parts = Arc::new(Parts {
+        let parts = Arc::new(QuorumComponents {
             agent: Arc::new(Agent {
                 context: context.clone(),
                 authority: authority.clone(),
@@ -188,7 +188,7 @@ impl Quorum {
                 was_registered: AtomicBool::new(false),
                 may_shut_down: watch::Sender::new(false),
             }),
-            placement: Arc::new(Placement {
+            placement: Arc::new(PlacementTask {
                 context: context.clone(),
                 authority: authority.clone(),
                 submitter: submitter.clone(),
@@ -196,10 +196,10 @@ impl Quorum {
                 replicate_everything: options.replicate_everything,
                 rebalance_leaders: AtomicBool::new(options.rebalance_leaders),
             }),
-            overhearing: Arc::new(Overhearing {
+            push: Arc::new(MetadataPush {
                 context: context.clone(),
                 authority: authority.clone(),
-                overheard_ms: AtomicU64::new(0),
+                voter_contact_ms: AtomicU64::new(0),
             }),
             voters: Arc::new(Voters {
                 context: context.clone(),
@@ -213,7 +213,7 @@ impl Quorum {
                 submitter: submitter.clone(),
                 joining: Mutex::default(),
             }),
-            repair: watch::Sender::new(Repair::Idle),
+            repair: watch::Sender::new(RepairStep::Idle),
             context,
             authority,
             submitter,
@@ -230,7 +230,7 @@ impl Quorum {
     /// fenced until then.
     pub async fn must_distrust_replicas(&self) {
         // The sender lives as long as `self`.
-        drop(self.parts.repair.subscribe().wait_for(|step| *step == Repair::DistrustReplicas).await);
+        drop(self.parts.repair.subscribe().wait_for(|step| *step == RepairStep::DistrustReplicas).await);
     }
 
     /// True from the start of a node that has discarded its metadata until its replicas are marked.
@@ -240,7 +240,7 @@ impl Quorum {
 
     /// See [`Quorum::must_distrust_replicas`].
     pub fn replicas_distrusted(&self) {
-        self.parts.repair.send_replace(Repair::Idle);
+        self.parts.repair.send_replace(RepairStep::Idle);
     }
 
     /// Where to look for the other nodes while this node has no image, because it has discarded its metadata.
@@ -292,7 +292,7 @@ impl Quorum {
     /// may have replaced it. The partitions that it leads may then have other leaders. `now_ms` is the time
     /// of the clock that the quorum was given; callers have it at hand for each request.
     pub fn is_cut_off(&self, now_ms: u64) -> bool {
-        self.parts.overhearing.is_cut_off(now_ms)
+        self.parts.push.is_cut_off(now_ms)
     }
 
     /// The epoch of this process's registration, once this node's image has it.
@@ -345,9 +345,9 @@ impl Quorum {
     }
 
     /// Waits until this node's image is as wanted.
-    pub async fn wait_for(&self, is_as_wanted: impl Fn(&Image) -> bool) {
+    pub async fn wait_for(&self, predicate: impl Fn(&Image) -> bool) {
         let mut applied = self.parts.context.published.watch();
-        while !is_as_wanted(&self.image()) && applied.changed().await.is_ok() {}
+        while !predicate(&self.image()) && applied.changed().await.is_ok() {}
     }
 
     /// The state of the metadata, as this node sees it.
@@ -396,7 +396,7 @@ impl Quorum {
     /// # Errors
     /// The reason, for the operator.
     pub async fn add_voter(&self, node: NodeId, address: String) -> Result<(), String> {
-        self.parts.voters.request(Membership::Add(node, address)).await
+        self.parts.voters.request(VoterChange::Add(node, address)).await
     }
 
     /// Takes a node's vote away. From then on it follows.
@@ -404,7 +404,7 @@ impl Quorum {
     /// # Errors
     /// The reason, for the operator.
     pub async fn remove_voter(&self, node: NodeId) -> Result<(), String> {
-        self.parts.voters.request(Membership::Remove(node)).await
+        self.parts.voters.request(VoterChange::Remove(node)).await
     }
 
     /// Makes this follower of a single voter the voter, with its copy of the metadata. If the earlier voter
@@ -438,7 +438,7 @@ impl Quorum {
     }
 }
 
-impl Parts {
+impl QuorumComponents {
     async fn start_tasks(&self, discarded: Option<Discarded>) -> Result<(), QuorumError> {
         let Self { context, authority, submitter, .. } = self;
         if authority.role() == QuorumRole::Voter {
@@ -447,7 +447,7 @@ impl Parts {
         if let Some(raft) = authority.raft().cloned() {
             let has_min_term = discarded.as_ref().is_some_and(|discarded| discarded.term.is_some());
             context.spawn(
-                Start {
+                VoterStartup {
                     context: context.clone(),
                     authority: authority.clone(),
                     submitter: submitter.clone(),
@@ -457,7 +457,7 @@ impl Parts {
                 .run(),
             );
             context.spawn(authority.clone().watch_raft());
-            context.spawn(self.overhearing.clone().overhear());
+            context.spawn(self.push.clone().overhear());
             context.spawn(self.voters.clone().promote_learners());
             context.spawn(self.voters.clone().recall_members());
         } else if context.transport.is_some() {

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use chronik_meta::Command;
 
 use crate::authority::{Authority, Store};
-use crate::context::{Context, Matter, lock};
+use crate::context::{ProblemCategory, QuorumContext, lock};
 use crate::join::{self, Invitation, InviteAnswer, Invited, JoinRequest, Joined};
 use crate::message::{QuorumRole, kind};
 use crate::options::Restart;
@@ -13,7 +13,7 @@ use crate::state::joining::{Assigned, Joining};
 use crate::submit::Submitter;
 
 pub(crate) struct Registrar {
-    pub(crate) context: Arc<Context>,
+    pub(crate) context: Arc<QuorumContext>,
     pub(crate) authority: Arc<Authority>,
     pub(crate) submitter: Arc<Submitter>,
     pub(crate) joining: Mutex<Joining>,
@@ -35,18 +35,22 @@ impl Registrar {
             image: &image,
             follows: self.authority.role() == QuorumRole::Observer,
         };
-        let answer = join::decide_invitation(&own, &invitation);
-        match &answer {
+        let response = join::decide_invitation(&own, &invitation);
+        match &response {
             InviteAnswer::Joining => {
                 tracing::info!(leader = invitation.leader, address = %invitation.leader_address, node = invitation.node_id, cluster = %invitation.cluster_id, "accepted an invitation to join a cluster as a follower");
                 (self.context.on_restart)(Restart::Follow(invitation));
             }
             InviteAnswer::Refused(problem) => {
-                self.context.problems.note(invitation.leader, Matter::Invitation, Some(problem.clone()));
+                self.context.problems.note(
+                    invitation.leader,
+                    ProblemCategory::Invitation,
+                    Some(problem.clone()),
+                );
             }
             InviteAnswer::Member => {}
         }
-        answer
+        response
     }
 
     /// Gives a node its id and registers it, fenced. Forwards the request to the leader if needed.

@@ -11,11 +11,13 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::authority::Authority;
-use crate::context::{Context, Matter, lock};
-use crate::generation::Forming;
-use crate::message::{self, Membership, MembershipAnswer, Probed, QuorumRole, Verdict, kind};
-use crate::state::formation::{Formation, Step};
-use crate::state::rejoin::{Participation, Rejoin, Report};
+use crate::context::{ProblemCategory, QuorumContext, lock};
+use crate::generation::FormationPhase;
+use crate::message::{
+    self, CheckedResponse, ProbeResponse, QuorumRole, VoterChange, VoterChangeResponse, kind,
+};
+use crate::state::formation::{Formation, FormationStep};
+use crate::state::rejoin::{Participation, Rejoin, VoterReport};
 use crate::submit::Submitter;
 
 /// The pauses between two rounds of probes while the node is in no quorum.
@@ -25,10 +27,10 @@ const PAUSES_MS: [u64; 5] = [50, 100, 200, 500, 1000];
 const REJOIN_PAUSE: Duration = Duration::from_millis(100);
 
 /// How often to check whether the listed nodes are voters.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(crate) struct Start {
-    pub(crate) context: Arc<Context>,
+pub(crate) struct VoterStartup {
+    pub(crate) context: Arc<QuorumContext>,
     pub(crate) authority: Arc<Authority>,
     pub(crate) submitter: Arc<Submitter>,
     pub(crate) raft: RaftNode,
@@ -36,7 +38,7 @@ pub(crate) struct Start {
     pub(crate) has_min_term: bool,
 }
 
-impl Start {
+impl VoterStartup {
     pub(crate) async fn run(self) {
         if self.raft.is_initialized() {
             self.rejoin().await;
@@ -47,10 +49,10 @@ impl Start {
         self.raft.campaign().await;
         self.context.problems.set_waiting(None);
         self.context.turn();
-        if self.authority.read(|state| state.standing.quorum == Some(Forming::TakingIn)) {
+        if self.authority.read(|state| state.standing.quorum == Some(FormationPhase::TakingIn)) {
             self.watch_listed().await;
         }
-        self.authority.change(|state| state.standing.quorum = Some(Forming::Formed));
+        self.authority.change(|state| state.standing.quorum = Some(FormationPhase::Formed));
     }
 
     fn take_part(&self) {
@@ -106,38 +108,38 @@ impl Start {
             self.listed().chain(self.authority.former_nodes.iter().map(|(node, _)| *node)).collect();
         for round in 0.. {
             let mut turns = context.turns.subscribe();
-            let heard = self.probe_all(known.iter().copied()).await;
+            let responses = self.probe_all(known.iter().copied()).await;
             if self.raft.is_initialized() {
                 return;
             }
-            match formation.on_probes(context.now(), &heard) {
-                Step::Begin => {
+            match formation.on_probes(context.now(), &responses) {
+                FormationStep::Begin => {
                     self.take_part();
                     match self.raft.initialize(self.authority.listed.iter().cloned().collect()).await {
                         Ok(()) => return,
                         Err(error) => {
-                            problems.wait_outside(&format!("failed to bootstrap the quorum: {error}"))
+                            problems.set_blocked(&format!("failed to bootstrap the quorum: {error}"))
                         }
                     }
                 }
-                Step::Vote(why) => {
+                FormationStep::Vote(why) => {
                     self.take_part();
                     problems.set_waiting(Some(why));
                 }
-                Step::Ask(nodes) => match self.ask_for_admission(nodes).await {
+                FormationStep::RequestAdmission(nodes) => match self.request_admission(nodes).await {
                     Ok(()) => {
                         formation.on_admitted(context.now());
                         self.take_part();
                     }
                     Err(why) => self.wait(round, why),
                 },
-                Step::Register(leader) => {
+                FormationStep::Register(leader) => {
                     if let Err(error) = self.submitter.submit_to(leader, context.register_command()).await {
                         self.wait(round, error.to_string());
                     }
                 }
-                Step::Wait(why) => self.wait(round, why),
-                Step::StayOut(problem) => problems.wait_outside(&problem),
+                FormationStep::Wait(why) => self.wait(round, why),
+                FormationStep::Blocked(problem) => problems.set_blocked(&problem),
             }
             let pause = PAUSES_MS.get(round).or(PAUSES_MS.last()).copied().unwrap_or_default();
             tokio::select! {
@@ -159,18 +161,18 @@ impl Start {
     }
 
     /// Asks the nodes of a quorum to admit this empty node.
-    async fn ask_for_admission(&self, mut nodes: Vec<NodeId>) -> Result<(), String> {
-        let (request, mut asked) = (Membership::TakeIn(self.context.me()), BTreeSet::new());
+    async fn request_admission(&self, mut nodes: Vec<NodeId>) -> Result<(), String> {
+        let (request, mut requested) = (VoterChange::TakeIn(self.context.me()), BTreeSet::new());
         let mut problem = "the quorum currently has no leader".to_owned();
         while let Some(node) = nodes.pop() {
-            if !asked.insert(node) {
+            if !requested.insert(node) {
                 continue;
             }
             let call = (kind::MEMBERSHIP, self.context.timing.request);
-            match self.authority.request(node, call, |out| request.put(out), MembershipAnswer::get).await {
-                Ok(MembershipAnswer::Done) => return Ok(()),
-                Ok(MembershipAnswer::NotLeader(leader)) => nodes.extend(leader),
-                Ok(MembershipAnswer::Refused(why)) => problem = why,
+            match self.authority.request(node, call, |out| request.put(out), VoterChangeResponse::get).await {
+                Ok(VoterChangeResponse::Done) => return Ok(()),
+                Ok(VoterChangeResponse::NotLeader(leader)) => nodes.extend(leader),
+                Ok(VoterChangeResponse::Refused(why)) => problem = why,
                 Err(error) => problem = error.to_string(),
             }
         }
@@ -181,23 +183,23 @@ impl Start {
     async fn watch_listed(&self) {
         loop {
             let voters = self.raft.voters();
-            let heard = self.probe_all(self.listed().filter(|node| !voters.contains_key(node))).await;
+            let responses = self.probe_all(self.listed().filter(|node| !voters.contains_key(node))).await;
             for node in self.listed() {
                 self.context.problems.note(
                     node,
-                    Matter::Vote,
-                    heard.get(&node).and_then(|probed| self.obstacle(probed)),
+                    ProblemCategory::Vote,
+                    responses.get(&node).and_then(|probed| self.obstacle(probed)),
                 );
             }
             if self.listed().all(|node| voters.contains_key(&node)) {
                 return;
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Why a listed node can't join this node's quorum.
-    fn obstacle(&self, probed: &Probed) -> Option<String> {
+    fn obstacle(&self, probed: &ProbeResponse) -> Option<String> {
         if !probed.cluster_id.is_zero() && probed.cluster_id != self.context.cluster() {
             return Some(format!(
                 "the node is listed as a voter, but has data of cluster {}, and this is cluster {}: \
@@ -212,33 +214,35 @@ impl Start {
     }
 
     /// Probes nodes, all at once.
-    async fn probe_all(&self, nodes: impl Iterator<Item = NodeId>) -> BTreeMap<NodeId, Probed> {
+    async fn probe_all(&self, nodes: impl Iterator<Item = NodeId>) -> BTreeMap<NodeId, ProbeResponse> {
         let mut calls = JoinSet::new();
         for node in nodes.filter(|node| *node != self.context.me()) {
             let authority = Arc::clone(&self.authority);
             calls.spawn(async move { Some((node, authority.probe(node).await.ok()?)) });
         }
-        let mut heard = BTreeMap::new();
+        let mut responses = BTreeMap::new();
         while let Some(joined) = calls.join_next().await {
-            heard.extend(joined.ok().flatten());
+            responses.extend(joined.ok().flatten());
         }
-        heard
+        responses
     }
 }
 
 /// Compares histories with a voter. `None` if it doesn't respond.
-async fn report_of(context: &Context, authority: &Authority, node: NodeId) -> Option<Report> {
+async fn report_of(context: &QuorumContext, authority: &Authority, node: NodeId) -> Option<VoterReport> {
     let probed = authority.probe(node).await.ok()?;
     let request = message::request(authority.caller(), |_| {});
     let (offset, conflicts) =
         match authority.exchange(node, kind::PROBE, request, context.timing.session).await.ok()? {
-            Verdict::Served(offset, _) => (offset, false),
-            Verdict::Conflict(_) | Verdict::Diverged(_) | Verdict::Replaced => (0, true),
+            CheckedResponse::Served(offset, _) => (offset, false),
+            CheckedResponse::Conflict(_) | CheckedResponse::Diverged(_) | CheckedResponse::Replaced => {
+                (0, true)
+            }
         };
     // A voter of an earlier era will discard its metadata, and its leader doesn't count.
     let is_fenced = chronik_raft::era_of(probed.view.term) < chronik_raft::era_of(authority.term());
     let is_ours = !is_fenced && (probed.cluster_id.is_zero() || probed.cluster_id == context.cluster());
-    Some(Report {
+    Some(VoterReport {
         leader: probed.view.leader.filter(|_| is_ours),
         offset: if is_ours { offset } else { 0 },
         conflicts,

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use chronik_base::{NodeId, Uuid};
 use chronik_meta::{MetaOffset, SessionStatus};
 
-use crate::context::{Matter, lock};
+use crate::context::{ProblemCategory, lock};
 use crate::message::QuorumRole;
-use crate::quorum::Parts;
+use crate::quorum::QuorumComponents;
 
 /// The state of the metadata, as one node sees it.
 #[derive(Clone, Debug, PartialEq)]
@@ -155,7 +155,7 @@ impl Counts {
     }
 }
 
-impl Parts {
+impl QuorumComponents {
     pub(crate) fn status(&self) -> QuorumStatus {
         let (now, view, offset) =
             (self.context.now(), self.authority.view(), self.context.published.applied());
@@ -169,7 +169,7 @@ impl Parts {
                 address: address.clone(),
                 lag: follower.map(|follower| follower.lag),
                 acknowledged_ms: follower
-                    .and_then(|follower| follower.answered_ago)
+                    .and_then(|follower| follower.last_response_ago)
                     .map(|ago| u64::try_from(ago.as_millis()).unwrap_or(u64::MAX)),
             }
         });
@@ -225,7 +225,8 @@ impl Parts {
     pub(crate) fn not_ready(&self) -> Option<String> {
         let problems = &self.context.problems;
         let (problem, waiting) = (lock(&problems.fatal).clone(), lock(&problems.waiting).clone());
-        let refused = lock(&problems.with_nodes).get(&(self.context.me(), Matter::Registration)).cloned();
+        let refused =
+            lock(&problems.with_nodes).get(&(self.context.me(), ProblemCategory::Registration)).cloned();
         if let Some(problem) = problem.or(refused) {
             return Some(problem);
         }

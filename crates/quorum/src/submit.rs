@@ -16,33 +16,37 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use crate::authority::{Authority, Store};
-use crate::context::{Context, address_of, lock};
-use crate::held_back::HeldBack;
+use crate::context::{QuorumContext, address_of, lock};
+use crate::lost_response::{is_done_already, must_happen_once, results_in};
 use crate::message::{QuorumRole, Submit, Submitted, kind};
-use crate::remembered::{Remembered, Seen};
-use crate::unanswered::{is_done_already, must_happen_once, results_in};
+use crate::precheck::Precheck;
+use crate::submission_cache::{SubmissionCache, SubmissionLookup};
 
 /// How long a submission waits before it asks again, if it doesn't hear of another leader.
 const RETRY: Duration = Duration::from_millis(50);
 
 pub(crate) struct Submitter {
-    context: Arc<Context>,
+    context: Arc<QuorumContext>,
     authority: Arc<Authority>,
     /// `features.upgrade` is `manual`.
     pub(crate) upgrades_by_hand: bool,
-    remembered: Remembered,
+    remembered: SubmissionCache,
     sequence: AtomicU64,
     /// Held by a leader while it changes settings, from the look at what they are.
     altering: tokio::sync::Mutex<()>,
 }
 
 impl Submitter {
-    pub(crate) fn new(context: Arc<Context>, authority: Arc<Authority>, upgrades_by_hand: bool) -> Self {
+    pub(crate) fn new(
+        context: Arc<QuorumContext>,
+        authority: Arc<Authority>,
+        upgrades_by_hand: bool,
+    ) -> Self {
         Self {
             context,
             authority,
             upgrades_by_hand,
-            remembered: Remembered::default(),
+            remembered: SubmissionCache::default(),
             sequence: AtomicU64::new(1),
             altering: Default::default(),
         }
@@ -62,8 +66,8 @@ impl Submitter {
         if let Store::Local(handle) = &self.authority.store
             && self.authority.role() == QuorumRole::Voter
         {
-            let held_back = self.prepare(&mut commands, self.authority.term());
-            return handle.submit(commands, move |results| done(held_back.add_to(results)));
+            let precheck = self.prepare(&mut commands, self.authority.term());
+            return handle.submit(commands, move |results| done(precheck.add_to(results)));
         }
         let shared = Arc::clone(self);
         self.context.spawn(async move {
@@ -92,14 +96,14 @@ impl Submitter {
             wait_ms: millis(self.context.timing.request),
             commands,
         };
-        let mut attempt = Attempt { may_be_done: false, is_asking: false };
+        let mut attempt = Attempt { may_be_done: false, is_in_flight: false };
         let outcome = tokio::time::timeout_at(deadline, self.submit_once(&submit, &mut attempt)).await;
         let (submitted, count) = (outcome.unwrap_or(Err(MetaError::NoQuorum)), submit.commands.len());
         match submitted {
             Ok(results) if attempt.may_be_done => self.settle(&submit.commands, results),
             Ok(results) => results,
             // A leader may have carried it out without an answer.
-            Err(MetaError::NoQuorum) if attempt.may_be_done || attempt.is_asking => {
+            Err(MetaError::NoQuorum) if attempt.may_be_done || attempt.is_in_flight => {
                 self.context.counts.timed_out();
                 let waited_ms = u64::from(millis(started.elapsed()));
                 vec![Err(MetaError::TimedOut { waited_ms }); count]
@@ -122,7 +126,7 @@ impl Submitter {
             wait_ms: millis(self.context.timing.request),
             commands: Vec::new(),
         };
-        let mut attempt = Attempt { may_be_done: false, is_asking: false };
+        let mut attempt = Attempt { may_be_done: false, is_in_flight: false };
         let outcome =
             tokio::time::timeout(self.context.timing.request, self.try_until_done(&submit, &mut attempt));
         outcome.await.unwrap_or(Err(MetaError::NoQuorum)).map(drop)
@@ -170,8 +174,8 @@ impl Submitter {
     ) -> Result<Option<Results>, MetaError> {
         let mut turns = self.context.turns.subscribe();
         let leader = self.authority.leader();
-        attempt.is_asking = leader.is_some();
-        let answer = match leader {
+        attempt.is_in_flight = leader.is_some();
+        let response = match leader {
             Some(leader) if leader == self.context.me() => {
                 match self.carry_out(submit.commands.clone()).await {
                     // The next leader may have it.
@@ -185,7 +189,7 @@ impl Submitter {
             Some(leader) => {
                 self.context.counts.forwarded();
                 tokio::select! {
-                    answer = self.ask_leader(leader, submit, attempt) => answer,
+                    response = self.forward_to_leader(leader, submit, attempt) => response,
                     // The leader may be gone or paused although its connection is up.
                     () = self.another_leader(leader) => {
                         attempt.may_be_done = true;
@@ -198,15 +202,15 @@ impl Submitter {
                 return Ok(None);
             }
         };
-        match answer {
+        match response {
             Submitted::Done { offset, results } => {
                 self.context.applied(offset).await;
                 Ok(Some(results))
             }
             Submitted::NotLeader(hint) => {
-                attempt.is_asking = false;
+                attempt.is_in_flight = false;
                 if let Some(hint) = hint.filter(|hint| Some(*hint) != leader) {
-                    self.authority.hear_leader(Some(hint));
+                    self.authority.observe_leader(Some(hint));
                 }
                 tokio::select! {
                     () = sleep(RETRY) => {}
@@ -219,9 +223,9 @@ impl Submitter {
 
     /// Takes out the commands that may not be written now, and puts the leader's epoch of `term` in front of its
     /// first ones: see [`chronik_meta::Position`].
-    fn prepare(&self, commands: &mut Vec<Command>, term: u64) -> HeldBack {
+    fn prepare(&self, commands: &mut Vec<Command>, term: u64) -> Precheck {
         let image = self.authority.stored_image();
-        let held_back = HeldBack::take_from(commands, &image, self.upgrades_by_hand);
+        let precheck = Precheck::take_from(commands, &image, self.upgrades_by_hand);
         let id = Uuid(
             (u128::from_le_bytes(self.context.registration.incarnation.0) ^ u128::from(term)).to_le_bytes(),
         );
@@ -238,10 +242,10 @@ impl Submitter {
             || image.epoch_id() == Some(id)
             || (image.level() < epoch.level() && !may_begin())
         {
-            return held_back;
+            return precheck;
         }
         commands.insert(0, epoch);
-        held_back.behind_own_command()
+        precheck.behind_own_command()
     }
 
     /// Carries out commands if this node is the leader.
@@ -264,10 +268,10 @@ impl Submitter {
         if !self.authority.is_leader() {
             return Ok(Submitted::NotLeader(None));
         }
-        let held_back = self.prepare(&mut commands, term);
+        let precheck = self.prepare(&mut commands, term);
         if commands.is_empty() {
             return Ok(match self.authority.decided().await {
-                Some(offset) => Submitted::Done { offset, results: held_back.add_to(Vec::new()) },
+                Some(offset) => Submitted::Done { offset, results: precheck.add_to(Vec::new()) },
                 // Whoever asks how far the metadata are asks again.
                 None => Submitted::NotLeader(None),
             });
@@ -288,10 +292,10 @@ impl Submitter {
                 Err(error) => return Err(meta_error(error)),
             },
         };
-        Ok(Submitted::Done { offset: self.context.published.applied(), results: held_back.add_to(results) })
+        Ok(Submitted::Done { offset: self.context.published.applied(), results: precheck.add_to(results) })
     }
 
-    async fn ask_leader(&self, leader: NodeId, submit: &Submit, attempt: &mut Attempt) -> Submitted {
+    async fn forward_to_leader(&self, leader: NodeId, submit: &Submit, attempt: &mut Attempt) -> Submitted {
         let call = (kind::SUBMIT, self.context.timing.request);
         self.authority.request(leader, call, |out| submit.put(out), Submitted::get).await.unwrap_or_else(
             |error| {
@@ -312,8 +316,8 @@ impl Submitter {
             wait_ms: millis(self.context.timing.request),
             commands: vec![command],
         };
-        let mut attempt = Attempt { may_be_done: false, is_asking: true };
-        match self.ask_leader(leader, &submit, &mut attempt).await {
+        let mut attempt = Attempt { may_be_done: false, is_in_flight: true };
+        match self.forward_to_leader(leader, &submit, &mut attempt).await {
             Submitted::Done { offset, mut results } => {
                 let _ = tokio::time::timeout(self.context.timing.request, self.context.applied(offset)).await;
                 results.pop().unwrap_or(Err(MetaError::Closed))
@@ -377,8 +381,8 @@ impl Submitter {
         }
         let key = (from, submit.incarnation, submit.sequence);
         let mut outcome = match self.remembered.see(key) {
-            Seen::Before(outcome) => outcome,
-            Seen::New(sender, outcome) => {
+            SubmissionLookup::Before(outcome) => outcome,
+            SubmissionLookup::New(sender, outcome) => {
                 let shared = Arc::clone(self);
                 // In a task of its own, because the call may end earlier and the caller may ask again.
                 self.context.spawn(async move {
@@ -440,7 +444,7 @@ struct Attempt {
     /// True if a leader may have carried out the submission without an answer.
     may_be_done: bool,
     /// True while the submission waits for an answer.
-    is_asking: bool,
+    is_in_flight: bool,
 }
 
 async fn local(handle: &MetaHandle, commands: Vec<Command>) -> Results {

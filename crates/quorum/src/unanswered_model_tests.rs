@@ -5,7 +5,7 @@ use chronik_base::{TopicId, Uuid};
 use chronik_meta::MetaOffset;
 
 use super::*;
-use crate::history::History;
+use crate::history::CommandHistory;
 
 /// How many changes each node asks for.
 const CHANGES: u64 = 9;
@@ -36,8 +36,8 @@ struct Asked {
 #[derive(Default)]
 struct Node {
     /// Changes that were answered.
-    answered: u64,
-    asked: Option<Asked>,
+    responded: u64,
+    requested: Option<Asked>,
 }
 
 struct Model {
@@ -45,12 +45,12 @@ struct Model {
     random: u64,
     nodes: [Node; 2],
     image: Image,
-    history: History,
+    history: CommandHistory,
 }
 
 impl Model {
     fn new(seed: u64, without: Without) -> Self {
-        let (image, history) = (Image::default(), History::new(0, usize::MAX));
+        let (image, history) = (Image::default(), CommandHistory::new(0, usize::MAX));
         let mut model = Self { without, random: seed, nodes: Default::default(), image, history };
         let own = Uuid([7; 16]);
         let (rack, endpoints) = (None, Vec::new());
@@ -80,13 +80,13 @@ impl Model {
 
     /// The next change that a node asks for, computed from the image that it has now.
     fn plan(&self, at: usize) -> Command {
-        let answered = self.nodes[at].answered;
-        let value = format!("{at}-{answered}");
+        let responded = self.nodes[at].responded;
+        let value = format!("{at}-{responded}");
         let set = |name: &str, value| Command::AlterTopicConfigs {
             topic: TOPIC,
             changes: vec![(name.to_owned(), Some(value))],
         };
-        match answered % 3 {
+        match responded % 3 {
             0 => {
                 let list = self.image.topic_by_id(&TOPIC).unwrap().configs.get("list");
                 let longer = set("list", list.map_or(value.clone(), |list| format!("{list},{value}")));
@@ -95,7 +95,7 @@ impl Model {
             1 => set("last", value),
             _ => match self.image.topic("passing") {
                 Some(topic) => Command::DeleteTopic { id: topic.id },
-                None => create("passing", Uuid([(10 * (at as u64 + 1) + answered) as u8; 16])),
+                None => create("passing", Uuid([(10 * (at as u64 + 1) + responded) as u8; 16])),
             },
         }
     }
@@ -103,35 +103,35 @@ impl Model {
     /// A node decides what to ask for, or asks for it.
     fn step(&mut self) -> Result<(), String> {
         let at = self.random(2) as usize;
-        if self.nodes[at].answered == CHANGES {
+        if self.nodes[at].responded == CHANGES {
             return Ok(());
         }
-        let Some(mut asked) = self.nodes[at].asked.take() else {
+        let Some(mut requested) = self.nodes[at].requested.take() else {
             let (command, before) = (self.plan(at), self.image.offset());
-            self.nodes[at].asked = Some(Asked { command, before, may_be_done: false, is_done: false });
+            self.nodes[at].requested = Some(Asked { command, before, may_be_done: false, is_done: false });
             return Ok(());
         };
-        if asked.may_be_done && self.without != Without::Look {
-            let decided = self.history.after(asked.before, usize::MAX).unwrap();
-            if results_in(&decided, std::slice::from_ref(&asked.command), 0).is_some() {
-                self.nodes[at].answered += 1;
+        if requested.may_be_done && self.without != Without::Look {
+            let decided = self.history.after(requested.before, usize::MAX).unwrap();
+            if results_in(&decided, std::slice::from_ref(&requested.command), 0).is_some() {
+                self.nodes[at].responded += 1;
                 return Ok(());
             }
         }
-        let result = self.carry_out(&asked.command);
-        let command = &asked.command;
+        let result = self.carry_out(&requested.command);
+        let command = &requested.command;
         match &result {
-            Ok(()) if asked.is_done => return Err(format!("{command:?} is carried out twice")),
-            Err(error) if asked.is_done => {
+            Ok(()) if requested.is_done => return Err(format!("{command:?} is carried out twice")),
+            Err(error) if requested.is_done => {
                 return Err(format!("{command:?} is done, and answered with: {error}"));
             }
             _ => {}
         }
         if self.random(3) == 0 {
-            (asked.may_be_done, asked.is_done) = (true, result.is_ok());
-            self.nodes[at].asked = Some(asked);
+            (requested.may_be_done, requested.is_done) = (true, result.is_ok());
+            self.nodes[at].requested = Some(requested);
         } else if result != Err(MetaError::SettingsChanged) {
-            self.nodes[at].answered += 1;
+            self.nodes[at].responded += 1;
         }
         Ok(())
     }
@@ -144,7 +144,7 @@ fn create(name: &str, id: TopicId) -> Command {
 
 fn run(seed: u64, without: Without) -> Result<(), String> {
     let mut model = Model::new(seed, without);
-    while model.nodes.iter().any(|node| node.answered < CHANGES) {
+    while model.nodes.iter().any(|node| node.responded < CHANGES) {
         model.step()?;
     }
     let list = &model.image.topic_by_id(&TOPIC).unwrap().configs["list"];

@@ -8,20 +8,20 @@ use chronik_raft::{ChangeError, FollowerStatus, RaftNode};
 use tokio::time::{Instant, sleep};
 
 use crate::authority::Authority;
-use crate::context::{Context, registered_at};
+use crate::context::{QuorumContext, registered_at};
 use crate::controller::Controller;
-use crate::message::{self, Membership, MembershipAnswer, QuorumRole, kind};
+use crate::message::{self, QuorumRole, VoterChange, VoterChangeResponse, kind};
 use crate::options::Restart;
-use crate::state::voters::{Admission, admit, promotable};
+use crate::state::voters::{VoterAdmission, admit, promotable};
 
 /// How long a node may take to restart as a voter and to catch up.
 const BECOME_VOTER: Duration = Duration::from_secs(50);
 
 /// How often the leader checks learners, and nodes that restart to become one.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(crate) struct Voters {
-    pub(crate) context: Arc<Context>,
+    pub(crate) context: Arc<QuorumContext>,
     pub(crate) authority: Arc<Authority>,
     pub(crate) controller: Arc<Controller>,
     /// Changes are made one after the other.
@@ -33,47 +33,47 @@ impl Voters {
     ///
     /// # Errors
     /// The reason, for the operator.
-    pub(crate) async fn request(&self, change: Membership) -> Result<(), String> {
-        let mut answer = self.on_request(change.clone()).await;
-        if let MembershipAnswer::NotLeader(Some(leader)) = answer {
+    pub(crate) async fn request(&self, change: VoterChange) -> Result<(), String> {
+        let mut response = self.on_request(change.clone()).await;
+        if let VoterChangeResponse::NotLeader(Some(leader)) = response {
             let call = (kind::MEMBERSHIP, BECOME_VOTER + 2 * self.context.timing.request);
             let forwarded =
-                self.authority.request(leader, call, |out| change.put(out), MembershipAnswer::get).await;
-            answer = forwarded.map_err(|error| error.to_string())?;
+                self.authority.request(leader, call, |out| change.put(out), VoterChangeResponse::get).await;
+            response = forwarded.map_err(|error| error.to_string())?;
         }
-        match answer {
-            MembershipAnswer::Done => Ok(()),
-            MembershipAnswer::NotLeader(_) => {
+        match response {
+            VoterChangeResponse::Done => Ok(()),
+            VoterChangeResponse::NotLeader(_) => {
                 Err("there is currently no metadata leader: retry in a moment".to_owned())
             }
-            MembershipAnswer::Refused(problem) => Err(problem),
+            VoterChangeResponse::Refused(problem) => Err(problem),
         }
     }
 
     /// Changes the voters. If this node isn't the leader, the caller has to ask the leader.
-    pub(crate) async fn on_request(&self, change: Membership) -> MembershipAnswer {
-        let not_leader = || MembershipAnswer::NotLeader(self.authority.other_leader());
+    pub(crate) async fn on_request(&self, change: VoterChange) -> VoterChangeResponse {
+        let not_leader = || VoterChangeResponse::NotLeader(self.authority.other_leader());
         let Some(raft) = self.authority.raft() else {
             if !self.authority.is_leader() {
                 return not_leader();
             }
-            return MembershipAnswer::Refused(
+            return VoterChangeResponse::Refused(
                 "this cluster has a single voter and no Raft quorum: start it with `raft-cluster` on \
                  the same --data-dir to add voters"
                     .to_owned(),
             );
         };
         let done = match change {
-            Membership::TakeIn(node) => match self.take_in(raft, node).await {
+            VoterChange::TakeIn(node) => match self.take_in(raft, node).await {
                 Ok(false) => return not_leader(),
                 done => done.map(drop),
             },
             _ if !raft.is_leader() => return not_leader(),
-            Membership::Add(node, address) => self.add(raft, node, address).await,
-            Membership::Remove(node) => self.remove(raft, node).await,
+            VoterChange::Add(node, address) => self.add(raft, node, address).await,
+            VoterChange::Remove(node) => self.remove(raft, node).await,
         };
         self.context.turn();
-        done.map_or_else(MembershipAnswer::Refused, |()| MembershipAnswer::Done)
+        done.map_or_else(VoterChangeResponse::Refused, |()| VoterChangeResponse::Done)
     }
 
     /// Admits an empty node. False if the leader must decide.
@@ -84,11 +84,11 @@ impl Voters {
         let (mut status, image) = (raft.status(), raft.image());
         status.serving &= is_confirmed;
         match admit(&status, &image, node) {
-            Admission::Admit => return Ok(true),
-            Admission::NotLeader => return Ok(false),
-            Admission::Refuse(why) => return Err(why),
-            Admission::AddLearner => {}
-            Admission::Replace => {
+            VoterAdmission::Admit => return Ok(true),
+            VoterAdmission::NotLeader => return Ok(false),
+            VoterAdmission::Refuse(why) => return Err(why),
+            VoterAdmission::AddLearner => {}
+            VoterAdmission::Replace => {
                 tracing::warn!(
                     node,
                     "voter returned without its metadata; demoting it to learner until it has caught up"
@@ -111,7 +111,7 @@ impl Voters {
         let session = self.context.timing.session;
         loop {
             sleep(session).await;
-            let is_silent = |other: &FollowerStatus| other.answered_ago.is_none_or(|ago| ago > session);
+            let is_silent = |other: &FollowerStatus| other.last_response_ago.is_none_or(|ago| ago > session);
             for other in raft.status().followers.into_iter().filter(is_silent) {
                 let is_observer = self.authority.probe(other.node).await.is_ok_and(|probed| {
                     probed.role == QuorumRole::Observer && probed.cluster_id == self.context.cluster()
@@ -120,14 +120,14 @@ impl Voters {
                 let is_member = || raft.status().followers.iter().any(|member| member.node == other.node);
                 if is_observer && raft.decided().await.is_ok() && is_member() && !raft.status().changing {
                     let address = registered_at(&raft.image(), other.node).unwrap_or_default();
-                    drop(self.ask_to_vote(other.node, address).await);
+                    drop(self.request_restart_as_voter(other.node, address).await);
                 }
             }
         }
     }
 
     /// Has an observer restart as a voter.
-    async fn ask_to_vote(&self, node: NodeId, address: String) -> Result<(), String> {
+    async fn request_restart_as_voter(&self, node: NodeId, address: String) -> Result<(), String> {
         let mut voters = self.authority.view().voters;
         voters.retain(|(voter, _)| *voter != node);
         voters.push((node, address));
@@ -146,7 +146,7 @@ impl Voters {
                 drop(tokio::time::timeout(self.context.timing.session, turns.changed()).await);
                 continue;
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
             let _one_at_a_time = self.changing.lock().await;
             let ready = promotable(
                 &raft.status(),
@@ -185,7 +185,7 @@ impl Voters {
             let _one_at_a_time = self.changing.lock().await;
             raft.add_learner(node, address.clone()).await.map_err(text)?;
             self.context.turn();
-            self.ask_to_vote(node, address).await?;
+            self.request_restart_as_voter(node, address).await?;
         }
         let deadline = Instant::now() + BECOME_VOTER;
         while !is_voter() {
@@ -196,7 +196,7 @@ impl Voters {
                     BECOME_VOTER.as_secs()
                 ));
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use bytes::{Buf, BufMut, Bytes};
 use chronik_meta::CodecError;
 use openraft::{BasicNode, EntryPayload};
 
-use crate::types::{Entry, LogId, Membership, Payload, SnapshotMeta, StoredMembership, Vote, log_id};
+use crate::types::{Entry, EntryBytes, LogId, Membership, SnapshotMeta, StoredMembership, Vote, log_id};
 
 const BLANK: u8 = 0;
 const PAYLOAD: u8 = 1;
@@ -189,7 +189,7 @@ impl ByteReader {
         let log_id = self.log_id()?;
         let payload = match self.u8("an entry's kind")? {
             BLANK => EntryPayload::Blank,
-            PAYLOAD => EntryPayload::Normal(Payload(self.bytes("an entry's payload")?)),
+            PAYLOAD => EntryPayload::Normal(EntryBytes(self.bytes("an entry's payload")?)),
             MEMBERSHIP => EntryPayload::Membership(self.membership()?),
             kind => return Err(CodecError::UnknownKind { what: "the entry", kind }),
         };

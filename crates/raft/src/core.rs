@@ -15,14 +15,14 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use crate::machine::MachineShared;
-use crate::messages::{Message, PreVote, PreVoteResponse, SnapshotPiece, kind};
+use crate::messages::{PreVote, PreVoteResponse, RaftMessage, SnapshotPiece, kind};
 use crate::mutant::Mutant;
-use crate::network::Links;
+use crate::network::RaftLinks;
 use crate::node::blocking;
 use crate::options::Timing;
 use crate::reversion::{contradicts, era_of};
 use crate::status::Leadership;
-use crate::storage::{LogShared, LogStore, SnapshotFile};
+use crate::storage::{LogStore, RaftLogShared, SnapshotFile};
 use crate::types::{
     LogId, Metrics, Raft, Snapshot, SnapshotImage, SnapshotMeta, TypeConfig, Vote, count, node_id, raft_id,
 };
@@ -38,13 +38,13 @@ pub(crate) struct Core {
     pub(crate) me: u64,
     pub(crate) timing: Timing,
     pub(crate) raft: Raft,
-    pub(crate) links: Arc<Links>,
+    pub(crate) links: Arc<RaftLinks>,
     pub(crate) machine: Arc<MachineShared>,
-    pub(crate) log: Arc<LogShared>,
+    pub(crate) log: Arc<RaftLogShared>,
     pub(crate) log_store: LogStore,
     pub(crate) snapshots: SnapshotFile,
     /// When the leader was last heard, or this node was elected.
-    pub(crate) heard: Mutex<Option<Instant>>,
+    pub(crate) last_contact: Mutex<Option<Instant>>,
     pub(crate) leadership: watch::Sender<Leadership>,
     /// Times that this node was elected.
     pub(crate) elected: AtomicU64,
@@ -98,12 +98,12 @@ impl Core {
         metrics.running_state.as_ref().err().map(ToString::to_string)
     }
 
-    pub(crate) fn hear(&self) {
-        *self.heard.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+    pub(crate) fn record_contact(&self) {
+        *self.last_contact.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }
 
-    pub(crate) fn heard_ago(&self) -> Option<Duration> {
-        self.heard.lock().unwrap_or_else(PoisonError::into_inner).map(|at| at.elapsed())
+    pub(crate) fn contact_ago(&self) -> Option<Duration> {
+        self.last_contact.lock().unwrap_or_else(PoisonError::into_inner).map(|at| at.elapsed())
     }
 
     /// True if this node leads, and a majority has confirmed that within the lease.
@@ -128,9 +128,9 @@ impl Core {
     /// without a majority.
     pub(crate) fn leader(&self, metrics: &Metrics) -> Option<NodeId> {
         let leader = metrics.current_leader?;
-        let is_heard = || self.heard_ago().is_some_and(|ago| ago <= self.timing.lease * 3 / 2);
+        let has_contact = || self.contact_ago().is_some_and(|ago| ago <= self.timing.lease * 3 / 2);
         let is_running = metrics.running_state.is_ok() && !self.closing.load(Ordering::Relaxed);
-        (is_running && (self.has_majority(metrics) || is_heard())).then(|| node_id(leader))
+        (is_running && (self.has_majority(metrics) || has_contact())).then(|| node_id(leader))
     }
 
     /// Responds to a call of another node.
@@ -151,10 +151,10 @@ impl Core {
                 }
                 Ok(self.raft.vote(request).await.map_err(|error| error.to_string())?.encode())
             }
-            kind::APPEND => self.on_append(from, Message::decode(payload).map_err(unreadable)?).await,
-            kind::SNAPSHOT => self.on_piece(from, Message::decode(payload).map_err(unreadable)?).await,
+            kind::APPEND => self.on_append(from, RaftMessage::decode(payload).map_err(unreadable)?).await,
+            kind::SNAPSHOT => self.on_piece(from, RaftMessage::decode(payload).map_err(unreadable)?).await,
             kind::PRE_VOTE => {
-                let PreVote { last_log_id } = Message::decode(payload).map_err(unreadable)?;
+                let PreVote { last_log_id } = RaftMessage::decode(payload).map_err(unreadable)?;
                 let request = VoteRequest::new(Vote::new(u64::MAX, raft_id(from)), last_log_id);
                 let response = self.raft.pre_vote(request).await.map_err(|error| error.to_string())?;
                 Ok(PreVoteResponse { granted: response.vote_granted && self.is_electable(last_log_id) }
@@ -234,7 +234,7 @@ impl Core {
             return Err(self.diverge(vote.leader_id.term));
         }
         if is_current {
-            self.hear();
+            self.record_contact();
         }
         Ok(is_current)
     }

@@ -52,7 +52,7 @@ impl Driver {
             let metrics = core.metrics();
             let leads = metrics.state == ServerState::Leader;
             if leads && self.elected_with.replace(metrics.vote) != Some(metrics.vote) {
-                core.hear();
+                core.record_contact();
                 core.elected.fetch_add(1, Ordering::Relaxed);
                 next_tick = Instant::now();
                 tracing::info!(

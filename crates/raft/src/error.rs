@@ -9,7 +9,7 @@ use chronik_meta::CodecError;
 
 /// Why a node's part of the quorum does not start.
 #[derive(Debug, thiserror::Error)]
-pub enum StartError {
+pub enum RaftStartError {
     /// The operating system refuses.
     #[error("cannot {action} {}: {source}", path.display())]
     Io {
@@ -79,16 +79,16 @@ pub enum StartError {
     Library(String),
 }
 
-impl StartError {
+impl RaftStartError {
     /// True if a newer version of Chronik wrote what can't be read.
     pub fn is_newer(&self) -> bool {
-        matches!(self, StartError::Newer { .. } | StartError::Unreadable { .. })
+        matches!(self, RaftStartError::Newer { .. } | RaftStartError::Unreadable { .. })
     }
 }
 
-impl From<FileError> for StartError {
+impl From<FileError> for RaftStartError {
     fn from(FileError { action, path, source }: FileError) -> Self {
-        StartError::Io { action, path, source }
+        RaftStartError::Io { action, path, source }
     }
 }
 
@@ -107,12 +107,12 @@ pub enum WriteError {
     },
     /// Less than a majority of the voters answers; nothing was written.
     #[error(
-        "the metadata quorum has no majority: {answering} of {voters} voters respond, {needed} are \
+        "the metadata quorum has no majority: {responding} of {voters} voters respond, {needed} are \
          needed; metadata cannot be changed until they return"
     )]
     NoQuorum {
         /// Voters that answered within the lease, including this one.
-        answering: usize,
+        responding: usize,
         /// All voters.
         voters: usize,
         /// How many make a majority.

@@ -31,11 +31,11 @@ mod storage;
 mod types;
 mod writer;
 
-pub use error::{ChangeError, StartError, WriteError};
+pub use error::{ChangeError, RaftStartError, WriteError};
 pub use mutant::Mutant;
 pub use node::{RaftNode, blocking};
-pub use offline::{Stored, create, read_stored, rewrite_image};
-pub use options::{OnChange, RaftOptions, Timing};
+pub use offline::{StoredVoter, create, read_stored, rewrite_image};
+pub use options::{OnRaftChange, RaftOptions, Timing};
 pub use reversion::{era_of, first_term_of, term_in_era};
 pub use status::{FollowerStatus, Leadership, RaftRole, RaftStatus};
-pub use storage::Cut;
+pub use storage::RaftLogTruncation;

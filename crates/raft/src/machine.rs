@@ -9,12 +9,13 @@ use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use tokio::sync::oneshot;
 
-use crate::error::StartError;
+use crate::error::RaftStartError;
 use crate::node::blocking;
-use crate::options::OnChange;
+use crate::options::OnRaftChange;
 use crate::storage::{LogStore, SnapshotFile, io_error};
 use crate::types::{
-    Applied, Content, Entry, LogId, Snapshot, SnapshotImage, SnapshotMeta, StoredMembership, TypeConfig,
+    Applied, Entry, LogId, PayloadContent, Snapshot, SnapshotImage, SnapshotMeta, StoredMembership,
+    TypeConfig,
 };
 
 /// The applied state, for all readers.
@@ -40,18 +41,18 @@ impl MachineShared {
     }
 }
 
-enum Job {
-    Apply(Vec<Entry>, oneshot::Sender<Result<Vec<Applied>, Unreadable>>),
+enum MachineJob {
+    Apply(Vec<Entry>, oneshot::Sender<Result<Vec<Applied>, UndecodableEntry>>),
     Install(SnapshotMeta, Arc<Image>, oneshot::Sender<io::Result<()>>),
 }
 
 /// An entry that can't be read, and the reason.
-struct Unreadable(LogId, CodecError);
+struct UndecodableEntry(LogId, CodecError);
 
 /// The state machine, as the library uses it.
 pub(crate) struct Machine {
     shared: Arc<MachineShared>,
-    jobs: chronik_files::Worker<Job>,
+    jobs: chronik_files::Worker<MachineJob>,
     snapshots: SnapshotFile,
     log: LogStore,
 }
@@ -61,14 +62,14 @@ impl Machine {
     pub(crate) fn start(
         snapshots: SnapshotFile,
         log: LogStore,
-        on_change: OnChange,
-    ) -> Result<(Self, Arc<MachineShared>), StartError> {
+        on_change: OnRaftChange,
+    ) -> Result<(Self, Arc<MachineShared>), RaftStartError> {
         let shared = Arc::new(MachineShared::default());
         let current = snapshots.current();
         let found = current.map(|(meta, image)| (image, meta.last_log_id, meta.last_membership));
         let (image, applied, membership) = found.unwrap_or_default();
         shared.publish(&image, applied, membership.clone());
-        let mut worker = Worker {
+        let mut worker = MachineWorker {
             shared: Arc::clone(&shared),
             snapshots: snapshots.clone(),
             log: log.clone(),
@@ -83,30 +84,30 @@ impl Machine {
     }
 }
 
-struct Worker {
+struct MachineWorker {
     shared: Arc<MachineShared>,
     snapshots: SnapshotFile,
     log: LogStore,
     image: Arc<Image>,
     applied: Option<LogId>,
     membership: StoredMembership,
-    on_change: OnChange,
+    on_change: OnRaftChange,
 }
 
-impl Worker {
-    fn run(&mut self, job: Job) {
+impl MachineWorker {
+    fn run(&mut self, job: MachineJob) {
         // The response is dropped if the library has stopped in between.
         match job {
-            Job::Apply(entries, done) => drop(done.send(self.apply(entries))),
-            Job::Install(meta, image, done) => drop(done.send(self.install(meta, image))),
+            MachineJob::Apply(entries, done) => drop(done.send(self.apply(entries))),
+            MachineJob::Install(meta, image, done) => drop(done.send(self.install(meta, image))),
         }
     }
 
-    fn apply(&mut self, entries: Vec<Entry>) -> Result<Vec<Applied>, Unreadable> {
+    fn apply(&mut self, entries: Vec<Entry>) -> Result<Vec<Applied>, UndecodableEntry> {
         let mut next = (*self.image).clone();
         let mut accepted = Vec::new();
         let mut replaced = false;
-        let mut answers = Vec::with_capacity(entries.len());
+        let mut responses = Vec::with_capacity(entries.len());
         for entry in entries {
             let mut results = Results::new();
             match entry.payload {
@@ -115,12 +116,12 @@ impl Worker {
                     self.membership = StoredMembership::new(Some(entry.log_id), membership);
                 }
                 EntryPayload::Normal(payload) => match payload.content() {
-                    Ok(Content::Commands(commands)) => {
+                    Ok(PayloadContent::Commands(commands)) => {
                         for command in commands {
                             results.push(apply_one(&mut next, command, &mut accepted));
                         }
                     }
-                    Ok(Content::Image(image)) => {
+                    Ok(PayloadContent::Image(image)) => {
                         // An image is the beginning of a cluster. A second one comes from two beginnings at
                         // the same time, and every node ignores it.
                         if next.offset() == 0 {
@@ -128,21 +129,21 @@ impl Worker {
                             replaced = true;
                         }
                     }
-                    Err(error) => return Err(Unreadable(entry.log_id, error)),
+                    Err(error) => return Err(UndecodableEntry(entry.log_id, error)),
                 },
             }
             self.applied = Some(entry.log_id);
-            answers.push(Applied(results));
+            responses.push(Applied(results));
         }
         if replaced {
             accepted.clear();
         }
         self.put(next, &accepted);
-        Ok(answers)
+        Ok(responses)
     }
 
     fn install(&mut self, meta: SnapshotMeta, image: Arc<Image>) -> io::Result<()> {
-        self.snapshots.write_patiently(&meta, &image, self.log.closing())?;
+        self.snapshots.write_with_retry(&meta, &image, self.log.closing())?;
         self.log.covered(meta.last_log_id);
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership;
@@ -176,7 +177,7 @@ fn apply_one(
 
 impl RaftStateMachine<TypeConfig> for Machine {
     type SnapshotData = SnapshotImage;
-    type SnapshotBuilder = Builder;
+    type SnapshotBuilder = ImageSnapshotBuilder;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         Ok(self.shared.applied())
@@ -189,10 +190,11 @@ impl RaftStateMachine<TypeConfig> for Machine {
         let (entries, responders): (Vec<_>, Vec<_>) = entries.try_collect().await?;
         let (sender, receiver) = oneshot::channel();
         // If the thread is gone, the sender is dropped too.
-        let _ = self.jobs.send(Job::Apply(entries, sender));
+        let _ = self.jobs.send(MachineJob::Apply(entries, sender));
         let applied = receiver.await.map_err(io::Error::other)?;
-        let applied = applied
-            .map_err(|Unreadable(id, error)| io::Error::other(format!("entry {}: {error}", id.index)))?;
+        let applied = applied.map_err(|UndecodableEntry(id, error)| {
+            io::Error::other(format!("entry {}: {error}", id.index))
+        })?;
         for (responder, results) in responders.into_iter().zip(applied) {
             if let Some(responder) = responder {
                 responder.send(results);
@@ -201,15 +203,20 @@ impl RaftStateMachine<TypeConfig> for Machine {
         Ok(())
     }
 
-    async fn get_snapshot_builder(&mut self) -> Builder {
+    async fn get_snapshot_builder(&mut self) -> ImageSnapshotBuilder {
         let (last_log_id, last_membership) = self.shared.applied();
         let meta = SnapshotMeta { last_log_id, last_membership };
-        Builder { meta, image: self.shared.image(), snapshots: self.snapshots.clone(), log: self.log.clone() }
+        ImageSnapshotBuilder {
+            meta,
+            image: self.shared.image(),
+            snapshots: self.snapshots.clone(),
+            log: self.log.clone(),
+        }
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotImage) -> io::Result<()> {
         let (sender, receiver) = oneshot::channel();
-        let _ = self.jobs.send(Job::Install(meta.clone(), snapshot.0, sender));
+        let _ = self.jobs.send(MachineJob::Install(meta.clone(), snapshot.0, sender));
         receiver.await.map_err(io::Error::other)?
     }
 
@@ -219,21 +226,21 @@ impl RaftStateMachine<TypeConfig> for Machine {
 }
 
 /// Writes a snapshot of the image from the time of its creation.
-pub(crate) struct Builder {
+pub(crate) struct ImageSnapshotBuilder {
     meta: SnapshotMeta,
     image: Arc<Image>,
     snapshots: SnapshotFile,
     log: LogStore,
 }
 
-impl RaftSnapshotBuilder<TypeConfig> for Builder {
+impl RaftSnapshotBuilder<TypeConfig> for ImageSnapshotBuilder {
     type SnapshotData = SnapshotImage;
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let (snapshots, log) = (self.snapshots.clone(), self.log.clone());
         let (meta, image) = (self.meta.clone(), Arc::clone(&self.image));
         let write = move || {
-            snapshots.write_patiently(&meta, &image, log.closing())?;
+            snapshots.write_with_retry(&meta, &image, log.closing())?;
             log.covered(meta.last_log_id);
             io::Result::Ok(())
         };

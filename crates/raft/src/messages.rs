@@ -45,12 +45,12 @@ fn open(bytes: Bytes) -> Result<ByteReader, CodecError> {
 }
 
 /// A message of the quorum.
-pub(crate) trait Message: Sized {
+pub(crate) trait RaftMessage: Sized {
     fn encode(&self) -> Bytes;
     fn decode(bytes: Bytes) -> Result<Self, CodecError>;
 }
 
-impl Message for VoteRequest<TypeConfig> {
+impl RaftMessage for VoteRequest<TypeConfig> {
     fn encode(&self) -> Bytes {
         let mut out = begin(48);
         put_vote(&mut out, &self.vote);
@@ -66,7 +66,7 @@ impl Message for VoteRequest<TypeConfig> {
     }
 }
 
-impl Message for VoteResponse<TypeConfig> {
+impl RaftMessage for VoteResponse<TypeConfig> {
     fn encode(&self) -> Bytes {
         let mut out = begin(48);
         put_vote(&mut out, &self.vote);
@@ -85,7 +85,7 @@ impl Message for VoteResponse<TypeConfig> {
     }
 }
 
-impl Message for AppendEntriesRequest<TypeConfig> {
+impl RaftMessage for AppendEntriesRequest<TypeConfig> {
     fn encode(&self) -> Bytes {
         let room: usize = self.entries.iter().map(crate::codec::entry_size).sum();
         let mut out = begin(96 + room);
@@ -107,7 +107,7 @@ impl Message for AppendEntriesRequest<TypeConfig> {
     }
 }
 
-impl Message for AppendEntriesResponse<TypeConfig> {
+impl RaftMessage for AppendEntriesResponse<TypeConfig> {
     fn encode(&self) -> Bytes {
         let mut out = begin(32);
         match self {
@@ -127,7 +127,7 @@ impl Message for AppendEntriesResponse<TypeConfig> {
 
     fn decode(bytes: Bytes) -> Result<Self, CodecError> {
         let mut input = open(bytes)?;
-        let answer = match input.u8("a response kind")? {
+        let response = match input.u8("a response kind")? {
             0 => Self::Success,
             1 => Self::PartialSuccess(input.optional_log_id()?),
             2 => Self::Conflict,
@@ -135,7 +135,7 @@ impl Message for AppendEntriesResponse<TypeConfig> {
             _ => return Err(CodecError::Malformed("a response kind")),
         };
         input.finish()?;
-        Ok(answer)
+        Ok(response)
     }
 }
 
@@ -156,7 +156,7 @@ pub(crate) struct SnapshotPiece {
     pub(crate) bytes: Bytes,
 }
 
-impl Message for SnapshotPiece {
+impl RaftMessage for SnapshotPiece {
     fn encode(&self) -> Bytes {
         let mut out = begin(256 + self.bytes.len());
         put_vote(&mut out, &self.vote);
@@ -183,7 +183,7 @@ impl Message for SnapshotPiece {
     }
 }
 
-impl Message for SnapshotResponse<TypeConfig> {
+impl RaftMessage for SnapshotResponse<TypeConfig> {
     fn encode(&self) -> Bytes {
         let mut out = begin(17);
         put_vote(&mut out, &self.vote);
@@ -205,7 +205,7 @@ pub(crate) struct PreVote {
     pub(crate) last_log_id: Option<LogId>,
 }
 
-impl Message for PreVote {
+impl RaftMessage for PreVote {
     fn encode(&self) -> Bytes {
         let mut out = begin(25);
         put_optional_log_id(&mut out, self.last_log_id.as_ref());
@@ -227,7 +227,7 @@ pub(crate) struct PreVoteResponse {
     pub(crate) granted: bool,
 }
 
-impl Message for PreVoteResponse {
+impl RaftMessage for PreVoteResponse {
     fn encode(&self) -> Bytes {
         let mut out = begin(1);
         out.put_u8(u8::from(self.granted));
@@ -242,7 +242,7 @@ impl Message for PreVoteResponse {
     }
 }
 
-impl Message for TransferLeaderRequest<TypeConfig> {
+impl RaftMessage for TransferLeaderRequest<TypeConfig> {
     fn encode(&self) -> Bytes {
         let mut out = begin(56);
         put_vote(&mut out, self.from_leader());
@@ -260,7 +260,7 @@ impl Message for TransferLeaderRequest<TypeConfig> {
 }
 
 /// A response without content.
-impl Message for () {
+impl RaftMessage for () {
     fn encode(&self) -> Bytes {
         begin(0).into()
     }
@@ -279,7 +279,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::types::{Entry, Membership, Payload, StoredMembership};
+    use crate::types::{Entry, EntryBytes, Membership, StoredMembership};
 
     fn log_id(index: u64) -> LogId {
         crate::types::log_id(7, 2, index)
@@ -300,7 +300,7 @@ mod tests {
 
     /// A complete message is read as it was written. One that is cut short, too long, or of another version
     /// is refused.
-    fn check<M: Message + Debug>(message: &M) {
+    fn check<M: RaftMessage + Debug>(message: &M) {
         let bytes = message.encode();
         let read = M::decode(bytes.clone()).expect("it can be read");
         assert_eq!(format!("{message:?}"), format!("{read:?}"));
@@ -327,7 +327,7 @@ mod tests {
             Entry { log_id: log_id(6), payload: EntryPayload::Blank },
             Entry {
                 log_id: log_id(7),
-                payload: EntryPayload::Normal(Payload(Bytes::from_static(b"payload"))),
+                payload: EntryPayload::Normal(EntryBytes(Bytes::from_static(b"payload"))),
             },
             Entry { log_id: log_id(8), payload: EntryPayload::Membership(membership()) },
         ];
@@ -360,7 +360,7 @@ mod tests {
             let _ = AppendEntriesResponse::<TypeConfig>::decode(bytes.clone());
             let _ = SnapshotPiece::decode(bytes.clone());
             let _ = PreVote::decode(bytes.clone());
-            let _ = Payload(bytes).content();
+            let _ = EntryBytes(bytes).content();
         }
     }
 }

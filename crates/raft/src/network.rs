@@ -17,7 +17,7 @@ use openraft::raft::{
 };
 use openraft::{BasicNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 
-use crate::messages::{Message, PreVote, PreVoteResponse, SnapshotPiece, kind};
+use crate::messages::{PreVote, PreVoteResponse, RaftMessage, SnapshotPiece, kind};
 use crate::node::blocking;
 use crate::types::{Snapshot, SnapshotImage, TypeConfig, Vote, node_id};
 
@@ -31,14 +31,14 @@ const PIECE_TIMEOUT: Duration = Duration::from_secs(10);
 const APPEND_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The connections to all other nodes.
-pub(crate) struct Links {
+pub(crate) struct RaftLinks {
     host: Host,
     transport: Arc<dyn Transport>,
     /// The error of the last call to each node.
     problems: Mutex<BTreeMap<u64, String>>,
 }
 
-impl Links {
+impl RaftLinks {
     pub(crate) fn new(host: Host, transport: Arc<dyn Transport>) -> Self {
         Self { host, transport, problems: Mutex::default() }
     }
@@ -53,27 +53,32 @@ impl Links {
     }
 }
 
-/// Creates a [`Link`] for each node.
-pub(crate) struct Network(pub(crate) Arc<Links>);
+/// Creates a [`RaftLink`] for each node.
+pub(crate) struct Network(pub(crate) Arc<RaftLinks>);
 
 impl RaftNetworkFactory<TypeConfig> for Network {
-    type Network = Link;
+    type Network = RaftLink;
 
-    async fn new_client(&mut self, target: u64, _node: &BasicNode) -> Link {
-        Link { target, links: Arc::clone(&self.0) }
+    async fn new_client(&mut self, target: u64, _node: &BasicNode) -> RaftLink {
+        RaftLink { target, links: Arc::clone(&self.0) }
     }
 }
 
 /// The calls to one node.
-pub(crate) struct Link {
+pub(crate) struct RaftLink {
     target: u64,
-    links: Arc<Links>,
+    links: Arc<RaftLinks>,
 }
 
 type RpcError = RPCError<TypeConfig>;
 
-impl Link {
-    async fn call<A: Message>(&self, kind: u8, payload: Bytes, timeout: Duration) -> Result<A, CallError> {
+impl RaftLink {
+    async fn call<A: RaftMessage>(
+        &self,
+        kind: u8,
+        payload: Bytes,
+        timeout: Duration,
+    ) -> Result<A, CallError> {
         let node = node_id(self.target);
         let response = self.links.transport.call(node, kind, payload, timeout).await.and_then(|response| {
             A::decode(response).map_err(|error| CallError::Refused { node, problem: error.to_string() })
@@ -91,7 +96,7 @@ fn unreachable(error: CallError) -> RpcError {
     RPCError::Unreachable(Unreachable::new(&error))
 }
 
-impl RaftNetworkV2<TypeConfig> for Link {
+impl RaftNetworkV2<TypeConfig> for RaftLink {
     type SnapshotData = SnapshotImage;
 
     async fn append_entries(

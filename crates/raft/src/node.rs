@@ -16,15 +16,15 @@ use tokio::task::JoinHandle;
 
 use crate::core::Core;
 use crate::driver::{Driver, replace_leader};
-use crate::error::{StartError, WriteError};
+use crate::error::{RaftStartError, WriteError};
 use crate::machine::Machine;
 use crate::mutant::Mutant;
-use crate::network::{Links, Network};
+use crate::network::{Network, RaftLinks};
 use crate::options::{RaftOptions, Timing};
 use crate::status::{Leadership, RaftStatus};
-use crate::storage::{self, Cut, StorageOptions};
-use crate::types::{Payload, Raft, node_id, raft_id};
-use crate::writer::{self, Submission};
+use crate::storage::{self, RaftLogTruncation, StorageOptions};
+use crate::types::{EntryBytes, Raft, node_id, raft_id};
+use crate::writer::{self, RaftSubmission};
 
 /// A segment of the log that is larger than this gets a successor.
 const SEGMENT_BYTES: Capacity<u64> = Capacity::new(4 << 20, 512);
@@ -39,18 +39,18 @@ const KEEP_ENTRIES: Capacity<u64> = Capacity::new(1000, 2);
 /// [`RaftNode::shutdown`], or when the last copy is dropped.
 #[derive(Clone)]
 pub struct RaftNode {
-    pub(crate) running: Arc<RunningNode>,
+    pub(crate) running: Arc<RunningRaftNode>,
 }
 
-pub(crate) struct RunningNode {
+pub(crate) struct RunningRaftNode {
     pub(crate) core: Arc<Core>,
-    submissions: mpsc::UnboundedSender<Submission>,
+    submissions: mpsc::UnboundedSender<RaftSubmission>,
     tasks: Vec<JoinHandle<()>>,
-    cut: Option<Cut>,
+    truncation: Option<RaftLogTruncation>,
     runtime: tokio::runtime::Handle,
 }
 
-impl Drop for RunningNode {
+impl Drop for RunningRaftNode {
     fn drop(&mut self) {
         self.core.closing.store(true, Ordering::Relaxed);
         for task in &self.tasks {
@@ -69,8 +69,8 @@ impl RaftNode {
     /// [`RaftNode::initialize`], or for a leader that was told to add it.
     ///
     /// # Errors
-    /// See [`StartError`]. The node never starts with damaged files.
-    pub async fn start(options: RaftOptions) -> Result<Self, StartError> {
+    /// See [`RaftStartError`]. The node never starts with damaged files.
+    pub async fn start(options: RaftOptions) -> Result<Self, RaftStartError> {
         options.check()?;
         let me = raft_id(options.node);
         let storage_options = StorageOptions {
@@ -80,23 +80,23 @@ impl RaftNode {
             segment_bytes: SEGMENT_BYTES.get(),
         };
         let opened = blocking(&options.host, move || storage::open(&storage_options)).await;
-        let opened = opened.map_err(|error| StartError::Library(error.to_string()))??;
-        if let Some(cut) = &opened.cut {
-            tracing::warn!(path = %cut.path.display(), position = cut.position, bytes = cut.bytes, reason = %cut.reason, "truncated an incomplete, unacknowledged write at the end of the Raft log");
+        let opened = opened.map_err(|error| RaftStartError::Library(error.to_string()))??;
+        if let Some(truncation) = &opened.truncation {
+            tracing::warn!(path = %truncation.path.display(), position = truncation.position, bytes = truncation.bytes, reason = %truncation.reason, "truncated an incomplete, unacknowledged write at the end of the Raft log");
         }
         let log = opened.log.clone();
         let snapshots = opened.snapshot_file;
         let (machine, applied) = Machine::start(snapshots.clone(), log.clone(), options.on_change)?;
-        let links = Arc::new(Links::new(options.host, options.transport));
+        let links = Arc::new(RaftLinks::new(options.host, options.transport));
         let config = Arc::new(library_config(&options.timing));
         let raft = Raft::new(me, config, Network(Arc::clone(&links)), opened.log, machine);
         #[cfg(simulation)]
         let raft = crate::types::Runtime::scope(options.seed, raft);
         let raft = raft.await;
-        let raft = raft.map_err(|error| StartError::Library(error.to_string()))?;
+        let raft = raft.map_err(|error| RaftStartError::Library(error.to_string()))?;
         // After this answer the metrics show what the files hold, and no longer the initial values.
         let ready = raft.with_raft_state(|_| ()).await;
-        ready.map_err(|error| StartError::Library(error.to_string()))?;
+        ready.map_err(|error| RaftStartError::Library(error.to_string()))?;
         let core = Arc::new(Core {
             me,
             timing: options.timing,
@@ -106,7 +106,7 @@ impl RaftNode {
             log: Arc::clone(log.shared()),
             log_store: log,
             snapshots,
-            heard: Default::default(),
+            last_contact: Default::default(),
             leadership: Default::default(),
             elected: Default::default(),
             campaigns: options.campaigns.into(),
@@ -120,11 +120,11 @@ impl RaftNode {
             tokio::spawn(writer::run(Arc::clone(&core), receiver)),
         ];
         Ok(Self {
-            running: Arc::new(RunningNode {
+            running: Arc::new(RunningRaftNode {
                 core,
                 submissions,
                 tasks,
-                cut: opened.cut,
+                truncation: opened.truncation,
                 runtime: tokio::runtime::Handle::current(),
             }),
         })
@@ -160,12 +160,12 @@ impl RaftNode {
     /// # Errors
     /// The same.
     pub async fn write_in(&self, term: u64, commands: Vec<Command>) -> Result<Results, WriteError> {
-        let payload = Payload::commands(&commands);
+        let payload = EntryBytes::commands(&commands);
         if payload.0.len() > MAX_WRITE_BYTES {
             return Err(WriteError::TooLarge { bytes: payload.0.len(), limit: MAX_WRITE_BYTES });
         }
         let (done, outcome) = oneshot::channel();
-        let submission = Submission { payload, count: commands.len(), term, done };
+        let submission = RaftSubmission { payload, count: commands.len(), term, done };
         self.running.submissions.send(submission).map_err(|_| WriteError::Closed)?;
         outcome.await.unwrap_or(Err(WriteError::Closed))
     }
@@ -237,8 +237,8 @@ impl RaftNode {
     }
 
     /// The end of the log that was cut off at the start, if there was a torn one.
-    pub fn cut(&self) -> Option<&Cut> {
-        self.running.cut.as_ref()
+    pub fn truncation(&self) -> Option<&RaftLogTruncation> {
+        self.running.truncation.as_ref()
     }
 
     /// A node's host refuses connections, so its process has ended. If it was the leader, the voters elect another
@@ -284,8 +284,8 @@ impl RaftNode {
         let able = status
             .followers
             .iter()
-            .filter(|other| status.voters.contains_key(&other.node) && responds(other.answered_ago));
-        let Some(next) = able.min_by_key(|other| (other.lag, other.answered_ago)) else { return false };
+            .filter(|other| status.voters.contains_key(&other.node) && responds(other.last_response_ago));
+        let Some(next) = able.min_by_key(|other| (other.lag, other.last_response_ago)) else { return false };
         let mut watch = self.watch();
         // If the library has stopped, the wait ends too.
         let _ = core.raft.trigger().transfer_leader(raft_id(next.node)).await;

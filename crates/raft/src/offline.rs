@@ -9,15 +9,15 @@ use chronik_files::Host;
 use chronik_meta::Image;
 use openraft::{BasicNode, EntryPayload};
 
-use crate::error::StartError;
-use crate::storage::{self, Opened, StorageOptions, io_error};
+use crate::error::RaftStartError;
+use crate::storage::{self, OpenedStorage, StorageOptions, io_error};
 use crate::types::{
-    Content, Membership, SnapshotMeta, StoredMembership, Vote, count, log_id, node_id, raft_id,
+    Membership, PayloadContent, SnapshotMeta, StoredMembership, Vote, count, log_id, node_id, raft_id,
 };
 
 /// What a voter has stored.
 #[derive(Clone, Debug)]
-pub struct Stored {
+pub struct StoredVoter {
     /// The image with the entries that the node knew to be committed.
     pub committed: Image,
     /// The image with all its entries. The later ones may or may not have been committed.
@@ -36,7 +36,7 @@ fn options(host: &Host, directory: &Path, durable: bool) -> StorageOptions {
 ///
 /// # Errors
 /// The files can't be read, or a running node uses them.
-pub fn read_stored(host: &Host, directory: &Path) -> Result<Stored, StartError> {
+pub fn read_stored(host: &Host, directory: &Path) -> Result<StoredVoter, RaftStartError> {
     let opened = storage::open(&options(host, directory, false))?;
     opened.log.close();
     let log = opened.log.shared();
@@ -45,7 +45,7 @@ pub fn read_stored(host: &Host, directory: &Path) -> Result<Stored, StartError> 
     let membership = meta.last_membership.membership();
     let address = |id| membership.get_node(&id).map(|node| node.addr.clone()).unwrap_or_default();
     let voters = membership.voter_ids().map(|id| (node_id(id), address(id))).collect();
-    Ok(Stored { committed, latest, voters, term: log.vote().map_or(0, |vote| vote.leader_id.term) })
+    Ok(StoredVoter { committed, latest, voters, term: log.vote().map_or(0, |vote| vote.leader_id.term) })
 }
 
 /// Replaces the committed image by what `change` makes of it, and removes the entries that led to it. Every voter
@@ -57,7 +57,7 @@ pub fn rewrite_image(
     host: &Host,
     directory: &Path,
     change: impl FnOnce(&Image) -> Image,
-) -> Result<(), StartError> {
+) -> Result<(), RaftStartError> {
     let opened = storage::open(&options(host, directory, true))?;
     let committed = count(opened.log.shared().committed().map(|id| id.index));
     let written = replay(&opened, directory, committed).and_then(|(meta, image)| {
@@ -85,24 +85,28 @@ pub fn create(
     (node, address): (NodeId, &str),
     term: u64,
     image: Image,
-) -> Result<(), StartError> {
+) -> Result<(), RaftStartError> {
     let id = raft_id(node);
     let nodes = BTreeMap::from([(id, BasicNode::new(address))]);
     let membership = Membership::new(vec![BTreeSet::from([id])], nodes);
-    let membership = membership.map_err(|error| StartError::Library(error.to_string()))?;
+    let membership = membership.map_err(|error| RaftStartError::Library(error.to_string()))?;
     let first = Some(log_id(term, id, 0));
     let meta = SnapshotMeta { last_log_id: first, last_membership: StoredMembership::new(first, membership) };
     storage::write_first(&options(host, directory, durable), &Vote::new(term, id), &meta, image)
 }
 
 /// The snapshot, with the entries before the index `end` applied to it.
-fn replay(opened: &Opened, directory: &Path, end: u64) -> Result<(SnapshotMeta, Image), StartError> {
+fn replay(
+    opened: &OpenedStorage,
+    directory: &Path,
+    end: u64,
+) -> Result<(SnapshotMeta, Image), RaftStartError> {
     let (mut meta, image) = opened.snapshot_file.current().unwrap_or_default();
     let mut image = Arc::unwrap_or_clone(image);
     let begin = count(meta.last_log_id.map(|last| last.index));
     for entry in opened.log.shared().read(begin..end, usize::MAX) {
         meta.last_log_id = Some(entry.log_id);
-        let unreadable = |source| StartError::Unreadable {
+        let unreadable = |source| RaftStartError::Unreadable {
             path: directory.to_owned(),
             position: entry.log_id.index,
             source,
@@ -113,15 +117,15 @@ fn replay(opened: &Opened, directory: &Path, end: u64) -> Result<(SnapshotMeta, 
                 meta.last_membership = StoredMembership::new(Some(entry.log_id), new)
             }
             EntryPayload::Normal(payload) => match payload.content().map_err(unreadable)? {
-                Content::Commands(commands) => {
+                PayloadContent::Commands(commands) => {
                     for command in commands {
                         if image.check(&command).is_ok() {
                             image.apply(&command);
                         }
                     }
                 }
-                Content::Image(first) if image.offset() == 0 => image = *first,
-                Content::Image(_) => {}
+                PayloadContent::Image(first) if image.offset() == 0 => image = *first,
+                PayloadContent::Image(_) => {}
             },
         }
     }

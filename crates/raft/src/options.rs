@@ -9,12 +9,12 @@ use chronik_base::{Capacity, NodeId, Transport};
 use chronik_files::Host;
 use chronik_meta::ImageChange;
 
-use crate::error::StartError;
+use crate::error::RaftStartError;
 
 /// Called after each change of the image, on a thread of its own, one call at a time and in order. If the
 /// image jumped (to a snapshot, or to the image that a cluster begins with), `commands` is empty and the
 /// offsets differ.
-pub type OnChange = Box<dyn for<'a> FnMut(ImageChange<'a>) + Send>;
+pub type OnRaftChange = Box<dyn for<'a> FnMut(ImageChange<'a>) + Send>;
 
 /// The options of a node in the quorum.
 pub struct RaftOptions {
@@ -41,8 +41,8 @@ pub struct RaftOptions {
     pub min_term: u64,
     /// Seeds the library's timeouts in the simulation.
     pub seed: u64,
-    /// See [`OnChange`].
-    pub on_change: OnChange,
+    /// See [`OnRaftChange`].
+    pub on_change: OnRaftChange,
 }
 
 impl RaftOptions {
@@ -63,9 +63,9 @@ impl RaftOptions {
         }
     }
 
-    pub(crate) fn check(&self) -> Result<(), StartError> {
+    pub(crate) fn check(&self) -> Result<(), RaftStartError> {
         let timing = &self.timing;
-        let wrong = |option, value: String, problem| Err(StartError::Option { option, value, problem });
+        let wrong = |option, value: String, problem| Err(RaftStartError::Option { option, value, problem });
         if self.node < 0 {
             return wrong("node.id", self.node.to_string(), "it must not be negative");
         }

@@ -78,9 +78,9 @@ pub struct RaftStatus {
     /// On the leader, all other voters and the learners.
     pub followers: Vec<FollowerStatus>,
     /// On the leader: how long ago the last request was sent that a majority has answered.
-    pub majority_answered_ago: Option<Duration>,
+    pub majority_acknowledged_ago: Option<Duration>,
     /// On others: how long ago the leader was heard of.
-    pub leader_heard_ago: Option<Duration>,
+    pub leader_contact_ago: Option<Duration>,
     /// Times that this node was elected since it started.
     pub elected: u64,
     /// Why it has stopped.
@@ -98,7 +98,7 @@ pub struct FollowerStatus {
     pub lag: u64,
     /// How long ago the last request was sent that it has answered; `None` if it has not answered this leader
     /// yet.
-    pub answered_ago: Option<Duration>,
+    pub last_response_ago: Option<Duration>,
     /// What is wrong with the last call.
     pub problem: Option<String>,
 }
@@ -110,8 +110,8 @@ impl Core {
         let membership = metrics.membership_config.membership();
         let voter_ids = membership.voter_ids().collect::<Vec<_>>();
         let nodes = |of_voters: bool| -> BTreeMap<NodeId, String> {
-            let wanted = membership.nodes().filter(|(id, _)| voter_ids.contains(id) == of_voters);
-            wanted.map(|(id, node)| (node_id(*id), node.addr.clone())).collect()
+            let selected = membership.nodes().filter(|(id, _)| voter_ids.contains(id) == of_voters);
+            selected.map(|(id, node)| (node_id(*id), node.addr.clone())).collect()
         };
         let problem = Self::stopped(&metrics);
         let leads = metrics.state == ServerState::Leader;
@@ -144,12 +144,12 @@ impl Core {
             changing: membership.get_joint_config().len() > 1,
             learners: nodes(false),
             followers: if leads { self.followers(&metrics) } else { Vec::new() },
-            majority_answered_ago: if leads {
+            majority_acknowledged_ago: if leads {
                 metrics.last_quorum_acked.map(|at| at.elapsed())
             } else {
                 None
             },
-            leader_heard_ago: if leads { None } else { self.heard_ago() },
+            leader_contact_ago: if leads { None } else { self.contact_ago() },
             elected: self.elected.load(Ordering::Relaxed),
             problem,
         }
@@ -165,7 +165,7 @@ impl Core {
                     node: node_id(id),
                     matched,
                     lag: count(metrics.last_log_index).saturating_sub(matched),
-                    answered_ago: acknowledged_ago(metrics, id),
+                    last_response_ago: acknowledged_ago(metrics, id),
                     problem: self.links.problem(id),
                 }
             })

@@ -20,7 +20,7 @@ pub(crate) type Runtime = openraft_rt::deterministic_rng::DeterministicRng<Tokio
 openraft::declare_raft_types!(
     /// What the library works with here. Its default leader id is a term and a node, as in the stored format.
     pub(crate) TypeConfig:
-        D = Payload,
+        D = EntryBytes,
         R = Applied,
         NodeId = u64,
         Node = BasicNode,
@@ -59,17 +59,17 @@ const IMAGE: u8 = 2;
 /// The content of an entry as bytes: a kind, then a list of commands or a whole image. It stays encoded,
 /// because it goes to the disk and to other nodes like this.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Payload(pub(crate) Bytes);
+pub(crate) struct EntryBytes(pub(crate) Bytes);
 
 /// A payload that was read.
-pub(crate) enum Content {
+pub(crate) enum PayloadContent {
     /// Commands, to be checked and applied one after the other.
     Commands(Vec<Command>),
     /// The image of the standalone node that a cluster grew from. Only earlier versions write this.
     Image(Box<Image>),
 }
 
-impl Payload {
+impl EntryBytes {
     /// The commands, each with its length in front.
     pub(crate) fn commands(commands: &[Command]) -> Self {
         let mut bytes = vec![COMMANDS];
@@ -82,7 +82,7 @@ impl Payload {
     }
 
     /// Reads what is inside.
-    pub(crate) fn content(&self) -> Result<Content, CodecError> {
+    pub(crate) fn content(&self) -> Result<PayloadContent, CodecError> {
         let (kind, mut rest) = self.0.split_first().ok_or(CodecError::Short("the kind of an entry"))?;
         match *kind {
             COMMANDS => {
@@ -96,21 +96,21 @@ impl Payload {
                     commands.push(Command::decode(command)?);
                     rest = after;
                 }
-                Ok(Content::Commands(commands))
+                Ok(PayloadContent::Commands(commands))
             }
-            IMAGE => Ok(Content::Image(Box::new(Image::decode(rest)?))),
+            IMAGE => Ok(PayloadContent::Image(Box::new(Image::decode(rest)?))),
             kind => Err(CodecError::UnknownKind { what: "the payload", kind }),
         }
     }
 }
 
-impl fmt::Debug for Payload {
+impl fmt::Debug for EntryBytes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Payload({} bytes)", self.0.len())
     }
 }
 
-impl fmt::Display for Payload {
+impl fmt::Display for EntryBytes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(self, f)
     }

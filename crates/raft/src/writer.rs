@@ -13,7 +13,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::core::Core;
 use crate::error::WriteError;
-use crate::types::{LeaderId, Payload, node_id};
+use crate::types::{EntryBytes, LeaderId, node_id};
 
 /// How many entries are under way at once: while one is sent to the others, the next is written here.
 const UNDER_WAY: usize = 2;
@@ -22,19 +22,19 @@ const UNDER_WAY: usize = 2;
 const SHARED_BYTES: usize = 1 << 20;
 
 /// Commands to write, and the channel for their results.
-pub(crate) struct Submission {
-    /// The encoded commands, from [`Payload::commands`].
-    pub(crate) payload: Payload,
+pub(crate) struct RaftSubmission {
+    /// The encoded commands, from [`EntryBytes::commands`].
+    pub(crate) payload: EntryBytes,
     pub(crate) count: usize,
     /// They are written only while this node leads in this term.
     pub(crate) term: u64,
     pub(crate) done: oneshot::Sender<Result<Results, WriteError>>,
 }
 
-type Waiting = Vec<(usize, oneshot::Sender<Result<Results, WriteError>>)>;
+type PendingSubmitters = Vec<(usize, oneshot::Sender<Result<Results, WriteError>>)>;
 
 /// Writes the submissions until no sender is left.
-pub(crate) async fn run(core: Arc<Core>, mut submissions: mpsc::UnboundedReceiver<Submission>) {
+pub(crate) async fn run(core: Arc<Core>, mut submissions: mpsc::UnboundedReceiver<RaftSubmission>) {
     let under_way = Arc::new(Semaphore::new(UNDER_WAY));
     let mut left_over = None;
     loop {
@@ -47,7 +47,7 @@ pub(crate) async fn run(core: Arc<Core>, mut submissions: mpsc::UnboundedReceive
         };
         let Ok(permit) = Arc::clone(&under_way).acquire_owned().await else { return };
         let mut bytes = first.payload.0.to_vec();
-        let mut waiting: Waiting = vec![(first.count, first.done)];
+        let mut waiting: PendingSubmitters = vec![(first.count, first.done)];
         while let Ok(next) = submissions.try_recv() {
             // The first byte says that commands follow; each payload has it.
             let more = next.payload.0.get(1..).unwrap_or(&[]);
@@ -58,13 +58,13 @@ pub(crate) async fn run(core: Arc<Core>, mut submissions: mpsc::UnboundedReceive
             bytes.extend_from_slice(more);
             waiting.push((next.count, next.done));
         }
-        match propose(&core, first.term, Payload(bytes.into())).await {
+        match propose(&core, first.term, EntryBytes(bytes.into())).await {
             Err(error) => refuse(waiting, &error),
             Ok(outcome) => {
                 let core = Arc::clone(&core);
                 tokio::spawn(async move {
                     match tokio::time::timeout(core.timing.write_timeout, outcome).await {
-                        Ok(Ok(results)) => answer(waiting, results),
+                        Ok(Ok(results)) => respond(waiting, results),
                         Ok(Err(error)) => refuse(waiting, &error),
                         Err(_) => {
                             let waited_ms = core.timing.write_timeout.as_millis() as u64;
@@ -97,8 +97,8 @@ pub(crate) fn obstacle(core: &Core) -> Option<WriteError> {
                         .is_some_and(|ago| ago < core.timing.lease * 9 / 10)
             };
             let voters = metrics.membership_config.voter_ids().count();
-            let answering = metrics.membership_config.voter_ids().filter(responds).count();
-            WriteError::NoQuorum { answering, voters, needed: voters / 2 + 1 }
+            let responding = metrics.membership_config.voter_ids().filter(responds).count();
+            WriteError::NoQuorum { responding, voters, needed: voters / 2 + 1 }
         })
     })
 }
@@ -107,7 +107,7 @@ pub(crate) fn obstacle(core: &Core) -> Option<WriteError> {
 async fn propose(
     core: &Arc<Core>,
     term: u64,
-    payload: Payload,
+    payload: EntryBytes,
 ) -> Result<impl Future<Output = Result<Results, WriteError>> + Send + 'static, WriteError> {
     if let Some(error) = obstacle(core) {
         return Err(error);
@@ -137,7 +137,7 @@ fn other_leader(core: &Core, leader: Option<NodeId>) -> Option<NodeId> {
     leader.filter(|leader| *leader != node_id(core.me))
 }
 
-fn answer(waiting: Waiting, mut results: Results) {
+fn respond(waiting: PendingSubmitters, mut results: Results) {
     for (count, done) in waiting {
         let rest = results.split_off(count.min(results.len()));
         // Who does not wait any more does not mind.
@@ -145,7 +145,7 @@ fn answer(waiting: Waiting, mut results: Results) {
     }
 }
 
-fn refuse(waiting: Waiting, error: &WriteError) {
+fn refuse(waiting: PendingSubmitters, error: &WriteError) {
     for (_, done) in waiting {
         let _ = done.send(Err(error.clone()));
     }

@@ -140,8 +140,8 @@ fn a_new_leader_raises_its_epoch_and_old_thoughts_are_refused() {
 #[test]
 fn producer_ids_are_given_out_once() {
     let mut image = Image::default();
-    let ask = Command::AllocateProducerIds { count: 1000 };
-    assert_eq!(image.apply(&ask), Reply::ProducerIds { first: 0, count: 1000 });
-    assert_eq!(image.apply(&ask), Reply::ProducerIds { first: 1000, count: 1000 });
+    let request = Command::AllocateProducerIds { count: 1000 };
+    assert_eq!(image.apply(&request), Reply::ProducerIds { first: 0, count: 1000 });
+    assert_eq!(image.apply(&request), Reply::ProducerIds { first: 1000, count: 1000 });
     assert!(image.check(&Command::AllocateProducerIds { count: 0 }).is_err());
 }

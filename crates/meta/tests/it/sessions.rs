@@ -182,9 +182,9 @@ fn a_command_that_gets_lost_is_asked_for_again() {
     let watch = Watch::new(1);
     let mut sessions = Sessions::new(TIMEOUT, 0);
     let image = &watch.cluster.image;
-    let mut asked = Vec::new();
+    let mut sent_at = Vec::new();
     for now in (0..5000).step_by(100) {
-        asked.extend(sessions.tick(image, now).into_iter().map(|_| now));
+        sent_at.extend(sessions.tick(image, now).into_iter().map(|_| now));
     }
-    assert_eq!(asked, [1500, 3000, 4500]);
+    assert_eq!(sent_at, [1500, 3000, 4500]);
 }

@@ -13,7 +13,7 @@ use proptest::prelude::*;
 
 const QUICK: StoreOptions = StoreOptions { flush: false, existing: false, snapshot_after_bytes: u64::MAX };
 
-fn open(directory: &Path) -> (MetaStore, chronik_meta::Recovery) {
+fn open(directory: &Path) -> (MetaStore, chronik_meta::StoreRecovery) {
     MetaStore::open(directory, QUICK).unwrap()
 }
 
@@ -55,7 +55,7 @@ proptest! {
         drop(store);
         let (store, recovery) = open(directory.path());
         prop_assert_eq!(&**store.image(), &model);
-        prop_assert_eq!(recovery.cut, None);
+        prop_assert_eq!(recovery.truncation, None);
         prop_assert_eq!(recovery.snapshot_offset + recovery.replayed as u64, model.offset());
     }
 
@@ -92,14 +92,14 @@ proptest! {
         }
         drop(store);
         let log = log_of(directory.path());
-        for cut in images[0].1..=log.len() {
-            fs::write(directory.path().join("metadata.log"), &log[..cut]).unwrap();
+        for truncation in images[0].1..=log.len() {
+            fs::write(directory.path().join("metadata.log"), &log[..truncation]).unwrap();
             let (mut store, recovery) = open(directory.path());
-            let (expected, length) = images.iter().rfind(|(_, length)| *length <= cut).unwrap();
+            let (expected, length) = images.iter().rfind(|(_, length)| *length <= truncation).unwrap();
             prop_assert_eq!(&**store.image(), expected);
             // A head without a frame stays; less than a head does not.
-            let kept = if cut < 12 { 0 } else { (*length).max(12) };
-            prop_assert_eq!(recovery.cut.map_or(0, |cut| cut.bytes as usize), cut - kept);
+            let kept = if truncation < 12 { 0 } else { (*length).max(12) };
+            prop_assert_eq!(recovery.truncation.map_or(0, |truncation| truncation.bytes as usize), truncation - kept);
             // And the log goes on from there.
             prop_assert_eq!(store.commit(&one_more())[0].is_ok(), true);
             prop_assert_eq!(&open(directory.path()).0.image().clone(), store.image());
@@ -124,7 +124,7 @@ proptest! {
             fs::write(directory.path().join("metadata.log"), &damaged).unwrap();
             match MetaStore::open(directory.path(), QUICK) {
                 Err(error) => prop_assert!(at < last && error.to_string().contains("metadata.log"), "{at}: {error}"),
-                Ok((_, recovery)) => prop_assert!(at >= last && recovery.cut.is_some(), "{at}"),
+                Ok((_, recovery)) => prop_assert!(at >= last && recovery.truncation.is_some(), "{at}"),
             }
         }
     }

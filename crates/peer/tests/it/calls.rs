@@ -17,8 +17,8 @@ async fn pair() -> (Node, Node) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_call_is_answered() {
     let (a, _b) = pair().await;
-    let answer = a.peers.call(2, ECHO, Bytes::from_static(b"hello"), SOON).await;
-    assert_eq!(answer, Ok(Bytes::from_static(b"hello")));
+    let response = a.peers.call(2, ECHO, Bytes::from_static(b"hello"), SOON).await;
+    assert_eq!(response, Ok(Bytes::from_static(b"hello")));
     let refused = a.peers.call(2, 77, Bytes::new(), SOON).await;
     assert_eq!(
         refused,
@@ -58,8 +58,8 @@ async fn more_calls_than_run_at_once_are_all_answered() {
         }
     });
     for (i, call) in calls.into_iter().enumerate() {
-        let answer = soon("an answer", call).await.unwrap();
-        assert_eq!(answer, Ok(Bytes::copy_from_slice(&(i as u32).to_be_bytes())));
+        let response = soon("an answer", call).await.unwrap();
+        assert_eq!(response, Ok(Bytes::copy_from_slice(&(i as u32).to_be_bytes())));
     }
     releasing.abort();
 }
@@ -69,8 +69,8 @@ async fn large_calls_arrive_whole() {
     let (a, _b) = pair().await;
     for length in [0, 1, 2_048, 2_049, 16 << 10, 65_536, 300_000, 9_000_000] {
         let payload: Bytes = (0..length).map(|i| (i / 5) as u8).collect::<Vec<_>>().into();
-        let answer = a.peers.call(2, ECHO, payload.clone(), SOON).await;
-        assert!(answer == Ok(payload), "{length} bytes");
+        let response = a.peers.call(2, ECHO, payload.clone(), SOON).await;
+        assert!(response == Ok(payload), "{length} bytes");
     }
     let payload = Bytes::from(vec![0; PAYLOAD_BYTES_MAX + 1]);
     let refused = a.peers.call(2, ECHO, payload, SOON).await;
@@ -129,9 +129,9 @@ async fn what_is_given_up_leaves_nothing_behind() {
 async fn a_node_is_called_by_its_address_alone() {
     // Ids may not be settled yet: both think that they are node 1.
     let (a, b) = (node(1).await, node(1).await);
-    let (answer, hello) =
+    let (response, hello) =
         a.peers.call_address(&b.address, ECHO, Bytes::from_static(b"join"), SOON).await.unwrap();
-    assert_eq!(answer, Bytes::from_static(b"join"));
+    assert_eq!(response, Bytes::from_static(b"join"));
     assert_eq!(hello, b.peers.hello());
     a.peers.call_address(&b.address, ECHO, Bytes::new(), SOON).await.unwrap();
     assert_eq!(b.recorder.links.lock().unwrap().len(), 1, "the second call takes the same connection");
@@ -173,7 +173,7 @@ async fn a_node_that_joins_keeps_the_connection_on_which_it_is_answered() {
         }
     };
     tokio::select! {
-        answer = call => assert!(answer.is_ok(), "{answer:?}"),
+        response = call => assert!(response.is_ok(), "{response:?}"),
         () = joining => {}
     }
 }

@@ -74,9 +74,9 @@ async fn dial(a: &ClusterSecret, b: &ClusterSecret) -> Result<bool, (String, Str
     match a.peers.call_address(&b.address, ECHO, Bytes::from_static(b"hi"), SOON).await {
         Ok(_) => Ok(b.recorder.links.lock().unwrap()[0].1.peer().is_encrypted),
         Err(error) => {
-            until("a word of node 2", || !b.peers.turned_away().is_empty()).await;
+            until("a word of node 2", || !b.peers.rejected().is_empty()).await;
             assert!(b.recorder.links.lock().unwrap().is_empty(), "the handler hears nothing of it");
-            Err((error.to_string(), b.peers.turned_away().remove(0).problem))
+            Err((error.to_string(), b.peers.rejected().remove(0).problem))
         }
     }
 }
@@ -92,13 +92,14 @@ async fn a_cluster_moves_to_certificates_step_by_step() {
     let alone = (certified(0, "client", &both), false, true, true);
     let introduced = ClusterSecret::none(false).encrypted(tls(0, "node"), false).known_as(nodes(&both));
     let all = [open, with_secret, with_both, alone, (introduced, false, true, false)];
-    for (a, a_has_secret, a_has_certificate, a_asks) in &all {
-        for (b, b_has_secret, b_has_certificate, b_asks) in &all {
-            let is_proven = *a_has_secret && *b_has_secret || *a_has_certificate && *b_has_certificate;
+    for (a, a_has_secret, a_has_certificate, a_requires) in &all {
+        for (b, b_has_secret, b_has_certificate, b_requires) in &all {
+            let is_authenticated = *a_has_secret && *b_has_secret || *a_has_certificate && *b_has_certificate;
             let encrypts = (*a_has_secret || *a_has_certificate) && (*b_has_secret || *b_has_certificate);
-            let expected = (is_proven || !a_asks && !b_asks).then_some(encrypts);
+            let expected = (is_authenticated || !a_requires && !b_requires).then_some(encrypts);
             let dialled = dial(a, b).await;
-            let who = (a_has_secret, a_has_certificate, a_asks, b_has_secret, b_has_certificate, b_asks);
+            let who =
+                (a_has_secret, a_has_certificate, a_requires, b_has_secret, b_has_certificate, b_requires);
             assert_eq!(dialled.clone().ok(), expected, "{who:?}: {dialled:?}");
         }
     }
@@ -145,9 +146,9 @@ async fn a_certificate_without_its_key_is_worth_nothing() {
         let _ = socket.write_all(&raw_greeting(&hello(1), 2, 1)).await;
         let _ = soon("the end", socket.read_to_end(&mut Vec::new())).await;
     }
-    until("a word of node 2", || !b.peers.turned_away().is_empty()).await;
-    let told = b.peers.turned_away().remove(0).problem;
-    assert!(told.contains("could not be encrypted") && told.contains("BadSignature"), "{told}");
+    until("a word of node 2", || !b.peers.rejected().is_empty()).await;
+    let reported = b.peers.rejected().remove(0).problem;
+    assert!(reported.contains("could not be encrypted") && reported.contains("BadSignature"), "{reported}");
 
     let a = node_of(1, certified(0, "node", &["node"])).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

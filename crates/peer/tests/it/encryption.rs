@@ -39,9 +39,9 @@ async fn dial_through<F: Future<Output = ()> + Send + 'static>(
         }
         Err(error) => {
             soon("the end", passing).await.unwrap();
-            let turned_away = b.peers.turned_away().first().map(|turned_away| turned_away.problem.clone());
+            let rejected = b.peers.rejected().first().map(|rejected| rejected.problem.clone());
             assert!(b.recorder.links.lock().unwrap().is_empty(), "the handler hears nothing of it");
-            Err((error.to_string(), turned_away))
+            Err((error.to_string(), rejected))
         }
     }
 }
@@ -76,10 +76,10 @@ async fn somebody_who_takes_out_the_offer_is_noticed() {
     let stripped = dial_through(async |mut a, mut b| {
         let change = |greeting: &mut Vec<u8>| {
             greeting.pop();
-            let said: Vec<usize> =
+            let sent: Vec<usize> =
                 greeting.windows(4).enumerate().filter(|(_, at)| at == b"y,,n").map(|(at, _)| at).collect();
-            assert_eq!(said.len(), 2);
-            said.into_iter().for_each(|at| greeting[at] = b'n');
+            assert_eq!(sent.len(), 2);
+            sent.into_iter().for_each(|at| greeting[at] = b'n');
         };
         pass(&mut a, &mut b, change).await;
         assert_eq!(pass(&mut b, &mut a, |_| ()).await, Some(PROOF));
@@ -113,9 +113,9 @@ async fn somebody_who_encrypts_and_proves_nothing_is_left() {
         let greeting = raw_greeting(&hello(2), -1, 0);
         let greeting = raw_frame(HELLO, 0, 0, &greeting[32..greeting.len() - 12]);
         a.write_all(&greeting).await.unwrap();
-        let mut said = Vec::new();
-        let _ = a.read_to_end(&mut said).await;
-        assert_eq!(raw_frames(&said), [HELLO], "node 1 has said nothing else");
+        let mut sent = Vec::new();
+        let _ = a.read_to_end(&mut sent).await;
+        assert_eq!(raw_frames(&sent), [HELLO], "node 1 has said nothing else");
     });
     let (at_a, _) = between.await.unwrap_err();
     assert!(at_a.contains("does not prove that it knows the cluster's secret"), "{at_a}");
@@ -181,16 +181,16 @@ async fn what_does_not_encrypt_after_it_said_so_is_left() {
             && String::from_utf8_lossy(&refused.3).contains("before the connection was encrypted")
     );
 
-    for (said, problem) in [
+    for (sent, problem) in [
         (raw_frame(CALL, ECHO, 1, b"let me in"), "could not be encrypted"),
         (Vec::new(), "no encrypted greeting came within 300 ms"),
     ] {
         let mut socket = raw_connection(&b).await;
         socket.write_all(&greeting).await.unwrap();
         assert_eq!(soon("an answer", read_raw(&mut socket)).await.unwrap().0, ENCRYPT);
-        socket.write_all(&said).await.unwrap();
+        socket.write_all(&sent).await.unwrap();
         let _ = soon("the end", socket.read_to_end(&mut Vec::new())).await;
-        until(problem, || b.peers.turned_away().remove(0).problem.contains(problem)).await;
+        until(problem, || b.peers.rejected().remove(0).problem.contains(problem)).await;
     }
     assert!(b.recorder.links.lock().unwrap().is_empty(), "the handler hears nothing of it");
 }

@@ -37,7 +37,7 @@ async fn a_greeted_peer_that_breaks_the_protocol_is_told_and_cut_off() {
     assert!(refusal_of(&huge).await.contains("4294967295 bytes is over the limit of 134217728"));
     assert!(refusal_of(&[0; 32]).await.contains("peer protocol"));
     assert!(refusal_of(&raw_frame(99, 0, 0, b"")).await.contains("unknown type 99"));
-    for out_of_place in [HELLO, ANSWER, CALL_REFUSED] {
+    for out_of_place in [HELLO, RESPONSE, CALL_REFUSED] {
         assert!(refusal_of(&raw_frame(out_of_place, 0, 1, b"")).await.contains("out of place"));
     }
 }
@@ -48,14 +48,14 @@ async fn an_unknown_kind_is_refused_and_the_link_stays() {
     let mut socket = raw_peer(&a, &hello(2), 1).await;
     for request in 1..4 {
         socket.write_all(&raw_frame(CALL, 200, request, b"what")).await.unwrap();
-        let answer = loop {
+        let response = loop {
             let frame = soon("the answer", read_raw(&mut socket)).await.unwrap();
             if frame.0 != HEARTBEAT {
                 break frame;
             }
         };
-        assert_eq!((answer.0, answer.2), (CALL_REFUSED, request));
-        assert_eq!(answer.3, b"calls of kind 200 are unknown");
+        assert_eq!((response.0, response.2), (CALL_REFUSED, request));
+        assert_eq!(response.3, b"calls of kind 200 are unknown");
     }
 }
 
@@ -72,7 +72,7 @@ async fn before_the_greeting_little_is_taken() {
     socket.write_all(&raw_frame(HELLO, 0, 0, b"too short")).await.unwrap();
     assert!(end(&mut socket).await.unwrap().contains("can't be read"));
     assert!(a.recorder.links.lock().unwrap().is_empty(), "the handler hears of none");
-    assert_eq!(a.peers.turned_away().len(), 3);
+    assert_eq!(a.peers.rejected().len(), 3);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -90,13 +90,13 @@ async fn a_greeting_that_trickles_in_is_not_waited_for() {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     tokio::select! {
         () = trickle => panic!("the whole greeting was waited for"),
-        _ = soon("the end", reading.read_to_end(&mut answer)) => {}
+        _ = soon("the end", reading.read_to_end(&mut response)) => {}
     }
-    assert!(answer.is_empty(), "nobody is greeted");
-    assert!(a.peers.turned_away()[0].problem.contains("no greeting came within 300 ms"));
+    assert!(response.is_empty(), "nobody is greeted");
+    assert!(a.peers.rejected()[0].problem.contains("no greeting came within 300 ms"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -109,7 +109,7 @@ async fn garbage_does_not_disturb_others() {
         let _ = socket.write_all(&[i; 100]).await;
     }
     assert_eq!(a.recorder.events.lock().unwrap().len(), 1);
-    assert!(b.peers.turned_away().len() <= 16);
+    assert!(b.peers.rejected().len() <= 16);
 }
 
 /// Streams of frames, some of them damaged, and of random bytes.

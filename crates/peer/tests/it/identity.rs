@@ -8,7 +8,7 @@ use chronik_identity::{AddressBook, AddressRecord, Configured, Conflict, Conflic
 use chronik_peer::{DialError, Hello, PeerEvent, Registration, Rejection};
 
 use crate::common::*;
-use crate::refusals::dial_error;
+use crate::rejections::dial_error;
 
 fn registration(node: &Node, epoch: i64) -> Registration {
     let Hello { node_id, incarnation, directory, .. } = node.peers.hello();

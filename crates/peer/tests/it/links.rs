@@ -10,7 +10,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
 
 fn count(node: &Node, what: &str) -> usize {
-    node.recorder.links.lock().unwrap().iter().filter(|(heard, _)| *heard == what).count()
+    node.recorder.links.lock().unwrap().iter().filter(|(received, _)| *received == what).count()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -83,14 +83,14 @@ async fn a_node_that_connects_is_dialled_at_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_is_gone_from_its_address_is_found_at_another_one() {
     let (a, b, c) = (node(1).await, node(2).await, node(3).await);
-    let nobody = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().to_string();
-    a.peers.set_addresses(vec![(2, nobody.clone())]);
+    let unused = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().to_string();
+    a.peers.set_addresses(vec![(2, unused.clone())]);
     until("the refusal", || a.recorder.events_of(2, PeerEvent::Refused) > 0).await;
     a.peers.set_second_addresses(vec![(Some(2), b.address.clone())]);
     connected(&a, 2).await;
     // Of this one only the address is known, and that of another node comes first.
     a.peers.set_second_addresses(vec![(None, b.address.clone()), (None, c.address.clone())]);
-    a.peers.set_addresses(vec![(3, nobody)]);
+    a.peers.set_addresses(vec![(3, unused)]);
     connected(&a, 3).await;
 }
 
@@ -195,20 +195,20 @@ async fn a_later_connection_replaces_an_earlier_one_and_never_the_other_way() {
     assert_eq!(count(&a, "closed"), 0);
     // A later one takes its place, and the other is told.
     let _third = raw_peer(&a, &him, 3).await;
-    let told = loop {
+    let reported = loop {
         let frame = soon("the refusal", read_raw(&mut second)).await.unwrap();
         if frame.0 != HEARTBEAT {
             break frame;
         }
     };
-    assert_eq!((told.0, told.3[0]), (REFUSED, 6));
+    assert_eq!((reported.0, reported.3[0]), (REFUSED, 6));
     // So does any of another run of the process, whatever its number, once the earlier run has gone silent.
     let restarted = hello(2);
     let _fourth = raw_peer(&a, &restarted, 1).await;
     until("the link", || a.peers.inbound_link(2).is_some_and(|link| link.peer().hello == restarted)).await;
-    let heard: Vec<_> =
+    let received: Vec<_> =
         a.recorder.links.lock().unwrap().iter().map(|(what, link)| (*what, link.id())).collect();
-    let ids: Vec<u64> = heard.iter().filter(|(what, _)| *what == "accepted").map(|(_, id)| *id).collect();
+    let ids: Vec<u64> = received.iter().filter(|(what, _)| *what == "accepted").map(|(_, id)| *id).collect();
     let expected = [
         ("accepted", ids[0]),
         ("closed", ids[0]),
@@ -216,7 +216,7 @@ async fn a_later_connection_replaces_an_earlier_one_and_never_the_other_way() {
         ("closed", ids[1]),
         ("accepted", ids[2]),
     ];
-    assert_eq!(heard, expected, "the end of one is told before the next begins");
+    assert_eq!(received, expected, "the end of one is told before the next begins");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -10,5 +10,5 @@ mod hostile;
 mod identity;
 mod links;
 mod messages;
-mod refusals;
+mod rejections;
 mod secrets;

@@ -16,13 +16,13 @@ use chronik_peer::{BULK_FRAME_BYTES, InboundLink, OutFrame, PeerSettings, SendEr
 #[derive(Default)]
 struct List {
     frames: Mutex<VecDeque<OutFrame>>,
-    asked: AtomicUsize,
+    requested: AtomicUsize,
     given: AtomicUsize,
 }
 
 impl Source for List {
     fn next(&self) -> Option<OutFrame> {
-        self.asked.fetch_add(1, Ordering::SeqCst);
+        self.requested.fetch_add(1, Ordering::SeqCst);
         let frame = self.frames.lock().unwrap().pop_front();
         self.given.fetch_add(usize::from(frame.is_some()), Ordering::SeqCst);
         frame
@@ -125,7 +125,7 @@ async fn a_source_is_asked_until_it_has_nothing_and_again_when_woken() {
         until("the next frame", || a.recorder.replies.lock().unwrap().len() == expected).await;
     }
     // Once for each frame, and once more for each wake that found nothing. There is no polling.
-    assert!(list.asked.load(Ordering::SeqCst) <= 3 * 201, "{}", list.asked.load(Ordering::SeqCst));
+    assert!(list.requested.load(Ordering::SeqCst) <= 3 * 201, "{}", list.requested.load(Ordering::SeqCst));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -310,15 +310,15 @@ async fn who_does_not_read_holds_the_source_back_and_stays_connected() {
         last.1.elapsed() > Duration::from_secs(1)
     })
     .await;
-    let held_back = endless.given.load(Ordering::SeqCst);
-    assert!(held_back * BULK_FRAME_BYTES <= 64 << 20, "{held_back} frames were pulled");
+    let stalled = endless.given.load(Ordering::SeqCst);
+    assert!(stalled * BULK_FRAME_BYTES <= 64 << 20, "{stalled} frames were pulled");
     // Much longer than silence is allowed: neither side takes it for death.
     tokio::time::sleep(Duration::from_millis(3_500)).await;
-    assert_eq!(endless.given.load(Ordering::SeqCst), held_back);
+    assert_eq!(endless.given.load(Ordering::SeqCst), stalled);
     assert!(link.is_open());
     assert_eq!(a.recorder.events.lock().unwrap().len(), 1, "connected, and nothing since");
     a.recorder.let_through();
-    until("more", || endless.given.load(Ordering::SeqCst) > held_back + 100).await;
+    until("more", || endless.given.load(Ordering::SeqCst) > stalled + 100).await;
     drop(b);
 }
 

@@ -11,7 +11,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 
 /// The code of a refusal for want of a proof.
-const UNPROVEN: u8 = 9;
+const UNAUTHENTICATED: u8 = 9;
 
 /// The code of a refusal because another node was expected.
 const WRONG_NODE: u8 = 2;
@@ -109,9 +109,9 @@ impl Knows {
 /// The rule: whether the two talk, and if so, whether they encrypt.
 fn may_talk(dialler: Knows, acceptor: Knows) -> Option<bool> {
     let both = [dialler, acceptor];
-    let is_proven = dialler.secrets.first().is_some_and(|secret| acceptor.secrets.contains(secret));
+    let is_authenticated = dialler.secrets.first().is_some_and(|secret| acceptor.secrets.contains(secret));
     let encrypts = both.iter().all(|node| node.encryption != Encryption::Off);
-    let may = is_proven || !both.iter().any(|node| node.is_required);
+    let may = is_authenticated || !both.iter().any(|node| node.is_required);
     let must_encrypt = both.iter().any(|node| node.encryption == Encryption::Required);
     (may && (encrypts || !must_encrypt)).then_some(encrypts)
 }
@@ -132,7 +132,7 @@ fn raw_hello(hello: &Hello) -> Vec<u8> {
 
 /// Dials, and returns whether the connection is encrypted, or why there is none.
 async fn dial(dialler: Knows, acceptor: Knows) -> Result<bool, String> {
-    let says_what_to_do = |line: String| {
+    let names_remedy = |line: String| {
         let has_setting = line.contains("set cluster.encryption") || line.contains("cluster.secret.file");
         assert!(has_setting && !line.contains('\n'), "{line}");
         line
@@ -151,19 +151,19 @@ async fn dial(dialler: Knows, acceptor: Knows) -> Result<bool, String> {
             a.peers.hello_at(&address, SOON).await.map(drop)
         };
         soon("the end", serving).await.unwrap();
-        return greeted.map(|()| false).map_err(|error| says_what_to_do(error.to_string()));
+        return greeted.map(|()| false).map_err(|error| names_remedy(error.to_string()));
     }
     let b = acceptor.node(2).await;
     let refused = if dialler.is_old {
         let mut socket = raw_connection(&b).await;
         socket.write_all(&raw_greeting(&hello(1), 2, 1)).await.unwrap();
         let (frame, _, _, payload) = soon("an answer", read_raw(&mut socket)).await.unwrap();
-        assert!(frame == HELLO || (frame, payload[0]) == (REFUSED, UNPROVEN));
-        (frame == REFUSED).then(|| says_what_to_do(String::from_utf8_lossy(&payload).into_owned()))
+        assert!(frame == HELLO || (frame, payload[0]) == (REFUSED, UNAUTHENTICATED));
+        (frame == REFUSED).then(|| names_remedy(String::from_utf8_lossy(&payload).into_owned()))
     } else {
         let a = dialler.node(1).await;
-        let answer = a.peers.call_address(&b.address, ECHO, Bytes::from_static(b"hi"), SOON).await;
-        answer.map(|(echo, _)| assert_eq!(echo, "hi")).err().map(|error| says_what_to_do(error.to_string()))
+        let response = a.peers.call_address(&b.address, ECHO, Bytes::from_static(b"hi"), SOON).await;
+        response.map(|(echo, _)| assert_eq!(echo, "hi")).err().map(|error| names_remedy(error.to_string()))
     };
     let Some(refused) = refused else {
         // Node 1 knows it first.
@@ -171,8 +171,8 @@ async fn dial(dialler: Knows, acceptor: Knows) -> Result<bool, String> {
         return Ok(b.recorder.links.lock().unwrap()[0].1.peer().is_encrypted);
     };
     assert!(b.recorder.links.lock().unwrap().is_empty(), "the handler hears nothing of it");
-    let told = says_what_to_do(b.peers.turned_away().remove(0).problem);
-    assert!(refused.contains(&told), "both operators read the same: {refused} / {told}");
+    let reported = names_remedy(b.peers.rejected().remove(0).problem);
+    assert!(refused.contains(&reported), "both operators read the same: {refused} / {reported}");
     Err(refused)
 }
 
@@ -220,12 +220,12 @@ async fn a_recorded_exchange_is_worth_nothing() {
     let mut to_b = raw_connection(&b).await;
     let mut recorded = Vec::new();
     for _ in 0..2 {
-        let (said, _, _, payload) = read_raw(&mut from_a).await.unwrap();
-        recorded.push(raw_frame(said, 0, 0, &payload));
+        let (sent, _, _, payload) = read_raw(&mut from_a).await.unwrap();
+        recorded.push(raw_frame(sent, 0, 0, &payload));
         to_b.write_all(recorded.last().unwrap()).await.unwrap();
-        let (answered, _, _, payload) = read_raw(&mut to_b).await.unwrap();
-        assert_eq!(answered, PROOF);
-        from_a.write_all(&raw_frame(answered, 0, 0, &payload)).await.unwrap();
+        let (responded, _, _, payload) = read_raw(&mut to_b).await.unwrap();
+        assert_eq!(responded, PROOF);
+        from_a.write_all(&raw_frame(responded, 0, 0, &payload)).await.unwrap();
     }
     let (last, _, _, payload) = read_raw(&mut to_b).await.unwrap();
     from_a.write_all(&raw_frame(last, 0, 0, &payload)).await.unwrap();
@@ -236,7 +236,7 @@ async fn a_recorded_exchange_is_worth_nothing() {
     assert_eq!(read_raw(&mut again).await.unwrap().0, PROOF);
     again.write_all(&recorded[1]).await.unwrap();
     let refused = read_raw(&mut again).await.unwrap();
-    assert_eq!((refused.0, refused.3[0]), (REFUSED, UNPROVEN));
+    assert_eq!((refused.0, refused.3[0]), (REFUSED, UNAUTHENTICATED));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -253,13 +253,13 @@ async fn what_is_said_to_one_node_is_worth_nothing_at_another() {
         greeting[at..at + 4].copy_from_slice(&i32::to_be_bytes(expected));
         let mut to_b = raw_connection(&b).await;
         to_b.write_all(&raw_frame(HELLO, 0, 0, &greeting)).await.unwrap();
-        let (answered, _, _, challenges) = read_raw(&mut to_b).await.unwrap();
-        assert_eq!(answered, PROOF);
+        let (responded, _, _, challenges) = read_raw(&mut to_b).await.unwrap();
+        assert_eq!(responded, PROOF);
         from_a.write_all(&raw_frame(PROOF, 0, 0, &challenges)).await.unwrap();
         let (_, _, _, proofs) = read_raw(&mut from_a).await.unwrap();
         to_b.write_all(&raw_frame(PROOF, 0, 0, &proofs)).await.unwrap();
         let refused = read_raw(&mut to_b).await.unwrap();
-        let code = if expected == 4 { WRONG_NODE } else { UNPROVEN };
+        let code = if expected == 4 { WRONG_NODE } else { UNAUTHENTICATED };
         assert_eq!((refused.0, refused.3[0]), (REFUSED, code), "and node 2 proves nothing");
     }
     assert!(b.recorder.links.lock().unwrap().is_empty());
@@ -275,7 +275,7 @@ fn proof(message: &[u8]) -> Vec<u8> {
     claim(message)[1..].to_vec()
 }
 
-const OPENING: &[u8] = b"n,,n=node 1 to node 2,r=abcdef";
+const FIRST_MESSAGE: &[u8] = b"n,,n=node 1 to node 2,r=abcdef";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_is_taken_in_place_of_a_proof() {
@@ -291,13 +291,13 @@ async fn nothing_is_taken_in_place_of_a_proof() {
         (raw_frame(PROOF, 0, 0, &[1, 0, 9, 1]), "can't be read"),
         (raw_frame(PROOF, 0, 0, &[0]), "another secret"),
         (raw_frame(PROOF, 0, 0, &proof(b"")), "another secret"),
-        (raw_frame(PROOF, 0, 0, &proof(OPENING)), "another secret"),
+        (raw_frame(PROOF, 0, 0, &proof(FIRST_MESSAGE)), "another secret"),
         (raw_frame(PROOF, 0, 0, &proof(b"c=biws,r=abcdef,p=AAAA")), "another secret"),
         (raw_frame(PROOF, 0, 0, &proof(&[0xff; 512])), "another secret"),
     ];
     for (frame, problem) in frames {
         let mut socket = raw_connection(&b).await;
-        socket.write_all(&raw_greeting_and(&me, 2, 1, &claim(OPENING))).await.unwrap();
+        socket.write_all(&raw_greeting_and(&me, 2, 1, &claim(FIRST_MESSAGE))).await.unwrap();
         assert_eq!(read_raw(&mut socket).await.unwrap().0, PROOF);
         socket.write_all(&frame).await.unwrap();
         let refused = soon("the refusal", read_raw(&mut socket)).await.unwrap();
@@ -320,12 +320,10 @@ async fn a_proof_is_not_waited_for_forever() {
     let impatient = PeerSettings { greeting_timeout: Duration::from_secs(2), ..settings() };
     let b = knows(&["one"], true).node_with(2, impatient).await;
     let mut socket = raw_connection(&b).await;
-    socket.write_all(&raw_greeting_and(&hello(1), 2, 1, &claim(OPENING))).await.unwrap();
+    socket.write_all(&raw_greeting_and(&hello(1), 2, 1, &claim(FIRST_MESSAGE))).await.unwrap();
     assert_eq!(read_raw(&mut socket).await.unwrap().0, PROOF);
     assert!(soon("the end", read_raw(&mut socket)).await.is_none());
-    assert!(
-        b.peers.turned_away()[0].problem.contains("no proof of the cluster's secret came within 2000 ms")
-    );
+    assert!(b.peers.rejected()[0].problem.contains("no proof of the cluster's secret came within 2000 ms"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -340,9 +338,9 @@ async fn an_acceptor_that_makes_up_its_proof_is_left() {
         let nonce = text.split("n,,n=node 1 to any,r=").nth(1).unwrap()[..25].to_owned();
         let challenge = proof(format!("r={nonce}more,s=c2FsdA==,i=4096").as_bytes());
         socket.write_all(&raw_frame(PROOF, 0, 0, &challenge)).await.unwrap();
-        let answer = read_raw(&mut socket).await.unwrap();
+        let response = read_raw(&mut socket).await.unwrap();
         assert!(
-            answer.0 == PROOF && String::from_utf8_lossy(&answer.3).contains("p="),
+            response.0 == PROOF && String::from_utf8_lossy(&response.3).contains("p="),
             "it was taken for real"
         );
         socket.write_all(&raw_frame(PROOF, 0, 0, &proof(b"v=AAAA"))).await.unwrap();
@@ -350,7 +348,7 @@ async fn an_acceptor_that_makes_up_its_proof_is_left() {
         assert!(read_raw(&mut socket).await.is_none(), "nothing more is said");
     });
     let error = a.peers.hello_at(&address, SOON).await.unwrap_err();
-    assert_eq!(error, AddressCallError::Dial(DialError::Unproven { address }));
+    assert_eq!(error, AddressCallError::Dial(DialError::Unauthenticated { address }));
     soon("the end", impostor).await.unwrap();
 }
 

@@ -2,22 +2,22 @@
 
 use bytes::Bytes;
 use chronik_base::NodeId;
-use chronik_meta::{MetaOffset, Position};
+use chronik_meta::{HistoryPosition, MetaOffset};
 
-use crate::state::lineage::Claim;
+use crate::state::lineage::HistoryClaim;
 use crate::wire::{MessageReader, MessageWriter, WireError};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Checked {
-    pub(crate) claim: Claim,
+pub(crate) struct CheckedRequest {
+    pub(crate) claim: HistoryClaim,
     /// The kind of the call inside.
     pub(crate) kind: u8,
     pub(crate) payload: Bytes,
 }
 
-/// The response to [`Checked`].
+/// The response to [`CheckedRequest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum CheckedResponse {
     /// The offset of the receiver's metadata, and the response to the call inside.
     Served(MetaOffset, Bytes),
     /// The histories conflict, and the receiver can't say which one counts. The leader that it knows.
@@ -28,9 +28,9 @@ pub(crate) enum Verdict {
     Replaced,
 }
 
-impl Checked {
+impl CheckedRequest {
     pub(crate) fn put(&self, out: &mut MessageWriter) {
-        let Claim { position, generation, directory } = &self.claim;
+        let HistoryClaim { position, generation, directory } = &self.claim;
         for number in [position.offset, position.epoch_start, position.digest, *generation] {
             out.u64(number);
         }
@@ -40,12 +40,12 @@ impl Checked {
     }
 
     pub(crate) fn get(input: &mut MessageReader) -> Result<Self, WireError> {
-        let position = Position {
+        let position = HistoryPosition {
             offset: input.u64("an offset")?,
             epoch_start: input.u64("an epoch's start")?,
             digest: input.u64("a digest")?,
         };
-        let claim = Claim {
+        let claim = HistoryClaim {
             position,
             generation: input.u64("a generation")?,
             directory: input.uuid("a directory id")?,
@@ -54,34 +54,34 @@ impl Checked {
     }
 }
 
-impl Verdict {
+impl CheckedResponse {
     pub(crate) fn encode(&self) -> Bytes {
         let mut out = MessageWriter::default();
         match self {
-            Verdict::Served(offset, response) => {
+            CheckedResponse::Served(offset, response) => {
                 out.u8(0);
                 out.u64(*offset);
                 out.blob(response);
             }
-            Verdict::Conflict(leader) => {
+            CheckedResponse::Conflict(leader) => {
                 out.u8(1);
                 out.optional_node(*leader);
             }
-            Verdict::Diverged(term) => {
+            CheckedResponse::Diverged(term) => {
                 out.u8(2);
                 out.u64(*term);
             }
-            Verdict::Replaced => out.u8(3),
+            CheckedResponse::Replaced => out.u8(3),
         }
         out.finish()
     }
 
     pub(crate) fn get(input: &mut MessageReader) -> Result<Self, WireError> {
         Ok(match input.u8("a verdict")? {
-            0 => Verdict::Served(input.u64("an offset")?, input.blob("a response")?),
-            1 => Verdict::Conflict(input.optional_node("a leader")?),
-            2 => Verdict::Diverged(input.u64("a term")?),
-            3 => Verdict::Replaced,
+            0 => CheckedResponse::Served(input.u64("an offset")?, input.blob("a response")?),
+            1 => CheckedResponse::Conflict(input.optional_node("a leader")?),
+            2 => CheckedResponse::Diverged(input.u64("a term")?),
+            3 => CheckedResponse::Replaced,
             _ => return Err(WireError::Malformed("a verdict")),
         })
     }

@@ -4,26 +4,26 @@ use bytes::Bytes;
 use chronik_base::Uuid;
 use chronik_meta::MetaOffset;
 
-use super::View;
+use super::LeaderView;
 use crate::wire::{MessageReader, MessageWriter, WireError};
 
 /// An observer's request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Fetch {
+pub(crate) struct MetadataFetch {
     /// The number of the last command in its image.
     pub(crate) after: MetaOffset,
     /// The voter's generation in which its image was made.
     pub(crate) generation: u64,
     /// The leader and voters that it knows. A change of these is also an answer.
-    pub(crate) view: View,
+    pub(crate) view: LeaderView,
     /// How long it waits for a change, in milliseconds.
     pub(crate) wait_ms: u32,
-    pub(crate) want: Want,
+    pub(crate) want: FetchMode,
 }
 
 /// The wanted form of the metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Want {
+pub(crate) enum FetchMode {
     /// Commands if they are still available, or the beginning of a snapshot.
     Changes,
     /// A snapshot from its beginning, because the commands could not be applied.
@@ -34,33 +34,33 @@ pub(crate) enum Want {
 
 /// What the observer gets.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Fetched {
+pub(crate) struct MetadataFetchResponse {
     pub(crate) cluster_id: Uuid,
-    pub(crate) view: View,
+    pub(crate) view: LeaderView,
     /// The number of the last command that the answering node has applied.
     pub(crate) applied: MetaOffset,
-    pub(crate) content: Content,
+    pub(crate) content: FetchedContent,
 }
 
 /// The metadata itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Content {
+pub(crate) enum FetchedContent {
     /// The commands after the observer's image; possibly none.
     Commands(Vec<Bytes>),
     /// A piece of the image after `offset`, encoded.
     Snapshot { offset: MetaOffset, total: u64, position: u64, piece: Bytes },
 }
 
-impl Fetch {
+impl MetadataFetch {
     pub(crate) fn put(&self, out: &mut MessageWriter) {
         out.u64(self.after);
         out.u64(self.generation);
         self.view.put(out);
         out.u32(self.wait_ms);
         match self.want {
-            Want::Changes => out.u8(0),
-            Want::Snapshot => out.u8(1),
-            Want::Rest { offset, position } => {
+            FetchMode::Changes => out.u8(0),
+            FetchMode::Snapshot => out.u8(1),
+            FetchMode::Rest { offset, position } => {
                 out.u8(2);
                 out.u64(offset);
                 out.u64(position);
@@ -72,30 +72,30 @@ impl Fetch {
         Ok(Self {
             after: input.u64("an offset")?,
             generation: input.u64("a generation")?,
-            view: View::get(input)?,
+            view: LeaderView::get(input)?,
             wait_ms: input.u32("a timeout")?,
             want: match input.u8("a content type")? {
-                0 => Want::Changes,
-                1 => Want::Snapshot,
-                2 => Want::Rest { offset: input.u64("an offset")?, position: input.u64("a position")? },
+                0 => FetchMode::Changes,
+                1 => FetchMode::Snapshot,
+                2 => FetchMode::Rest { offset: input.u64("an offset")?, position: input.u64("a position")? },
                 _ => return Err(WireError::Malformed("a content type")),
             },
         })
     }
 }
 
-impl Fetched {
+impl MetadataFetchResponse {
     pub(crate) fn encode(&self) -> Bytes {
         let mut out = MessageWriter::default();
         out.uuid(&self.cluster_id);
         self.view.put(&mut out);
         out.u64(self.applied);
         match &self.content {
-            Content::Commands(commands) => {
+            FetchedContent::Commands(commands) => {
                 out.u8(0);
                 out.list(commands.iter(), |out, command| out.blob(command));
             }
-            Content::Snapshot { offset, total, position, piece } => {
+            FetchedContent::Snapshot { offset, total, position, piece } => {
                 out.u8(1);
                 out.u64(*offset);
                 out.u64(*total);
@@ -109,11 +109,11 @@ impl Fetched {
     pub(crate) fn get(input: &mut MessageReader) -> Result<Self, WireError> {
         Ok(Self {
             cluster_id: input.uuid("a cluster id")?,
-            view: View::get(input)?,
+            view: LeaderView::get(input)?,
             applied: input.u64("an offset")?,
             content: match input.u8("a content type")? {
-                0 => Content::Commands(input.list("commands", |input| input.blob("a command"))?),
-                1 => Content::Snapshot {
+                0 => FetchedContent::Commands(input.list("commands", |input| input.blob("a command"))?),
+                1 => FetchedContent::Snapshot {
                     offset: input.u64("an offset")?,
                     total: input.u64("a length")?,
                     position: input.u64("a position")?,

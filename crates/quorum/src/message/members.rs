@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use chronik_base::{NodeId, Uuid};
 
-use super::View;
+use super::LeaderView;
 use crate::wire::{MessageReader, MessageWriter, WireError};
 
 /// How a node takes part in the metadata.
@@ -19,7 +19,7 @@ pub enum QuorumRole {
 
 /// A node's answer to a probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Probed {
+pub(crate) struct ProbeResponse {
     pub(crate) node: NodeId,
     pub(crate) incarnation: Uuid,
     pub(crate) role: QuorumRole,
@@ -28,10 +28,10 @@ pub(crate) struct Probed {
     pub(crate) has_metadata: bool,
     /// True if the node's Raft log has begun. A node of a quorum without a log waits to be added.
     pub(crate) initialized: bool,
-    pub(crate) view: View,
+    pub(crate) view: LeaderView,
 }
 
-impl Probed {
+impl ProbeResponse {
     pub(crate) fn encode(&self) -> Bytes {
         let mut out = MessageWriter::default();
         out.node(self.node);
@@ -61,14 +61,14 @@ impl Probed {
             cluster_id: input.uuid("a cluster id")?,
             has_metadata: input.flag("a flag")?,
             initialized: input.flag("a flag")?,
-            view: View::get(input)?,
+            view: LeaderView::get(input)?,
         })
     }
 }
 
 /// A change of who votes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Membership {
+pub(crate) enum VoterChange {
     /// Give this node, at this address, a vote.
     Add(NodeId, String),
     /// Let it vote no more.
@@ -77,27 +77,27 @@ pub(crate) enum Membership {
     TakeIn(NodeId),
 }
 
-/// The leader's answer to [`Membership`].
+/// The leader's answer to [`VoterChange`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum MembershipAnswer {
+pub(crate) enum VoterChangeResponse {
     Done,
     NotLeader(Option<NodeId>),
     Refused(String),
 }
 
-impl Membership {
+impl VoterChange {
     pub(crate) fn put(&self, out: &mut MessageWriter) {
         match self {
-            Membership::Add(node, address) => {
+            VoterChange::Add(node, address) => {
                 out.u8(0);
                 out.node(*node);
                 out.text(address);
             }
-            Membership::Remove(node) => {
+            VoterChange::Remove(node) => {
                 out.u8(1);
                 out.node(*node);
             }
-            Membership::TakeIn(node) => {
+            VoterChange::TakeIn(node) => {
                 out.u8(2);
                 out.node(*node);
             }
@@ -106,24 +106,24 @@ impl Membership {
 
     pub(crate) fn get(input: &mut MessageReader) -> Result<Self, WireError> {
         Ok(match input.u8("a change of voters")? {
-            0 => Membership::Add(input.node("a node")?, input.text("an address")?),
-            1 => Membership::Remove(input.node("a node")?),
-            2 => Membership::TakeIn(input.node("a node")?),
+            0 => VoterChange::Add(input.node("a node")?, input.text("an address")?),
+            1 => VoterChange::Remove(input.node("a node")?),
+            2 => VoterChange::TakeIn(input.node("a node")?),
             _ => return Err(WireError::Malformed("a change of voters")),
         })
     }
 }
 
-impl MembershipAnswer {
+impl VoterChangeResponse {
     pub(crate) fn encode(&self) -> Bytes {
         let mut out = MessageWriter::default();
         match self {
-            MembershipAnswer::Done => out.u8(0),
-            MembershipAnswer::NotLeader(leader) => {
+            VoterChangeResponse::Done => out.u8(0),
+            VoterChangeResponse::NotLeader(leader) => {
                 out.u8(1);
                 out.optional_node(*leader);
             }
-            MembershipAnswer::Refused(problem) => {
+            VoterChangeResponse::Refused(problem) => {
                 out.u8(2);
                 out.text(problem);
             }
@@ -133,9 +133,9 @@ impl MembershipAnswer {
 
     pub(crate) fn get(input: &mut MessageReader) -> Result<Self, WireError> {
         Ok(match input.u8("a response")? {
-            0 => MembershipAnswer::Done,
-            1 => MembershipAnswer::NotLeader(input.optional_node("a leader")?),
-            2 => MembershipAnswer::Refused(input.text("an error message")?),
+            0 => VoterChangeResponse::Done,
+            1 => VoterChangeResponse::NotLeader(input.optional_node("a leader")?),
+            2 => VoterChangeResponse::Refused(input.text("an error message")?),
             _ => return Err(WireError::Malformed("a response")),
         })
     }

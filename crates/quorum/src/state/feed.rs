@@ -6,7 +6,7 @@ use bytes::Bytes;
 use chronik_base::{Capacity, NodeId};
 use chronik_meta::{Image, MetaOffset};
 
-use crate::message::{Content, Fetch, View, Want};
+use crate::message::{FetchMode, FetchedContent, LeaderView, MetadataFetch};
 
 /// Bytes of a snapshot in one answer.
 const PIECE: Capacity = Capacity::new(1 << 20, 64);
@@ -19,14 +19,14 @@ const OBSERVER_KEPT_MS: u64 = 30_000;
 
 /// An observer, from the side of the node that answers it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Seen {
+pub(crate) struct ObserverProgress {
     /// The number of the last command that it has.
     pub(crate) offset: MetaOffset,
     /// When it last asked, on the monotonic clock in milliseconds.
     pub(crate) at_ms: u64,
 }
 
-struct Snapshot {
+struct SharedSnapshot {
     generation: u64,
     offset: MetaOffset,
     bytes: Bytes,
@@ -34,60 +34,71 @@ struct Snapshot {
 }
 
 /// The metadata that a node can send.
-pub(crate) struct Source<'a> {
+pub(crate) struct FeedSource<'a> {
     pub(crate) image: &'a Image,
     /// The voter's generation that the image is from; `None` while it must not be sent.
     pub(crate) generation: Option<u64>,
-    pub(crate) view: &'a View,
+    pub(crate) view: &'a LeaderView,
     /// The commands after the asked offset, if they are still kept.
     pub(crate) commands: Option<Vec<Bytes>>,
 }
 
 /// The observers of a node, and the snapshot that they share.
 #[derive(Default)]
-pub(crate) struct Feed {
-    observers: BTreeMap<NodeId, Seen>,
-    snapshot: Option<Snapshot>,
+pub(crate) struct ObserverFeed {
+    observers: BTreeMap<NodeId, ObserverProgress>,
+    snapshot: Option<SharedSnapshot>,
     /// How many snapshots were made.
     pub(crate) snapshots_made: u64,
 }
 
-impl Feed {
+impl ObserverFeed {
     /// An observer has asked for what follows `offset`.
     pub(crate) fn on_fetch(&mut self, now_ms: u64, from: NodeId, offset: MetaOffset) {
-        self.observers.insert(from, Seen { offset, at_ms: now_ms });
+        self.observers.insert(from, ObserverProgress { offset, at_ms: now_ms });
     }
 
     /// The observers that asked recently, with their progress. Those that ask another node now are forgotten.
-    pub(crate) fn observers(&mut self, now_ms: u64) -> BTreeMap<NodeId, Seen> {
+    pub(crate) fn observers(&mut self, now_ms: u64) -> BTreeMap<NodeId, ObserverProgress> {
         self.observers.retain(|_, seen| now_ms.saturating_sub(seen.at_ms) < OBSERVER_KEPT_MS);
         self.observers.clone()
     }
 
     /// The response to `fetch`; `None` if there is no news yet.
-    pub(crate) fn respond(&mut self, now_ms: u64, fetch: &Fetch, source: Source<'_>) -> Option<Content> {
-        let only_view = || (fetch.view != *source.view).then(|| Content::Commands(Vec::new()));
+    pub(crate) fn respond(
+        &mut self,
+        now_ms: u64,
+        fetch: &MetadataFetch,
+        source: FeedSource<'_>,
+    ) -> Option<FetchedContent> {
+        let only_view = || (fetch.view != *source.view).then(|| FetchedContent::Commands(Vec::new()));
         let Some(generation) = source.generation else { return only_view() };
         // An image from the time of another voter may have changes that this one never had.
-        if fetch.want == Want::Changes && fetch.generation == generation {
+        if fetch.want == FetchMode::Changes && fetch.generation == generation {
             if fetch.after >= source.image.offset() {
                 return only_view();
             }
             if let Some(commands) = source.commands {
-                return Some(Content::Commands(commands));
+                return Some(FetchedContent::Commands(commands));
             }
         }
         Some(self.piece(now_ms, fetch, source.image, generation))
     }
 
     /// A piece of the snapshot that the observer began with, or the first piece of a new one.
-    fn piece(&mut self, now_ms: u64, fetch: &Fetch, image: &Image, generation: u64) -> Content {
-        let position_in = |snapshot: &Snapshot| match fetch.want {
+    fn piece(
+        &mut self,
+        now_ms: u64,
+        fetch: &MetadataFetch,
+        image: &Image,
+        generation: u64,
+    ) -> FetchedContent {
+        let position_in = |snapshot: &SharedSnapshot| match fetch.want {
             _ if snapshot.generation != generation => None,
-            Want::Rest { offset, position } => (snapshot.offset == offset).then_some(position),
+            FetchMode::Rest { offset, position } => (snapshot.offset == offset).then_some(position),
             // Another observer is fetching this one. It is good enough for this one too, unless this one is there
             // already: then it lacks the changes since, and would be sent the same snapshot for ever.
-            Want::Changes | Want::Snapshot => {
+            FetchMode::Changes | FetchMode::Snapshot => {
                 let is_shared = snapshot.offset > fetch.after
                     && snapshot.bytes.len() > PIECE.get()
                     && now_ms.saturating_sub(snapshot.used_ms) < SNAPSHOT_KEPT_MS;
@@ -99,7 +110,7 @@ impl Feed {
             self.snapshots_made += 1;
             (
                 0,
-                Snapshot {
+                SharedSnapshot {
                     generation,
                     offset: image.offset(),
                     bytes: image.encode().into(),
@@ -107,10 +118,10 @@ impl Feed {
                 },
             )
         });
-        let snapshot = self.snapshot.insert(Snapshot { used_ms: now_ms, ..snapshot });
+        let snapshot = self.snapshot.insert(SharedSnapshot { used_ms: now_ms, ..snapshot });
         let total = snapshot.bytes.len();
         let begin = usize::try_from(position).unwrap_or(total).min(total);
-        Content::Snapshot {
+        FetchedContent::Snapshot {
             offset: snapshot.offset,
             total: total as u64,
             position: begin as u64,
@@ -133,18 +144,23 @@ mod tests {
         }
         let offset_for = |after, generation| {
             let bytes = vec![0; 2 * PIECE.get()].into();
-            let mut feed = Feed {
-                snapshot: Some(Snapshot { generation: 0, offset: 1, bytes, used_ms: 0 }),
-                ..Feed::default()
+            let mut feed = ObserverFeed {
+                snapshot: Some(SharedSnapshot { generation: 0, offset: 1, bytes, used_ms: 0 }),
+                ..ObserverFeed::default()
             };
-            let fetch =
-                Fetch { after, generation: 0, view: View::default(), wait_ms: 0, want: Want::Changes };
+            let fetch = MetadataFetch {
+                after,
+                generation: 0,
+                view: LeaderView::default(),
+                wait_ms: 0,
+                want: FetchMode::Changes,
+            };
             match feed.respond(
                 0,
                 &fetch,
-                Source { image: &image, generation: Some(generation), view: &fetch.view, commands: None },
+                FeedSource { image: &image, generation: Some(generation), view: &fetch.view, commands: None },
             ) {
-                Some(Content::Snapshot { offset, .. }) => offset,
+                Some(FetchedContent::Snapshot { offset, .. }) => offset,
                 other => panic!("not a snapshot: {other:?}"),
             }
         };

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use chronik_base::NodeId;
 use chronik_meta::MetaOffset;
 
-use crate::message::{Content, Want};
+use crate::message::{FetchMode, FetchedContent};
 
 /// How long a source that failed is avoided.
 const AVOID_MS: u64 = 2000;
@@ -15,7 +15,7 @@ const AVOID_MS: u64 = 2000;
 const PAUSES_MS: [u64; 5] = [50, 100, 200, 400, 800];
 
 /// The pieces of a snapshot that have arrived.
-struct Partial {
+struct PartialSnapshot {
     source: NodeId,
     /// That of the voter. A node that is promoted has other metadata with the same number.
     generation: u64,
@@ -25,7 +25,7 @@ struct Partial {
 
 /// What a response brings.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Received {
+pub(crate) enum ReceivedMetadata {
     Commands(Vec<Bytes>),
     /// A complete image, encoded.
     Image(Vec<u8>),
@@ -33,29 +33,29 @@ pub(crate) enum Received {
 }
 
 #[derive(Default)]
-pub(crate) struct Following {
+pub(crate) struct ObserverState {
     /// When each source last failed.
     failed_ms: BTreeMap<NodeId, u64>,
-    partial: Option<Partial>,
+    partial: Option<PartialSnapshot>,
     /// The last commands could not be applied: only a whole image helps.
     needs_snapshot: bool,
     pauses: usize,
 }
 
-impl Following {
+impl ObserverState {
     /// The next request: to the first of `candidates` that is not avoided. If there is none, the pause in
     /// milliseconds after which all are tried again.
     pub(crate) fn next(
         &mut self,
         now_ms: u64,
         candidates: impl IntoIterator<Item = NodeId>,
-    ) -> Result<(NodeId, Want), u64> {
-        if let Some(Partial { source, offset, bytes, .. }) = &self.partial {
-            return Ok((*source, Want::Rest { offset: *offset, position: bytes.len() as u64 }));
+    ) -> Result<(NodeId, FetchMode), u64> {
+        if let Some(PartialSnapshot { source, offset, bytes, .. }) = &self.partial {
+            return Ok((*source, FetchMode::Rest { offset: *offset, position: bytes.len() as u64 }));
         }
         self.failed_ms.retain(|_, at| now_ms < *at + AVOID_MS);
         if let Some(source) = candidates.into_iter().find(|node| !self.failed_ms.contains_key(node)) {
-            return Ok((source, if self.needs_snapshot { Want::Snapshot } else { Want::Changes }));
+            return Ok((source, if self.needs_snapshot { FetchMode::Snapshot } else { FetchMode::Changes }));
         }
         self.failed_ms.clear();
         self.pauses += 1;
@@ -80,30 +80,31 @@ impl Following {
         &mut self,
         source: NodeId,
         generation: u64,
-        content: Content,
-    ) -> Result<Received, String> {
+        content: FetchedContent,
+    ) -> Result<ReceivedMetadata, String> {
         self.pauses = 0;
         let partial = self.partial.take();
         let (offset, total, position, piece) = match content {
-            Content::Commands(commands) => return Ok(Received::Commands(commands)),
-            Content::Snapshot { offset, total, position, piece } => (offset, total, position, piece),
+            FetchedContent::Commands(commands) => return Ok(ReceivedMetadata::Commands(commands)),
+            FetchedContent::Snapshot { offset, total, position, piece } => (offset, total, position, piece),
         };
         let continued = partial.filter(|partial| {
             (partial.source, partial.generation, partial.offset, partial.bytes.len() as u64)
                 == (source, generation, offset, position)
         });
-        let begun = || (position == 0).then(|| Partial { source, generation, offset, bytes: Vec::new() });
-        let Some(mut partial) = continued.or_else(begun) else { return Ok(Received::Nothing) };
+        let begun =
+            || (position == 0).then(|| PartialSnapshot { source, generation, offset, bytes: Vec::new() });
+        let Some(mut partial) = continued.or_else(begun) else { return Ok(ReceivedMetadata::Nothing) };
         if piece.is_empty() && total > position {
             return Err("received an empty snapshot chunk".to_owned());
         }
         partial.bytes.extend_from_slice(&piece);
         if (partial.bytes.len() as u64) < total {
             self.partial = Some(partial);
-            return Ok(Received::Nothing);
+            return Ok(ReceivedMetadata::Nothing);
         }
         self.needs_snapshot = false;
-        Ok(Received::Image(partial.bytes))
+        Ok(ReceivedMetadata::Image(partial.bytes))
     }
 }
 
@@ -113,26 +114,26 @@ mod tests {
 
     #[test]
     fn pieces_of_a_snapshot_from_before_and_after_a_promotion_are_not_joined() {
-        let piece = |position, text: &'static str| Content::Snapshot {
+        let piece = |position, text: &'static str| FetchedContent::Snapshot {
             offset: 5,
             total: 4,
             position,
             piece: text.into(),
         };
-        let mut following = Following::default();
-        assert_eq!(following.on_content(2, 1, piece(0, "ab")), Ok(Received::Nothing));
-        assert_eq!(following.next(0, [3]), Ok((2, Want::Rest { offset: 5, position: 2 })));
-        assert_eq!(following.on_content(2, 2, piece(2, "cd")), Ok(Received::Nothing));
-        assert_eq!(following.on_content(2, 2, piece(0, "wx")), Ok(Received::Nothing));
-        assert_eq!(following.on_content(2, 2, piece(2, "yz")), Ok(Received::Image(b"wxyz".to_vec())));
+        let mut following = ObserverState::default();
+        assert_eq!(following.on_content(2, 1, piece(0, "ab")), Ok(ReceivedMetadata::Nothing));
+        assert_eq!(following.next(0, [3]), Ok((2, FetchMode::Rest { offset: 5, position: 2 })));
+        assert_eq!(following.on_content(2, 2, piece(2, "cd")), Ok(ReceivedMetadata::Nothing));
+        assert_eq!(following.on_content(2, 2, piece(0, "wx")), Ok(ReceivedMetadata::Nothing));
+        assert_eq!(following.on_content(2, 2, piece(2, "yz")), Ok(ReceivedMetadata::Image(b"wxyz".to_vec())));
     }
 
     #[test]
     fn sources_are_tried_in_turn_with_growing_pauses() {
-        let mut following = Following::default();
+        let mut following = ObserverState::default();
         for pause in [50, 100] {
             for source in [1, 2] {
-                assert_eq!(following.next(0, [1, 2]), Ok((source, Want::Changes)));
+                assert_eq!(following.next(0, [1, 2]), Ok((source, FetchMode::Changes)));
                 following.on_failure(0, source);
             }
             assert_eq!(following.next(0, [1, 2]), Err(pause));

@@ -8,26 +8,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use chronik_base::{NodeId, Uuid};
 use chronik_raft::Mutant;
 
-use crate::message::{Probed, QuorumRole};
+use crate::message::{ProbeResponse, QuorumRole};
 
 /// An admitted node that gets no log for this long asks again: the leader may have changed.
 const ADMISSION_MS: u64 = 5000;
 
 /// The next step of a node that is not in a quorum yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Step {
+pub(crate) enum FormationStep {
     /// Begin the quorum with all listed nodes.
     Begin,
     /// Another node begins the quorum, or has just done so, and needs this node's vote.
     Vote(String),
     /// A quorum with metadata exists, and these nodes belong to it. It must admit this node.
-    Ask(Vec<NodeId>),
+    RequestAdmission(Vec<NodeId>),
     /// This node is admitted and gets no log. Register with this leader, which may not know its address.
     Register(NodeId),
     /// Wait, for this reason.
     Wait(String),
     /// No quorum can form here before an operator changes something.
-    StayOut(String),
+    Blocked(String),
 }
 
 /// The state of a voter without a log.
@@ -56,17 +56,21 @@ impl Formation {
     }
 
     /// Decides the next step from the responses to a round of probes.
-    pub(crate) fn on_probes(&self, now_ms: u64, heard: &BTreeMap<NodeId, Probed>) -> Step {
+    pub(crate) fn on_probes(
+        &self,
+        now_ms: u64,
+        responses: &BTreeMap<NodeId, ProbeResponse>,
+    ) -> FormationStep {
         let of_quorum = || {
-            heard.iter().filter(|(_, probed)| {
+            responses.iter().filter(|(_, probed)| {
                 probed.role == QuorumRole::Raft && probed.has_metadata && probed.initialized
             })
         };
-        let mut clusters = heard.iter().filter(|(_, probed)| !probed.cluster_id.is_zero());
+        let mut clusters = responses.iter().filter(|(_, probed)| !probed.cluster_id.is_zero());
         if let Some(own) = self.cluster_id
             && let Some((node, other)) = clusters.find(|(_, probed)| probed.cluster_id != own)
         {
-            return Step::StayOut(format!(
+            return FormationStep::Blocked(format!(
                 "this node belongs to cluster {own}, node {node} to cluster {}: this node will not \
                  join; correct `peers`, or start the node whose data you do not need with an empty \
                  --data-dir",
@@ -74,47 +78,50 @@ impl Formation {
             ));
         }
         if of_quorum().next().is_none() {
-            return self.without_quorum(heard);
+            return self.without_quorum(responses);
         }
         let mut quorums = of_quorum().filter(|(_, probed)| !probed.cluster_id.is_zero());
         if let Some((first, one)) = quorums.next()
             && let Some((second, other)) = quorums.find(|(_, probed)| probed.cluster_id != one.cluster_id)
         {
-            return Step::StayOut(format!(
+            return FormationStep::Blocked(format!(
                 "node {first} belongs to cluster {}, node {second} to cluster {}: this node joins \
                  neither; stop the node that does not belong here, or correct `peers`",
                 one.cluster_id, other.cluster_id
             ));
         }
         if self.admitted_ms.is_none_or(|at| now_ms >= at + ADMISSION_MS) {
-            return Step::Ask(of_quorum().map(|(node, _)| *node).collect());
+            return FormationStep::RequestAdmission(of_quorum().map(|(node, _)| *node).collect());
         }
         let leader = of_quorum().find_map(|(_, probed)| probed.view.leader);
-        leader.map_or_else(|| Step::Wait("the quorum currently has no leader".to_owned()), Step::Register)
+        leader.map_or_else(
+            || FormationStep::Wait("the quorum currently has no leader".to_owned()),
+            FormationStep::Register,
+        )
     }
 
-    fn without_quorum(&self, heard: &BTreeMap<NodeId, Probed>) -> Step {
+    fn without_quorum(&self, responses: &BTreeMap<NodeId, ProbeResponse>) -> FormationStep {
         if let Some(id) = self.cluster_id {
-            return Step::Wait(format!(
+            return FormationStep::Wait(format!(
                 "this node belongs to cluster {id} but has no quorum metadata (was its directory `raft` \
                  removed?): waiting for another voter"
             ));
         }
-        let listed = || heard.iter().filter(|(node, _)| self.listed.contains(node));
+        let listed = || responses.iter().filter(|(node, _)| self.listed.contains(node));
         for (node, probed) in listed() {
             if probed.role == QuorumRole::Voter {
-                return Step::Wait(format!(
+                return FormationStep::Wait(format!(
                     "node {node} runs standalone and has data: restart it with `raft-cluster` and the same --peers, and this node joins its cluster"
                 ));
             }
             if probed.has_metadata || !probed.cluster_id.is_zero() || probed.role != QuorumRole::Raft {
-                return Step::Wait(format!(
+                return FormationStep::Wait(format!(
                     "node {node} has data of cluster {}, and no voter of that cluster responds",
                     probed.cluster_id
                 ));
             }
             if !probed.initialized && ids(&probed.view.voters) != self.listed {
-                return Step::StayOut(format!(
+                return FormationStep::Blocked(format!(
                     "node {node} was started with the voters {:?}, this node with {:?}: give all the same --peers",
                     ids(&probed.view.voters),
                     self.listed
@@ -122,10 +129,10 @@ impl Formation {
             }
         }
         let missing: Vec<_> =
-            self.listed.iter().filter(|node| **node != self.node && !heard.contains_key(node)).collect();
+            self.listed.iter().filter(|node| **node != self.node && !responses.contains_key(node)).collect();
         let is_enough = Mutant::MajorityBootstraps.is_planted() && 2 * missing.len() < self.listed.len();
         if !missing.is_empty() && !is_enough {
-            return Step::Wait(format!(
+            return FormationStep::Wait(format!(
                 "a new cluster starts only when all {} nodes in `peers` are running, because any of \
                  them may have data; still missing: {missing:?}",
                 self.listed.len()
@@ -133,8 +140,8 @@ impl Formation {
         }
         let begun = listed().find(|(_, probed)| probed.initialized);
         match begun.or(listed().next().filter(|(node, _)| **node < self.node)) {
-            Some((node, _)) => Step::Vote(format!("node {node} is bootstrapping the quorum")),
-            None => Step::Begin,
+            Some((node, _)) => FormationStep::Vote(format!("node {node} is bootstrapping the quorum")),
+            None => FormationStep::Begin,
         }
     }
 }
@@ -142,44 +149,48 @@ impl Formation {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::message::View;
+    use crate::message::LeaderView;
 
     fn listed(nodes: &[NodeId]) -> Vec<(NodeId, String)> {
         nodes.iter().map(|node| (*node, format!("10.0.0.{node}:9092"))).collect()
     }
 
-    fn empty(node: NodeId, voters: &[NodeId]) -> (NodeId, Probed) {
-        let probed = Probed {
+    fn empty(node: NodeId, voters: &[NodeId]) -> (NodeId, ProbeResponse) {
+        let probed = ProbeResponse {
             node,
             incarnation: Uuid::ZERO,
             role: QuorumRole::Raft,
             cluster_id: Uuid::ZERO,
             has_metadata: false,
             initialized: false,
-            view: View { voters: listed(voters), ..View::default() },
+            view: LeaderView { voters: listed(voters), ..LeaderView::default() },
         };
         (node, probed)
     }
 
-    fn formed(node: NodeId, cluster: u8) -> (NodeId, Probed) {
+    fn formed(node: NodeId, cluster: u8) -> (NodeId, ProbeResponse) {
         let cluster_id = Uuid::from_random([cluster; 16]);
         let probed =
-            Probed { cluster_id, has_metadata: true, initialized: true, ..empty(node, &[1, 2, 3]).1 };
+            ProbeResponse { cluster_id, has_metadata: true, initialized: true, ..empty(node, &[1, 2, 3]).1 };
         (node, probed)
     }
 
-    fn step(node: NodeId, cluster: Option<u8>, heard: impl IntoIterator<Item = (NodeId, Probed)>) -> Step {
+    fn step(
+        node: NodeId,
+        cluster: Option<u8>,
+        responses: impl IntoIterator<Item = (NodeId, ProbeResponse)>,
+    ) -> FormationStep {
         let listed = listed(&[1, 2, 3]);
         let cluster_id = cluster.map(|cluster| Uuid::from_random([cluster; 16]));
-        Formation::new(node, cluster_id, &listed).on_probes(0, &heard.into_iter().collect())
+        Formation::new(node, cluster_id, &listed).on_probes(0, &responses.into_iter().collect())
     }
 
-    fn waits(step: &Step, why: &str) -> bool {
-        matches!(step, Step::Wait(reason) if reason.contains(why))
+    fn waits(step: &FormationStep, why: &str) -> bool {
+        matches!(step, FormationStep::Wait(reason) if reason.contains(why))
     }
 
-    fn votes(step: &Step, why: &str) -> bool {
-        matches!(step, Step::Vote(reason) if reason.contains(why))
+    fn votes(step: &FormationStep, why: &str) -> bool {
+        matches!(step, FormationStep::Vote(reason) if reason.contains(why))
     }
 
     #[test]
@@ -188,39 +199,51 @@ mod tests {
         assert!(waits(&step(2, None, []), "still missing: [1, 3]"));
         assert!(waits(&step(2, None, [empty(3, &all), empty(9, &all)]), "still missing: [1]"));
         assert!(votes(&step(2, None, [empty(1, &all), empty(3, &all)]), "node 1 begins"));
-        assert_eq!(step(1, None, [empty(2, &all), empty(3, &all)]), Step::Begin);
-        let begun = (2, Probed { initialized: true, ..empty(2, &all).1 });
+        assert_eq!(step(1, None, [empty(2, &all), empty(3, &all)]), FormationStep::Begin);
+        let begun = (2, ProbeResponse { initialized: true, ..empty(2, &all).1 });
         assert!(votes(&step(1, None, [begun, empty(3, &all)]), "node 2 begins"));
     }
 
     #[test]
     fn nobody_begins_beside_a_node_with_data() {
-        let alone = Probed { role: QuorumRole::Voter, ..formed(1, 7).1 };
+        let alone = ProbeResponse { role: QuorumRole::Voter, ..formed(1, 7).1 };
         assert!(waits(&step(2, None, [(1, alone), empty(3, &[1, 2, 3])]), "node 1 runs standalone"));
-        let without_log = Probed { has_metadata: false, initialized: false, ..formed(1, 7).1 };
+        let without_log = ProbeResponse { has_metadata: false, initialized: false, ..formed(1, 7).1 };
         assert!(waits(&step(2, None, [(1, without_log), empty(3, &[1, 2, 3])]), "node 1 has data"));
-        let heard = [empty(2, &[1, 2, 3]), empty(3, &[1, 2, 3])];
-        assert!(waits(&step(1, Some(7), heard), "was its directory `raft` removed?"));
+        let responses = [empty(2, &[1, 2, 3]), empty(3, &[1, 2, 3])];
+        assert!(waits(&step(1, Some(7), responses), "was its directory `raft` removed?"));
     }
 
     #[test]
     fn a_node_asks_an_existing_quorum_and_then_registers() {
-        assert_eq!(step(1, None, [empty(2, &[1, 2]), formed(3, 7)]), Step::Ask(vec![3]));
+        assert_eq!(
+            step(1, None, [empty(2, &[1, 2]), formed(3, 7)]),
+            FormationStep::RequestAdmission(vec![3])
+        );
         let mut formation = Formation::new(4, None, &listed(&[1, 2, 3, 4]));
-        let mut heard = BTreeMap::from([formed(3, 7)]);
-        heard.get_mut(&3).unwrap().view.leader = Some(2);
+        let mut responses = BTreeMap::from([formed(3, 7)]);
+        responses.get_mut(&3).unwrap().view.leader = Some(2);
         formation.on_admitted(100);
-        assert_eq!(formation.on_probes(200, &heard), Step::Register(2));
-        assert_eq!(formation.on_probes(100 + ADMISSION_MS, &heard), Step::Ask(vec![3]));
+        assert_eq!(formation.on_probes(200, &responses), FormationStep::Register(2));
+        assert_eq!(
+            formation.on_probes(100 + ADMISSION_MS, &responses),
+            FormationStep::RequestAdmission(vec![3])
+        );
     }
 
     #[test]
     fn what_does_not_fit_is_named() {
-        let Step::StayOut(problem) = step(1, Some(7), [formed(2, 8)]) else { panic!("it takes part") };
+        let FormationStep::Blocked(problem) = step(1, Some(7), [formed(2, 8)]) else {
+            panic!("it takes part")
+        };
         assert!(problem.contains("node 2 to cluster"), "{problem}");
-        let Step::StayOut(problem) = step(1, None, [formed(2, 7), formed(3, 8)]) else { panic!("it joins") };
+        let FormationStep::Blocked(problem) = step(1, None, [formed(2, 7), formed(3, 8)]) else {
+            panic!("it joins")
+        };
         assert!(problem.contains("joins neither"), "{problem}");
-        let Step::StayOut(problem) = step(1, None, [empty(2, &[1, 2])]) else { panic!("it takes part") };
+        let FormationStep::Blocked(problem) = step(1, None, [empty(2, &[1, 2])]) else {
+            panic!("it takes part")
+        };
         assert!(problem.contains("{1, 2}") && problem.contains("{1, 2, 3}"), "{problem}");
     }
 }

@@ -1,13 +1,13 @@
 //! Whether a caller's metadata belong to this node's history.
 
 use chronik_base::{NodeId, Uuid};
-use chronik_meta::{Image, Lineage, Position};
+use chronik_meta::{HistoryPosition, Image, Lineage};
 use chronik_raft::Mutant;
 
 /// What a caller says about its metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Claim {
-    pub(crate) position: Position,
+pub(crate) struct HistoryClaim {
+    pub(crate) position: HistoryPosition,
     /// The voter's generation that they are from. Those of other generations are replaced anyway.
     pub(crate) generation: u64,
     /// The caller's data directory, if its own metadata have it registered; else zero.
@@ -16,7 +16,7 @@ pub(crate) struct Claim {
 
 /// The result of comparing a claim with an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Finding {
+pub(crate) enum HistoryComparison {
     Consistent,
     /// The caller knows more. That is a conflict only if this node has every committed change.
     Ahead,
@@ -25,7 +25,7 @@ pub(crate) enum Finding {
     Replaced,
 }
 
-impl Claim {
+impl HistoryClaim {
     /// The claim of `node`; `None` until the cluster uses epochs.
     pub(crate) fn of(image: &Image, generation: u64, node: NodeId, directory: Uuid) -> Option<Self> {
         let is_registered = image.broker(node).is_some_and(|broker| broker.directory == directory);
@@ -34,18 +34,20 @@ impl Claim {
     }
 
     /// Compares the claim of `from` with an image of `generation`.
-    pub(crate) fn judge(&self, from: NodeId, image: &Image, generation: u64) -> Finding {
+    pub(crate) fn judge(&self, from: NodeId, image: &Image, generation: u64) -> HistoryComparison {
         if generation != self.generation || Mutant::NoLineageCheck.is_planted() {
-            return Finding::Consistent;
+            return HistoryComparison::Consistent;
         }
         let is_later = |epoch: i64| u64::try_from(epoch).is_ok_and(|epoch| epoch > self.position.offset);
         let successor =
             image.broker(from).filter(|broker| broker.directory != self.directory && is_later(broker.epoch));
         match image.lineage_of(self.position) {
-            Lineage::Diverged => Finding::Conflict,
-            Lineage::Ahead => Finding::Ahead,
-            Lineage::Contained if successor.is_some() && !self.directory.is_zero() => Finding::Replaced,
-            Lineage::Contained => Finding::Consistent,
+            Lineage::Diverged => HistoryComparison::Conflict,
+            Lineage::Ahead => HistoryComparison::Ahead,
+            Lineage::Contained if successor.is_some() && !self.directory.is_zero() => {
+                HistoryComparison::Replaced
+            }
+            Lineage::Contained => HistoryComparison::Consistent,
         }
     }
 }
@@ -71,14 +73,18 @@ mod tests {
     #[test]
     fn only_an_old_directory_counts_as_replaced() {
         let mut first = register(&Image::default(), 1);
-        assert_eq!(Claim::of(&first, 0, 2, Uuid([1; 16])), None);
+        assert_eq!(HistoryClaim::of(&first, 0, 2, Uuid([1; 16])), None);
         first.apply(&Command::BeginEpoch { id: Uuid([9; 16]) });
         let second = register(&first, 2);
         let judge = |own: &Image, directory, other| {
-            Claim::of(own, 0, 2, Uuid([directory; 16])).unwrap().judge(2, other, 0)
+            HistoryClaim::of(own, 0, 2, Uuid([directory; 16])).unwrap().judge(2, other, 0)
         };
-        assert_eq!(judge(&first, 1, &second), Finding::Replaced);
-        assert_eq!(judge(&first, 2, &second), Finding::Consistent, "the new disk, while it catches up");
-        assert_eq!(judge(&second, 2, &first), Finding::Ahead);
+        assert_eq!(judge(&first, 1, &second), HistoryComparison::Replaced);
+        assert_eq!(
+            judge(&first, 2, &second),
+            HistoryComparison::Consistent,
+            "the new disk, while it catches up"
+        );
+        assert_eq!(judge(&second, 2, &first), HistoryComparison::Ahead);
     }
 }

@@ -6,16 +6,16 @@
 use chronik_base::NodeId;
 use chronik_raft::Mutant;
 
-use crate::generation::Standing;
-use crate::message::{QuorumRole, View};
+use crate::generation::VoterState;
+use crate::message::{LeaderView, QuorumRole};
 
 /// This node's role, and what it knows of the voter. Its owner stores `standing` whenever that changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Promotion {
     pub(crate) role: QuorumRole,
-    pub(crate) standing: Standing,
+    pub(crate) standing: VoterState,
     /// The last view that an observer got.
-    pub(crate) view: View,
+    pub(crate) view: LeaderView,
     /// This node has just become the voter, and its metadata have yet to get their new epochs.
     pub(crate) is_taking_over: bool,
 }
@@ -23,7 +23,7 @@ pub(crate) struct Promotion {
 /// The effect of news about a later generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Deposed {
-    Nobody,
+    NoChange,
     /// This node was the voter, and follows from now on.
     ThisNode,
     /// The voter that this node followed.
@@ -31,8 +31,9 @@ pub(crate) enum Deposed {
 }
 
 impl Promotion {
-    pub(crate) fn new(role: QuorumRole, standing: Standing) -> Self {
-        let view = View { generation: standing.generation, leader: standing.voter, ..View::default() };
+    pub(crate) fn new(role: QuorumRole, standing: VoterState) -> Self {
+        let view =
+            LeaderView { generation: standing.generation, leader: standing.voter, ..LeaderView::default() };
         Self { role, standing, view, is_taking_over: false }
     }
 
@@ -100,23 +101,23 @@ impl Promotion {
     /// `voter` knows `generation`.
     pub(crate) fn on_generation(&mut self, voter: NodeId, generation: u64) -> Deposed {
         if generation <= self.standing.generation {
-            return Deposed::Nobody;
+            return Deposed::NoChange;
         }
         self.standing.generation = generation;
         let deposed = match self.role {
             QuorumRole::Raft => {
                 // Whichever node was the voter, its metadata went into this quorum.
                 self.standing.data = generation;
-                return Deposed::Nobody;
+                return Deposed::NoChange;
             }
-            QuorumRole::Observer => self.view.leader.map_or(Deposed::Nobody, Deposed::Other),
+            QuorumRole::Observer => self.view.leader.map_or(Deposed::NoChange, Deposed::Other),
             QuorumRole::Voter => {
                 (self.standing.decides, self.standing.sources) = (Some(false), vec![voter]);
                 Deposed::ThisNode
             }
         };
         (self.role, self.standing.voter) = (QuorumRole::Observer, Some(voter));
-        self.view = View { leader: Some(voter), term: generation, generation, voters: Vec::new() };
+        self.view = LeaderView { leader: Some(voter), term: generation, generation, voters: Vec::new() };
         deposed
     }
 
@@ -124,7 +125,7 @@ impl Promotion {
     ///
     /// # Errors
     /// The source is of an earlier generation.
-    pub(crate) fn on_view(&mut self, view: &View) -> Result<(), String> {
+    pub(crate) fn on_view(&mut self, view: &LeaderView) -> Result<(), String> {
         let known = self.standing.generation;
         if view.generation < known {
             return Err(format!(
@@ -180,7 +181,7 @@ mod tests {
     use super::*;
 
     fn promoted() -> Promotion {
-        let mut node = Promotion::new(QuorumRole::Observer, Standing::default());
+        let mut node = Promotion::new(QuorumRole::Observer, VoterState::default());
         assert!(node.promote(false).is_err());
         node.promote(true).unwrap();
         assert!(!node.is_settled());
@@ -195,7 +196,7 @@ mod tests {
         assert!(lower.on_rival(true, 1));
         assert_eq!(higher.on_generation(2, lower.standing.generation), Deposed::ThisNode);
         assert_eq!((higher.role, higher.sources()[0], higher.is_settled()), (QuorumRole::Observer, 2, false));
-        assert!(higher.on_view(&View { generation: 1, ..View::default() }).is_err());
+        assert!(higher.on_view(&LeaderView { generation: 1, ..LeaderView::default() }).is_err());
         higher.on_snapshot(2);
         assert!(higher.is_settled());
     }

@@ -28,7 +28,7 @@ pub(crate) enum Participation {
 
 /// What another voter reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Report {
+pub(crate) struct VoterReport {
     pub(crate) leader: Option<NodeId>,
     /// The offset of its metadata; 0 if it doesn't say.
     pub(crate) offset: MetaOffset,
@@ -41,7 +41,7 @@ pub(crate) struct Report {
 pub(crate) struct Rejoin {
     node: NodeId,
     voters: Vec<NodeId>,
-    reports: BTreeMap<NodeId, Report>,
+    reports: BTreeMap<NodeId, VoterReport>,
     /// Since when it responds.
     responds_ms: Option<u64>,
     /// When this node first rejected a call of Raft.
@@ -54,7 +54,7 @@ impl Rejoin {
     }
 
     /// A voter has responded, or failed to.
-    pub(crate) fn on_report(&mut self, node: NodeId, report: Option<Report>) {
+    pub(crate) fn on_report(&mut self, node: NodeId, report: Option<VoterReport>) {
         match report {
             Some(report) => self.reports.insert(node, report),
             None => self.reports.remove(&node),
@@ -68,20 +68,20 @@ impl Rejoin {
 
     /// `offset` is that of this node's metadata now.
     pub(crate) fn decide(&mut self, now_ms: u64, offset: MetaOffset) -> Participation {
-        let has_leader = |report: &Report| report.leader.is_some_and(|leader| leader != self.node);
+        let has_leader = |report: &VoterReport| report.leader.is_some_and(|leader| leader != self.node);
         let reports = || self.reports.values();
         if reports().any(|report| report.conflicts && has_leader(report)) {
             // That leader will tell this node to discard its metadata.
             return Participation::None;
         }
-        let heard =
+        let responses =
             self.voters.iter().filter(|node| **node == self.node || self.reports.contains_key(node)).count();
-        let is_complete = heard == self.voters.len() || reports().any(has_leader);
+        let is_complete = responses == self.voters.len() || reports().any(has_leader);
         let is_overdue = self.called_ms.is_some_and(|at| now_ms >= at + CALLED_MS);
         if is_overdue || (is_complete && reports().all(|report| report.offset <= offset)) {
             return Participation::Campaigns;
         }
-        if !is_complete && 2 * heard <= self.voters.len() {
+        if !is_complete && 2 * responses <= self.voters.len() {
             return Participation::None;
         }
         if now_ms >= *self.responds_ms.get_or_insert(now_ms) + COLD_START_MS {
@@ -99,7 +99,7 @@ mod tests {
     fn after(reports: &[(NodeId, Option<NodeId>, MetaOffset, bool)]) -> Rejoin {
         let mut rejoin = Rejoin::new(1, vec![1, 2, 3]);
         for &(node, leader, offset, conflicts) in reports {
-            rejoin.on_report(node, Some(Report { leader, offset, conflicts }));
+            rejoin.on_report(node, Some(VoterReport { leader, offset, conflicts }));
         }
         rejoin
     }

@@ -19,7 +19,7 @@ const CAUGHT_UP: u64 = 100;
 
 /// The response to an empty node that asks to be admitted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Admission {
+pub(crate) enum VoterAdmission {
     /// It may take part as it is.
     Admit,
     /// Make it a learner first.
@@ -32,18 +32,18 @@ pub(crate) enum Admission {
 }
 
 /// Decides about the empty node `node`.
-pub(crate) fn admit(status: &RaftStatus, image: &Image, node: NodeId) -> Admission {
+pub(crate) fn admit(status: &RaftStatus, image: &Image, node: NodeId) -> VoterAdmission {
     let is_voter = status.voters.contains_key(&node);
     // With two voters every committed entry is on both, and an empty node can't win against the other one.
     let is_partner =
         is_voter && status.voters.len() == 2 && !status.changing && status.voters.contains_key(&status.node);
     if is_partner || (is_voter && Mutant::EmptyVoterVotes.is_planted()) {
-        return Admission::Admit;
+        return VoterAdmission::Admit;
     }
     if !status.serving {
         return match status.leader {
-            Some(_) => Admission::NotLeader,
-            None => Admission::Refuse(
+            Some(_) => VoterAdmission::NotLeader,
+            None => VoterAdmission::Refuse(
                 "this node has no metadata, and only a majority of the other voters can admit it: start them, or, if their disks are lost, \
                  run `chronik cluster recover` on the survivor (docs/guides/disaster-recovery.md)"
                     .to_owned(),
@@ -51,16 +51,16 @@ pub(crate) fn admit(status: &RaftStatus, image: &Image, node: NodeId) -> Admissi
         };
     }
     match image.broker(node) {
-        _ if status.learners.contains_key(&node) => Admission::Admit,
-        _ if !is_voter => Admission::AddLearner,
+        _ if status.learners.contains_key(&node) => VoterAdmission::Admit,
+        _ if !is_voter => VoterAdmission::AddLearner,
         // One of the first voters, at its first start.
-        None => Admission::Admit,
-        Some(broker) if !broker.fenced => Admission::Refuse(format!(
+        None => VoterAdmission::Admit,
+        Some(broker) if !broker.fenced => VoterAdmission::Refuse(format!(
             "node id {node} is in use by a live broker at {}: if that process has exited, this one will \
              replace it shortly; otherwise use another --node-id",
             address_of(&broker.endpoints)
         )),
-        Some(_) => Admission::Replace,
+        Some(_) => VoterAdmission::Replace,
     }
 }
 
@@ -72,18 +72,18 @@ pub(crate) fn promotable(
     session: Duration,
 ) -> BTreeMap<NodeId, String> {
     // A registration without heartbeats may be that of the node's old disk.
-    let is_heard = |node: NodeId| {
+    let has_contact = |node: NodeId| {
         sessions.iter().any(|one| {
             one.node == node && one.heard_ms_ago.is_some_and(|ago| u128::from(ago) < session.as_millis() / 2)
         })
     };
     let is_ready =
-        |node: NodeId| image.broker(node).is_some_and(|broker| broker.may_lead()) && is_heard(node);
+        |node: NodeId| image.broker(node).is_some_and(|broker| broker.may_lead()) && has_contact(node);
     let current = status.followers.iter().filter(|other| {
         status.learners.contains_key(&other.node)
             && other.matched > 0
             && other.lag <= CAUGHT_UP
-            && other.answered_ago.is_some_and(|ago| ago < session)
+            && other.last_response_ago.is_some_and(|ago| ago < session)
             && is_ready(other.node)
     });
     current.map(|other| (other.node, registered_at(image, other.node).unwrap_or_default())).collect()

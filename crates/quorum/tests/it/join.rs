@@ -97,8 +97,8 @@ async fn any_node_can_be_asked() {
     let one = net.start(1, Mode::Single).await;
     let two = net.start(2, observer(&[1])).await;
     all_ready(&[&two]).await;
-    let answer = two.handle(-1, kind::JOIN, request(50).encode()).await.unwrap();
-    let joined = Joined::decode(answer).unwrap();
+    let response = two.handle(-1, kind::JOIN, request(50).encode()).await.unwrap();
+    let joined = Joined::decode(response).unwrap();
     assert_eq!((joined.node_id, joined.leader), (3, Some(1)));
     assert!(one.image().broker(3).is_some());
     net.close().await;
@@ -116,8 +116,8 @@ async fn an_empty_node_follows_an_invitation_and_one_with_topics_does_not() {
     let invitation =
         Invitation { cluster_id: cluster, leader: 1, leader_address: address(1), node_id: joined.node_id };
     let invite = |payload| two.handle(1, kind::INVITE, payload);
-    let answer = InviteAnswer::decode(invite(invitation.encode()).await.unwrap()).unwrap();
-    assert_eq!(answer, InviteAnswer::Joining);
+    let response = InviteAnswer::decode(invite(invitation.encode()).await.unwrap()).unwrap();
+    assert_eq!(response, InviteAnswer::Joining);
     assert_eq!(net.restarts(), [(2, Restart::Follow(invitation.clone()))]);
 
     net.kill(2, false).await;
@@ -129,17 +129,21 @@ async fn an_empty_node_follows_an_invitation_and_one_with_topics_does_not() {
 
     // A node that was started as node 4 stays node 4, whoever invites it.
     let four = net.start_as(4, Mode::Single, How { keeps_id: true, ..How::new(4) }).await;
-    let answer = four.handle(1, kind::INVITE, invitation.encode()).await.unwrap();
-    let InviteAnswer::Refused(problem) = InviteAnswer::decode(answer).unwrap() else { panic!("it follows") };
+    let response = four.handle(1, kind::INVITE, invitation.encode()).await.unwrap();
+    let InviteAnswer::Refused(problem) = InviteAnswer::decode(response).unwrap() else {
+        panic!("it follows")
+    };
     assert!(problem.contains("was started as node 4"), "{problem}");
     let own = Invitation { node_id: 4, ..invitation.clone() };
-    let answer = four.handle(1, kind::INVITE, own.encode()).await.unwrap();
-    assert_eq!(InviteAnswer::decode(answer).unwrap(), InviteAnswer::Joining);
+    let response = four.handle(1, kind::INVITE, own.encode()).await.unwrap();
+    assert_eq!(InviteAnswer::decode(response).unwrap(), InviteAnswer::Joining);
 
     let three = net.start(3, Mode::Single).await;
     done(&three, vec![topic("its-own", 1, &[&[3]])]).await;
-    let answer = three.handle(1, kind::INVITE, invitation.encode()).await.unwrap();
-    let InviteAnswer::Refused(problem) = InviteAnswer::decode(answer).unwrap() else { panic!("it follows") };
+    let response = three.handle(1, kind::INVITE, invitation.encode()).await.unwrap();
+    let InviteAnswer::Refused(problem) = InviteAnswer::decode(response).unwrap() else {
+        panic!("it follows")
+    };
     assert!(problem.contains("has topics of its own") && problem.contains("empty --data-dir"), "{problem}");
     assert!(three.status().problems.iter().any(|line| line.contains("has topics of its own")));
     net.close().await;

@@ -21,7 +21,7 @@ fn delete(topic: u8) -> Command {
 }
 
 /// A node that goes on asking for as long as a test takes.
-fn patient(node: NodeId) -> How {
+fn long_timeout(node: NodeId) -> How {
     let mut how = How::new(node);
     (how.timing.request, how.timing.no_leader) = (LONG, LONG);
     how
@@ -32,20 +32,20 @@ fn topics_of(node: NodeId) -> [u8; 4] {
     [0, 1, 2, 3].map(|number| 10 * node as u8 + number)
 }
 
-/// `asker` changes settings and topics, and no answer of `leader` arrives. Then `other` changes the same ones.
-async fn change_without_an_answer(
+/// `submitter` changes settings and topics, and no answer of `leader` arrives. Then `other` changes the same ones.
+async fn change_with_lost_response(
     net: &Net,
-    asker: &Quorum,
+    submitter: &Quorum,
     leader: &Quorum,
     other: &Quorum,
 ) -> JoinHandle<Results> {
-    let (from, to) = (asker.status().node, leader.status().node);
+    let (from, to) = (submitter.status().node, leader.status().node);
     let [settings, old, again, new] = topics_of(from);
     let create = |name: &str, id| topic(&format!("{name}-{from}"), id, &[&[from]]);
-    done(asker, vec![create("settings", settings), create("old", old)]).await;
-    net.lose_answers(from, to, kind::SUBMIT);
-    let (node, changes) = (asker.clone(), vec![note(settings, "mine"), create("new", new), delete(old)]);
-    let asking = tokio::spawn(async move { node.commit(changes).await });
+    done(submitter, vec![create("settings", settings), create("old", old)]).await;
+    net.lose_responses(from, to, kind::SUBMIT);
+    let (node, changes) = (submitter.clone(), vec![note(settings, "mine"), create("new", new), delete(old)]);
+    let submitting = tokio::spawn(async move { node.commit(changes).await });
     until("it is carried out", || {
         let image = other.image();
         noted(&image, settings) == Some("mine") && image.topic_by_id(&topic_id(old)).is_none()
@@ -53,15 +53,15 @@ async fn change_without_an_answer(
     .await;
     done(other, vec![note(settings, "theirs"), delete(new), create("old", again)]).await;
     // If it had to get a whole image from the next leader, it could not tell what was carried out.
-    until("it has heard of that", || asker.image().topic_by_id(&topic_id(again)).is_some()).await;
-    asking
+    until("it has heard of that", || submitter.image().topic_by_id(&topic_id(again)).is_some()).await;
+    submitting
 }
 
 /// What was asked for is answered as done, and what the other one changed since is as it left it.
-async fn stays_as_the_other_one_left_it(asking: JoinHandle<Results>, asker: &Quorum) {
-    let results = tokio::time::timeout(LONG, asking).await.unwrap().unwrap();
+async fn stays_as_the_other_one_left_it(submitting: JoinHandle<Results>, submitter: &Quorum) {
+    let results = tokio::time::timeout(LONG, submitting).await.unwrap().unwrap();
     assert!(results.len() == 3 && results.iter().all(Result::is_ok), "{results:?}");
-    let (image, [settings, _, again, new]) = (asker.image(), topics_of(asker.status().node));
+    let (image, [settings, _, again, new]) = (submitter.image(), topics_of(submitter.status().node));
     assert_eq!(noted(&image, settings), Some("theirs"));
     assert!(image.topic_by_id(&topic_id(new)).is_none());
     assert!(image.topic_by_id(&topic_id(again)).is_some());
@@ -74,7 +74,7 @@ async fn the_next_leader_repeats_nothing() {
     let mut nodes = Vec::new();
     for node in 1..=5 {
         let mode = if node <= 3 { voters(&[1, 2, 3]) } else { observer(&[1, 2, 3]) };
-        nodes.push(net.start_as(node, mode, patient(node)).await);
+        nodes.push(net.start_as(node, mode, long_timeout(node)).await);
     }
     all_ready(&nodes.iter().collect::<Vec<_>>()).await;
     let mut leads = None;
@@ -84,13 +84,13 @@ async fn the_next_leader_repeats_nothing() {
     })
     .await;
     let (leader, other) = (nodes.remove(leads.unwrap()), nodes.pop().unwrap());
-    let mut asking = Vec::new();
-    for asker in &nodes {
-        asking.push(change_without_an_answer(&net, asker, &leader, &other).await);
+    let mut submitting = Vec::new();
+    for submitter in &nodes {
+        submitting.push(change_with_lost_response(&net, submitter, &leader, &other).await);
     }
     net.kill(leader.status().node, true).await;
-    for (asking, asker) in asking.into_iter().zip(&nodes) {
-        stays_as_the_other_one_left_it(asking, asker).await;
+    for (submitting, submitter) in submitting.into_iter().zip(&nodes) {
+        stays_as_the_other_one_left_it(submitting, submitter).await;
     }
     net.close().await;
 }
@@ -99,14 +99,14 @@ async fn the_next_leader_repeats_nothing() {
 async fn a_voter_that_starts_again_repeats_nothing() {
     let net = Net::new();
     let one = net.start(1, Mode::Single).await;
-    let two = net.start_as(2, observer(&[1]), patient(2)).await;
+    let two = net.start_as(2, observer(&[1]), long_timeout(2)).await;
     all_ready(&[&two]).await;
-    let asking = change_without_an_answer(&net, &two, &one, &one).await;
+    let submitting = change_with_lost_response(&net, &two, &one, &one).await;
     let cluster = one.image().cluster_id();
     net.kill(1, true).await;
     net.heal();
     let one = net.start_as(1, Mode::Single, How { cluster_id: Some(cluster), ..How::new(1) }).await;
-    stays_as_the_other_one_left_it(asking, &two).await;
+    stays_as_the_other_one_left_it(submitting, &two).await;
     all_alike(&[&one, &two]).await;
     net.close().await;
 }
@@ -148,7 +148,7 @@ async fn what_several_nodes_add_to_a_list_is_all_there() {
     let net = Net::new();
     let mut nodes = Vec::new();
     for node in 1..=3 {
-        nodes.push(net.start_as(node, voters(&[1, 2, 3]), patient(node)).await);
+        nodes.push(net.start_as(node, voters(&[1, 2, 3]), long_timeout(node)).await);
     }
     all_ready(&nodes.iter().collect::<Vec<_>>()).await;
     done(&nodes[0], vec![topic("t", 1, &[&[1]])]).await;

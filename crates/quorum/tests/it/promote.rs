@@ -153,8 +153,8 @@ async fn the_invitation_of_a_replaced_voter_is_no_problem_once_it_follows() {
         leader_address: address(1),
         node_id: 2,
     };
-    let answer = two.handle(1, kind::INVITE, invitation.encode()).await.unwrap();
-    assert!(matches!(InviteAnswer::decode(answer).unwrap(), InviteAnswer::Refused(_)));
+    let response = two.handle(1, kind::INVITE, invitation.encode()).await.unwrap();
+    assert!(matches!(InviteAnswer::decode(response).unwrap(), InviteAnswer::Refused(_)));
     let complains = || two.status().problems.iter().any(|problem| problem.contains("with the same data"));
     assert!(complains());
     net.heal();

@@ -209,11 +209,11 @@ async fn a_voter_hears_of_decisions_before_its_own_part_of_raft_does() {
         // On a busy machine nodes may take the leader for gone meanwhile. Then nothing may be decided, or this one
         // listens to it no more.
         let made = nodes[first].commit(vec![topic(&name, number, &[&[ids[0]]])]).await;
-        let has_heard = || nodes[late].image().topic(&name).is_some();
+        let has_seen = || nodes[late].image().topic(&name).is_some();
         if made.iter().all(Result::is_ok) {
-            until("it has heard, or gives up", || has_heard() || nodes[late].leader().is_none()).await;
+            until("it has heard, or gives up", || has_seen() || nodes[late].leader().is_none()).await;
         }
-        let is_done = has_heard() && nodes[first].is_leader();
+        let is_done = has_seen() && nodes[first].is_leader();
         net.heal();
         if is_done {
             break;
@@ -290,15 +290,15 @@ async fn an_observer_may_vote_and_a_voter_may_observe() {
 
     let removed = leader(&nodes).map_or(1, |index| (index as i32 + 1) % 3 + 1);
     four.remove_voter(removed).await.unwrap();
-    let told = || {
+    let notified = || {
         net.restarts().into_iter().find_map(|(node, restart)| match restart {
             chronik_quorum::Restart::Observe { sources } if node == removed => Some(sources),
             _ => None,
         })
     };
-    until("it is told to observe", || told().is_some()).await;
+    until("it is told to observe", || notified().is_some()).await;
     let others = (1..=4).filter(|node| *node != removed);
-    assert_eq!(told().unwrap(), others.map(|node| (node, address(node))).collect::<Vec<_>>());
+    assert_eq!(notified().unwrap(), others.map(|node| (node, address(node))).collect::<Vec<_>>());
     net.kill(removed, false).await;
     let how = How { cluster_id: Some(cluster), ..How::new(removed) };
     let observing = net.start_as(removed, observer(&[4]), how).await;
@@ -351,7 +351,7 @@ async fn a_node_that_is_to_get_a_vote_waits_for_a_leader_that_does_not_reach_it(
     drop(four);
     // The leader does not hear that the node has anything of the log: it gives it no vote yet.
     for kind in [2, 3] {
-        net.lose_answers(id, 4, kind);
+        net.lose_responses(id, 4, kind);
     }
     let how = How { cluster_id: Some(cluster), ..How::new(4) };
     let four = net.start_as(4, voters(&[1, 2, 3, 4]), how).await;
@@ -476,7 +476,7 @@ async fn a_voter_with_a_new_disk_votes_again_though_the_leader_that_let_it_in_is
     // The leader waits until the node has the log, and does not hear of that: of its calls of Raft that append and
     // that send a snapshot no answer arrives.
     for kind in [2, 3] {
-        net.lose_answers(gone, wiped, kind);
+        net.lose_responses(gone, wiped, kind);
     }
     let back = net.start_as(wiped, voters(&all), How { directory: 77, ..How::new(wiped) }).await;
     until("the leader has let it in", || back.leader() == Some(gone)).await;

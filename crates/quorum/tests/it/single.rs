@@ -61,9 +61,9 @@ async fn followers_learn_by_commands_and_by_snapshot() {
     assert!(changes[before..].iter().all(|change| change.after - change.before == change.commands as u64));
 
     // An idle observer doesn't ask all the time.
-    let asked = net.calls(kind::FETCH_METADATA);
+    let requested = net.calls(kind::FETCH_METADATA);
     tokio::time::sleep(std::time::Duration::from_millis(300)).await;
-    assert!(net.calls(kind::FETCH_METADATA) - asked <= 2);
+    assert!(net.calls(kind::FETCH_METADATA) - requested <= 2);
 
     // A copy that was away for a while goes on from where it was.
     net.kill(2, true).await;
@@ -100,8 +100,8 @@ async fn a_lost_answer_does_not_do_it_twice() {
     let two = net.start(2, observer(&[1])).await;
     all_ready(&[&two]).await;
     let first = one.image().next_producer_id();
-    net.lose_answers(2, 1, kind::SUBMIT);
-    let asking = {
+    net.lose_responses(2, 1, kind::SUBMIT);
+    let submitting = {
         let two = two.clone();
         tokio::spawn(async move { two.commit(vec![Command::AllocateProducerIds { count: 7 }]).await })
     };
@@ -109,7 +109,7 @@ async fn a_lost_answer_does_not_do_it_twice() {
     let sent = net.calls(kind::SUBMIT);
     until("it is asked again", || net.calls(kind::SUBMIT) > sent + 1).await;
     net.heal();
-    let results = asking.await.unwrap();
+    let results = submitting.await.unwrap();
     assert!(
         matches!(results[..], [Ok(chronik_meta::Reply::ProducerIds { first: given, count: 7 })] if given == first),
         "{results:?}"

@@ -19,7 +19,7 @@ const PURGE: u8 = 3;
 
 /// What happened to the log.
 #[derive(Debug, PartialEq)]
-pub(super) enum Record {
+pub(super) enum RaftLogRecord {
     /// Entries were appended.
     Entries(Vec<Entry>),
     /// The entries from this index on were removed: they contradict the leader's.
@@ -77,12 +77,12 @@ pub(super) fn has_whole_frame(bytes: &[u8]) -> bool {
 }
 
 /// What a payload says.
-pub(super) fn decode(payload: Bytes) -> Result<Record, CodecError> {
+pub(super) fn decode(payload: Bytes) -> Result<RaftLogRecord, CodecError> {
     let mut input = ByteReader::new(payload);
     let record = match input.u8("a frame's kind")? {
-        ENTRIES => Record::Entries(input.entries()?),
-        TRUNCATE => Record::Truncate(input.u64("an index")?),
-        PURGE => Record::Purge(input.log_id()?),
+        ENTRIES => RaftLogRecord::Entries(input.entries()?),
+        TRUNCATE => RaftLogRecord::Truncate(input.u64("an index")?),
+        PURGE => RaftLogRecord::Purge(input.log_id()?),
         kind => return Err(CodecError::UnknownKind { what: "the frame", kind }),
     };
     input.finish()?;
@@ -97,7 +97,7 @@ mod tests {
     use chronik_base::DATA_FORMAT_VERSION;
 
     use super::*;
-    use crate::types::Payload;
+    use crate::types::EntryBytes;
 
     #[test]
     fn a_new_kind_takes_a_new_format() {
@@ -107,7 +107,7 @@ mod tests {
         };
         let frames = known("frame", &|kind| decode(Bytes::from(vec![kind])).err());
         let entry = |kind| ByteReader::new(Bytes::from([&[0; 24][..], &[kind]].concat())).entry().err();
-        let payload = |kind| Payload(Bytes::from(vec![kind])).content().err();
+        let payload = |kind| EntryBytes(Bytes::from(vec![kind])).content().err();
         let all = [frames, known("entry", &entry), known("payload", &payload)].concat();
         let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fixtures");
         let list = |format| fs::read_to_string(fixtures.join(format!("format-{format}/brought.txt")));

@@ -12,13 +12,13 @@ use chronik_files::Host;
 use chronik_files::disk::{DiskFile, OpenMode};
 use chronik_files::frame::Found;
 
-use super::frame::{self, Record};
+use super::frame::{self, RaftLogRecord};
 use super::{
-    Cut, HEAD, StorageOptions, are_too_many_open, check_crc, check_head, damaged, head, io_error, put_crc,
-    unreadable,
+    HEAD, RaftLogTruncation, StorageOptions, are_too_many_open, check_crc, check_head, damaged, head,
+    io_error, put_crc, unreadable,
 };
 use crate::codec::{ByteReader, put_optional_log_id};
-use crate::error::StartError;
+use crate::error::RaftStartError;
 use crate::mutant::Mutant;
 use crate::types::{Entry, LogId};
 
@@ -34,13 +34,13 @@ const SEGMENT_HEAD: usize = HEAD + 8 + 25 + 4;
 
 /// What the files hold.
 #[derive(Default)]
-pub(super) struct Replayed {
+pub(super) struct ReplayedLog {
     pub(super) entries: VecDeque<Entry>,
     /// The last entry that was removed from the front.
     pub(super) purged: Option<LogId>,
     /// The last entry, also if it is purged.
     pub(super) last: Option<LogId>,
-    pub(super) cut: Option<Cut>,
+    pub(super) truncation: Option<RaftLogTruncation>,
     /// Files in front of a gap that removals left.
     leftovers: Vec<PathBuf>,
 }
@@ -57,27 +57,27 @@ struct Segment {
     /// The highest index of an entry that was ever written to it.
     highest: Option<u64>,
     /// The lowest index from which on a frame in it removes entries.
-    lowest_cut: Option<u64>,
+    lowest_truncation: Option<u64>,
 }
 
 impl Segment {
     fn new(number: u64, path: PathBuf, before: Option<LogId>) -> Self {
         let before = before.map(|id| id.index);
-        Self { number, path, length: 0, allocated: 0, before, highest: None, lowest_cut: None }
+        Self { number, path, length: 0, allocated: 0, before, highest: None, lowest_truncation: None }
     }
 
-    fn note(&mut self, record: &Record) {
+    fn note(&mut self, record: &RaftLogRecord) {
         match record {
-            Record::Entries(entries) => {
+            RaftLogRecord::Entries(entries) => {
                 self.highest = self.highest.max(entries.last().map(|entry| entry.log_id.index));
             }
-            Record::Truncate(since) => self.note_cut(*since),
-            Record::Purge(_) => {}
+            RaftLogRecord::Truncate(since) => self.note_truncation(*since),
+            RaftLogRecord::Purge(_) => {}
         }
     }
 
-    fn note_cut(&mut self, since: u64) {
-        self.lowest_cut = Some(self.lowest_cut.map_or(since, |lowest| lowest.min(since)));
+    fn note_truncation(&mut self, since: u64) {
+        self.lowest_truncation = Some(self.lowest_truncation.map_or(since, |lowest| lowest.min(since)));
     }
 }
 
@@ -100,7 +100,7 @@ impl LogFile {
     pub(super) fn open(
         options: &StorageOptions,
         snapshot: Option<LogId>,
-    ) -> Result<(Self, Replayed), StartError> {
+    ) -> Result<(Self, ReplayedLog), RaftStartError> {
         let mut log = Self {
             host: options.host.clone(),
             directory: options.directory.clone(),
@@ -110,7 +110,7 @@ impl LogFile {
             active: None,
             last: None,
         };
-        let mut replayed = Replayed::default();
+        let mut replayed = ReplayedLog::default();
         let numbers = segment_numbers(&options.host, &options.directory)?;
         let begin = first_of_run(&numbers);
         let run = numbers.get(begin..).unwrap_or(&[]);
@@ -141,16 +141,18 @@ impl LogFile {
     /// Brings the files in line with what was read, and opens the last one: cuts off the torn end, and
     /// removes leftovers. This is separate from reading, so that nothing changes if something else shows that
     /// the log is damaged.
-    pub(super) fn settle(&mut self, replayed: &Replayed) -> Result<(), StartError> {
+    pub(super) fn settle(&mut self, replayed: &ReplayedLog) -> Result<(), RaftStartError> {
         for path in &replayed.leftovers {
             self.host.disk().remove(path).map_err(io_error("remove", path))?;
         }
-        match &replayed.cut {
-            Some(cut) if cut.position == 0 => {
-                self.host.disk().remove(&cut.path).map_err(io_error("remove", &cut.path))?;
+        match &replayed.truncation {
+            Some(truncation) if truncation.position == 0 => {
+                self.host.disk().remove(&truncation.path).map_err(io_error("remove", &truncation.path))?;
             }
-            Some(cut) => cut_file(&self.host, &cut.path, cut.position, self.durable)
-                .map_err(io_error("cut", &cut.path))?,
+            Some(truncation) => {
+                truncate_file(&self.host, &truncation.path, truncation.position, self.durable)
+                    .map_err(io_error("cut", &truncation.path))?
+            }
             None => {}
         }
         if let Some(segment) = self.segments.back() {
@@ -164,14 +166,15 @@ impl LogFile {
         &mut self,
         number: u64,
         is_last: bool,
-        replayed: &mut Replayed,
-    ) -> Result<(), StartError> {
+        replayed: &mut ReplayedLog,
+    ) -> Result<(), RaftStartError> {
         let path = segment_path(&self.directory, number);
         let bytes = Bytes::from(self.host.read_raw(&path)?.unwrap_or_default());
         let Some(before) = read_head(&path, &bytes, number, is_last)? else {
             // Nothing in it was ever acknowledged.
             let reason = "the first write was incomplete".to_owned();
-            replayed.cut = Some(Cut { path, position: 0, bytes: bytes.len() as u64, reason });
+            replayed.truncation =
+                Some(RaftLogTruncation { path, position: 0, bytes: bytes.len() as u64, reason });
             return Ok(());
         };
         if self.segments.is_empty() {
@@ -209,11 +212,11 @@ impl LogFile {
                 }
                 Found::Torn(broken) => {
                     let end = bytes.iter().rposition(|byte| *byte != 0).map_or(position, |last| last + 1);
-                    let cut = end.saturating_sub(position) as u64;
-                    replayed.cut = Some(Cut {
+                    let truncation = end.saturating_sub(position) as u64;
+                    replayed.truncation = Some(RaftLogTruncation {
                         path: path.clone(),
                         position: position as u64,
-                        bytes: cut,
+                        bytes: truncation,
                         reason: broken.reason().to_owned(),
                     });
                     break;
@@ -221,7 +224,7 @@ impl LogFile {
             }
         }
         segment.length = position as u64;
-        segment.allocated = if replayed.cut.is_some() { segment.length } else { bytes.len() as u64 };
+        segment.allocated = if replayed.truncation.is_some() { segment.length } else { bytes.len() as u64 };
         self.segments.push_back(segment);
         Ok(())
     }
@@ -241,7 +244,7 @@ impl LogFile {
     pub(super) fn truncate(&mut self, since: u64, last: Option<LogId>) -> io::Result<()> {
         self.write(&frame::truncate(since))?;
         if let Some(segment) = self.segments.back_mut() {
-            segment.note_cut(since);
+            segment.note_truncation(since);
         }
         self.last = last;
         Ok(())
@@ -265,8 +268,9 @@ impl LogFile {
         let done = self.segments.iter().take_while(|segment| segment.highest <= Some(purged)).count();
         let stands_alone = |first: &usize| {
             let before = self.segments.get(*first).and_then(|segment| segment.before);
-            let mut cuts = self.segments.iter().skip(*first).filter_map(|segment| segment.lowest_cut);
-            cuts.all(|cut| Some(cut) > before)
+            let mut truncations =
+                self.segments.iter().skip(*first).filter_map(|segment| segment.lowest_truncation);
+            truncations.all(|truncation| Some(truncation) > before)
         };
         let most = done.min(self.segments.len().saturating_sub(1));
         (1..=most).rev().find(stands_alone).unwrap_or(0)
@@ -365,10 +369,10 @@ fn flush_failed(error: io::Error) -> io::Error {
     io::Error::other(format!("fsync failed: {error}"))
 }
 
-impl Replayed {
-    fn take(&mut self, record: Record) -> Result<(), String> {
+impl ReplayedLog {
+    fn take(&mut self, record: RaftLogRecord) -> Result<(), String> {
         match record {
-            Record::Entries(entries) => {
+            RaftLogRecord::Entries(entries) => {
                 for entry in entries {
                     let next = self.last.map_or(0, |last| last.index + 1);
                     if entry.log_id.index != next {
@@ -378,13 +382,13 @@ impl Replayed {
                     self.entries.push_back(entry);
                 }
             }
-            Record::Truncate(since) => {
+            RaftLogRecord::Truncate(since) => {
                 while self.entries.back().is_some_and(|entry| entry.log_id.index >= since) {
                     self.entries.pop_back();
                 }
                 self.last = self.entries.back().map(|entry| entry.log_id).or(self.purged);
             }
-            Record::Purge(upto) => {
+            RaftLogRecord::Purge(upto) => {
                 while self.entries.front().is_some_and(|entry| entry.log_id.index <= upto.index) {
                     self.entries.pop_front();
                 }
@@ -402,7 +406,7 @@ fn read_head(
     bytes: &Bytes,
     number: u64,
     is_last: bool,
-) -> Result<Option<Option<LogId>>, StartError> {
+) -> Result<Option<Option<LogId>>, RaftStartError> {
     let torn = is_last && !frame::has_whole_frame(bytes);
     let blank = bytes.len() < SEGMENT_HEAD || bytes.iter().all(|byte| *byte == 0);
     if torn && blank {
@@ -421,7 +425,7 @@ fn read_head(
     }
 }
 
-fn cut_file(host: &Host, path: &Path, length: u64, durable: bool) -> io::Result<()> {
+fn truncate_file(host: &Host, path: &Path, length: u64, durable: bool) -> io::Result<()> {
     let file = host.disk().open(path, OpenMode::Write)?;
     file.set_len(length)?;
     if durable { file.sync_data() } else { Ok(()) }
@@ -431,7 +435,7 @@ fn segment_path(directory: &Path, number: u64) -> PathBuf {
     directory.join(format!("{PREFIX}{number:020}"))
 }
 
-fn segment_numbers(host: &Host, directory: &Path) -> Result<Vec<u64>, StartError> {
+fn segment_numbers(host: &Host, directory: &Path) -> Result<Vec<u64>, RaftStartError> {
     let names = host.disk().list(directory).map_err(io_error("read", directory))?;
     let mut numbers: Vec<u64> =
         names.iter().filter_map(|name| name.strip_prefix(PREFIX)?.parse().ok()).collect();

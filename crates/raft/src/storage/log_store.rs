@@ -13,19 +13,19 @@ use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend, RaftLogReader};
 use tokio::sync::oneshot;
 
-use super::log_file::{LogFile, Replayed};
+use super::log_file::{LogFile, ReplayedLog};
 use super::small_files::{CommittedFile, VoteFile};
-use super::thread::{Job, LogThread};
+use super::thread::{LogThread, RaftLogJob};
 use super::{DirectoryLock, StorageOptions, frame, io_error};
 use crate::codec::entry_size;
-use crate::error::StartError;
+use crate::error::RaftStartError;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
 /// A replication request carries about this many bytes of entries, and at least one entry.
 const READ_BYTES: Capacity = Capacity::new(1 << 20, 64);
 
 /// What the log holds, for all who read it.
-pub(crate) struct LogShared {
+pub(crate) struct RaftLogShared {
     state: Mutex<LogContent>,
     /// Bytes of entries appended in this run.
     appended: AtomicU64,
@@ -47,7 +47,7 @@ impl LogContent {
     }
 }
 
-impl LogShared {
+impl RaftLogShared {
     fn lock(&self) -> MutexGuard<'_, LogContent> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -115,8 +115,8 @@ impl LogShared {
 /// The log with its thread.
 #[derive(Clone)]
 pub(crate) struct LogStore {
-    shared: Arc<LogShared>,
-    jobs: Arc<Worker<Job>>,
+    shared: Arc<RaftLogShared>,
+    jobs: Arc<Worker<RaftLogJob>>,
     closing: Arc<AtomicBool>,
 }
 
@@ -124,11 +124,11 @@ impl LogStore {
     pub(super) fn start(
         lock: Arc<DirectoryLock>,
         log: LogFile,
-        replayed: Replayed,
+        replayed: ReplayedLog,
         (vote_file, vote): (VoteFile, Option<Vote>),
         committed: Option<LogId>,
         options: &StorageOptions,
-    ) -> Result<Self, StartError> {
+    ) -> Result<Self, RaftStartError> {
         let directory = &options.directory;
         let file_bytes = Arc::new(AtomicU64::new(log.bytes()));
         let closing = Arc::new(AtomicBool::new(false));
@@ -150,12 +150,13 @@ impl LogStore {
         let jobs = options.host.worker("raft-log", move |job, _| thread.run(job));
         let jobs = Arc::new(jobs.map_err(io_error("start a thread for", directory))?);
         let state = LogContent { entries: replayed.entries, purged: replayed.purged, vote, committed };
-        let shared = LogShared { state: Mutex::new(state), appended: AtomicU64::new(appended), file_bytes };
+        let shared =
+            RaftLogShared { state: Mutex::new(state), appended: AtomicU64::new(appended), file_bytes };
         Ok(Self { shared: Arc::new(shared), jobs, closing })
     }
 
     /// What the log holds.
-    pub(crate) fn shared(&self) -> &Arc<LogShared> {
+    pub(crate) fn shared(&self) -> &Arc<RaftLogShared> {
         &self.shared
     }
 
@@ -167,7 +168,7 @@ impl LogStore {
     /// The snapshot on the disk ends with `last`, so entries that were purged up to there may be deleted.
     pub(crate) fn covered(&self, last: Option<LogId>) {
         if let Some(last) = last {
-            self.send(Job::Covered(last));
+            self.send(RaftLogJob::Covered(last));
         }
     }
 
@@ -192,22 +193,25 @@ impl LogStore {
             }
             state.purged = state.purged.max(Some(upto));
         }
-        self.send(Job::Purge(upto));
+        self.send(RaftLogJob::Purge(upto));
     }
 
-    fn send(&self, job: Job) {
+    fn send(&self, job: RaftLogJob) {
         // If the thread has ended, the job is dropped, and that tells the caller.
         let _ = self.jobs.send(job);
     }
 
-    async fn ask(&self, job: impl FnOnce(oneshot::Sender<io::Result<()>>) -> Job) -> io::Result<()> {
+    async fn request(
+        &self,
+        job: impl FnOnce(oneshot::Sender<io::Result<()>>) -> RaftLogJob,
+    ) -> io::Result<()> {
         let (sender, receiver) = oneshot::channel();
         self.send(job(sender));
         receiver.await.unwrap_or_else(|_| Err(io::Error::other("the Raft log is closed")))
     }
 }
 
-impl RaftLogReader<TypeConfig> for Arc<LogShared> {
+impl RaftLogReader<TypeConfig> for Arc<RaftLogShared> {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
@@ -225,7 +229,7 @@ impl RaftLogReader<TypeConfig> for Arc<LogShared> {
 }
 
 impl RaftLogStorage<TypeConfig> for LogStore {
-    type LogReader = Arc<LogShared>;
+    type LogReader = Arc<RaftLogShared>;
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, io::Error> {
         let state = self.shared.lock();
@@ -237,7 +241,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
-        self.ask(|done| Job::Vote(*vote, done)).await?;
+        self.request(|done| RaftLogJob::Vote(*vote, done)).await?;
         self.shared.lock().vote = Some(*vote);
         Ok(())
     }
@@ -245,7 +249,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         self.shared.lock().committed = committed;
         if let Some(committed) = committed {
-            self.send(Job::Committed(committed));
+            self.send(RaftLogJob::Committed(committed));
         }
         Ok(())
     }
@@ -268,7 +272,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let frame = frame::entries(&entries);
         self.shared.appended.fetch_add(frame.len() as u64, Ordering::Relaxed);
         self.shared.lock().entries.extend(entries);
-        self.send(Job::Append { frame, first, last, done: callback });
+        self.send(RaftLogJob::Append { frame, first, last, done: callback });
         Ok(())
     }
 
@@ -281,7 +285,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             }
             state.last()
         };
-        self.ask(|done| Job::Truncate { since, last, done }).await
+        self.request(|done| RaftLogJob::Truncate { since, last, done }).await
     }
 
     async fn purge(&mut self, log_id: LogId) -> io::Result<()> {

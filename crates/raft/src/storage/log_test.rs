@@ -8,15 +8,15 @@ use openraft::EntryPayload;
 use proptest::prelude::*;
 use tempfile::TempDir;
 
-use super::log_file::{LogFile, Replayed};
+use super::log_file::{LogFile, ReplayedLog};
 use super::{StorageOptions, frame};
-use crate::types::{Entry, LogId, Payload};
+use crate::types::{Entry, EntryBytes, LogId};
 
 fn log_id(term: u64, index: u64) -> LogId {
     crate::types::log_id(term, 1, index)
 }
 
-fn open(directory: &Path, snapshot: Option<LogId>) -> (LogFile, Replayed) {
+fn open(directory: &Path, snapshot: Option<LogId>) -> (LogFile, ReplayedLog) {
     let options = StorageOptions::for_test(directory, 300);
     let (mut log, replayed) = LogFile::open(&options, snapshot).expect("opens");
     log.settle(&replayed).expect("settles");
@@ -35,7 +35,7 @@ impl Model {
         self.entries.last().map(|entry| entry.log_id).or(self.purged)
     }
 
-    fn of(replayed: &Replayed) -> Self {
+    fn of(replayed: &ReplayedLog) -> Self {
         Self { entries: replayed.entries.iter().cloned().collect(), purged: replayed.purged }
     }
 }
@@ -72,7 +72,7 @@ fn append(log: &mut LogFile, model: &mut Model, term: u64, count: usize, size: u
             log_id: log_id(term, index),
             payload: match size % 3 {
                 0 => EntryPayload::Blank,
-                _ => EntryPayload::Normal(Payload(vec![7; size].into())),
+                _ => EntryPayload::Normal(EntryBytes(vec![7; size].into())),
             },
         })
         .collect();
@@ -112,7 +112,7 @@ fn run(directory: &Path, steps: &[Step]) -> (LogFile, Model) {
                 let (again, replayed) = open(directory, model.purged);
                 assert_eq!(Model::of(&replayed), model);
                 assert_eq!(replayed.last, model.last());
-                assert_eq!(replayed.cut, None);
+                assert_eq!(replayed.truncation, None);
                 log = again;
             }
         }
@@ -161,7 +161,7 @@ proptest! {
             let (_, replayed) = open(directory.path(), model.purged);
             prop_assert_eq!(&Model::of(&replayed), &model, "cut at {} of {}", end, whole.len());
             let (_, again) = open(directory.path(), model.purged);
-            prop_assert_eq!(again.cut, None, "what was cut is gone");
+            prop_assert_eq!(again.truncation, None, "what was cut is gone");
         }
     }
 }

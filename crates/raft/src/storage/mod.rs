@@ -21,14 +21,14 @@ use chronik_files::Host;
 use chronik_files::disk::{DiskFile, OpenMode};
 use chronik_meta::{CodecError, Image};
 
-use crate::error::StartError;
+use crate::error::RaftStartError;
 use crate::types::{LogId, SnapshotMeta, Vote};
-pub(crate) use log_store::{LogShared, LogStore};
+pub(crate) use log_store::{LogStore, RaftLogShared};
 pub(crate) use small_files::SnapshotFile;
 
 /// The end of a log that was cut off. Its write had not finished, so it was never acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Cut {
+pub struct RaftLogTruncation {
     /// The file.
     pub path: PathBuf,
     /// Where the cut is.
@@ -65,14 +65,14 @@ impl StorageOptions {
 type DirectoryLock = Arc<dyn DiskFile>;
 
 /// The files, read.
-pub(crate) struct Opened {
+pub(crate) struct OpenedStorage {
     pub(crate) log: LogStore,
     pub(crate) snapshot_file: SnapshotFile,
-    pub(crate) cut: Option<Cut>,
+    pub(crate) truncation: Option<RaftLogTruncation>,
 }
 
 /// Opens what is in the directory, or begins it. Blocks.
-pub(crate) fn open(options: &StorageOptions) -> Result<Opened, StartError> {
+pub(crate) fn open(options: &StorageOptions) -> Result<OpenedStorage, RaftStartError> {
     let disk = options.host.disk();
     open_with(options, &mut |path| {
         if path == options.directory {
@@ -87,7 +87,7 @@ pub(crate) fn open(options: &StorageOptions) -> Result<Opened, StartError> {
 fn open_with(
     options: &StorageOptions,
     flush: &mut dyn FnMut(&Path) -> io::Result<()>,
-) -> Result<Opened, StartError> {
+) -> Result<OpenedStorage, RaftStartError> {
     let directory = &options.directory;
     options.host.make_folder(directory, options.durable)?;
     let lock = Arc::new(lock(options)?);
@@ -107,11 +107,11 @@ fn open_with(
             flush(path).map_err(io_error("flush", path))?;
         }
     }
-    let cut = replayed.cut.clone();
+    let truncation = replayed.truncation.clone();
     let vote = vote.or_else(|| least_vote(directory, replayed.last.max(snapshot_end)));
     let log = LogStore::start(lock, file, replayed, (vote_file, vote), committed, options)?;
     log.covered(snapshot_end);
-    Ok(Opened { log, snapshot_file, cut })
+    Ok(OpenedStorage { log, snapshot_file, truncation })
 }
 
 /// Writes the vote and the snapshot of a new quorum into an empty directory.
@@ -120,7 +120,7 @@ pub(crate) fn write_first(
     vote: &Vote,
     meta: &SnapshotMeta,
     image: Image,
-) -> Result<(), StartError> {
+) -> Result<(), RaftStartError> {
     let directory = &options.directory;
     options.host.make_folder(directory, options.durable)?;
     small_files::VoteFile::default().write(options, vote).map_err(io_error("write to", directory))?;
@@ -137,32 +137,36 @@ fn least_vote(directory: &Path, last: Option<LogId>) -> Option<Vote> {
 }
 
 /// Locks the directory for this process. Closing the file unlocks it.
-fn lock(options: &StorageOptions) -> Result<DirectoryLock, StartError> {
+fn lock(options: &StorageOptions) -> Result<DirectoryLock, RaftStartError> {
     let path = options.directory.join("lock");
     let file = options.host.disk().open(&path, OpenMode::Create).map_err(io_error("open", &path))?;
     match file.os_file().map_or(Ok(()), |file| file.try_lock()) {
         Ok(()) => Ok(file),
-        Err(fs::TryLockError::WouldBlock) => Err(StartError::InUse { path }),
-        Err(fs::TryLockError::Error(source)) => Err(StartError::Io { action: "lock", path, source }),
+        Err(fs::TryLockError::WouldBlock) => Err(RaftStartError::InUse { path }),
+        Err(fs::TryLockError::Error(source)) => Err(RaftStartError::Io { action: "lock", path, source }),
     }
 }
 
 pub(crate) fn io_error<'a>(
     action: &'static str,
     path: &'a Path,
-) -> impl FnOnce(io::Error) -> StartError + 'a {
-    move |source| StartError::Io { action, path: path.to_owned(), source }
+) -> impl FnOnce(io::Error) -> RaftStartError + 'a {
+    move |source| RaftStartError::Io { action, path: path.to_owned(), source }
 }
 
-fn damaged(path: &Path, position: usize, problem: impl Into<String>) -> StartError {
-    StartError::Damaged { path: path.to_owned(), position: position as u64, problem: problem.into() }
+fn damaged(path: &Path, position: usize, problem: impl Into<String>) -> RaftStartError {
+    RaftStartError::Damaged { path: path.to_owned(), position: position as u64, problem: problem.into() }
 }
 
 /// Bytes that are complete but can't be read: a newer version wrote them, or they are damaged in a way that
 /// the CRC doesn't show.
-fn unreadable(path: &Path, position: usize, error: CodecError) -> StartError {
+fn unreadable(path: &Path, position: usize, error: CodecError) -> RaftStartError {
     if error.is_newer() {
-        return StartError::Unreadable { path: path.to_owned(), position: position as u64, source: error };
+        return RaftStartError::Unreadable {
+            path: path.to_owned(),
+            position: position as u64,
+            source: error,
+        };
     }
     damaged(path, position, error.to_string())
 }
@@ -195,13 +199,13 @@ fn head(name: &[u8; 8]) -> Vec<u8> {
 }
 
 /// Checks a file's head; gives back what follows.
-fn check_head<'a>(path: &Path, bytes: &'a [u8], name: &[u8; 8]) -> Result<&'a [u8], StartError> {
-    let foreign = || StartError::Foreign { path: path.to_owned() };
+fn check_head<'a>(path: &Path, bytes: &'a [u8], name: &[u8; 8]) -> Result<&'a [u8], RaftStartError> {
+    let foreign = || RaftStartError::Foreign { path: path.to_owned() };
     let rest = bytes.strip_prefix(name).ok_or_else(foreign)?;
     let (version, rest) = rest.split_first_chunk().ok_or_else(foreign)?;
     match u32::from_le_bytes(*version) {
         VERSION => Ok(rest),
-        version => Err(StartError::Newer { path: path.to_owned(), version, known: VERSION }),
+        version => Err(RaftStartError::Newer { path: path.to_owned(), version, known: VERSION }),
     }
 }
 

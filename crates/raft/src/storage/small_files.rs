@@ -14,7 +14,7 @@ use super::{
     put_crc, unreadable,
 };
 use crate::codec::{ByteReader, put_log_id, put_snapshot_meta, put_vote};
-use crate::error::StartError;
+use crate::error::RaftStartError;
 use crate::types::{LogId, SnapshotMeta, Vote};
 
 pub(super) const VOTE: &str = "vote";
@@ -40,7 +40,7 @@ pub(super) struct VoteFile {
 impl VoteFile {
     /// Reads the vote; `None` if the file is empty. Damage is an error: a voter that forgot its vote might
     /// vote twice.
-    pub(super) fn open(options: &StorageOptions) -> Result<(Self, Option<Vote>), StartError> {
+    pub(super) fn open(options: &StorageOptions) -> Result<(Self, Option<Vote>), RaftStartError> {
         let path = options.directory.join(VOTE);
         let Some(bytes) = options.host.read(&path)? else { return Ok((Self::default(), None)) };
         let rest = check_head(&path, &bytes, VOTE_NAME)?;
@@ -130,7 +130,7 @@ pub(super) fn read_committed(
     options: &StorageOptions,
     last: Option<LogId>,
     snapshot: Option<LogId>,
-) -> Result<Option<LogId>, StartError> {
+) -> Result<Option<LogId>, RaftStartError> {
     let directory = &options.directory;
     let path = directory.join(COMMITTED);
     let Some(bytes) = options.host.read(&path)? else { return Ok(None) };
@@ -164,18 +164,18 @@ pub(crate) struct SnapshotFile {
     /// Held while a snapshot is written, which may take long.
     writing: Arc<Mutex<()>>,
     /// Never held during a write: the task that sends the leader's heartbeats looks here.
-    current: Arc<Mutex<Option<Current>>>,
+    current: Arc<Mutex<Option<CurrentSnapshot>>>,
 }
 
 #[derive(Clone)]
-struct Current {
+struct CurrentSnapshot {
     meta: SnapshotMeta,
     image: Arc<Image>,
     bytes: u64,
 }
 
 impl SnapshotFile {
-    pub(super) fn open(options: &StorageOptions, lock: &Arc<DirectoryLock>) -> Result<Self, StartError> {
+    pub(super) fn open(options: &StorageOptions, lock: &Arc<DirectoryLock>) -> Result<Self, RaftStartError> {
         let path = options.directory.join(SNAPSHOT);
         let current = options.host.read(&path)?.map(|bytes| read_snapshot(&path, bytes)).transpose()?;
         let (lock, writing, current) = (Arc::downgrade(lock), Arc::default(), Arc::new(Mutex::new(current)));
@@ -224,20 +224,21 @@ impl SnapshotFile {
             return Ok(());
         }
         self.options.replace(SNAPSHOT, &bytes)?;
-        let written = Current { meta: meta.clone(), image: Arc::clone(image), bytes: bytes.len() as u64 };
+        let written =
+            CurrentSnapshot { meta: meta.clone(), image: Arc::clone(image), bytes: bytes.len() as u64 };
         *self.lock() = Some(written);
         Ok(())
     }
 
     /// Writes a snapshot like [`SnapshotFile::write`]. On a full disk, or while too many files are open, it waits
     /// until that is over, or until `closing`.
-    pub(crate) fn write_patiently(
+    pub(crate) fn write_with_retry(
         &self,
         meta: &SnapshotMeta,
         image: &Arc<Image>,
         closing: &AtomicBool,
     ) -> io::Result<()> {
-        let mut told = false;
+        let mut logged = false;
         loop {
             let error = match self.write(meta, image) {
                 Ok(()) => return Ok(()),
@@ -248,20 +249,20 @@ impl SnapshotFile {
                 let path = self.options.directory.join(SNAPSHOT);
                 return Err(io::Error::new(error.kind(), format!("{}: {error}", path.display())));
             };
-            if !told {
+            if !logged {
                 tracing::error!(path = %self.options.directory.display(), reason, "cannot write the Raft snapshot; retrying");
-                told = true;
+                logged = true;
             }
             std::thread::sleep(PAUSE);
         }
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Option<Current>> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, Option<CurrentSnapshot>> {
         self.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn read_snapshot(path: &Path, bytes: Vec<u8>) -> Result<Current, StartError> {
+fn read_snapshot(path: &Path, bytes: Vec<u8>) -> Result<CurrentSnapshot, RaftStartError> {
     let size = bytes.len() as u64;
     let rest = check_head(path, &bytes, SNAPSHOT_NAME)?;
     let (length, rest) =
@@ -273,7 +274,7 @@ fn read_snapshot(path: &Path, bytes: Vec<u8>) -> Result<Current, StartError> {
     let mut input = ByteReader::new(Bytes::copy_from_slice(body));
     let read = input.snapshot_meta().and_then(|meta| Ok((meta, Image::decode(&input.rest())?)));
     let (meta, image) = read.map_err(|error| unreadable(path, HEAD + 8, error))?;
-    Ok(Current { meta, image: Arc::new(image), bytes: size })
+    Ok(CurrentSnapshot { meta, image: Arc::new(image), bytes: size })
 }
 
 #[cfg(test)]

@@ -15,9 +15,9 @@ use super::{DirectoryLock, PAUSE, StorageOptions, passing};
 use crate::types::{LogId, TypeConfig, Vote};
 
 /// Something to do.
-pub(super) enum Job {
+pub(super) enum RaftLogJob {
     /// Append a frame of entries. `first` and `last` are the ends of what is in it.
-    Append { frame: Vec<u8>, first: u64, last: LogId, done: Done },
+    Append { frame: Vec<u8>, first: u64, last: LogId, done: FlushCallback },
     /// Remove the entries from `since` on.
     Truncate { since: u64, last: Option<LogId>, done: oneshot::Sender<io::Result<()>> },
     /// Remove the entries up to this one, as soon as a snapshot has them.
@@ -31,7 +31,7 @@ pub(super) enum Job {
 }
 
 /// Who is told that entries are flushed.
-pub(super) type Done = IOFlushed<TypeConfig>;
+pub(super) type FlushCallback = IOFlushed<TypeConfig>;
 
 /// The thread's state.
 pub(super) struct LogThread {
@@ -48,7 +48,7 @@ pub(super) struct LogThread {
     /// The purge that waits for a snapshot.
     pub(super) purge: Option<LogId>,
     /// Jobs that wait for the purge: they append behind a gap that only the purge explains.
-    pub(super) held: VecDeque<Job>,
+    pub(super) held: VecDeque<RaftLogJob>,
     /// The last index in the files.
     pub(super) last: Option<u64>,
     /// Why nothing can be written any more.
@@ -56,15 +56,15 @@ pub(super) struct LogThread {
 }
 
 impl LogThread {
-    pub(super) fn run(&mut self, job: Job) {
+    pub(super) fn run(&mut self, job: RaftLogJob) {
         self.take(job);
         self.bytes.store(self.log.bytes(), Ordering::Relaxed);
     }
 
-    fn take(&mut self, job: Job) {
+    fn take(&mut self, job: RaftLogJob) {
         match job {
             // These don't wait behind the purge: it needs this one, and the others don't touch the log.
-            Job::Covered(id) => {
+            RaftLogJob::Covered(id) => {
                 self.covered = self.covered.max(Some(id));
                 self.try_purge();
                 while self.purge.is_none()
@@ -73,9 +73,9 @@ impl LogThread {
                     self.write(job);
                 }
             }
-            Job::Vote(..) | Job::Committed(_) => self.write(job),
+            RaftLogJob::Vote(..) | RaftLogJob::Committed(_) => self.write(job),
             job if !self.held.is_empty() => self.held.push_back(job),
-            Job::Append { first, .. } if self.purge.is_some() && self.leaves_gap(first) => {
+            RaftLogJob::Append { first, .. } if self.purge.is_some() && self.leaves_gap(first) => {
                 self.held.push_back(job);
             }
             job => self.write(job),
@@ -86,38 +86,38 @@ impl LogThread {
         self.last.map_or(0, |last| last + 1) < first
     }
 
-    fn write(&mut self, job: Job) {
+    fn write(&mut self, job: RaftLogJob) {
         match job {
-            Job::Append { frame, first: _, last, done } => {
+            RaftLogJob::Append { frame, first: _, last, done } => {
                 let result = self.attempt(|this| this.log.append(&frame, last));
                 if result.is_ok() {
                     self.last = Some(last.index);
                 }
                 done.io_completed(result);
             }
-            Job::Truncate { since, last, done } => {
+            RaftLogJob::Truncate { since, last, done } => {
                 let result = self.attempt(|this| this.log.truncate(since, last));
                 if result.is_ok() {
                     self.last = last.map(|id| id.index);
                 }
-                answer(done, result);
+                respond(done, result);
             }
-            Job::Purge(upto) => {
+            RaftLogJob::Purge(upto) => {
                 self.purge = self.purge.max(Some(upto));
                 self.try_purge();
             }
-            Job::Vote(vote, done) => {
+            RaftLogJob::Vote(vote, done) => {
                 let result = self.attempt(|this| this.vote.write(&this.options, &vote));
-                answer(done, result);
+                respond(done, result);
             }
             // Entries can be committed before they are in the files. A start would take them for lost.
-            Job::Committed(id) if Some(id.index) > self.last => {}
-            Job::Committed(id) => {
+            RaftLogJob::Committed(id) if Some(id.index) > self.last => {}
+            RaftLogJob::Committed(id) => {
                 if let Err(error) = self.committed.write(&id) {
                     tracing::debug!(%error, "failed to write the commit hint file");
                 }
             }
-            Job::Covered(_) => {}
+            RaftLogJob::Covered(_) => {}
         }
     }
 
@@ -140,7 +140,7 @@ impl LogThread {
                 "an earlier write failed ({problem}): restart the node when the disk is healthy"
             )));
         }
-        let mut told = false;
+        let mut logged = false;
         loop {
             let error = match write(self) {
                 Ok(()) => return Ok(()),
@@ -153,16 +153,16 @@ impl LogThread {
                 self.broken = Some(problem.clone());
                 return Err(io::Error::new(error.kind(), problem));
             };
-            if !told {
+            if !logged {
                 tracing::error!(path = %self.options.directory.display(), reason, "cannot write the Raft log; this node rejoins the quorum when writes succeed again");
-                told = true;
+                logged = true;
             }
             std::thread::sleep(PAUSE);
         }
     }
 }
 
-fn answer(done: oneshot::Sender<io::Result<()>>, result: io::Result<()>) {
+fn respond(done: oneshot::Sender<io::Result<()>>, result: io::Result<()>) {
     // The answer is dropped if the library has stopped in between.
     let _ = done.send(result);
 }

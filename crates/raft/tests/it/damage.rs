@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::common::{Cluster, files, ids, large};
 use bytes::Bytes;
 use chronik_base::{BoxFuture, CallError, NodeId, Transport};
-use chronik_raft::{RaftNode, RaftOptions, StartError};
+use chronik_raft::{RaftNode, RaftOptions, RaftStartError};
 use tempfile::TempDir;
 
 /// A network without other nodes.
@@ -36,7 +36,7 @@ async fn written(commands: usize, snapshot: bool) -> (TempDir, PathBuf) {
     (cluster.directory, path)
 }
 
-async fn start(path: &Path) -> Result<RaftNode, StartError> {
+async fn start(path: &Path) -> Result<RaftNode, RaftStartError> {
     RaftNode::start(RaftOptions::new(1, path, Arc::new(Nobody))).await
 }
 
@@ -72,11 +72,11 @@ async fn every_damaged_byte_of_vote_and_snapshot_is_found() {
             let text = error.to_string();
             assert!(text.contains(&format!("/{name}")), "byte {position}: {text}");
             match error {
-                StartError::Foreign { .. } => assert!(position < 8, "byte {position}: {text}"),
-                StartError::Newer { known: 1, .. } => {
+                RaftStartError::Foreign { .. } => assert!(position < 8, "byte {position}: {text}"),
+                RaftStartError::Newer { known: 1, .. } => {
                     assert!((8..12).contains(&position), "{position}: {text}")
                 }
-                StartError::Damaged { .. } => assert!(position >= 12, "byte {position}: {text}"),
+                RaftStartError::Damaged { .. } => assert!(position >= 12, "byte {position}: {text}"),
                 other => panic!("byte {position}: {other}"),
             }
         }
@@ -123,7 +123,7 @@ async fn every_damaged_byte_of_the_log_is_found() {
         // what was committed shows it.
         let error = start(copied.path()).await.expect_err("it is damaged");
         assert!(error.to_string().contains("/log-"), "byte {position}: {error}");
-        if let StartError::Damaged { problem, .. } = &error {
+        if let RaftStartError::Damaged { problem, .. } = &error {
             assert!(!problem.is_empty());
             assert!(error.to_string().contains("replace-a-node.md"), "it says what to do: {error}");
         }
@@ -150,8 +150,8 @@ async fn a_torn_end_is_cut_and_reported() {
         let torn = copied.path().join(&name);
         fs::write(&torn, [whole.clone(), tail.clone()].concat()).expect("written");
         let node = start(copied.path()).await.expect("it starts");
-        let cut = node.cut().cloned().expect("it is reported");
-        assert_eq!((cut.position, cut.bytes), (whole.len() as u64, used(&tail) as u64));
+        let truncation = node.truncation().cloned().expect("it is reported");
+        assert_eq!((truncation.position, truncation.bytes), (whole.len() as u64, used(&tail) as u64));
         assert_eq!(node.image().offset(), 3);
         node.shutdown().await;
         assert!(fs::read(&torn).expect("read").starts_with(&whole));
@@ -177,7 +177,7 @@ async fn one_directory_serves_one_node() {
     let (_directory, path) = written(1, false).await;
     let node = start(&path).await.expect("it starts");
     let error = start(&path).await.expect_err("it is in use");
-    assert!(matches!(error, StartError::InUse { .. }), "{error}");
+    assert!(matches!(error, RaftStartError::InUse { .. }), "{error}");
     node.shutdown().await;
     start(&path).await.expect("it starts again");
 }

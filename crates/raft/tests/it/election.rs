@@ -63,8 +63,8 @@ async fn a_node_that_was_cut_off_deposes_nobody_when_it_comes_back() {
     eventually("it misses its leader", || cluster.nodes[&away].leader().is_none()).await;
     cluster.write(vec![ids(1)]).await;
     // Long enough for it to have asked for votes, several times.
-    let asked = Instant::now();
-    eventually("time passes", || asked.elapsed() > Duration::from_secs(2)).await;
+    let started = Instant::now();
+    eventually("time passes", || started.elapsed() > Duration::from_secs(2)).await;
     assert_eq!(cluster.nodes[&away].status().term, term, "it stands for no election that it can't win");
     cluster.network.heal();
     eventually("it is back", || cluster.nodes[&away].leader() == Some(leader)).await;
@@ -111,7 +111,7 @@ async fn a_leader_that_is_cut_off_ends_serving_before_another_begins() {
             .await;
         let refused = cluster.nodes[&old].write(vec![ids(1)]).await;
         assert!(
-            matches!(refused, Err(WriteError::NoQuorum { answering: 1, voters: 3, needed: 2 })),
+            matches!(refused, Err(WriteError::NoQuorum { responding: 1, voters: 3, needed: 2 })),
             "{refused:?}"
         );
         cluster.nodes[&next].write(vec![ids(1)]).await.expect("written").remove(0).expect("accepted");
@@ -128,7 +128,7 @@ async fn a_leader_can_resign() {
     let begun = Instant::now();
     // On a busy machine it may happen that no node takes over in time, and the old leader leads again.
     while !cluster.nodes[&old].step_down().await {
-        assert!(begun.elapsed() < crate::common::PATIENCE, "nobody takes over");
+        assert!(begun.elapsed() < crate::common::TIMEOUT, "nobody takes over");
     }
     assert!(!cluster.nodes[&old].is_leader());
     let next = cluster.leader().await;

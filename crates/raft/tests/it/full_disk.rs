@@ -7,7 +7,7 @@ use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::common::{Cluster, PATIENCE, addresses, eventually, ids, large};
+use crate::common::{Cluster, TIMEOUT, addresses, eventually, ids, large};
 use chronik_raft::WriteError;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -52,6 +52,6 @@ async fn a_voter_that_waits_for_room_can_be_stopped() {
     tokio::spawn(async move { node.initialize(addresses([1])).await });
     // It votes for itself as soon as its log has begun.
     eventually("the log has begun", || cluster.nodes[&1].is_initialized()).await;
-    let stopped = tokio::time::timeout(PATIENCE, cluster.stop(1)).await;
+    let stopped = tokio::time::timeout(TIMEOUT, cluster.stop(1)).await;
     assert!(stopped.is_ok(), "it waits for room that nobody makes");
 }

@@ -56,9 +56,9 @@ async fn a_node_that_starts_alone_knows_what_was_committed() {
     assert_eq!(cluster.nodes[&2].image().offset(), 5);
     assert!(!cluster.nodes[&2].is_leader());
     assert_eq!(cluster.nodes[&2].leader(), None);
-    let told: u64 =
+    let notified: u64 =
         cluster.changes[&2].lock().unwrap().iter().map(|change| change.commands.len() as u64).sum();
-    assert_eq!(told, 5, "what is applied at the start is told, too");
+    assert_eq!(notified, 5, "what is applied at the start is told, too");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

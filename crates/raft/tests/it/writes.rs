@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::common::{Cluster, PATIENCE, eventually, ids, large, refused};
+use crate::common::{Cluster, TIMEOUT, eventually, ids, large, refused};
 use chronik_meta::{MetaError, Reply};
 use chronik_raft::WriteError;
 use tokio::task::JoinSet;
@@ -89,7 +89,7 @@ async fn without_a_majority_writes_are_refused_at_once_and_go_on_when_it_is_back
     assert!(!cluster.nodes[&leader].is_leader());
     let began = Instant::now();
     let refused = cluster.nodes[&leader].write(vec![ids(1)]).await.expect_err("no majority");
-    assert!(matches!(refused, WriteError::NoQuorum { answering: 1, voters: 3, needed: 2 }), "{refused:?}");
+    assert!(matches!(refused, WriteError::NoQuorum { responding: 1, voters: 3, needed: 2 }), "{refused:?}");
     assert!(refused.to_string().contains("1 of 3 voters answer, 2 are needed"), "{refused}");
     assert!(began.elapsed() < Duration::from_secs(2), "it is said at once");
     assert_eq!(cluster.nodes[&leader].image().offset(), 1, "what is known can be read");
@@ -120,7 +120,7 @@ async fn a_write_under_way_when_the_leader_is_cut_off_is_refused_or_of_unknown_o
     });
     eventually("some are written", || cluster.nodes[&old].image().offset() > 10).await;
     cluster.network.isolate(old, [1, 2, 3]);
-    let (written, error) = tokio::time::timeout(PATIENCE, writer).await.expect("it ends").expect("no panic");
+    let (written, error) = tokio::time::timeout(TIMEOUT, writer).await.expect("it ends").expect("no panic");
     assert!(
         matches!(error, WriteError::TimedOut { waited_ms: 1500 } | WriteError::NoQuorum { .. }),
         "{error:?}"
@@ -173,7 +173,7 @@ async fn the_status_shows_what_is_going_on() {
     assert!(status.log_bytes > 0);
     let of = |id| status.followers.iter().find(|f| f.node == id).expect("a follower");
     assert!(of(away).lag >= 5, "{status:?}");
-    assert!(status.majority_answered_ago.is_some_and(|ago| ago < Duration::from_secs(1)));
+    assert!(status.majority_acknowledged_ago.is_some_and(|ago| ago < Duration::from_secs(1)));
     // The call that the kill interrupted fails differently, and the next one follows a backoff.
     eventually("the refusal is shown", || {
         let status = cluster.nodes[&leader].status();

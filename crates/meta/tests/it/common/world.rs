@@ -80,7 +80,7 @@ impl World {
             275..420 => self.propose(broker, r),
             420..520 => self.decide(r),
             520..730 => self.acknowledge(broker, r),
-            730..998 => self.hear(broker),
+            730..998 => self.catch_up(broker),
             _ => {
                 self.run(Command::UnregisterBroker { id: broker });
             }
@@ -136,11 +136,11 @@ impl World {
         assert!(broker.fenced && !broker.in_shutdown);
         assert_eq!(broker.epoch, self.image.offset() as i64);
         self.pending.retain(|(_, of), _| *of != id);
-        self.hear(id);
+        self.catch_up(id);
     }
 
     /// The broker's view is the image as it is now.
-    fn hear(&mut self, id: i32) {
+    fn catch_up(&mut self, id: i32) {
         let before = self.views.insert(id, self.image.clone()).unwrap_or_default();
         let view = &self.image;
         let epoch = |image: &Image, key: Key| find(image, key).map(|partition| partition.partition_epoch);
@@ -262,8 +262,8 @@ impl World {
                 continue;
             }
             // A new member gives its own epoch. For an old one the leader uses its image.
-            let says = if joins && !known.isr.contains(&id) { id } else { leader };
-            let epoch = self.views[&says].broker(id).map_or(-1, |broker| broker.epoch);
+            let reporter = if joins && !known.isr.contains(&id) { id } else { leader };
+            let epoch = self.views[&reporter].broker(id).map_or(-1, |broker| broker.epoch);
             isr.push((id, epoch));
             if joins {
                 let held = self.held_by(key, leader);
@@ -381,12 +381,12 @@ impl World {
             assert_eq!(new.as_ref(), after.topic_by_id(id));
             assert!(new.is_none() || old.is_none() || old != new);
         }
-        let told: BTreeSet<(Uuid, i32)> = changes
+        let notified: BTreeSet<(Uuid, i32)> = changes
             .iter()
             .flat_map(|change| change.partitions.iter().map(|partition| (change.id, *partition)))
             .collect();
         let differs = partitions(after).into_iter().filter(|(key, new)| find(before, *key) != Some(new));
-        assert_eq!(told, differs.map(|(key, _)| (topic_id(key.0), key.1)).collect());
+        assert_eq!(notified, differs.map(|(key, _)| (topic_id(key.0), key.1)).collect());
         let gone = before.topics().filter(|topic| after.topic_by_id(&topic.id).is_none()).count();
         assert_eq!(changes.iter().filter(|change| change.after.is_none()).count(), gone);
     }

@@ -223,7 +223,7 @@ pub const HELLO: u8 = 1;
 pub const REFUSED: u8 = 2;
 pub const HEARTBEAT: u8 = 3;
 pub const CALL: u8 = 4;
-pub const ANSWER: u8 = 5;
+pub const RESPONSE: u8 = 5;
 pub const CALL_REFUSED: u8 = 6;
 pub const MESSAGE: u8 = 7;
 pub const PROOF: u8 = 8;
@@ -283,7 +283,7 @@ pub async fn read_raw(socket: &mut TcpStream) -> Option<(u8, u8, u64, Vec<u8>)> 
 pub async fn raw_peer(node: &Node, hello: &Hello, dial: u64) -> TcpStream {
     let mut socket = raw_connection(node).await;
     socket.write_all(&raw_greeting(hello, node.peers.hello().node_id, dial)).await.unwrap();
-    let answer = soon("the greeting", read_raw(&mut socket)).await.unwrap();
-    assert_eq!(answer.0, HELLO);
+    let response = soon("the greeting", read_raw(&mut socket)).await.unwrap();
+    assert_eq!(response.0, HELLO);
     socket
 }

@@ -91,7 +91,7 @@ impl Transport for Wire {
                 tokio::time::sleep(timeout).await;
                 return Err(late());
             }
-            let answer = tokio::time::timeout(timeout, quorum.handle(me, kind, payload)).await;
+            let response = tokio::time::timeout(timeout, quorum.handle(me, kind, payload)).await;
             if deaf {
                 return Err(gone());
             }
@@ -99,8 +99,8 @@ impl Transport for Wire {
                 tokio::time::sleep(timeout).await;
                 return Err(late());
             }
-            match answer {
-                Ok(Ok(answer)) => Ok(answer),
+            match response {
+                Ok(Ok(response)) => Ok(response),
                 Ok(Err(problem)) => Err(CallError::Refused { node: to, problem }),
                 Err(_) => Err(late()),
             }
@@ -330,7 +330,7 @@ impl Net {
     }
 
     /// Calls of a kind from one node to another arrive, and their answers don't.
-    pub fn lose_answers(&self, from: NodeId, to: NodeId, kind: u8) {
+    pub fn lose_responses(&self, from: NodeId, to: NodeId, kind: u8) {
         self.state().deaf.insert((from, to, kind));
     }
 

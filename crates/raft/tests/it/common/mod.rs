@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use chronik_base::{BoxFuture, CallError, NodeId, Transport};
 use chronik_meta::{Command, Reply};
-use chronik_raft::{RaftNode, RaftOptions, StartError, WriteError};
+use chronik_raft::{RaftNode, RaftOptions, RaftStartError, WriteError};
 use tempfile::TempDir;
 
 /// How long a test waits for an expected event. Far more than it takes, as the machine may be busy.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The network: which nodes run, and which links are cut, by direction.
 #[derive(Default)]
@@ -40,7 +40,7 @@ impl Network {
         self.cut.lock().unwrap().clear();
     }
 
-    fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
+    fn is_isolated(&self, from: NodeId, to: NodeId) -> bool {
         self.cut.lock().unwrap().contains(&(from, to))
     }
 }
@@ -64,7 +64,7 @@ impl Transport for Wire {
                 tokio::time::sleep(timeout).await;
                 CallError::TimedOut { node: to, waited_ms: timeout.as_millis() as u64 }
             };
-            if network.is_cut(me, to) {
+            if network.is_isolated(me, to) {
                 return Err(lost().await);
             }
             let Some(node) = network.nodes.lock().unwrap().get(&to).cloned() else {
@@ -73,14 +73,14 @@ impl Transport for Wire {
             // The request is carried out even if the caller no longer waits for the answer.
             let handled = node.handle(me, kind, payload);
             drop(node);
-            let answer = match tokio::time::timeout(timeout, tokio::spawn(handled)).await {
-                Ok(Ok(answer)) => answer,
+            let response = match tokio::time::timeout(timeout, tokio::spawn(handled)).await {
+                Ok(Ok(response)) => response,
                 _ => return Err(lost().await),
             };
-            if network.is_cut(to, me) {
+            if network.is_isolated(to, me) {
                 return Err(lost().await);
             }
-            answer.map_err(|problem| CallError::Refused { node: to, problem })
+            response.map_err(|problem| CallError::Refused { node: to, problem })
         })
     }
 }
@@ -151,15 +151,15 @@ impl Cluster {
     }
 
     /// Starts a node, or says why not.
-    pub async fn try_start(&mut self, node: NodeId) -> Result<(), StartError> {
+    pub async fn try_start(&mut self, node: NodeId) -> Result<(), RaftStartError> {
         let begun = Instant::now();
         let changes = Changes::default();
         loop {
             let wire = Wire { network: Arc::clone(&self.network), me: node };
             let mut options = RaftOptions::new(node, self.path(node), Arc::new(wire));
-            let told = Arc::clone(&changes);
+            let notified = Arc::clone(&changes);
             options.on_change = Box::new(move |change| {
-                told.lock().unwrap().push(Change {
+                notified.lock().unwrap().push(Change {
                     before: change.before.offset(),
                     after: change.after.offset(),
                     commands: change.commands.to_vec(),
@@ -174,7 +174,7 @@ impl Cluster {
                     return Ok(());
                 }
                 // The killed node is not quite gone.
-                Err(StartError::InUse { .. }) if begun.elapsed() < PATIENCE => {
+                Err(RaftStartError::InUse { .. }) if begun.elapsed() < TIMEOUT => {
                     tokio::time::sleep(Duration::from_millis(10)).await;
                 }
                 Err(error) => return Err(error),
@@ -220,7 +220,7 @@ impl Cluster {
             match self.nodes[&leader].write(commands.clone()).await {
                 Ok(results) => return results.into_iter().map(|result| result.expect("accepted")).collect(),
                 Err(WriteError::NotLeader { .. } | WriteError::NoQuorum { .. })
-                    if begun.elapsed() < PATIENCE => {}
+                    if begun.elapsed() < TIMEOUT => {}
                 Err(error) => panic!("not written: {error}"),
             }
         }
@@ -244,7 +244,7 @@ impl Cluster {
             if status.voters.len() == count && !status.changing {
                 return;
             }
-            assert!(begun.elapsed() < PATIENCE, "not {count} voters within {PATIENCE:?}: {status:#?}");
+            assert!(begun.elapsed() < TIMEOUT, "not {count} voters within {TIMEOUT:?}: {status:#?}");
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     }
@@ -285,7 +285,7 @@ pub fn large(bytes: usize, nth: usize) -> Command {
 pub async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     let begun = Instant::now();
     while !holds() {
-        assert!(begun.elapsed() < PATIENCE, "not within {PATIENCE:?}: {what}");
+        assert!(begun.elapsed() < TIMEOUT, "not within {TIMEOUT:?}: {what}");
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
 }

@@ -89,7 +89,7 @@ impl Conflict {
 pub struct Gate {
     confirm_ms: u64,
     connected: BTreeMap<NodeId, Incumbent>,
-    registered: BTreeMap<NodeId, Registered>,
+    registered: BTreeMap<NodeId, RegisteredNode>,
 }
 
 /// The connected process of a node.
@@ -98,11 +98,11 @@ struct Incumbent {
     incarnation: Uuid,
     /// Never empty.
     connections: Vec<ConnectionId>,
-    heard_ms: Option<u64>,
+    last_seen_ms: Option<u64>,
 }
 
 #[derive(Debug)]
-struct Registered {
+struct RegisteredNode {
     current: Registration,
     /// Replaced incarnations, the oldest first.
     stale: VecDeque<Uuid>,
@@ -156,7 +156,7 @@ impl Gate {
                 Decision::Admit { evict: Vec::new() }
             }
             Some(incumbent) if !is_registered(peer.incarnation) => {
-                if incumbent.heard_ms < Some(arrived_ms.saturating_add(self.confirm_ms)) {
+                if incumbent.last_seen_ms < Some(arrived_ms.saturating_add(self.confirm_ms)) {
                     return Decision::Wait;
                 }
                 let kind = if is_registered(incumbent.incarnation) {
@@ -171,7 +171,7 @@ impl Gate {
                 let new = Incumbent {
                     incarnation: peer.incarnation,
                     connections: vec![connection],
-                    heard_ms: None,
+                    last_seen_ms: None,
                 };
                 let replaced = self.connected.insert(peer.node_id, new);
                 Decision::Admit { evict: replaced.map(|old| old.connections).unwrap_or_default() }
@@ -184,7 +184,7 @@ impl Gate {
         if let Some(incumbent) = self.connected.get_mut(&node)
             && incumbent.connections.contains(&connection)
         {
-            incumbent.heard_ms = incumbent.heard_ms.max(Some(at_ms));
+            incumbent.last_seen_ms = incumbent.last_seen_ms.max(Some(at_ms));
         }
     }
 
@@ -219,7 +219,7 @@ impl Gate {
             if self.connected.get(&node).is_some_and(|incumbent| stale.contains(&incumbent.incarnation)) {
                 evict.extend(self.connected.remove(&node).into_iter().flat_map(|old| old.connections));
             }
-            self.registered.insert(node, Registered { current: current.clone(), stale });
+            self.registered.insert(node, RegisteredNode { current: current.clone(), stale });
         }
         evict
     }
@@ -272,76 +272,76 @@ mod tests {
 
     #[test]
     fn a_restart_is_admitted_when_the_last_old_connection_ends() {
-        let mut gate = Gate::new(100);
-        gate.on_image(&image(1, 5));
-        assert_eq!(gate.admit(10, &process(2, 1), 0), ADMIT);
-        assert_eq!(gate.admit(11, &process(2, 1), 0), ADMIT);
-        assert_eq!(gate.admit(12, &process(3, 3), 0), ADMIT);
-        gate.on_heard(2, 10, 1_099);
-        assert_eq!(gate.admit(20, &process(2, 2), 1_000), Decision::Wait, "those bytes were buffered");
-        gate.on_closed(2, 10);
-        assert_eq!(gate.admit(20, &process(2, 2), 1_000), Decision::Wait);
-        gate.on_closed(2, 11);
-        assert_eq!(gate.admit(20, &process(2, 2), 1_000), ADMIT);
-        assert_eq!(gate.connected_as_registered(), [0; 0]);
-        assert_eq!(gate.on_image(&image(2, 6)), [0; 0]);
-        assert_eq!(gate.connected_as_registered(), [2]);
+        let mut control = Gate::new(100);
+        control.on_image(&image(1, 5));
+        assert_eq!(control.admit(10, &process(2, 1), 0), ADMIT);
+        assert_eq!(control.admit(11, &process(2, 1), 0), ADMIT);
+        assert_eq!(control.admit(12, &process(3, 3), 0), ADMIT);
+        control.on_heard(2, 10, 1_099);
+        assert_eq!(control.admit(20, &process(2, 2), 1_000), Decision::Wait, "those bytes were buffered");
+        control.on_closed(2, 10);
+        assert_eq!(control.admit(20, &process(2, 2), 1_000), Decision::Wait);
+        control.on_closed(2, 11);
+        assert_eq!(control.admit(20, &process(2, 2), 1_000), ADMIT);
+        assert_eq!(control.connected_as_registered(), [0; 0]);
+        assert_eq!(control.on_image(&image(2, 6)), [0; 0]);
+        assert_eq!(control.connected_as_registered(), [2]);
     }
 
     #[test]
     fn a_second_live_process_is_rejected() {
-        let mut gate = Gate::new(100);
-        gate.admit(10, &process(2, 1), 0);
-        gate.on_heard(2, 20, 1_100);
-        assert_eq!(gate.admit(20, &process(2, 2), 1_000), Decision::Wait, "only the incumbent counts");
-        gate.on_heard(2, 10, 1_100);
+        let mut control = Gate::new(100);
+        control.admit(10, &process(2, 1), 0);
+        control.on_heard(2, 20, 1_100);
+        assert_eq!(control.admit(20, &process(2, 2), 1_000), Decision::Wait, "only the incumbent counts");
+        control.on_heard(2, 10, 1_100);
         let unregistered = reject(ConflictKind::DuplicateOfUnregistered, None, Some(10));
-        assert_eq!(gate.admit(20, &process(2, 2), 1_000), unregistered);
-        gate.on_image(&image(1, 5));
+        assert_eq!(control.admit(20, &process(2, 2), 1_000), unregistered);
+        control.on_image(&image(1, 5));
         let registered = reject(ConflictKind::DuplicateOfRegistered, Some(5), Some(10));
-        assert_eq!(gate.admit(20, &process(2, 2), 1_000), registered);
+        assert_eq!(control.admit(20, &process(2, 2), 1_000), registered);
     }
 
     #[test]
     fn the_registered_process_evicts_an_unregistered_one() {
-        let mut gate = Gate::new(100);
-        gate.on_image(&image(1, 5));
-        assert_eq!(gate.admit(20, &process(2, 2), 0), ADMIT);
-        assert_eq!(gate.admit(10, &process(2, 1), 0), Decision::Admit { evict: vec![20] });
-        gate.on_closed(2, 20);
-        assert_eq!(gate.admit(21, &process(2, 2), 0), Decision::Wait);
+        let mut control = Gate::new(100);
+        control.on_image(&image(1, 5));
+        assert_eq!(control.admit(20, &process(2, 2), 0), ADMIT);
+        assert_eq!(control.admit(10, &process(2, 1), 0), Decision::Admit { evict: vec![20] });
+        control.on_closed(2, 20);
+        assert_eq!(control.admit(21, &process(2, 2), 0), Decision::Wait);
     }
 
     #[test]
     fn a_replaced_incarnation_is_evicted_and_stays_out() {
-        let mut gate = Gate::new(100);
-        gate.on_image(&image(1, 5));
-        gate.admit(10, &process(2, 1), 0);
-        assert_eq!(gate.on_image(&image(2, 8)), [10]);
-        assert_eq!(gate.admit(11, &process(2, 1), 0), reject(ConflictKind::Stale, Some(8), None));
+        let mut control = Gate::new(100);
+        control.on_image(&image(1, 5));
+        control.admit(10, &process(2, 1), 0);
+        assert_eq!(control.on_image(&image(2, 8)), [10]);
+        assert_eq!(control.admit(11, &process(2, 1), 0), reject(ConflictKind::Stale, Some(8), None));
         // Through a node of an earlier release it may register again. The metadata have the last word.
-        gate.on_image(&image(1, 9));
-        assert_eq!(gate.admit(11, &process(2, 1), 0), ADMIT);
+        control.on_image(&image(1, 9));
+        assert_eq!(control.admit(11, &process(2, 1), 0), ADMIT);
     }
 
     #[test]
     fn an_image_of_another_history_makes_nothing_stale() {
-        let mut gate = Gate::new(100);
-        gate.on_image(&image(2, 8));
-        gate.admit(10, &process(2, 2), 0);
-        assert_eq!(gate.on_image(&image(1, 5)), [0; 0]);
-        assert_eq!(gate.admit(11, &process(2, 2), 0), ADMIT);
+        let mut control = Gate::new(100);
+        control.on_image(&image(2, 8));
+        control.admit(10, &process(2, 2), 0);
+        assert_eq!(control.on_image(&image(1, 5)), [0; 0]);
+        assert_eq!(control.admit(11, &process(2, 2), 0), ADMIT);
     }
 
     #[test]
     fn memory_is_bounded() {
-        let mut gate = Gate::new(100);
+        let mut control = Gate::new(100);
         for run in 1..200 {
-            gate.on_image(&image(run, i64::from(run)));
+            control.on_image(&image(run, i64::from(run)));
         }
-        assert_eq!(gate.registered[&2].stale.len(), STALE_MAX);
-        gate.on_image(&[]);
-        assert!(gate.registered.is_empty());
+        assert_eq!(control.registered[&2].stale.len(), STALE_MAX);
+        control.on_image(&[]);
+        assert!(control.registered.is_empty());
     }
 
     #[test]

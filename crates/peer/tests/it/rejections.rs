@@ -100,9 +100,9 @@ async fn another_node_answers() {
     a.peers.set_addresses(vec![(2, b.address.clone())]);
     let expected = DialError::WrongNode { address: b.address.clone(), expected: 2, found: 3 };
     assert_eq!(dial_error(&a, 2).await, expected);
-    let turned_away = b.peers.turned_away();
-    assert_eq!(turned_away.len(), 1, "the same from the same place counts once");
-    assert!(turned_away[0].problem.contains("node 1 looks for node 2 here, but this is node 3"));
+    let rejected = b.peers.rejected();
+    assert_eq!(rejected.len(), 1, "the same from the same place counts once");
+    assert!(rejected[0].problem.contains("node 1 looks for node 2 here, but this is node 3"));
     assert!(b.recorder.links.lock().unwrap().is_empty(), "the handler hears nothing of it");
 }
 
@@ -115,7 +115,7 @@ async fn another_cluster_answers() {
     a.peers.set_addresses(vec![(2, b.address.clone())]);
     let expected = DialError::OtherCluster { address: b.address.clone(), theirs, ours };
     assert_eq!(dial_error(&a, 2).await, expected);
-    assert!(b.peers.turned_away()[0].problem.contains("can't be in two clusters"));
+    assert!(b.peers.rejected()[0].problem.contains("can't be in two clusters"));
     let by_address = a.peers.call_address(&b.address, ECHO, Bytes::new(), SOON).await;
     assert_eq!(by_address, Err(AddressCallError::Dial(expected)));
     // It joins, and all is well without anyone doing more.
@@ -169,10 +169,10 @@ async fn another_version_answers() {
     let mut bytes = MAGIC.to_vec();
     bytes.extend([9; 60]);
     socket.write_all(&bytes).await.unwrap();
-    let mut answer = Vec::new();
-    soon("the answer", socket.read_to_end(&mut answer)).await.unwrap();
-    assert_eq!(answer[..6], [0xC7, b'C', b'H', b'K', 1, 2], "a refusal");
-    assert!(a.peers.turned_away().iter().any(|one| one.problem.contains("speaks version 9")));
+    let mut response = Vec::new();
+    soon("the answer", socket.read_to_end(&mut response)).await.unwrap();
+    assert_eq!(response[..6], [0xC7, b'C', b'H', b'K', 1, 2], "a refusal");
+    assert!(a.peers.rejected().iter().any(|one| one.problem.contains("speaks version 9")));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

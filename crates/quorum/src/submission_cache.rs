@@ -16,37 +16,37 @@ use crate::message::Submitted;
 const MAX: usize = 4096;
 
 /// Identifies a submission: node, process, number.
-pub(crate) type Key = (NodeId, Uuid, u64);
+pub(crate) type SubmissionKey = (NodeId, Uuid, u64);
 
 /// The outcome, when it is known.
-pub(crate) type Outcome = watch::Receiver<Option<Submitted>>;
+pub(crate) type SubmissionOutcome = watch::Receiver<Option<Submitted>>;
 
 #[derive(Default)]
-struct Known {
-    outcomes: HashMap<Key, Outcome>,
-    order: VecDeque<Key>,
+struct SubmissionEntries {
+    outcomes: HashMap<SubmissionKey, SubmissionOutcome>,
+    order: VecDeque<SubmissionKey>,
 }
 
 /// The last submissions.
 #[derive(Default)]
-pub(crate) struct Remembered {
-    known: Mutex<Known>,
+pub(crate) struct SubmissionCache {
+    known: Mutex<SubmissionEntries>,
 }
 
 /// Whether a submission is new.
-pub(crate) enum Seen {
+pub(crate) enum SubmissionLookup {
     /// The submission is new. Carry it out, and send the result here.
-    New(watch::Sender<Option<Submitted>>, Outcome),
+    New(watch::Sender<Option<Submitted>>, SubmissionOutcome),
     /// It is not.
-    Before(Outcome),
+    Before(SubmissionOutcome),
 }
 
-impl Remembered {
+impl SubmissionCache {
     /// Looks up a submission, and remembers it if it is new.
-    pub(crate) fn see(&self, key: Key) -> Seen {
+    pub(crate) fn see(&self, key: SubmissionKey) -> SubmissionLookup {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(outcome) = known.outcomes.get(&key) {
-            return Seen::Before(outcome.clone());
+            return SubmissionLookup::Before(outcome.clone());
         }
         while known.order.len() >= MAX
             && let Some(oldest) = known.order.pop_front()
@@ -56,11 +56,11 @@ impl Remembered {
         let (sender, outcome) = watch::channel(None);
         known.outcomes.insert(key, outcome.clone());
         known.order.push_back(key);
-        Seen::New(sender, outcome)
+        SubmissionLookup::New(sender, outcome)
     }
 
     /// Forgets a submission that was not carried out.
-    pub(crate) fn forget(&self, key: &Key) {
+    pub(crate) fn forget(&self, key: &SubmissionKey) {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         known.outcomes.remove(key);
         known.order.retain(|other| other != key);
@@ -73,19 +73,19 @@ mod tests {
 
     #[test]
     fn the_same_submission_is_seen_once() {
-        let remembered = Remembered::default();
+        let remembered = SubmissionCache::default();
         let key = |sequence| (3, Uuid::from_random([9; 16]), sequence);
-        let Seen::New(sender, _) = remembered.see(key(1)) else { panic!("seen") };
-        let Seen::Before(outcome) = remembered.see(key(1)) else { panic!("new") };
+        let SubmissionLookup::New(sender, _) = remembered.see(key(1)) else { panic!("seen") };
+        let SubmissionLookup::Before(outcome) = remembered.see(key(1)) else { panic!("new") };
         assert_eq!(*outcome.borrow(), None);
         sender.send_replace(Some(Submitted::NotLeader(None)));
         assert_eq!(*outcome.borrow(), Some(Submitted::NotLeader(None)));
         remembered.forget(&key(1));
-        assert!(matches!(remembered.see(key(1)), Seen::New(..)));
+        assert!(matches!(remembered.see(key(1)), SubmissionLookup::New(..)));
         for sequence in 2..MAX as u64 + 2 {
-            assert!(matches!(remembered.see(key(sequence)), Seen::New(..)));
+            assert!(matches!(remembered.see(key(sequence)), SubmissionLookup::New(..)));
         }
-        assert!(matches!(remembered.see(key(1)), Seen::New(..)), "the oldest one is forgotten");
+        assert!(matches!(remembered.see(key(1)), SubmissionLookup::New(..)), "the oldest one is forgotten");
         assert_eq!(remembered.known.lock().unwrap().outcomes.len(), MAX);
     }
 }

@@ -20,8 +20,10 @@ use chronik_meta::{Command, ImageChange, MetaOffset};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use crate::authority::{Authority, Store};
-use crate::context::{Context, lock};
-use crate::message::{Caller, Content, Fetch, Fetched, View, Want, kind};
+use crate::context::{QuorumContext, lock};
+use crate::message::{
+    FetchMode, FetchedContent, LeaderView, MetadataFetch, MetadataFetchResponse, RequestOrigin, kind,
+};
 use crate::options::Restart;
 use crate::submit::millis;
 
@@ -33,69 +35,71 @@ const WAIT: Duration = Duration::from_millis(500);
 const REST: Duration = Duration::from_secs(10);
 
 /// A node that the others have left out of their voters for this long follows them: 5 s.
-const LEFT_OUT_MS: u64 = 5000;
+const EXCLUDED_MS: u64 = 5000;
 
 /// The same for a node that may be about to get a vote: 30 s. If it is, the leader has it restart as a voter again.
-const LEFT_WAITING_MS: u64 = 30_000;
+const EXCLUDED_PENDING_MS: u64 = 30_000;
 
 /// How this node listens to the leader.
 #[derive(Default)]
-struct Ear {
+struct PushSubscription {
     /// The last view of leader and voters that the leader sent.
-    view: View,
+    view: LeaderView,
     rests_until: Option<Instant>,
 }
 
-pub(crate) struct Overhearing {
-    pub(crate) context: Arc<Context>,
+pub(crate) struct MetadataPush {
+    pub(crate) context: Arc<QuorumContext>,
     pub(crate) authority: Arc<Authority>,
     /// When another voter than the leader last responded, on the monotonic clock in milliseconds.
-    pub(crate) overheard_ms: AtomicU64,
+    pub(crate) voter_contact_ms: AtomicU64,
 }
 
-impl Overhearing {
+impl MetadataPush {
     /// Listens to the leader. Asks other voters for decisions whenever it has not answered this node for a third
     /// of its session.
     pub(crate) async fn overhear(self: Arc<Self>) {
-        let patience = self.context.timing.session / 3;
+        let silence_timeout = self.context.timing.session / 3;
         // The last view of leader and voters that the source sent. The source answers at once if its own view
         // is another one.
-        let (mut view, mut turn) = (View::default(), 0_usize);
-        let mut ear = Ear::default();
+        let (mut view, mut turn) = (LeaderView::default(), 0_usize);
+        let mut subscription = PushSubscription::default();
         // Since when the others have voters without this node.
-        let mut left_out_ms = None;
+        let mut excluded_since_ms = None;
         let mut has_voted = false;
         loop {
             if self.authority.is_leader() {
-                self.context.presence.answered_ms.store(self.context.now(), Ordering::Release);
+                self.context.presence.last_response_ms.store(self.context.now(), Ordering::Release);
             }
             has_voted = has_voted
                 || self.authority.raft().is_some_and(|raft| raft.voters().contains_key(&self.context.me()));
-            let silent_ms =
-                self.context.now().saturating_sub(self.context.presence.answered_ms.load(Ordering::Acquire));
-            let left = patience.saturating_sub(Duration::from_millis(silent_ms));
+            let silent_ms = self
+                .context
+                .now()
+                .saturating_sub(self.context.presence.last_response_ms.load(Ordering::Acquire));
+            let left = silence_timeout.saturating_sub(Duration::from_millis(silent_ms));
             if !left.is_zero() {
-                (left_out_ms, turn) = (None, 0);
-                self.listen(&mut ear, left).await;
+                (excluded_since_ms, turn) = (None, 0);
+                self.listen(&mut subscription, left).await;
                 continue;
             }
-            let Some(source) = self.bystander(turn) else {
-                sleep(patience).await;
+            let Some(source) = self.next_voter(turn) else {
+                sleep(silence_timeout).await;
                 continue;
             };
-            match self.ask_for_news(source, &view, WAIT).await {
+            match self.fetch_changes(source, &view, WAIT).await {
                 Ok((after, fetched)) => {
                     // A voter that knows no leader may be on the minority side of a partition as well.
                     if fetched.view.leader.is_some_and(|leader| leader != self.context.me()) {
-                        self.overheard_ms.store(self.context.now(), Ordering::Release);
+                        self.voter_contact_ms.store(self.context.now(), Ordering::Release);
                     }
                     view = fetched.view.clone();
-                    lock(&self.authority.leaders).overheard =
+                    lock(&self.authority.leaders).reported_leader =
                         view.leader.filter(|leader| *leader != self.context.me());
-                    if self.is_left_out(&fetched) {
+                    if self.is_excluded(&fetched) {
                         let now = self.context.now();
-                        if now.saturating_sub(*left_out_ms.get_or_insert(now))
-                            >= if has_voted { LEFT_OUT_MS } else { LEFT_WAITING_MS }
+                        if now.saturating_sub(*excluded_since_ms.get_or_insert(now))
+                            >= if has_voted { EXCLUDED_MS } else { EXCLUDED_PENDING_MS }
                         {
                             tracing::info!(
                                 "this node was removed from the voters while it was unavailable; restarting as an observer"
@@ -104,9 +108,9 @@ impl Overhearing {
                             return;
                         }
                     } else {
-                        left_out_ms = None;
+                        excluded_since_ms = None;
                     }
-                    if let Err(problem) = self.take_overheard(after, fetched).await {
+                    if let Err(problem) = self.apply_fetched(after, fetched).await {
                         tracing::debug!(source, error = %problem, "cannot apply metadata fetched from another voter");
                         turn += 1;
                         sleep(WAIT).await;
@@ -115,37 +119,37 @@ impl Overhearing {
                 Err(problem) => {
                     tracing::debug!(source, error = %problem, "neither the metadata leader nor this voter responds");
                     turn += 1;
-                    sleep(patience / 5).await;
+                    sleep(silence_timeout / 5).await;
                 }
             }
         }
     }
 
     /// Takes over what the leader decides, for so long at most.
-    async fn listen(self: &Arc<Self>, ear: &mut Ear, most: Duration) {
+    async fn listen(self: &Arc<Self>, subscription: &mut PushSubscription, most: Duration) {
         let until = Instant::now() + most;
-        let heard = async {
+        let applied = async {
             // Before it is registered, it may have been away for long.
             let rests = self.context.broker_epoch().is_none()
-                || ear.rests_until.is_some_and(|end| Instant::now() < end);
+                || subscription.rests_until.is_some_and(|end| Instant::now() < end);
             let leader = self.authority.leader().filter(|leader| !rests && *leader != self.context.me())?;
-            let (after, fetched) = self.ask_for_news(leader, &ear.view, most).await.ok()?;
-            ear.view.clone_from(&fetched.view);
-            if matches!(fetched.content, Content::Snapshot { .. }) {
-                ear.rests_until = Some(Instant::now() + REST);
+            let (after, fetched) = self.fetch_changes(leader, &subscription.view, most).await.ok()?;
+            subscription.view.clone_from(&fetched.view);
+            if matches!(fetched.content, FetchedContent::Snapshot { .. }) {
+                subscription.rests_until = Some(Instant::now() + REST);
             }
-            self.take_overheard(after, fetched).await.ok()
+            self.apply_fetched(after, fetched).await.ok()
         };
-        if let Ok(None) = timeout_at(until, heard).await {
+        if let Ok(None) = timeout_at(until, applied).await {
             sleep_until(until).await;
         }
     }
 
     /// Whether the others have a leader and voters without this node, and send it nothing. A node without
     /// a log asks to be admitted. And while a node starts, nobody can send it anything.
-    fn is_left_out(&self, fetched: &Fetched) -> bool {
+    fn is_excluded(&self, fetched: &MetadataFetchResponse) -> bool {
         let Store::Raft(raft) = &self.authority.store else { return false };
-        let (own, View { leader, voters, .. }) = (raft.status(), &fetched.view);
+        let (own, LeaderView { leader, voters, .. }) = (raft.status(), &fetched.view);
         self.context.presence.ready.load(Ordering::Acquire)
             && !own.voters.is_empty()
             && own.leader.is_none()
@@ -159,9 +163,9 @@ impl Overhearing {
     /// Whether this node has heard of no other voter for a session, so that the others may have decided
     /// without it.
     pub(crate) fn is_cut_off(&self, now_ms: u64) -> bool {
-        let heard_ms = self.context.presence.answered_ms.load(Ordering::Acquire);
-        let heard_ms = heard_ms.max(self.overheard_ms.load(Ordering::Acquire));
-        if now_ms.saturating_sub(heard_ms) < u64::from(millis(self.context.timing.session)) {
+        let last_seen_ms = self.context.presence.last_response_ms.load(Ordering::Acquire);
+        let last_seen_ms = last_seen_ms.max(self.voter_contact_ms.load(Ordering::Acquire));
+        if now_ms.saturating_sub(last_seen_ms) < u64::from(millis(self.context.timing.session)) {
             return false;
         }
         let voters = self.authority.view().voters;
@@ -171,7 +175,7 @@ impl Overhearing {
     }
 
     /// Another voter, in turn. The last leader comes last: it may have removed this node, and only it can say so.
-    fn bystander(&self, turn: usize) -> Option<NodeId> {
+    fn next_voter(&self, turn: usize) -> Option<NodeId> {
         let view = self.authority.view();
         let silent = view.leader.or(lock(&self.authority.leaders).last[0]);
         let mut others: Vec<NodeId> =
@@ -181,44 +185,48 @@ impl Overhearing {
     }
 
     /// Asks the source for everything after this node's image, and waits for so long if there is nothing.
-    async fn ask_for_news(
+    async fn fetch_changes(
         self: &Arc<Self>,
         source: NodeId,
-        view: &View,
+        view: &LeaderView,
         wait: Duration,
-    ) -> Result<(MetaOffset, Fetched), String> {
+    ) -> Result<(MetaOffset, MetadataFetchResponse), String> {
         let after = self.context.image().offset();
-        let fetch = Fetch {
+        let fetch = MetadataFetch {
             after,
             generation: self.authority.read(|state| state.standing.data),
             view: view.clone(),
             wait_ms: millis(wait),
-            want: Want::Changes,
+            want: FetchMode::Changes,
         };
         let request = self.authority.request(
             source,
             (kind::FETCH_METADATA, wait + WAIT),
             |out| fetch.put(out),
-            Fetched::get,
+            MetadataFetchResponse::get,
         );
         let fetched = request.await.map_err(|error| error.to_string())?;
         // The quorum may have begun with the metadata of a voter that was promoted. Nodes that came to it empty have
         // not heard of that, and whoever names another generation gets a snapshot instead of the news.
-        let caller = Caller { cluster_id: fetched.cluster_id, generation: fetched.view.generation };
-        self.authority.hear_generation(source, caller);
-        self.authority.hear_term(source, fetched.cluster_id, fetched.view.term);
+        let caller = RequestOrigin { cluster_id: fetched.cluster_id, generation: fetched.view.generation };
+        self.authority.observe_generation(source, caller);
+        self.authority.observe_term(source, fetched.cluster_id, fetched.view.term);
         Ok((after, fetched))
     }
 
     /// Adds the news in `fetched` to the image with the number `offset`.
-    async fn take_overheard(self: &Arc<Self>, offset: MetaOffset, fetched: Fetched) -> Result<(), String> {
+    async fn apply_fetched(
+        self: &Arc<Self>,
+        offset: MetaOffset,
+        fetched: MetadataFetchResponse,
+    ) -> Result<(), String> {
         if fetched.cluster_id != self.context.cluster() {
             return Err(format!("it belongs to cluster {}", fetched.cluster_id));
         }
         if chronik_raft::era_of(fetched.view.term) != chronik_raft::era_of(self.authority.term()) {
             return Err("it belongs to another quorum".to_owned());
         }
-        let Content::Commands(commands) = fetched.content else {
+        let FetchedContent::Commands(commands) = fetched.content else {
             return Err("a snapshot is required, which the leader will send".to_owned());
         };
         let before = self.context.image();

@@ -8,13 +8,13 @@
 use chronik_meta::{Command, Image, METADATA_LEVEL, MetaError, Results};
 
 /// What the commands of a submission that are not written are answered, each at its place.
-pub(crate) struct HeldBack {
+pub(crate) struct Precheck {
     refusals: Vec<Option<MetaError>>,
     /// How many commands of its own the leader has put in front.
     own: usize,
 }
 
-impl HeldBack {
+impl Precheck {
     /// Takes out what may not be written now. With `is_manual`, the metadata's level rises only when it is
     /// asked to.
     pub(crate) fn take_from(commands: &mut Vec<Command>, image: &Image, is_manual: bool) -> Self {
@@ -84,7 +84,7 @@ mod tests {
             (Command::AllocateProducerIds { count: 1 }, Command::CreateAcls { acls: Vec::new() });
         let held = |image: &Image, is_manual| {
             let mut commands = vec![new.clone(), old.clone()];
-            let held = HeldBack::take_from(&mut commands, image, is_manual);
+            let held = Precheck::take_from(&mut commands, image, is_manual);
             let written = commands.len();
             (written, held.add_to(vec![Ok(Reply::Done); written]))
         };
@@ -97,7 +97,7 @@ mod tests {
         let refused = Err(MetaError::Held { level: 1, needed: 3 });
         assert_eq!(held(&image, true), (1, vec![refused, Ok(Reply::Done)]));
         let mut raise = vec![Command::UpdateFeatures { levels: vec![(METADATA_LEVEL.to_owned(), LEVEL)] }];
-        HeldBack::take_from(&mut raise, &image, true);
+        Precheck::take_from(&mut raise, &image, true);
         assert_eq!(raise.len(), 1);
         image.apply(&raise[0]);
         assert_eq!(held(&image, true), (2, vec![Ok(Reply::Done); 2]));
