@@ -1,8 +1,7 @@
-//! Whether access control lists mean to Chronik what they mean to Apache Kafka: starts both with the same
-//! users, and lets chronik-acl-compare ask them.
+//! `cargo xtask acl-compare`: checks that Chronik and Apache Kafka authorize requests alike. Starts both with the
+//! same users, and runs chronik-acl-compare against them.
 
-use crate::bench::servers::Server;
-use crate::compare::{Comparison, Prepared};
+use crate::compare::{Comparison, ComparisonSetup};
 use crate::shell;
 use anyhow::{Context, Result};
 use chronik_node_launcher::{Node, chronik, free_address};
@@ -12,38 +11,37 @@ use std::fs;
 pub struct Args {
     #[command(flatten)]
     comparison: Comparison,
-    /// Lets everybody use what no list is about (`allow.everyone.if.no.acl.found`).
+    /// Allows access to resources that have no ACL (`allow.everyone.if.no.acl.found`).
     #[arg(long)]
     everyone: bool,
 }
 
-/// Of every user, on servers that listen on loopback and end with this command.
+/// The password of every user. The servers listen on loopback and exit with this command.
 const PASSWORD: &str = "only-here";
 
 /// Starts both servers and compares them.
 pub fn run(args: &Args) -> Result<()> {
     let everyone = format!("allow.everyone.if.no.acl.found={}", args.everyone);
     let settings = kafka_settings().chain([everyone]);
-    let mut prepared = args.comparison.prepare("chronik-acl-compare", settings)?;
-    let Prepared { kafka, chronik: broker, folder, .. } = &mut prepared;
+    let mut setup = args.comparison.prepare("chronik-acl-compare", settings)?;
+    let ComparisonSetup { kafka, chronik: broker, directory, .. } = &mut setup;
     kafka.start(false)?;
-    let password_file = folder.join("password");
+    let password_file = directory.join("password");
     fs::write(&password_file, PASSWORD).with_context(|| format!("writing {}", password_file.display()))?;
     let mut command = chronik(broker.clone());
     command.args(["standalone", "--security", "required", "--admin-password-file"]).arg(&password_file);
     command.args(["--sasl-enabled-mechanisms", "SCRAM-SHA-256,SCRAM-SHA-512,PLAIN"]);
     command.arg(format!("--allow-everyone-if-no-acl-found={}", args.everyone));
     command.env("CHRONIK_DELEGATION_TOKEN_SECRET_KEY", PASSWORD);
-    let mut node = Node::new(&command, &free_address()?, &folder.join("chronik"))?;
+    let mut node = Node::new(&command, &free_address()?, &directory.join("chronik"))?;
     node.start()?;
-    let mut comparison = args.comparison.command(&prepared, node.address());
+    let mut comparison = args.comparison.command(&setup, node.address());
     let compared = shell::run(comparison.args(["--password", PASSWORD]));
-    prepared.kafka.stop()?;
+    setup.kafka.stop()?;
     compared
 }
 
-/// Clients sign in with PLAIN, and access control lists say what they may do. Nodes talk to the controller
-/// without signing in.
+/// Clients authenticate with PLAIN and are authorized by ACLs. The controller listener is unauthenticated.
 fn kafka_settings() -> impl Iterator<Item = String> {
     let users = ["admin", "alice", "bob"].map(|user| format!("user_{user}=\"{PASSWORD}\"")).join(" ");
     let module = "org.apache.kafka.common.security.plain.PlainLoginModule";
@@ -56,7 +54,7 @@ fn kafka_settings() -> impl Iterator<Item = String> {
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer".to_owned(),
         "super.users=User:admin;User:ANONYMOUS".to_owned(),
         format!("delegation.token.secret.key={PASSWORD}"),
-        // Lists change in every round: they should not wait for others.
+        // ACLs change in every round, so commit them without lingering.
         "quorum.append.linger.ms=0".to_owned(),
     ]
     .into_iter()

@@ -1,7 +1,6 @@
-//! Whether Chronik answers as Apache Kafka does: starts both, and lets chronik-answer-compare ask them.
+//! Checks that Chronik responds as Apache Kafka does. Starts both, and sends them the same requests.
 
-use crate::bench::servers::Server;
-use crate::compare::{Comparison, Prepared};
+use crate::compare::{Comparison, ComparisonSetup};
 use crate::shell;
 use anyhow::Result;
 use chronik_node_launcher::{Node, chronik, free_address};
@@ -15,8 +14,8 @@ pub struct Args {
     json: bool,
 }
 
-/// What is in Kafka's file, and so has another source than a default: DescribeConfigs tells it.
-const AS_IN_KAFKAS_FILE: [(&str, &str); 4] = [
+/// Settings in Kafka's `server.properties`. DescribeConfigs reports their source as static, not default.
+const KAFKA_STATIC_CONFIG: [(&str, &str); 4] = [
     ("CHRONIK_LOG_RETENTION_HOURS", "168"),
     ("CHRONIK_LOG_SEGMENT_BYTES", "1073741824"),
     ("CHRONIK_LOG_SEGMENT_DELETE_DELAY_MS", "1000"),
@@ -25,19 +24,19 @@ const AS_IN_KAFKAS_FILE: [(&str, &str); 4] = [
 
 /// Starts both servers and compares them.
 pub fn run(args: &Args) -> Result<()> {
-    // A group's first member need not wait for others.
+    // Do not delay the first rebalance of a group.
     let settings = ["group.initial.rebalance.delay.ms=0", "quorum.append.linger.ms=0"].map(str::to_owned);
-    let mut prepared = args.comparison.prepare("chronik-answer-compare", settings)?;
-    let Prepared { kafka, chronik: broker, folder, .. } = &mut prepared;
+    let mut setup = args.comparison.prepare("chronik-answer-compare", settings)?;
+    let ComparisonSetup { kafka, chronik: broker, directory, .. } = &mut setup;
     kafka.start(false)?;
     let mut command = chronik(broker.clone());
-    // With `flush=disk`, a record of `acks=1` can be read only once it is flushed.
+    // With `flush=disk`, an `acks=1` record is readable only after its fsync.
     command.args(["standalone", "--group-initial-rebalance-delay-ms", "0", "--flush", "os"]);
-    command.envs(AS_IN_KAFKAS_FILE);
-    let mut node = Node::new(&command, &free_address()?, &folder.join("chronik"))?;
+    command.envs(KAFKA_STATIC_CONFIG);
+    let mut node = Node::new(&command, &free_address()?, &directory.join("chronik"))?;
     node.start()?;
-    let mut comparison = args.comparison.command(&prepared, node.address());
+    let mut comparison = args.comparison.command(&setup, node.address());
     let compared = shell::run(comparison.args(args.json.then_some("--json")));
-    prepared.kafka.stop()?;
+    setup.kafka.stop()?;
     compared
 }

@@ -7,24 +7,23 @@
 mod awake;
 mod certificates;
 mod growth;
-pub mod kafka;
+mod kafka;
 mod matrix;
 mod measures;
 mod neighbours;
 mod results;
 mod runner;
 mod security;
-pub mod servers;
+mod servers;
 mod transactions;
 
+use crate::apache_kafka::KafkaDistribution;
 use crate::shell;
 use anyhow::{Context, Result, ensure};
-use kafka::Peers;
 use matrix::{Row, Setup, TURNS, sections};
 use measures::Tools;
 use results::{Plan, Results, wanted};
 use runner::{Contenders, Runner};
-use servers::find_floor;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -56,9 +55,9 @@ pub struct Args {
     /// Begins no further run after so many minutes; the same command goes on later.
     #[arg(long)]
     minutes: Option<u64>,
-    /// Servers to leave out: kafka, floor.
+    /// Servers to skip.
     #[arg(long, value_delimiter = ',', value_name = "NAME")]
-    without: Vec<String>,
+    without: Vec<OptionalServer>,
     /// Where result files are kept (default: benchmarks/results, with --quick in the target folder).
     #[arg(long, value_name = "DIR")]
     results: Option<PathBuf>,
@@ -68,21 +67,26 @@ pub struct Args {
     /// Measures nothing: writes the report of what is there.
     #[arg(long, conflicts_with = "fresh")]
     report_only: bool,
-    /// Folder with kafka-get.sh, kafka-up.sh and kafka-down.sh.
-    #[arg(long, env = "CHRONIK_PEERS", default_value = "../shared/peers")]
-    peers: PathBuf,
-    /// Where Apache Kafka is, or is assembled (default: kafka in the target folder).
+    /// Directory that Apache Kafka is downloaded to (default: kafka in the target directory).
     #[arg(long, env = "CHRONIK_KAFKA")]
     kafka: Option<PathBuf>,
-    /// The floor: its binary, or the folder of its source.
-    #[arg(long, env = "CHRONIK_FLOOR", default_value = "../shared/floor")]
-    floor: PathBuf,
+    /// The baseline server binary (default: built from tools/baseline-server).
+    #[arg(long, alias = "floor", value_name = "PATH")]
+    baseline: Option<PathBuf>,
     /// The broker binary (default: built here).
     #[arg(long)]
     broker: Option<PathBuf>,
     /// The binary of chronik-bench (default: built here).
     #[arg(long, value_name = "PATH")]
     generator: Option<PathBuf>,
+}
+
+/// A server that `--without` can skip.
+#[derive(clap::ValueEnum, Clone, Copy, PartialEq)]
+enum OptionalServer {
+    Kafka,
+    #[value(alias = "floor")]
+    Baseline,
 }
 
 const INTRO: &[&str] = &[
@@ -182,35 +186,31 @@ fn report(generator: &Path, folder: &Path, docs: &Path, page: &Path) -> Result<(
 }
 
 fn measure(args: &Args, rows: &[Row], results: &Results, plan: Plan, generator: &Path) -> Result<()> {
-    let root = shell::root()?;
-    let takes_part = |name: &str| args.without.iter().all(|left_out| left_out != name);
+    let is_needed = |server, side: &str| {
+        !args.without.contains(&server)
+            && rows.iter().flat_map(|row| row.sides).any(|name| name.starts_with(side))
+    };
     let chronik = match &args.broker {
         Some(given) => given.clone(),
         None => shell::build_release(&["chronik-cli"])?.join("chronik"),
     };
     ensure!(chronik.is_file(), "there is no broker binary {} (--broker)", chronik.display());
-    let kafka = match takes_part("kafka") {
-        true => {
-            let place =
-                args.kafka.clone().map_or_else(|| Ok(shell::target_dir()?.join("kafka")), anyhow::Ok)?;
-            Peers::find(root.join(&args.peers), place)?
+    let kafka =
+        is_needed(OptionalServer::Kafka, "kafka").then(|| KafkaDistribution::fetch(args.kafka.as_deref()));
+    let kafka = kafka.transpose().context("Apache Kafka is unavailable (--without kafka skips it)")?;
+    let baseline = match (is_needed(OptionalServer::Baseline, "floor"), &args.baseline) {
+        (false, _) => None,
+        (true, Some(given)) => Some(given.clone()),
+        (true, None) => {
+            Some(shell::build_release(&["chronik-baseline-server"])?.join("chronik-baseline-server"))
         }
-        false => None,
-    };
-    let floor = if takes_part("floor") { find_floor(&root.join(&args.floor))? } else { None };
-    let has_three =
-        rows.iter().any(|row| row.setup == Setup::ThreeNodes && row.sides.contains(&"floor-flush"));
-    let floor_of_three = match takes_part("floor") && has_three {
-        true => Some(shell::build_release(&["chronik-baseline-server"])?.join("chronik-baseline-server")),
-        false => None,
     };
     let run = shell::target_dir()?.join("bench/run");
     std::fs::create_dir_all(&run).with_context(|| format!("making {}", run.display()))?;
     let there = |row: &Row| {
-        let floor = if row.setup == Setup::ThreeNodes { &floor_of_three } else { &floor };
         let is_there = |side: &&&str| match **side {
             "kafka" => kafka.is_some(),
-            "floor" | "floor-flush" => floor.is_some(),
+            "floor" | "floor-flush" => baseline.is_some(),
             _ => true,
         };
         row.sides.iter().filter(is_there).count()
@@ -227,7 +227,7 @@ fn measure(args: &Args, rows: &[Row], results: &Results, plan: Plan, generator: 
         all: rows.iter().map(there).sum::<usize>() * rounds as usize,
         missed: 0,
     };
-    let contenders = Contenders { chronik, kafka, floor, floor_of_three };
+    let contenders = Contenders { chronik, kafka, baseline };
     if plan.keep_awake {
         awake::keep_awake()?;
     }

@@ -5,6 +5,7 @@
 
 mod acl_compare;
 mod answer_compare;
+mod apache_kafka;
 mod bench;
 mod chaos;
 mod client_suites;

@@ -1,4 +1,4 @@
-//! As much of Kafka's protocol as a producer needs. Every topic is there.
+//! The subset of the Kafka protocol that a producer needs. Every topic appears to exist.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -28,8 +28,8 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::disk::{Append, Log};
 
-/// What is served. Fetch is not: librdkafka writes record batches only to a broker that claims it.
-const SERVED: [(ApiKey, i16, i16); 6] = [
+/// Advertised APIs. Fetch is not implemented, but librdkafka sends v2 batches only if it is advertised.
+const ADVERTISED_APIS: [(ApiKey, i16, i16); 6] = [
     (ApiKey::Produce, 3, 9),
     (ApiKey::Fetch, 4, 11),
     (ApiKey::Metadata, 0, 12),
@@ -38,51 +38,51 @@ const SERVED: [(ApiKey, i16, i16); 6] = [
     (ApiKey::DeleteTopics, 1, 5),
 ];
 
-/// Answers of one connection that wait for their turn.
-const ANSWERS_MAX: usize = 1024;
-/// A frame is at most so large.
+/// Maximum number of pending responses per connection.
+const PENDING_RESPONSES_MAX: usize = 1024;
+/// Maximum size of a request.
 const FRAME_BYTES_MAX: usize = 100 << 20;
 
-/// What clients are told.
-pub struct Served {
+/// The cluster as Metadata responses describe it.
+pub struct ClusterView {
     pub nodes: Vec<SocketAddr>,
     pub own: SocketAddr,
     pub partitions: i32,
 }
 
-/// An answer, and what it waits for.
-struct Answer {
+/// A response, and the write that must complete before it is sent.
+struct PendingResponse {
     frame: Vec<Chunk>,
     flushed: Option<oneshot::Receiver<()>>,
 }
 
-/// Serves clients for ever.
-pub async fn serve(served: Arc<Served>, log: Log) -> Result<()> {
+/// Serves clients forever.
+pub async fn serve(cluster: Arc<ClusterView>, log: Log) -> Result<()> {
     let listener =
-        TcpListener::bind(served.own).await.with_context(|| format!("listening on {}", served.own))?;
+        TcpListener::bind(cluster.own).await.with_context(|| format!("listening on {}", cluster.own))?;
     loop {
         let (stream, _) = listener.accept().await?;
-        let (served, log) = (served.clone(), log.clone());
+        let (cluster, log) = (cluster.clone(), log.clone());
         tokio::spawn(async move {
-            if let Err(error) = connection(stream, &served, &log).await {
-                eprintln!("floor: a connection ended: {error:#}");
+            if let Err(error) = connection(stream, &cluster, &log).await {
+                eprintln!("baseline server: connection failed: {error:#}");
             }
         });
     }
 }
 
-async fn connection(stream: TcpStream, served: &Served, log: &Log) -> Result<()> {
+async fn connection(stream: TcpStream, cluster: &ClusterView, log: &Log) -> Result<()> {
     stream.set_nodelay(true)?;
     let (mut reader, mut writer) = stream.into_split();
-    let (answers, mut given) = mpsc::channel::<Answer>(ANSWERS_MAX);
+    let (responses, mut pending) = mpsc::channel::<PendingResponse>(PENDING_RESPONSES_MAX);
     tokio::spawn(async move {
         let mut out = BytesMut::new();
-        while let Some(first) = given.recv().await {
+        while let Some(first) = pending.recv().await {
             let mut next = Some(first);
-            while let Some(Answer { frame, flushed }) = next {
+            while let Some(PendingResponse { frame, flushed }) = next {
                 if let Some(mut flushed) = flushed
                     && flushed.try_recv().is_err()
-                    // What is answered already does not wait for this one.
+                    // Send the completed responses before waiting for this one.
                     && (writer.write_all_buf(&mut out).await.is_err() || flushed.await.is_err())
                 {
                     return;
@@ -92,26 +92,27 @@ async fn connection(stream: TcpStream, served: &Served, log: &Log) -> Result<()>
                         out.extend_from_slice(&bytes);
                     }
                 }
-                next = given.try_recv().ok();
+                next = pending.try_recv().ok();
             }
             if writer.write_all_buf(&mut out).await.is_err() {
                 return;
             }
         }
     });
-    let mut held = BytesMut::with_capacity(1 << 20);
-    while reader.read_buf(&mut held).await? > 0 {
-        while let Some(length) = held.first_chunk::<4>().map(|length| u32::from_be_bytes(*length) as usize) {
+    let mut buffer = BytesMut::with_capacity(1 << 20);
+    while reader.read_buf(&mut buffer).await? > 0 {
+        while let Some(length) = buffer.first_chunk::<4>().map(|length| u32::from_be_bytes(*length) as usize)
+        {
             if length > FRAME_BYTES_MAX {
-                bail!("a frame has {length} bytes");
+                bail!("request of {length} bytes exceeds the limit");
             }
-            if held.len() < 4 + length {
-                held.reserve(4 + length - held.len());
+            if buffer.len() < 4 + length {
+                buffer.reserve(4 + length - buffer.len());
                 break;
             }
-            let mut frame = held.split_to(4 + length).freeze();
+            let mut frame = buffer.split_to(4 + length).freeze();
             frame.advance(4);
-            if answers.send(answer(frame, served, log)?).await.is_err() {
+            if responses.send(handle_request(frame, cluster, log)?).await.is_err() {
                 return Ok(());
             }
         }
@@ -119,19 +120,22 @@ async fn connection(stream: TcpStream, served: &Served, log: &Log) -> Result<()>
     Ok(())
 }
 
-fn answer(frame: Bytes, served: &Served, log: &Log) -> Result<Answer> {
+fn handle_request(frame: Bytes, cluster: &ClusterView, log: &Log) -> Result<PendingResponse> {
     let mut reader = Reader::new(frame);
     let header = RequestHeader::decode(&mut reader)?;
     let (version, correlation) = (header.api_version, header.correlation_id);
-    let key = header.key().context("an unknown request")?;
-    let ready = |frame| Ok(Answer { frame, flushed: None });
+    let key = header.key().context("unknown API key")?;
+    let ready = |frame| Ok(PendingResponse { frame, flushed: None });
     match key {
         ApiKey::Produce => {
             let request = ProduceRequest::decode(&mut reader, version)?;
-            let (body, batches) = produced(request)?;
+            let (body, batches) = handle_produce(request)?;
             let (done, flushed) = oneshot::channel();
-            log.send(Append::Own { batches, done })?;
-            Ok(Answer { frame: response_frame(key, version, correlation, &body), flushed: Some(flushed) })
+            log.send(Append::Local { batches, done })?;
+            Ok(PendingResponse {
+                frame: response_frame(key, version, correlation, &body),
+                flushed: Some(flushed),
+            })
         }
         ApiKey::ApiVersions => {
             let of = |(key, min_version, max_version): (ApiKey, i16, i16)| ApiVersion {
@@ -139,36 +143,37 @@ fn answer(frame: Bytes, served: &Served, log: &Log) -> Result<Answer> {
                 min_version,
                 max_version,
             };
-            let api_keys = SERVED.into_iter().map(of).collect();
+            let api_keys = ADVERTISED_APIS.into_iter().map(of).collect();
             let body = ApiVersionsResponse { api_keys, ..ApiVersionsResponse::default() };
             ready(response_frame(key, version.min(3), correlation, &body))
         }
         ApiKey::Metadata => {
-            let body = served.metadata(MetadataRequest::decode(&mut reader, version)?);
+            let body = cluster.metadata(MetadataRequest::decode(&mut reader, version)?);
             ready(response_frame(key, version, correlation, &body))
         }
         ApiKey::CreateTopics => {
             let request = CreateTopicsRequest::decode(&mut reader, version)?;
-            let made = request.topics.into_iter();
-            let made = made
+            let created = request.topics.into_iter();
+            let created = created
                 .map(|topic| CreatableTopicResult { name: topic.name, ..CreatableTopicResult::default() });
-            let body = CreateTopicsResponse { topics: made.collect(), ..CreateTopicsResponse::default() };
+            let body = CreateTopicsResponse { topics: created.collect(), ..CreateTopicsResponse::default() };
             ready(response_frame(key, version, correlation, &body))
         }
         ApiKey::DeleteTopics => {
             let request = DeleteTopicsRequest::decode(&mut reader, version)?;
-            let gone = request.topic_names.into_iter();
-            let gone =
-                gone.map(|name| DeletableTopicResult { name: Some(name), ..DeletableTopicResult::default() });
-            let body = DeleteTopicsResponse { responses: gone.collect(), ..DeleteTopicsResponse::default() };
+            let deleted = request.topic_names.into_iter();
+            let deleted = deleted
+                .map(|name| DeletableTopicResult { name: Some(name), ..DeletableTopicResult::default() });
+            let body =
+                DeleteTopicsResponse { responses: deleted.collect(), ..DeleteTopicsResponse::default() };
             ready(response_frame(key, version, correlation, &body))
         }
-        other => bail!("{} is not served", other.name()),
+        other => bail!("{} is not supported", other.name()),
     }
 }
 
-/// The answer to a produce request, and its batches, once they are checked.
-fn produced(request: ProduceRequest) -> Result<(impl Encode, Vec<Bytes>)> {
+/// Verifies the batches of a Produce request, and returns the response and the batches.
+fn handle_produce(request: ProduceRequest) -> Result<(impl Encode, Vec<Bytes>)> {
     let (mut responses, mut batches) = (Vec::new(), Vec::new());
     for topic in request.topic_data {
         let mut partition_responses = Vec::new();
@@ -188,8 +193,8 @@ fn produced(request: ProduceRequest) -> Result<(impl Encode, Vec<Bytes>)> {
     Ok((ProduceResponse { responses, ..ProduceResponse::default() }, batches))
 }
 
-impl Served {
-    /// Partitions are led by the nodes in turn.
+impl ClusterView {
+    /// Assigns partition leaders round-robin.
     fn metadata(&self, request: MetadataRequest) -> MetadataResponse {
         let ids = || (1..).zip(&self.nodes).map(|(id, _)| id);
         let brokers = (1..).zip(&self.nodes).map(|(node_id, address)| MetadataResponseBroker {

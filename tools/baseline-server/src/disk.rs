@@ -1,4 +1,4 @@
-//! One file, written and flushed for everybody at once.
+//! The log file, written with group commit.
 
 use std::collections::VecDeque;
 use std::fs::{File, OpenOptions};
@@ -14,30 +14,39 @@ use tokio::sync::oneshot;
 
 use crate::links;
 
-/// Slices that one system call takes.
+/// Maximum number of slices in one `writev`.
 const SLICES_MAX: usize = 1024;
 
-/// What is to be written.
-pub enum Append {
-    /// Batches of a client of this node. It is told when all nodes have flushed them.
-    Own { batches: Vec<Bytes>, done: oneshot::Sender<()> },
-    /// What another node sent. It is told by this connection, with the number that it gave.
-    Copied { bytes: Bytes, number: u64, leader: Arc<TcpStream> },
+/// Whether a write is fsynced before it is acknowledged.
+#[derive(clap::ValueEnum, Clone, Copy, PartialEq)]
+pub enum FsyncMode {
+    /// Acknowledge from the page cache.
+    None,
+    /// One fsync for all pending requests.
+    Group,
 }
 
-/// Where appends are put.
+/// A request to the writer thread.
+pub enum Append {
+    /// Batches from a client. `done` fires when all nodes have persisted them.
+    Local { batches: Vec<Bytes>, done: oneshot::Sender<()> },
+    /// A write replicated from `leader`, acknowledged by sending `number` back.
+    Replicated { bytes: Bytes, number: u64, leader: Arc<TcpStream> },
+}
+
+/// The writer thread's queue.
 pub type Log = Sender<Append>;
 
-/// Clients' appends that some node has not flushed, by the number of the write that has them.
+/// Client appends that are not yet persisted on every node, by write sequence number.
 pub struct Acks {
     waiting: VecDeque<(u64, Vec<oneshot::Sender<()>>)>,
-    /// Up to which number each node has flushed, this one first.
+    /// The last sequence number that each node has persisted, this node first.
     flushed: Vec<u64>,
 }
 
 impl Acks {
-    /// A node has flushed up to a number.
-    pub fn reach(acks: &Mutex<Self>, node: usize, number: u64) {
+    /// Records that `node` has persisted all writes up to `number`.
+    pub fn advance(acks: &Mutex<Self>, node: usize, number: u64) {
         let mut acks = acks.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(flushed) = acks.flushed.get_mut(node) {
             *flushed = number;
@@ -47,35 +56,40 @@ impl Acks {
         let done: Vec<_> = acks.waiting.drain(..count).collect();
         drop(acks);
         for done in done.into_iter().flat_map(|(_, done)| done) {
-            // Whoever hung up needs no answer.
+            // The client may have disconnected.
             let _ = done.send(());
         }
     }
 }
 
-/// Begins to take appends.
-pub fn open(folder: &Path, nodes: usize) -> Result<(Opened, Log)> {
-    std::fs::create_dir_all(folder).with_context(|| format!("making {}", folder.display()))?;
+/// Creates the data directory and the append queue.
+pub fn open(directory: &Path, nodes: usize) -> Result<(AppendQueue, Log)> {
+    std::fs::create_dir_all(directory).with_context(|| format!("creating {}", directory.display()))?;
     let (log, appends) = channel();
     let acks = Acks { waiting: VecDeque::new(), flushed: vec![0; nodes] };
-    Ok((Opened { appends, acks: Arc::new(Mutex::new(acks)) }, log))
+    Ok((AppendQueue { appends, acks: Arc::new(Mutex::new(acks)) }, log))
 }
 
-/// What [`write()`] goes on with.
-pub struct Opened {
+/// The receiving end of the queue, for [`start_writer`].
+pub struct AppendQueue {
     appends: Receiver<Append>,
     acks: Arc<Mutex<Acks>>,
 }
 
-/// Starts the thread that writes, once the others are there.
-pub fn write(folder: &Path, peers: Vec<SocketAddr>, Opened { appends, acks }: Opened) -> Result<()> {
-    let path = folder.join("floor.log");
+/// Connects to the other nodes, then starts the writer thread.
+pub fn start_writer(
+    directory: &Path,
+    peers: Vec<SocketAddr>,
+    AppendQueue { appends, acks }: AppendQueue,
+    fsync: FsyncMode,
+) -> Result<()> {
+    let path = directory.join("baseline.log");
     let file = OpenOptions::new().create(true).append(true).open(&path);
     let file = file.with_context(|| format!("opening {}", path.display()))?;
     let followers = links::connect(&peers, &acks)?;
     std::thread::spawn(move || {
-        if let Err(error) = run(file, &appends, &followers, &acks) {
-            eprintln!("floor: {error:#}");
+        if let Err(error) = run(file, &appends, &followers, &acks, fsync) {
+            eprintln!("baseline server: {error:#}");
             std::process::exit(1);
         }
     });
@@ -87,41 +101,44 @@ fn run(
     appends: &Receiver<Append>,
     followers: &[TcpStream],
     acks: &Mutex<Acks>,
+    fsync: FsyncMode,
 ) -> Result<()> {
     let mut number = 0;
     while let Ok(first) = appends.recv() {
-        let (mut own, mut answers, mut copied, mut leaders) =
+        let (mut own, mut waiters, mut copied, mut leaders) =
             (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         for append in std::iter::once(first).chain(appends.try_iter()) {
             match append {
-                Append::Own { batches, done } => {
+                Append::Local { batches, done } => {
                     own.extend(batches);
-                    answers.push(done);
+                    waiters.push(done);
                 }
-                Append::Copied { bytes, number, leader } => {
+                Append::Replicated { bytes, number, leader } => {
                     copied.push(bytes);
                     leaders.retain(|(known, _)| !Arc::ptr_eq(known, &leader));
                     leaders.push((leader, number));
                 }
             }
         }
-        if !answers.is_empty() {
+        if !waiters.is_empty() {
             number += 1;
-            acks.lock().unwrap_or_else(PoisonError::into_inner).waiting.push_back((number, answers));
-            let head = links::head(number, own.iter().map(Bytes::len).sum());
+            acks.lock().unwrap_or_else(PoisonError::into_inner).waiting.push_back((number, waiters));
+            let header = links::header(number, own.iter().map(Bytes::len).sum());
             for follower in followers {
                 write_all(
                     &mut &*follower,
-                    std::iter::once(&head[..]).chain(own.iter().map(|batch| &batch[..])),
+                    std::iter::once(&header[..]).chain(own.iter().map(|batch| &batch[..])),
                 )?;
             }
         }
         write_all(&mut file, own.iter().chain(&copied).map(|bytes| &bytes[..]))?;
-        file.sync_data()?;
+        if fsync == FsyncMode::Group {
+            file.sync_data()?;
+        }
         for (leader, number) in leaders {
             (&*leader).write_all(&number.to_le_bytes())?;
         }
-        Acks::reach(acks, 0, number);
+        Acks::advance(acks, 0, number);
     }
     Ok(())
 }

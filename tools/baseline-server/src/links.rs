@@ -1,5 +1,5 @@
-//! What nodes send to each other: writes, each with its number and length before it, and back the number up to
-//! which everything is flushed.
+//! Replication between nodes. The leader sends each write after its sequence number and length. The follower
+//! responds with the last sequence number that it has persisted.
 
 use std::io::{BufReader, Read};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -12,25 +12,25 @@ use chronik_records::Batches;
 
 use crate::disk::{Acks, Append, Log};
 
-/// Connections read so much at once.
+/// Size of the read buffer.
 const READ_BYTES: usize = 256 << 10;
-/// A write is at most so large.
+/// Maximum size of a replicated write.
 const WRITE_BYTES_MAX: usize = 1 << 30;
 
-/// Where other nodes reach a node.
-pub fn port_for_nodes(clients: SocketAddr) -> SocketAddr {
+/// Returns a node's replication address, given its client address.
+pub fn replication_address(clients: SocketAddr) -> SocketAddr {
     SocketAddr::new(clients.ip(), clients.port().wrapping_add(1))
 }
 
-/// What stands before a write.
-pub fn head(number: u64, length: usize) -> [u8; 16] {
-    let mut head = [0; 16];
-    head[..8].copy_from_slice(&number.to_le_bytes());
-    head[8..].copy_from_slice(&(length as u64).to_le_bytes());
-    head
+/// Encodes the header of a write.
+pub fn header(number: u64, length: usize) -> [u8; 16] {
+    let mut header = [0; 16];
+    header[..8].copy_from_slice(&number.to_le_bytes());
+    header[8..].copy_from_slice(&(length as u64).to_le_bytes());
+    header
 }
 
-/// Connects to the nodes that follow this one, once they are there, and hears their acknowledgements.
+/// Connects to the followers, retrying until they listen, and starts reading their acknowledgements.
 pub fn connect(peers: &[SocketAddr], acks: &Arc<Mutex<Acks>>) -> Result<Vec<TcpStream>> {
     let mut streams = Vec::new();
     for (node, peer) in (1..).zip(peers) {
@@ -44,19 +44,19 @@ pub fn connect(peers: &[SocketAddr], acks: &Arc<Mutex<Acks>>) -> Result<Vec<TcpS
         let (mut reader, acks) = (stream.try_clone()?, acks.clone());
         std::thread::spawn(move || {
             let mut numbers = [0; 8 * 64];
-            let mut held = 0;
-            // What is read may end within a number. Only the last whole one counts.
-            while let Some(count) = numbers.get_mut(held..).and_then(|free| reader.read(free).ok()) {
+            let mut buffered = 0;
+            // A read may end inside a sequence number. Only the last complete one matters.
+            while let Some(count) = numbers.get_mut(buffered..).and_then(|free| reader.read(free).ok()) {
                 if count == 0 {
                     break;
                 }
-                held += count;
-                let whole = held - held % 8;
+                buffered += count;
+                let whole = buffered - buffered % 8;
                 if let Some(last) = numbers.get(..whole).and_then(|whole| whole.last_chunk::<8>()) {
-                    Acks::reach(&acks, node, u64::from_le_bytes(*last));
+                    Acks::advance(&acks, node, u64::from_le_bytes(*last));
                 }
-                numbers.copy_within(whole..held, 0);
-                held -= whole;
+                numbers.copy_within(whole..buffered, 0);
+                buffered -= whole;
             }
         });
         streams.push(stream);
@@ -64,15 +64,15 @@ pub fn connect(peers: &[SocketAddr], acks: &Arc<Mutex<Acks>>) -> Result<Vec<TcpS
     Ok(streams)
 }
 
-/// Takes what other nodes write.
-pub fn take(own: SocketAddr, log: Log) -> Result<()> {
+/// Accepts writes from the other nodes.
+pub fn listen(own: SocketAddr, log: Log) -> Result<()> {
     let listener = TcpListener::bind(own).with_context(|| format!("listening on {own}"))?;
     std::thread::spawn(move || {
         for stream in listener.incoming().flatten() {
             let log = log.clone();
             std::thread::spawn(move || {
                 if let Err(error) = follow(stream, &log) {
-                    eprintln!("floor: following ended: {error:#}");
+                    eprintln!("baseline server: replication stopped: {error:#}");
                 }
             });
         }
@@ -89,13 +89,13 @@ fn follow(stream: TcpStream, log: &Log) -> Result<()> {
         reader.read_exact(&mut number)?;
         reader.read_exact(&mut length)?;
         let length = usize::try_from(u64::from_le_bytes(length))?;
-        ensure!(length <= WRITE_BYTES_MAX, "a write has {length} bytes");
+        ensure!(length <= WRITE_BYTES_MAX, "write of {length} bytes exceeds the limit");
         let mut bytes = vec![0; length];
         reader.read_exact(&mut bytes)?;
         for batch in Batches::new(&bytes) {
             batch?.verify_crc()?;
         }
         let number = u64::from_le_bytes(number);
-        log.send(Append::Copied { bytes: Bytes::from(bytes), number, leader: leader.clone() })?;
+        log.send(Append::Replicated { bytes: Bytes::from(bytes), number, leader: leader.clone() })?;
     }
 }

@@ -1,7 +1,9 @@
-//! The floor of replicated writes: servers that do only what has to be done for `acks=all`. They read a produce
-//! request's frame, check its batches, append them to one file, send them to the others, flush, and answer once
-//! all have flushed. There is no log, no index, no election, and nothing can be read back. What a real cluster
-//! costs beyond this is what its features cost, or what it could do better.
+//! The baseline server: the minimum work that a Produce request needs, on one node or replicated to several.
+//!
+//! A node reads the frame, verifies the batch checksums, sends the batches to the other nodes, appends them to
+//! one file and fsyncs it. It responds once every node has done so. There are no partition logs, indexes or
+//! elections, and records cannot be fetched. What a real broker costs beyond this is the price of its features,
+//! or room for improvement.
 
 mod clients;
 mod disk;
@@ -15,32 +17,37 @@ use anyhow::{Context, Result, ensure};
 use clap::Parser;
 
 #[derive(Parser)]
-#[command(about = "The least that three nodes must do for a replicated write")]
+#[command(about = "A minimal produce-only server, as a baseline for benchmarks")]
 struct Args {
-    /// Which of the nodes this is, from 1 on.
-    #[arg(long)]
+    /// Position of this node in --nodes, starting at 1.
+    #[arg(long, default_value_t = 1)]
     node: usize,
-    /// Where clients reach each node. Nodes reach each other one port higher.
-    #[arg(long, value_delimiter = ',', required = true)]
+    /// Client address of each node; one address runs standalone. Replication uses the next higher port.
+    #[arg(long, value_delimiter = ',', default_value = "127.0.0.1:9092")]
     nodes: Vec<SocketAddr>,
-    /// Where the file is.
-    #[arg(long, default_value = "floor-data")]
+    /// Directory of the log file, which grows until it is removed.
+    #[arg(long, default_value = "baseline-data")]
     data_dir: PathBuf,
-    /// Partitions that every topic has.
+    /// Number of partitions that every topic appears to have.
     #[arg(long, default_value_t = 6)]
     partitions: i32,
+    /// Whether a write is fsynced before it is acknowledged.
+    #[arg(long, value_enum, default_value_t = disk::FsyncMode::Group)]
+    fsync: disk::FsyncMode,
 }
 
 fn main() -> Result<()> {
     let args = Args::parse();
-    ensure!((1..=args.nodes.len()).contains(&args.node), "--node is from 1 to {}", args.nodes.len());
+    ensure!((1..=args.nodes.len()).contains(&args.node), "--node must be between 1 and {}", args.nodes.len());
     let own = args.nodes.get(args.node - 1).copied().context("--nodes has no address for this node")?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let peers = args.nodes.iter().filter(|address| **address != own);
-    let peers = peers.map(|address| links::port_for_nodes(*address)).collect();
-    let (waiting, log) = disk::open(&args.data_dir, args.nodes.len())?;
-    links::take(links::port_for_nodes(own), log.clone())?;
-    disk::write(&args.data_dir, peers, waiting)?;
-    let served = Arc::new(clients::Served { nodes: args.nodes, own, partitions: args.partitions });
-    runtime.block_on(clients::serve(served, log))
+    let peers = peers.map(|address| links::replication_address(*address)).collect();
+    let (queue, log) = disk::open(&args.data_dir, args.nodes.len())?;
+    if args.nodes.len() > 1 {
+        links::listen(links::replication_address(own), log.clone())?;
+    }
+    disk::start_writer(&args.data_dir, peers, queue, args.fsync)?;
+    let cluster = Arc::new(clients::ClusterView { nodes: args.nodes, own, partitions: args.partitions });
+    runtime.block_on(clients::serve(cluster, log))
 }

@@ -1,12 +1,12 @@
 //! Runs the rows of one setup, the servers in turn, round after round.
 
 use super::certificates::Certificates;
-use super::kafka::{Kafka, Peers};
 use super::matrix::{Kind, Row, Setup};
 use super::measures::{Tools, idle_connection};
 use super::neighbours::Neighbours;
 use super::results::{Plan, Results};
-use super::servers::{Nodes, Server};
+use super::servers::{Nodes, QUOTA_WINDOWS, Server};
+use crate::apache_kafka::{KafkaCluster, KafkaDistribution};
 use crate::shell;
 use anyhow::{Context, Result, bail};
 use std::path::{Path, PathBuf};
@@ -22,10 +22,8 @@ pub struct Side {
 /// Who there is to be measured.
 pub struct Contenders {
     pub chronik: PathBuf,
-    pub kafka: Option<Peers>,
-    pub floor: Option<PathBuf>,
-    /// The floor of replicated writes.
-    pub floor_of_three: Option<PathBuf>,
+    pub kafka: Option<KafkaDistribution>,
+    pub baseline: Option<PathBuf>,
 }
 
 impl Contenders {
@@ -38,17 +36,15 @@ impl Contenders {
         let mut servers: Vec<Box<dyn Server>> =
             vec![Box::new(Nodes::chronik("chronik", setup, chronik, run, None)?)];
         if matches!(setup, Setup::Standalone | Setup::ThreeNodes) {
-            if let Some(peers) = &self.kafka {
-                servers.push(Box::new(Kafka::new(peers.clone(), setup.nodes(), run)?));
+            if let Some(distribution) = &self.kafka {
+                servers.push(Box::new(KafkaCluster::new(distribution.clone(), setup.nodes(), run)?));
             }
             servers.push(Box::new(Nodes::chronik("chronik-os", setup, chronik, run, None)?));
-        }
-        if let (Setup::Standalone, Some(floor)) = (setup, &self.floor) {
-            servers.push(Box::new(Nodes::floor("floor", floor, run)?));
-            servers.push(Box::new(Nodes::floor("floor-flush", floor, run)?));
-        }
-        if let (Setup::ThreeNodes, Some(floor)) = (setup, &self.floor_of_three) {
-            servers.push(Box::new(Nodes::floor_of_three(floor, run)?));
+            if let Some(baseline) = &self.baseline {
+                for side in ["floor", "floor-flush"] {
+                    servers.push(Box::new(Nodes::baseline(side, setup, baseline, run)?));
+                }
+            }
         }
         Ok(servers.into_iter().map(Side::new).collect())
     }
@@ -59,8 +55,10 @@ impl Contenders {
         let run = run.join("secured");
         let chronik = Nodes::chronik("chronik", Setup::Secured, &self.chronik, &run, Some(&certificates))?;
         let mut sides = vec![Side::new(Box::new(chronik))];
-        if let Some(peers) = &self.kafka {
-            let kafka = Kafka::new(peers.clone(), 1, &run)?.with_tls(&certificates);
+        if let Some(distribution) = &self.kafka {
+            let kafka = KafkaCluster::new(distribution.clone(), 1, &run)?
+                .with_tls(&certificates.both, &certificates.authority)
+                .with_settings([format!("quota.window.num={QUOTA_WINDOWS}")]);
             sides.push(Side::new(Box::new(kafka)));
         }
         Ok(sides)

@@ -2,9 +2,8 @@
 
 use super::certificates::Certificates;
 use super::matrix::Setup;
-use crate::shell;
 use anyhow::{Context, Result};
-use chronik_node_launcher::{Node, chronik, free_address, free_ports};
+use chronik_node_launcher::{Node, chronik, free_ports};
 use std::fs::File;
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
@@ -91,37 +90,32 @@ impl Nodes {
         Ok(Self { side, bootstrap, nodes, certificates: certificates.cloned() })
     }
 
-    /// The side `floor`, or `floor-flush`, which flushes before it answers.
-    pub fn floor(side: &'static str, binary: &Path, run: &Path) -> Result<Self> {
-        /// It says yes to any partition below this.
-        const PARTITIONS: &str = "1000";
-        let (address, home) = (free_address()?, run.join(side));
-        let port = address.rsplit(':').next().unwrap_or_default();
-        let mut command = Command::new(binary);
-        command.args(["--port", port, "--partitions", PARTITIONS]);
-        command.args(["--fsync", if side == "floor" { "none" } else { "group" }, "--data-dir"]);
-        let node = Node::of_command(command.arg(home.join("data")), &address, &home)?;
-        Ok(Self { side, bootstrap: address, nodes: vec![node], certificates: None })
-    }
-
-    /// Three nodes of the floor of replicated writes. They flush before they answer.
-    pub fn floor_of_three(binary: &Path, run: &Path) -> Result<Self> {
-        const NODES: u16 = 3;
-        // Each takes two ports: for clients, and for the others.
-        let first = free_ports(2 * NODES)?;
+    /// Configures the baseline server. The side `floor-flush` fsyncs before it responds; `floor` does not.
+    pub fn baseline(side: &'static str, setup: Setup, binary: &Path, run: &Path) -> Result<Self> {
+        let count = setup.nodes();
+        // Every topic appears to have this many partitions. Single-node rows use up to 1,000.
+        let partitions = if count == 1 { "1000" } else { "6" };
+        // Each node has a client port and, one higher, a replication port.
+        let first = free_ports(2 * count)?;
         let addresses: Vec<String> =
-            (0..NODES).map(|node| format!("127.0.0.1:{}", first + 2 * node)).collect();
+            (0..count).map(|node| format!("127.0.0.1:{}", first + 2 * node)).collect();
         let node = |(id, address): (usize, &String)| {
-            let home = run.join(format!("floor-flush-{id}-of-{NODES}"));
+            let home = run.join(format!("{side}-{id}-of-{count}"));
             let mut command = Command::new(binary);
-            command.args(["--node", &id.to_string(), "--nodes", &addresses.join(","), "--data-dir"]);
-            Node::of_command(command.arg(home.join("data")), address, &home)
+            command.args(["--node", &id.to_string(), "--nodes", &addresses.join(",")]);
+            command.args([
+                "--partitions",
+                partitions,
+                "--fsync",
+                if side == "floor" { "none" } else { "group" },
+            ]);
+            Node::of_command(command.arg("--data-dir").arg(home.join("data")), address, &home)
         };
         let nodes = (1..).zip(&addresses).map(node).collect::<Result<_>>()?;
-        Ok(Self { side: "floor-flush", bootstrap: addresses.join(","), nodes, certificates: None })
+        Ok(Self { side, bootstrap: addresses.join(","), nodes, certificates: None })
     }
 
-    fn is_floor(&self) -> bool {
+    fn is_baseline(&self) -> bool {
         self.side.starts_with("floor")
     }
 
@@ -148,12 +142,12 @@ impl Server for Nodes {
         if !keep {
             self.nodes.iter().try_for_each(Node::wipe)?;
         }
-        let (began, is_floor) = (epoch_ms(), self.is_floor());
+        let (began, is_baseline) = (epoch_ms(SystemTime::now()), self.is_baseline());
         // The first one last: it may look for the others as its followers.
         self.nodes.iter_mut().rev().try_for_each(Node::spawn)?;
         for node in &mut self.nodes {
             let address = node.address().to_owned();
-            match is_floor {
+            match is_baseline {
                 true => node.wait_until("its port is open", || TcpStream::connect(&address).is_ok())?,
                 false => node.wait_ready()?,
             }
@@ -168,12 +162,12 @@ impl Server for Nodes {
         self.nodes.iter().try_for_each(Node::wipe)
     }
     fn discard_data(&self) -> Result<()> {
-        if !self.is_floor() {
+        if !self.is_baseline() {
             return Ok(());
         }
         // It appends to one file for ever; an append after this goes to the new end.
         self.nodes.iter().try_for_each(|node| {
-            let log = node.data_dir().join("floor.log");
+            let log = node.data_dir().join("baseline.log");
             let file = File::options().write(true).open(&log);
             file.and_then(|file| file.set_len(0)).with_context(|| format!("emptying {}", log.display()))
         })
@@ -191,26 +185,7 @@ impl Server for Nodes {
     }
 }
 
-/// The floor's binary: the path itself, or built from the source there into the target folder.
-pub fn find_floor(place: &Path) -> Result<Option<PathBuf>> {
-    if place.is_file() {
-        return Ok(Some(place.to_owned()));
-    }
-    if !place.join("Cargo.toml").is_file() {
-        shell::step(&format!("without the floor: {} is not there (--floor)", place.display()));
-        return Ok(None);
-    }
-    shell::step("building the floor (release)");
-    let target = shell::target_dir()?.join("floor");
-    shell::run(
-        shell::cargo()?
-            .args(["build", "--quiet", "--release", "--locked", "--manifest-path"])
-            .arg(place.join("Cargo.toml"))
-            .env("CARGO_TARGET_DIR", &target),
-    )?;
-    Ok(Some(target.join("release/floor")))
-}
-
-fn epoch_ms() -> f64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64() * 1000.0
+/// Converts a time to milliseconds since the Unix epoch.
+pub fn epoch_ms(time: SystemTime) -> f64 {
+    time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64() * 1000.0
 }

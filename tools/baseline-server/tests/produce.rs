@@ -1,4 +1,6 @@
-//! The floor does what it is there to be compared with: what it acknowledges is in the files of all three nodes.
+//! Acknowledged records are in the log file of every node.
+
+#![cfg(test)]
 
 use std::net::TcpStream;
 use std::process::{Child, Command};
@@ -19,20 +21,31 @@ impl Drop for Nodes {
 }
 
 #[tokio::test]
-async fn acknowledged_records_are_in_three_files() {
-    let folder = tempfile::tempdir().unwrap();
-    let first = chronik_node_launcher::free_ports(6).unwrap();
-    let addresses: Vec<String> = (0..3).map(|node| format!("127.0.0.1:{}", first + 2 * node)).collect();
-    let start = |node: usize| {
+async fn three_nodes_store_every_acknowledged_record() {
+    produce_and_check(3, "group").await;
+}
+
+#[tokio::test]
+async fn a_standalone_node_stores_every_acknowledged_record() {
+    produce_and_check(1, "group").await;
+    produce_and_check(1, "none").await;
+}
+
+async fn produce_and_check(count: u16, fsync: &str) {
+    let directory = tempfile::tempdir().unwrap();
+    let first = chronik_node_launcher::free_ports(2 * count).unwrap();
+    let addresses: Vec<String> = (0..count).map(|node| format!("127.0.0.1:{}", first + 2 * node)).collect();
+    let start = |node: u16| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_chronik-baseline-server"));
+        command.args(["--fsync", fsync]);
         command.args(["--node", &node.to_string(), "--nodes", &addresses.join(","), "--data-dir"]);
-        command.arg(folder.path().join(node.to_string())).spawn().unwrap()
+        command.arg(directory.path().join(node.to_string())).spawn().unwrap()
     };
-    let _nodes = Nodes((1..=3).map(start).collect());
+    let _nodes = Nodes((1..=count).map(start).collect());
     let deadline = Instant::now() + Duration::from_secs(30);
     for address in &addresses {
         while TcpStream::connect(address).is_err() {
-            assert!(Instant::now() < deadline, "{address} does not answer");
+            assert!(Instant::now() < deadline, "{address} is not listening");
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
@@ -45,8 +58,8 @@ async fn acknowledged_records_are_in_three_files() {
         let batch = batch.finish().unwrap();
         bytes += batch.len() as u64;
         client.produce("any", partition, batch, -1, Duration::from_secs(10)).await.unwrap();
-        for node in 1..=3 {
-            let log = folder.path().join(format!("{node}/floor.log"));
+        for node in 1..=count {
+            let log = directory.path().join(format!("{node}/baseline.log"));
             assert_eq!(log.metadata().unwrap().len(), bytes, "node {node}, partition {partition}");
         }
     }

@@ -1,0 +1,357 @@
+//! Downloads Apache Kafka with Maven and runs it on loopback, for benchmarks and comparisons.
+//!
+//! Nodes run in KRaft mode with combined roles. They use the JVM flags, the 1 GiB heap and the
+//! `server.properties` of the stock distribution. `JAVA`, `KAFKA_HEAP_OPTS` and `KAFKA_JVM_PERFORMANCE_OPTS`
+//! override the program and its flags.
+
+use crate::shell;
+use anyhow::{Context, Result, ensure};
+use chronik_node_launcher::{Node, free_ports};
+use std::fs;
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant, SystemTime};
+
+const KAFKA_VERSION: &str = "4.4.0";
+const LOG4J_VERSION: &str = "2.25.3";
+const HEAP_OPTIONS: &str = "-Xms1G -Xmx1G";
+const PERFORMANCE_OPTIONS: &str = "-server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 \
+    -XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent -Djava.awt.headless=true";
+/// Clusters listen on separate ports and never meet, so they can share an id.
+const CLUSTER_ID: &str = "AChronikXtaskClusterAA";
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Node `n` serves clients on `base_port + n`, and its controller listens this much higher.
+const CONTROLLER_PORT_OFFSET: u16 = 10;
+
+/// Logs at INFO to standard output, in the format of the stock distribution.
+const LOG4J_PROPERTIES: &str = "\
+appender.out.type = Console
+appender.out.name = out
+appender.out.layout.type = PatternLayout
+appender.out.layout.pattern = [%d] %p %m (%c)%n
+rootLogger.level = ${sys:log.level:-info}
+rootLogger.appenderRef.out.ref = out
+";
+
+/// A directory with the broker's jars in `libs`.
+#[derive(Clone)]
+pub struct KafkaDistribution {
+    directory: PathBuf,
+}
+
+impl KafkaDistribution {
+    /// Uses the jars in `directory` (default: `kafka` in the target directory), and downloads them first if
+    /// they are missing.
+    pub fn fetch(directory: Option<&Path>) -> Result<Self> {
+        let directory = match directory {
+            Some(directory) => std::path::absolute(directory)?,
+            None => shell::target_dir()?.join("kafka"),
+        };
+        ensure!(
+            std::env::var_os("JAVA").is_some() || shell::is_installed("java"),
+            "cannot run Apache Kafka: java is not on PATH; install JDK 17 or later, or set JAVA"
+        );
+        let distribution = Self { directory };
+        if !distribution.directory.join("VERSION").is_file() {
+            distribution.download()?;
+        }
+        Ok(distribution)
+    }
+
+    fn download(&self) -> Result<()> {
+        ensure!(
+            shell::is_installed("mvn"),
+            "cannot download Apache Kafka: mvn is not on PATH; install Maven"
+        );
+        let libs = self.directory.join("libs");
+        ensure!(
+            !libs.exists(),
+            "{} exists, but was not downloaded by xtask; remove it or pass another directory to --kafka",
+            libs.display()
+        );
+        shell::step(&format!("downloading Apache Kafka {KAFKA_VERSION} to {}", self.directory.display()));
+        let staging = self.directory.join(".download");
+        remove_directory(&staging)?;
+        write(&staging.join("pom.xml"), &pom())?;
+        let mut maven = Command::new("mvn");
+        maven.current_dir(&staging).args(["-B", "-ntp", "-q", "dependency:copy-dependencies"]);
+        maven.args(["-DincludeScope=runtime", "-DoutputDirectory=libs"]);
+        // Standard output is reserved for the caller's report, which may be JSON.
+        shell::run(maven.stdout(std::io::stderr()))?;
+        write(&self.directory.join("log4j2.properties"), LOG4J_PROPERTIES)?;
+        fs::rename(staging.join("libs"), &libs).with_context(|| format!("creating {}", libs.display()))?;
+        write(&self.directory.join("VERSION"), &format!("{KAFKA_VERSION}\n"))?;
+        remove_directory(&staging)
+    }
+
+    /// Returns a `java` command with Kafka's class path and logging configuration.
+    fn java(&self) -> Command {
+        let mut java = Command::new(std::env::var_os("JAVA").unwrap_or_else(|| "java".into()));
+        java.arg("-cp").arg(self.directory.join("libs/*"));
+        java.arg(format!(
+            "-Dlog4j2.configurationFile={}",
+            self.directory.join("log4j2.properties").display()
+        ));
+        java
+    }
+}
+
+fn pom() -> String {
+    let log4j = ["log4j-core", "log4j-slf4j-impl", "log4j-1.2-api"]
+        .map(|artifact| ("org.apache.logging.log4j", artifact, LOG4J_VERSION));
+    let artifacts = [("org.apache.kafka", "kafka_2.13", KAFKA_VERSION)].into_iter().chain(log4j);
+    let dependencies = artifacts.map(|(group, artifact, version)| {
+        format!(
+            "<dependency><groupId>{group}</groupId><artifactId>{artifact}</artifactId>\
+             <version>{version}</version></dependency>"
+        )
+    });
+    format!(
+        "<project><modelVersion>4.0.0</modelVersion><groupId>local.chronik</groupId>\
+         <artifactId>kafka</artifactId><version>1</version><packaging>pom</packaging>\
+         <dependencies>{}</dependencies></project>\n",
+        dependencies.collect::<String>()
+    )
+}
+
+/// A Kafka cluster on free ports. Node ids start at 1. Dropping the cluster kills its processes.
+pub struct KafkaCluster {
+    distribution: KafkaDistribution,
+    size: u16,
+    directory: PathBuf,
+    base_port: u16,
+    /// `key=value` lines that override the stock settings.
+    settings: Vec<String>,
+    nodes: Vec<Node>,
+    tls: Option<(String, PathBuf)>,
+}
+
+impl KafkaCluster {
+    /// Configures `size` nodes that keep their data and logs under `parent`. Does not start them.
+    pub fn new(distribution: KafkaDistribution, size: u16, parent: &Path) -> Result<Self> {
+        Ok(Self {
+            distribution,
+            size,
+            directory: parent.join(format!("kafka{size}")),
+            base_port: free_ports(CONTROLLER_PORT_OFFSET + 1 + size)?,
+            // Frees the space of deleted topics before the next measurement fills the disk.
+            settings: vec!["log.segment.delete.delay.ms=1000".to_owned()],
+            nodes: Vec::new(),
+            tls: None,
+        })
+    }
+
+    /// Adds `key=value` settings to every node.
+    pub fn with_settings(mut self, settings: impl IntoIterator<Item = String>) -> Self {
+        self.settings.extend(settings);
+        self
+    }
+
+    /// Adds a TLS listener to a single-node cluster. `keystore` is a PEM file with the key and certificate.
+    pub fn with_tls(mut self, keystore: &Path, authority: &Path) -> Self {
+        let (plain, tls, controller) = (self.address(1), self.address(2), self.controller_address(1));
+        self.tls = Some((tls.clone(), authority.to_owned()));
+        self.with_settings([
+            format!("listeners=PLAINTEXT://{plain},SSL://{tls},CONTROLLER://{controller}"),
+            format!("advertised.listeners=PLAINTEXT://{plain},SSL://{tls}"),
+            "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL".to_owned(),
+            "ssl.keystore.type=PEM".to_owned(),
+            format!("ssl.keystore.location={}", keystore.display()),
+        ])
+    }
+
+    /// Returns the address of the TLS listener and the CA certificate for its clients.
+    pub fn tls(&self) -> Option<(String, PathBuf)> {
+        self.tls.clone()
+    }
+
+    /// Returns the client addresses of all nodes, separated by commas.
+    pub fn bootstrap(&self) -> String {
+        (1..=self.size).map(|id| self.address(id)).collect::<Vec<_>>().join(",")
+    }
+
+    /// Returns the process ids of the running nodes.
+    pub fn pids(&self) -> Vec<u32> {
+        self.nodes.iter().filter_map(Node::pid).collect()
+    }
+
+    /// Returns the log directory of a node.
+    pub fn data_dir(&self, id: usize) -> PathBuf {
+        self.home(id).join("data")
+    }
+
+    /// Starts all nodes and waits until they accept connections. Returns the time at which the first process
+    /// was spawned, which is after the storage was formatted.
+    pub fn start(&mut self, keep_data: bool) -> Result<SystemTime> {
+        if keep_data { self.kill() } else { self.stop() }?;
+        self.nodes = (1..=self.size).map(|id| self.configure(id)).collect::<Result<_>>()?;
+        let spawned_at = SystemTime::now();
+        self.nodes.iter_mut().try_for_each(Node::spawn)?;
+        let deadline = Instant::now() + STARTUP_TIMEOUT;
+        for (id, node) in (1..).zip(&mut self.nodes) {
+            // `Node::wait_for_log` polls too often: it would slow down the startup that is being measured.
+            while !node.log().contains("Kafka Server started") || TcpStream::connect(node.address()).is_err()
+            {
+                node.check_running().with_context(|| format!("starting Kafka node {id}"))?;
+                ensure!(
+                    Instant::now() < deadline,
+                    "Kafka node {id} did not start within {STARTUP_TIMEOUT:?}; see the logs in {}",
+                    self.directory.display()
+                );
+                std::thread::sleep(POLL_INTERVAL);
+            }
+        }
+        Ok(spawned_at)
+    }
+
+    /// Kills all nodes with SIGKILL and keeps their data.
+    pub fn kill(&mut self) -> Result<()> {
+        self.nodes.iter_mut().try_for_each(Node::kill)
+    }
+
+    /// Kills all nodes and removes their data and logs.
+    pub fn stop(&mut self) -> Result<()> {
+        self.kill()?;
+        remove_directory(&self.directory)
+    }
+
+    /// Kills one node with SIGKILL.
+    pub fn kill_node(&mut self, id: usize) -> Result<()> {
+        self.node(id)?.kill()
+    }
+
+    /// Restarts a killed node on an empty log directory, without waiting until it is ready.
+    pub fn start_node_empty(&mut self, id: usize) -> Result<()> {
+        self.node(id)?.wipe()?;
+        self.format_storage(id)?;
+        self.node(id)?.spawn()
+    }
+
+    fn node(&mut self, id: usize) -> Result<&mut Node> {
+        self.nodes.get_mut(id.wrapping_sub(1)).with_context(|| format!("Kafka node {id} does not exist"))
+    }
+
+    fn home(&self, id: usize) -> PathBuf {
+        self.directory.join(format!("node{id}"))
+    }
+
+    fn address(&self, id: u16) -> String {
+        format!("127.0.0.1:{}", self.base_port + id)
+    }
+
+    fn controller_address(&self, id: u16) -> String {
+        self.address(CONTROLLER_PORT_OFFSET + id)
+    }
+
+    /// Writes a node's properties and formats its storage, unless it is already formatted.
+    fn configure(&self, id: u16) -> Result<Node> {
+        let home = self.home(id.into());
+        let properties = home.join("server.properties");
+        write(&properties, &self.properties(id))?;
+        if !self.data_dir(id.into()).join("meta.properties").is_file() {
+            self.format_storage(id.into())?;
+        }
+        let mut java = self.distribution.java();
+        for (variable, default) in
+            [("KAFKA_HEAP_OPTS", HEAP_OPTIONS), ("KAFKA_JVM_PERFORMANCE_OPTS", PERFORMANCE_OPTIONS)]
+        {
+            java.args(std::env::var(variable).as_deref().unwrap_or(default).split_whitespace());
+        }
+        java.arg(format!("-Dkafka.logs.dir={}", home.display())).arg("kafka.Kafka").arg(properties);
+        Node::of_command(&java, &self.address(id), &home)
+    }
+
+    fn format_storage(&self, id: usize) -> Result<()> {
+        let mut java = self.distribution.java();
+        java.args(["-Dlog.level=warn", "kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c"]);
+        shell::output(java.arg(self.home(id).join("server.properties"))).map(drop)
+    }
+
+    /// Returns a node's `server.properties`. If a key occurs twice, Kafka uses the last value.
+    fn properties(&self, id: u16) -> String {
+        let voters: Vec<_> =
+            (1..=self.size).map(|voter| format!("{voter}@{}", self.controller_address(voter))).collect();
+        let (address, controller) = (self.address(id), self.controller_address(id));
+        let (replicas, min_isr) = (self.size, self.size.div_ceil(2));
+        format!(
+            "\
+process.roles=broker,controller
+node.id={id}
+controller.quorum.voters={voters}
+listeners=PLAINTEXT://{address},CONTROLLER://{controller}
+advertised.listeners=PLAINTEXT://{address}
+inter.broker.listener.name=PLAINTEXT
+controller.listener.names=CONTROLLER
+listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT
+log.dirs={data}
+num.network.threads=3
+num.io.threads=8
+socket.send.buffer.bytes=102400
+socket.receive.buffer.bytes=102400
+socket.request.max.bytes=104857600
+num.recovery.threads.per.data.dir=1
+log.segment.bytes=1073741824
+log.retention.hours=168
+log.retention.check.interval.ms=300000
+default.replication.factor={replicas}
+min.insync.replicas={min_isr}
+offsets.topic.replication.factor={replicas}
+transaction.state.log.replication.factor={replicas}
+transaction.state.log.min.isr={min_isr}
+share.coordinator.state.topic.replication.factor={replicas}
+share.coordinator.state.topic.min.isr={min_isr}
+{overrides}
+",
+            voters = voters.join(","),
+            data = self.data_dir(id.into()).display(),
+            overrides = self.settings.join("\n"),
+        )
+    }
+}
+
+fn write(path: &Path, text: &str) -> Result<()> {
+    let created = path.parent().map_or(Ok(()), fs::create_dir_all);
+    created.and_then(|()| fs::write(path, text)).with_context(|| format!("writing {}", path.display()))
+}
+
+fn remove_directory(path: &Path) -> Result<()> {
+    match path.exists() {
+        true => fs::remove_dir_all(path).with_context(|| format!("removing {}", path.display())),
+        false => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn overrides_follow_the_stock_settings() {
+        let distribution = KafkaDistribution { directory: PathBuf::new() };
+        let cluster = KafkaCluster::new(distribution, 3, Path::new("run")).unwrap();
+        let properties = cluster.with_settings(["num.io.threads=1".to_owned()]).properties(2);
+        assert!(properties.contains("\nnode.id=2\n") && properties.contains("\nmin.insync.replicas=2\n"));
+        assert!(properties.ends_with("\nnum.io.threads=1\n"));
+    }
+
+    #[test]
+    #[ignore = "downloads Apache Kafka; needs Java and Maven"]
+    fn kafka_is_downloaded_started_restarted_and_stopped() {
+        let run = shell::target_dir().unwrap().join("kafka-test");
+        let mut cluster = KafkaCluster::new(KafkaDistribution::fetch(None).unwrap(), 1, &run).unwrap();
+        cluster.start(false).unwrap();
+        assert_eq!(cluster.pids().len(), 1);
+        let marker = cluster.data_dir(1).join("marker");
+        fs::write(&marker, "").unwrap();
+        cluster.start(true).unwrap();
+        assert!(marker.exists() && TcpStream::connect(cluster.bootstrap()).is_ok());
+        cluster.kill_node(1).unwrap();
+        cluster.start_node_empty(1).unwrap();
+        assert!(!marker.exists() && cluster.data_dir(1).join("meta.properties").exists());
+        cluster.stop().unwrap();
+        assert!(cluster.pids().is_empty() && TcpStream::connect(cluster.bootstrap()).is_err());
+        assert!(!cluster.data_dir(1).exists());
+    }
+}
