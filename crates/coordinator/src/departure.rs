@@ -57,22 +57,24 @@ impl DepartureReason {
 impl fmt::Display for DepartureReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            DepartureReason::Left(None) => f.write_str("it left"),
+            DepartureReason::Left(None) => f.write_str("the member left the group"),
             // Written as a literal, so that a client's text can't look like a line of the log.
-            DepartureReason::Left(Some(reason)) => write!(f, "it left: {reason:?}"),
+            DepartureReason::Left(Some(reason)) => write!(f, "the member left the group: {reason:?}"),
             DepartureReason::Silent(ms) => {
-                write!(f, "nothing was heard of it for {ms} ms (the client's session.timeout.ms)")
+                write!(f, "session timed out: no heartbeat for {ms} ms (the client's session.timeout.ms)")
             }
             DepartureReason::NotRejoined(ms) => {
-                write!(f, "it did not join again within {ms} ms (the client's max.poll.interval.ms)")
+                write!(f, "the member did not rejoin within {ms} ms (the client's max.poll.interval.ms)")
             }
             DepartureReason::NotSynced(ms) => {
                 write!(
                     f,
-                    "it did not fetch its assignment within {ms} ms (the client's max.poll.interval.ms)"
+                    "the member did not send SyncGroup within {ms} ms (the client's max.poll.interval.ms)"
                 )
             }
-            DepartureReason::GroupFull(max) => write!(f, "the group may have {max} members (group.max.size)"),
+            DepartureReason::GroupFull(max) => {
+                write!(f, "the group is limited to {max} members (group.max.size)")
+            }
         }
     }
 }

@@ -69,7 +69,7 @@ mod tests {
     use crate::messages::offset_delete::OffsetDeleteResponse;
     use crate::messages::produce::{NodeEndpoint, TopicProduceResponse};
 
-    /// The answer after `set_throttle_time` with 1234 ms.
+    /// Returns the response after `set_throttle_time` with 1234 ms.
     fn throttled<B: Encode + Decode>(key: ApiKey, version: i16, body: &B) -> B {
         let mut frame = response_frame(key, version, 7, body);
         let length: usize = frame.iter().map(Chunk::len).sum();

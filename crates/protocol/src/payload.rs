@@ -69,7 +69,10 @@ mod tests {
     fn kinds_of_keys_are_not_mixed_up() {
         let bytes = encode_payload(&GroupMetadataKey { group: Str::from("g") }, 2);
         let error = decode_payload::<OffsetCommitKey>(bytes).unwrap_err();
-        assert_eq!(error.to_string(), "OffsetCommitKey has no version 2 here; known are 0 to 1");
+        assert_eq!(
+            error.to_string(),
+            "unsupported version 2 of OffsetCommitKey; supported versions are 0 to 1"
+        );
     }
 
     #[test]

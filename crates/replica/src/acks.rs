@@ -1,12 +1,11 @@
-//! Tracks who waits for which offset. The queue is ordered by offset, and a waiter costs nothing while it
-//! waits.
+//! Tracks the waiters for each offset. The queue is ordered by offset, and a waiter costs nothing while it waits.
 
 use std::collections::VecDeque;
 
-/// Waiters of one partition, in the order of the offsets that they wait for.
+/// The waiters of one partition, ordered by the offset that they wait for.
 ///
-/// `T` identifies a waiter, for example a produce request. The queue gives it back when the offset is
-/// reached, when the wait fails, or at the deadline.
+/// `T` identifies a waiter, for example a produce request. The queue returns it when its offset is reached, when the
+/// wait fails, or when its deadline passes.
 #[derive(Debug)]
 pub struct AckQueue<T> {
     waiting: VecDeque<Waiter<T>>,
@@ -14,15 +13,14 @@ pub struct AckQueue<T> {
 
 #[derive(Debug)]
 struct Waiter<T> {
-    /// The wait ends when everything below this offset is acknowledged: the offset after the last record of
-    /// the append.
+    /// The offset after the last record of the append. The wait completes once everything below it is acknowledged.
     end_offset: i64,
     since_ms: u64,
     deadline_ms: u64,
     who: T,
 }
 
-/// A wait that ended by its deadline.
+/// A wait that timed out.
 #[derive(Debug, PartialEq, Eq)]
 pub struct AckTimeout<T> {
     /// The waiter.
@@ -40,8 +38,8 @@ impl<T> Default for AckQueue<T> {
 }
 
 impl<T> AckQueue<T> {
-    /// Adds a waiter for everything below `end_offset`. Most waiters come in the order of offsets, as appends
-    /// do. One that waits for less (a duplicate, for example) is sorted in.
+    /// Adds a waiter for everything below `end_offset`. Most waiters arrive in offset order, as appends do. One with a
+    /// lower offset (a duplicate, for example) is inserted at its sorted position.
     pub fn push(&mut self, end_offset: i64, now_ms: u64, deadline_ms: u64, who: T) {
         let waiter = Waiter { end_offset, since_ms: now_ms, deadline_ms, who };
         let at = if self.waiting.back().is_none_or(|last| last.end_offset <= end_offset) {
@@ -52,20 +50,20 @@ impl<T> AckQueue<T> {
         self.waiting.insert(at, waiter);
     }
 
-    /// Ends all waits for `offset` and below, in order.
+    /// Completes all waits for `offset` and below, in order.
     pub fn acknowledge(&mut self, offset: i64, mut to: impl FnMut(T)) {
         while self.waiting.front().is_some_and(|first| first.end_offset <= offset) {
             if let Some(first) = self.waiting.pop_front() {
                 to(first.who);
             }
         }
-        // Give back what a burst took: the partition may be idle from now on.
+        // Release the capacity that a burst allocated: the partition may be idle from now on.
         if self.waiting.is_empty() && self.waiting.capacity() > 1024 {
             self.waiting = VecDeque::new();
         }
     }
 
-    /// Ends all waits for more than `offset`, because those records were taken back.
+    /// Fails all waits above `offset`, because those records were truncated.
     pub fn fail_above(&mut self, offset: i64, mut to: impl FnMut(T)) {
         let kept = self.waiting.partition_point(|waiter| waiter.end_offset <= offset);
         for waiter in self.waiting.split_off(kept) {
@@ -73,14 +71,14 @@ impl<T> AckQueue<T> {
         }
     }
 
-    /// Ends all waits: the leadership is lost, or the storage has failed.
+    /// Fails all waits, because leadership was lost or the storage failed.
     pub fn fail_all(&mut self, mut to: impl FnMut(T)) {
         for waiter in std::mem::take(&mut self.waiting) {
             to(waiter.who);
         }
     }
 
-    /// Ends all waits that are past their deadline.
+    /// Times out all waits that are past their deadline.
     pub fn expire(&mut self, now_ms: u64, mut to: impl FnMut(AckTimeout<T>)) {
         if !self.waiting.iter().any(|waiter| waiter.deadline_ms <= now_ms) {
             return;
@@ -98,17 +96,17 @@ impl<T> AckQueue<T> {
         }
     }
 
-    /// The offset that the last waiter needs, if there is one.
+    /// Returns the offset that the last waiter needs, if there is a waiter.
     pub fn last_needed(&self) -> Option<i64> {
         self.waiting.back().map(|waiter| waiter.end_offset)
     }
 
-    /// True if there is no waiter.
+    /// Returns true if there are no waiters.
     pub fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
 
-    /// How many wait.
+    /// Returns the number of waiters.
     pub fn len(&self) -> usize {
         self.waiting.len()
     }

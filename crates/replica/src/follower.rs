@@ -1,54 +1,55 @@
-//! The follower of a partition: from the subscription to the acknowledgement.
+//! The follower of a partition: subscribing, receiving batches and acknowledging them.
 
 use chronik_base::NodeId;
 
 use crate::subscription::{Answer, EpochLog, StreamId, Subscription, SubscriptionRefusal};
 
-/// Where a follower stands.
+/// The state of a follower's replication stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FollowerState {
-    /// It has no stream: subscribe.
+    /// The follower has no stream and must subscribe.
     Idle,
-    /// It asked for one.
+    /// The follower has requested a stream.
     Subscribing,
-    /// It receives one.
+    /// The follower is receiving a stream.
     Streaming,
 }
 
-/// What to do with the follower's log after the leader's answer.
+/// The action to take on the follower's log after the leader's subscription response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FollowerAction {
-    /// Cut the log there, durably, and subscribe again.
+    /// Durably truncate the log to this offset, then subscribe again.
     TruncateTo(i64),
-    /// Delete the whole log, flush that, start again at this offset, and subscribe again.
+    /// Durably delete the whole log, restart it at this offset, then subscribe again.
     ResetTo(i64),
-    /// Batches from the log's end on follow. Send what [`Follower::ack`] has to say.
+    /// The leader streams batches from the follower's log end. Send the acknowledgement from [`Follower::ack`], if any.
     Stream,
-    /// No stream. Subscribe again later, or after newer metadata.
+    /// The subscription was rejected. Retry later, or after newer metadata arrives.
     Refused(SubscriptionRefusal),
 }
 
-/// Why a follower doesn't accept a message.
+/// The reason a follower rejects a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FollowerError {
-    /// It is of another leader epoch.
+    /// The message has a different leader epoch.
     #[error(
-        "leader epoch {found} is not the current one, {current}: the sender is deposed, or newer metadata is on its way"
+        "leader epoch {found} does not match the current epoch {current}: the sender is no longer the \
+         leader, or newer metadata has not arrived yet"
     )]
     Fenced {
-        /// The epoch that was given.
+        /// The epoch in the message.
         found: i32,
-        /// The follower's.
+        /// The follower's epoch.
         current: i32,
     },
-    /// It belongs to a stream that this follower gave up or never asked for. Ignore it.
-    #[error("stream {found} is not the current one")]
+    /// The message belongs to a stream that this follower abandoned or never requested, and must be ignored.
+    #[error("stream {found} is not the current stream")]
     StaleStream {
         /// The stream in the message.
         found: StreamId,
     },
-    /// Batches are missing in between, or came twice: subscribe again.
-    #[error("offset {found} came where {expected} was to come: subscribe again")]
+    /// Batches were skipped or duplicated. The follower must subscribe again.
+    #[error("received offset {found} but expected {expected}: subscribe again")]
     Gap {
         /// The first offset in the message.
         found: i64,
@@ -57,7 +58,8 @@ pub enum FollowerError {
     },
 }
 
-/// Batches that arrived. If `end_offset` equals `base_offset` there are none, only a new high watermark.
+/// Batches received from the leader. If `end_offset` equals `base_offset`, the message has no batches and only updates
+/// the high watermark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Append {
     /// The leader epoch of the sender.
@@ -75,8 +77,8 @@ pub struct Append {
 }
 
 impl Append {
-    /// Whether all of it was committed without this follower, and more of that follows: then nobody waits for the
-    /// follower to flush it. What an in-sync replica gets is never committed before.
+    /// Returns true if these batches were committed without this follower and more committed batches follow. No request
+    /// then waits for the follower to fsync them. An in-sync replica never receives batches that are already committed.
     pub fn is_history(&self) -> bool {
         self.end_offset < self.high_watermark
     }
@@ -89,7 +91,7 @@ pub struct Ack {
     pub epoch: i32,
     /// The stream.
     pub stream: StreamId,
-    /// Everything below is flushed.
+    /// Everything below this offset is flushed.
     pub flushed_end: i64,
 }
 
@@ -102,7 +104,7 @@ pub struct Follower {
     leaders_high_watermark: i64,
     log_end: i64,
     flushed: i64,
-    /// The flushed end that the leader knows.
+    /// The flushed end offset last reported to the leader.
     acked: i64,
     leader_log_start: i64,
     state: FollowerState,
@@ -110,7 +112,7 @@ pub struct Follower {
 }
 
 impl Follower {
-    /// A follower of `leader` in leader epoch `epoch`, with the high watermark that this node knew before.
+    /// Creates a follower of `leader` in leader epoch `epoch`, with the last high watermark known to this node.
     pub fn new(leader: NodeId, epoch: i32, high_watermark: i64, log_end: i64) -> Self {
         Self {
             leader,
@@ -125,43 +127,43 @@ impl Follower {
         }
     }
 
-    /// The leader.
+    /// Returns the leader's node id.
     pub fn leader(&self) -> NodeId {
         self.leader
     }
 
-    /// The leader epoch.
+    /// Returns the leader epoch.
     pub fn epoch(&self) -> i32 {
         self.epoch
     }
 
-    /// Where it stands.
+    /// Returns the state of the stream.
     pub fn state(&self) -> FollowerState {
         self.state
     }
 
-    /// The stream that it asked for or receives.
+    /// Returns the requested or active stream.
     pub fn stream(&self) -> Option<StreamId> {
         self.stream
     }
 
-    /// The known high watermark, as far as this log reaches.
+    /// Returns the known high watermark, capped at this log's end.
     pub fn high_watermark(&self) -> i64 {
         self.leaders_high_watermark.min(self.log_end)
     }
 
-    /// The first offset of the leader's log, once it is known.
+    /// Returns the leader's log start offset, once it is known.
     pub fn leader_log_start(&self) -> i64 {
         self.leader_log_start
     }
 
-    /// The end of the log as this follower counts it: the next offset that it takes.
+    /// Returns the log end offset as tracked by this follower, which is the next offset that it accepts.
     pub fn log_end(&self) -> i64 {
         self.log_end
     }
 
-    /// Asks for a stream from the end of the log on. `stream` must be a name that was never used before. From
-    /// now on everything of earlier streams is refused.
+    /// Requests a stream from the end of the log. `stream` must be an id that was never used before. From now on, all
+    /// messages of earlier streams are rejected.
     pub fn subscribe(
         &mut self,
         stream: StreamId,
@@ -170,8 +172,7 @@ impl Follower {
     ) -> Subscription {
         let log_end = log.log_end();
         self.log_end = log_end;
-        // Records that were cut off are not committed in this log, even when it grows past that offset
-        // again.
+        // Truncated records are not committed in this log, even when it grows past that offset again.
         self.leaders_high_watermark = self.leaders_high_watermark.min(log_end);
         self.flushed = flushed_end.min(log_end);
         self.acked = self.flushed;
@@ -186,16 +187,17 @@ impl Follower {
         }
     }
 
-    /// The connection to the leader broke, or the log refused an append. The follower has to subscribe again.
+    /// Handles a broken connection to the leader, or an append that the log rejected. The follower must subscribe
+    /// again.
     pub fn on_disconnected(&mut self) {
         self.state = FollowerState::Idle;
         self.stream = None;
     }
 
-    /// Takes the leader's answer to the subscription `stream`.
+    /// Handles the leader's response to the subscription for `stream`.
     ///
     /// # Errors
-    /// [`FollowerError::StaleStream`]: the answer belongs to an earlier subscription. Ignore it.
+    /// [`FollowerError::StaleStream`]: the response belongs to an earlier subscription and must be ignored.
     pub fn on_answer(
         &mut self,
         stream: StreamId,
@@ -219,10 +221,10 @@ impl Follower {
         }
         Ok(match answer {
             Answer::Diverged { epoch, end_offset, log_start } => {
-                // Both logs are equal up to the point where the epoch ends in the shorter one (KIP-279).
+                // The logs match up to the lower of their two end offsets for this epoch (KIP-279).
                 match log.end_of_epoch(epoch).map(|(_, own_end)| end_offset.min(own_end)) {
                     Some(common) if common >= log.log_start() => FollowerAction::TruncateTo(common),
-                    // The logs have nothing in common: start where the leader's log starts.
+                    // The logs have nothing in common, so restart at the leader's log start.
                     _ => FollowerAction::ResetTo(log_start),
                 }
             }
@@ -231,10 +233,10 @@ impl Follower {
         })
     }
 
-    /// Checks batches that arrived. After `Ok`, append them to the log as they are.
+    /// Validates received batches. On `Ok`, the caller appends them to the log unchanged.
     ///
     /// # Errors
-    /// [`FollowerError`]. After a gap the follower is idle and has to subscribe again.
+    /// [`FollowerError`]. After a gap, the follower is idle and must subscribe again.
     pub fn on_append(&mut self, append: &Append) -> Result<(), FollowerError> {
         if append.epoch != self.epoch {
             return Err(FollowerError::Fenced { found: append.epoch, current: self.epoch });
@@ -252,15 +254,15 @@ impl Follower {
         Ok(())
     }
 
-    /// The log is flushed up to `end`. Returns the acknowledgement to send, if there is a stream and this is
-    /// news to the leader.
+    /// Records that the log is flushed up to `end`. Returns the acknowledgement to send, if a stream is active and the
+    /// leader does not have this offset yet.
     pub fn on_flushed(&mut self, end: i64) -> Option<Ack> {
         self.flushed = self.flushed.max(end.min(self.log_end));
         self.ack()
     }
 
-    /// Returns the acknowledgement that the leader doesn't have yet. Call this also when the stream begins: a
-    /// flush may have ended between the subscription and its answer.
+    /// Returns the acknowledgement that the leader does not have yet. Also call this when the stream starts, because a
+    /// flush may have completed between the subscription and its response.
     pub fn ack(&mut self) -> Option<Ack> {
         let stream = self.stream.filter(|_| self.state == FollowerState::Streaming)?;
         if self.flushed <= self.acked {

@@ -1,5 +1,5 @@
-//! The leader of a partition. It knows what the in-sync replicas hold, and derives the high watermark from
-//! that.
+//! The leader of a partition. Tracks the offsets that the in-sync replicas hold, and derives the high watermark from
+//! them.
 
 use chronik_base::NodeId;
 
@@ -8,24 +8,24 @@ use crate::member::Member;
 use crate::proposal::Proposals;
 use crate::subscription::StreamId;
 
-/// The state that a leader begins with.
+/// The initial state of a leader.
 #[derive(Clone, Copy, Debug)]
 pub struct LeaderStart<'a> {
     /// This node.
     pub node: NodeId,
-    /// The leader epoch that the quorum gave.
+    /// The leader epoch assigned by the quorum.
     pub epoch: i32,
     /// The partition epoch of that decision.
     pub partition_epoch: i32,
-    /// All nodes that hold the partition or will hold it, including this one.
+    /// All current and future replicas of the partition, including this node.
     pub replicas: &'a [NodeId],
     /// The in-sync replicas, including this node.
     pub isr: &'a [NodeId],
-    /// Where this node's log ends: the start offset of the leader epoch.
+    /// This node's log end offset, which is the start offset of the leader epoch.
     pub log_end: i64,
-    /// How far the log is flushed.
+    /// The offset up to which the log is flushed.
     pub flushed_end: i64,
-    /// The high watermark that this node knew before; 0 if none. Never above `log_end`.
+    /// The last high watermark known to this node, or 0. Never above `log_end`.
     pub high_watermark: i64,
     /// The topic's `min.insync.replicas`.
     pub min_insync_replicas: usize,
@@ -49,10 +49,10 @@ pub struct Leader<T> {
     pub(crate) min_insync_replicas: usize,
     pub(crate) replication_factor: usize,
     pub(crate) lag_time_max_ms: u64,
-    /// All replicas but this one.
+    /// All replicas except this one.
     pub(crate) followers: Vec<Member>,
     pub(crate) proposals: Proposals,
-    /// The log's end, including records that are not written yet.
+    /// The log end offset, including records that are not written yet.
     pub(crate) appended: i64,
     pub(crate) written: i64,
     pub(crate) flushed: i64,
@@ -61,56 +61,58 @@ pub struct Leader<T> {
     pub(crate) on_commit: AckQueue<T>,
 }
 
-/// What an event changed in the partition.
+/// The effect of an event on the high watermark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
-    /// The high watermark now.
+    /// The current high watermark.
     pub high_watermark: i64,
-    /// True if it moved.
+    /// True if the high watermark advanced.
     pub advanced: bool,
 }
 
-/// How a wait for `acks=all` ended.
+/// The outcome of a wait for `acks=all`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Settled {
-    /// The high watermark has reached its offset.
+    /// The high watermark has reached the waiter's offset.
     Acknowledged,
-    /// Too few replicas are in sync or connected to commit it: `NOT_ENOUGH_REPLICAS_AFTER_APPEND`.
+    /// Too few replicas are in sync or connected to commit the records: `NOT_ENOUGH_REPLICAS_AFTER_APPEND`.
     NotEnoughReplicas,
 }
 
-/// A follower's subscription that was answered with a stream.
+/// A follower's subscription that the leader accepted with a stream.
 #[derive(Clone, Copy, Debug)]
 pub struct StreamStart {
     /// The follower.
     pub node: NodeId,
-    /// The leader epoch that it subscribed in.
+    /// The leader epoch in which the follower subscribed.
     pub epoch: i32,
-    /// The stream, as the follower named it.
+    /// The stream id chosen by the follower.
     pub stream: StreamId,
-    /// How far its log is flushed. [`crate::answer_subscription`] has checked it against the leader's epochs.
+    /// The offset up to which the follower's log is flushed. [`crate::answer_subscription`] has checked it against the
+    /// leader's epochs.
     pub flushed_end: i64,
 }
 
-/// Why the leader does not accept a message.
+/// The reason the leader rejects a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LeaderError {
-    /// It is of another leader epoch: fenced.
+    /// The message is fenced because it has a different leader epoch.
     #[error(
-        "leader epoch {found} is not the current one, {current}: wait for newer metadata and subscribe again"
+        "leader epoch {found} does not match the current epoch {current}: wait for newer metadata and \
+         subscribe again"
     )]
     Fenced {
-        /// The epoch that was given.
+        /// The epoch in the message.
         found: i32,
-        /// The leader's.
+        /// The leader's epoch.
         current: i32,
     },
     /// Fewer replicas are in sync and present than `min.insync.replicas` requires.
     #[error("{in_sync} replicas are in sync, {present} of them connected; min.insync.replicas is {needed}")]
     NotEnoughReplicas {
-        /// How many are in sync, including the leader.
+        /// The number of in-sync replicas, including the leader.
         in_sync: usize,
-        /// How many of them are present: connected, or disconnected for less than
+        /// The number of in-sync replicas that are present: connected, or disconnected for less than
         /// [`crate::DISCONNECT_GRACE_MS`].
         present: usize,
         /// The setting, capped at the replication factor.
@@ -120,7 +122,7 @@ pub enum LeaderError {
     #[error("node {0} is not a replica of the partition")]
     NotReplica(NodeId),
     /// The message belongs to a stream that has ended or never began.
-    #[error("node {node} speaks of stream {found}, the current one is {}", Current(*current))]
+    #[error("node {node} sent a message for stream {found}, but the current stream is {}", Current(*current))]
     StaleStream {
         /// The sender.
         node: NodeId,
@@ -143,8 +145,8 @@ impl std::fmt::Display for Current {
 }
 
 impl<T> Leader<T> {
-    /// The leader that the quorum made with `start`. If it is alone in its ISR, everything that its log has
-    /// flushed is committed at once.
+    /// Creates the leader that the quorum elected, from `start`. If it is the only member of the ISR, everything that
+    /// its log has flushed is committed immediately.
     pub fn new(start: LeaderStart<'_>) -> Self {
         let LeaderStart { node, now_ms, log_end, flushed_end, .. } = start;
         let followers = start
@@ -175,55 +177,54 @@ impl<T> Leader<T> {
         leader
     }
 
-    /// This node.
+    /// Returns this node's id.
     pub fn node(&self) -> NodeId {
         self.node
     }
 
-    /// The leader epoch.
+    /// Returns the leader epoch.
     pub fn epoch(&self) -> i32 {
         self.epoch
     }
 
-    /// The partition epoch of the last decision of the quorum that arrived.
+    /// Returns the partition epoch of the latest update received from the quorum.
     pub fn partition_epoch(&self) -> i32 {
         self.partition_epoch
     }
 
-    /// Where the log ended when this leader began.
+    /// Returns the log end offset at the start of this leader epoch.
     pub fn epoch_start(&self) -> i64 {
         self.epoch_start
     }
 
-    /// Everything below this offset is flushed on every in-sync replica. Consumers read no further.
+    /// Returns the high watermark. Everything below it is flushed on every in-sync replica, and consumers read no
+    /// further.
     pub fn high_watermark(&self) -> i64 {
         self.high_watermark
     }
 
-    /// The topic's `min.insync.replicas` changed. Waits feel it with the next event.
+    /// Updates the topic's `min.insync.replicas`. Pending waits are affected at the next event.
     pub fn set_min_insync_replicas(&mut self, needed: usize) {
         self.min_insync_replicas = needed;
     }
 
-    /// `min.insync.replicas`, capped at the replication factor as in Kafka.
+    /// Returns `min.insync.replicas`, capped at the replication factor as in Kafka.
     fn effective_min_isr(&self) -> usize {
         self.min_insync_replicas.min(self.replication_factor)
     }
 
-    /// `replica.lag.time.max.ms` changed.
+    /// Updates `replica.lag.time.max.ms`.
     pub fn set_lag_time_max_ms(&mut self, ms: u64) {
         self.lag_time_max_ms = ms;
     }
 
-    /// The in-sync replicas that the quorum decided on: this node first, then the others in the order of the
-    /// replicas.
+    /// Returns the ISR committed by the quorum: this node first, then the others in replica order.
     pub fn isr(&self) -> impl Iterator<Item = NodeId> {
         std::iter::once(self.node).chain(self.followers.iter().filter(|m| m.in_isr).map(|m| m.node))
     }
 
-    /// Checks whether `acks=all` may be appended now: at least `min.insync.replicas` replicas must be in sync
-    /// and present. So a producer is refused at once, even while the quorum that would shrink the ISR is
-    /// down.
+    /// Checks whether an `acks=all` append is allowed: at least `min.insync.replicas` replicas must be in sync and
+    /// present. A producer is thus rejected immediately, even while the quorum that would shrink the ISR is down.
     ///
     /// # Errors
     /// [`LeaderError::NotEnoughReplicas`].
@@ -244,39 +245,41 @@ impl<T> Leader<T> {
         Ok(())
     }
 
-    /// Whether the high watermark waits for `follower`: it is in sync, or a proposal that the quorum may still
-    /// accept has it in sync.
+    /// Returns true if the high watermark waits for `follower`: it is in the ISR, or in a proposed ISR that the quorum
+    /// may still accept.
     pub fn waits_for(&self, follower: NodeId) -> bool {
         self.followers.iter().any(|member| member.node == follower && member.counts())
     }
 
-    /// Whether the high watermark waits for a follower that is not present.
+    /// Returns true if the high watermark waits for a follower that is not present.
     pub fn lacks_follower(&self, now_ms: u64) -> bool {
         self.followers.iter().any(|member| member.counts() && !member.is_present(now_ms))
     }
 
-    /// Whether the high watermark can't advance: it waits for an absent follower, or the ISR is smaller than
-    /// `min.insync.replicas`. In both cases a replica that is not following this leader is eligible to replace it.
+    /// Returns true if the high watermark cannot advance, because it waits for an absent follower or the ISR is smaller
+    /// than `min.insync.replicas`. In both cases, a replica that is not following this leader is eligible to replace
+    /// it.
     pub fn is_stalled(&self, now_ms: u64) -> bool {
         self.lacks_follower(now_ms) || self.is_below_min()
     }
 
-    /// Whether a member of the ISR is unreachable. Until the quorum has removed it from the ISR, this leader
-    /// can't tell which of the two is isolated.
+    /// Returns true if an ISR member is unreachable. Until the quorum has removed that member from the ISR, this leader
+    /// cannot determine which of the two is isolated.
     pub fn has_unreachable_follower(&self, now_ms: u64) -> bool {
         self.followers.iter().any(|member| member.counts() && member.is_unreachable(now_ms))
     }
 
-    /// The quorum may have replaced this leader without its knowledge. Ends all waits for `acks=all` if an
-    /// in-sync follower is missing. Waits for `acks=1` go on: the leader's own write ends them in a moment.
+    /// Handles isolation from the quorum, which may have replaced this leader without its knowledge. Fails all waits
+    /// for `acks=all` if an in-sync follower is missing. Waits for `acks=1` continue, because the leader's own write
+    /// completes them shortly.
     pub fn on_cut_off(&mut self, now_ms: u64, to: impl FnMut(T)) {
         if self.lacks_follower(now_ms) {
             self.on_commit.fail_all(to);
         }
     }
 
-    /// The leader's own log has grown to `end_offset`, written or not. Starts the followers' lag timer. The
-    /// `wait_for_*` methods call this; call it yourself for `acks=0`.
+    /// Records that the leader's log has grown to `end_offset`, whether written or not, and starts the followers' lag
+    /// timer. The `wait_for_*` methods call this; call it directly for `acks=0`.
     pub fn on_appended(&mut self, end_offset: i64, now_ms: u64) {
         if end_offset > self.appended {
             self.appended = end_offset;
@@ -285,8 +288,8 @@ impl<T> Leader<T> {
         }
     }
 
-    /// Lets `who` wait until everything below `end_offset` is in the leader's log (`acks=1`). Gives `who`
-    /// back if it already is.
+    /// Queues `who` until everything below `end_offset` is in the leader's log (`acks=1`). Returns `who` if that is
+    /// already the case.
     pub fn wait_for_write(&mut self, end_offset: i64, now_ms: u64, deadline_ms: u64, who: T) -> Option<T> {
         self.on_appended(end_offset, now_ms);
         if end_offset <= self.written {
@@ -296,8 +299,8 @@ impl<T> Leader<T> {
         None
     }
 
-    /// Lets `who` wait until the high watermark reaches `end_offset` (`acks=all`). Gives `who` back if it
-    /// already has.
+    /// Queues `who` until the high watermark reaches `end_offset` (`acks=all`). Returns `who` if that is already the
+    /// case.
     #[inline]
     pub fn wait_for_commit(&mut self, end_offset: i64, now_ms: u64, deadline_ms: u64, who: T) -> Option<T> {
         self.on_appended(end_offset, now_ms);
@@ -308,14 +311,14 @@ impl<T> Leader<T> {
         None
     }
 
-    /// The leader's own log is written up to `end_offset`.
+    /// Records that the leader's log is written up to `end_offset`.
     pub fn on_written(&mut self, end_offset: i64, to: impl FnMut(T)) {
         self.written = self.written.max(end_offset);
         self.appended = self.appended.max(end_offset);
         self.on_write.acknowledge(self.written, to);
     }
 
-    /// The leader's own log is flushed up to `end_offset`.
+    /// Records that the leader's log is flushed up to `end_offset`.
     #[inline]
     pub fn on_flushed(&mut self, end_offset: i64, mut to: impl FnMut(T)) -> Progress {
         self.flushed = self.flushed.max(end_offset);
@@ -323,12 +326,12 @@ impl<T> Leader<T> {
         self.settle(to)
     }
 
-    /// A follower's subscription was answered with a stream. The follower's log equals the leader's up to its
-    /// flushed end.
+    /// Records that a follower's subscription was accepted with a stream. The follower's log matches the leader's up to
+    /// its flushed end.
     ///
     /// # Errors
-    /// [`LeaderError::Fenced`], [`LeaderError::NotReplica`], and [`LeaderError::StaleStream`] if the node has
-    /// subscribed again since.
+    /// [`LeaderError::Fenced`], [`LeaderError::NotReplica`], and [`LeaderError::StaleStream`] if the node has since
+    /// subscribed again.
     pub fn on_follower_subscribed(
         &mut self,
         start: StreamStart,
@@ -347,12 +350,12 @@ impl<T> Leader<T> {
         Ok(self.settle(to))
     }
 
-    /// A follower has flushed everything below `end_offset`. It says so in leader epoch `epoch`, for its
-    /// stream `stream`. Followers outside the ISR report too: that is how they get back into it.
+    /// Handles a follower's acknowledgement, in leader epoch `epoch` and on `stream`, that it has flushed everything
+    /// below `end_offset`. Followers outside the ISR also acknowledge, which is how they rejoin it.
     ///
     /// # Errors
-    /// [`LeaderError::Fenced`], [`LeaderError::NotReplica`], [`LeaderError::StaleStream`]. Nothing changes
-    /// then.
+    /// [`LeaderError::Fenced`], [`LeaderError::NotReplica`], [`LeaderError::StaleStream`]. The state is unchanged on
+    /// error.
     #[inline]
     pub fn on_follower_flushed(
         &mut self,
@@ -375,8 +378,9 @@ impl<T> Leader<T> {
         Ok(self.settle(to))
     }
 
-    /// The lowest offset that some follower still has to copy; `i64::MAX` without followers. Compaction keeps
-    /// tombstones from this offset on, even expired ones: the follower may hold the values that they delete.
+    /// Returns the lowest offset that some follower has yet to replicate, or `i64::MAX` without followers. Compaction
+    /// retains tombstones from this offset on, even expired ones, because the follower may hold the values that they
+    /// delete.
     pub fn copied_from(&mut self, now_ms: u64) -> i64 {
         let mut from = i64::MAX;
         for member in self.followers.iter_mut().filter(|member| member.gets_tombstones) {
@@ -390,8 +394,8 @@ impl<T> Leader<T> {
     }
 
     /// Computes [`crate::LeaderLog::anew_below`] for a follower whose log ends at `log_end`. Tombstones below
-    /// `forgotten_to` may be gone. The follower may have missed them, unless it is in sync or they were kept
-    /// for it.
+    /// `forgotten_to` may have been removed. The follower may have missed them, unless it is in sync or they were
+    /// retained for it.
     pub fn begins_anew_below(&self, follower: NodeId, log_end: i64, forgotten_to: i64) -> i64 {
         let has_seen_them = self.followers.iter().any(|member| {
             member.node == follower
@@ -400,13 +404,13 @@ impl<T> Leader<T> {
         if has_seen_them { i64::MIN } else { forgotten_to }
     }
 
-    /// Whether `follower` is a replica that follows `stream`, which has not ended.
+    /// Returns true if `follower` is a replica and `stream` is its active stream.
     pub fn is_followed(&self, follower: NodeId, stream: StreamId) -> bool {
         let mut members = self.followers.iter().filter(|member| member.node == follower);
         members.any(|member| member.is_up() && member.stream == Some(stream))
     }
 
-    /// The follower's stream ended. What it has flushed still counts. It stays present only for
+    /// Handles the end of a follower's stream. Its flushed offset still counts, but it remains present only for
     /// [`crate::DISCONNECT_GRACE_MS`]. Ignored if the follower has a newer stream.
     pub fn on_follower_disconnected(&mut self, follower: NodeId, stream: StreamId, now_ms: u64) {
         if let Ok(member) = self.member(follower)
@@ -416,17 +420,18 @@ impl<T> Leader<T> {
         }
     }
 
-    /// A follower that never subscribed in this leader epoch has had no connection since `since_ms`. It
-    /// counts as disconnected, so it leaves the ISR early: `replica.lag.time.max.ms` is for followers that
-    /// are connected.
+    /// Records that a follower that never subscribed in this leader epoch has had no connection since `since_ms`. It
+    /// counts as disconnected and so leaves the ISR early: `replica.lag.time.max.ms` applies only to connected
+    /// followers.
     pub fn on_follower_unconnected(&mut self, follower: NodeId, since_ms: u64) {
         if let Ok(member) = self.member(follower) {
             member.on_unconnected(since_ms);
         }
     }
 
-    /// The follower's connection ended at `since_ms`, and every stream with it. That is so also for one that this
-    /// leader had ended already, if the follower has not subscribed again since: nobody else tells of its end.
+    /// Records that the follower's connection closed at `since_ms`, which ends all of its streams. This also applies to
+    /// a stream that this leader had already ended, if the follower has not resubscribed since: no other event reports
+    /// that disconnection.
     pub fn on_follower_closed(&mut self, follower: NodeId, since_ms: u64) {
         if let Ok(member) = self.member(follower) {
             member.on_disconnected(since_ms);
@@ -434,17 +439,17 @@ impl<T> Leader<T> {
         }
     }
 
-    /// The follower's address refuses connections, so its process is gone. The next proposal removes it from
-    /// the ISR.
+    /// Records that the follower's address refuses connections, which means its process is down. The next proposal
+    /// removes it from the ISR.
     pub fn on_follower_refused(&mut self, follower: NodeId, now_ms: u64) {
         if let Ok(member) = self.member(follower) {
             member.on_refused(now_ms);
         }
     }
 
-    /// The follower can't write what it is sent, or it refuses to subscribe (`stream` is then a name that it
-    /// has not used). Waiting won't help, so the next proposal removes it from the ISR. It comes back once it
-    /// has subscribed again and caught up.
+    /// Records that the follower cannot write the batches it receives, or declines to subscribe (`stream` is then an
+    /// unused id). Waiting would not help, so the next proposal removes it from the ISR. It rejoins once it has
+    /// resubscribed and caught up.
     pub fn on_follower_unable(&mut self, follower: NodeId, stream: StreamId, now_ms: u64) {
         if let Ok(member) = self.member(follower)
             && member.stream.is_none_or(|current| stream >= current)
@@ -453,16 +458,16 @@ impl<T> Leader<T> {
         }
     }
 
-    /// Time has passed. Ends waits for `acks=all` while too few replicas are present. Call this at
-    /// [`Leader::next_tick_ms`]; an early call does no harm. Call [`Leader::propose`] afterwards.
+    /// Advances time, and fails waits for `acks=all` while too few replicas are present. Call this at
+    /// [`Leader::next_tick_ms`] (an early call is harmless), then call [`Leader::propose`].
     pub fn tick(&mut self, now_ms: u64, to: impl FnMut(T, Settled)) {
         let (log_end, lag_ms) = (self.appended, self.lag_time_max_ms);
         self.followers.iter_mut().for_each(|member| member.look(log_end, now_ms, lag_ms));
         self.settle_or_fail(now_ms, to);
     }
 
-    /// When to call [`Leader::tick`] if nothing else happens: a follower has to leave the ISR, a wait can't
-    /// be met, or a proposal has to be repeated. `None` if nothing is due before the next event.
+    /// Returns when to call [`Leader::tick`] if no other event occurs: when a follower must leave the ISR, a wait can
+    /// no longer be met, or a proposal must be retried. Returns `None` if nothing is due before the next event.
     pub fn next_tick_ms(&self) -> Option<u64> {
         let mut next: Option<u64> = None;
         let mut at = |due: Option<u64>| {
@@ -485,27 +490,26 @@ impl<T> Leader<T> {
         next
     }
 
-    /// Ends all waits that are past their deadline, for `acks=1` and `acks=all`.
+    /// Times out all waits for `acks=1` and `acks=all` that are past their deadline.
     pub fn expire(&mut self, now_ms: u64, mut to: impl FnMut(AckTimeout<T>)) {
         self.on_write.expire(now_ms, &mut to);
         self.on_commit.expire(now_ms, &mut to);
     }
 
-    /// Ends all waits: nothing more will be acknowledged in this epoch.
+    /// Fails all waits, because nothing more will be acknowledged in this epoch.
     pub fn fail_all(&mut self, mut to: impl FnMut(T)) {
         self.on_write.fail_all(&mut to);
         self.on_commit.fail_all(&mut to);
     }
 
-    /// Records at `end_offset` and above were taken back. Ends the waits for them; waits for records below go
-    /// on.
+    /// Fails the waits for records at `end_offset` and above, which were truncated. Waits for earlier records continue.
     pub fn fail_above(&mut self, end_offset: i64, mut to: impl FnMut(T)) {
         self.on_write.fail_above(end_offset, &mut to);
         self.on_commit.fail_above(end_offset, &mut to);
     }
 
-    /// The log was cut back to `end_offset` because a write failed. Flushed records are never cut. If any of
-    /// the removed records was sent to a follower, this leader must give up its epoch: two different records
+    /// Records that the log was truncated to `end_offset` because a write failed. Flushed records are never truncated.
+    /// If any of the removed records was sent to a follower, this leader must give up its epoch: two different records
     /// must never have the same epoch and offset.
     pub fn on_cut(&mut self, end_offset: i64) {
         self.written = self.written.min(end_offset.max(self.flushed));
@@ -514,18 +518,18 @@ impl<T> Leader<T> {
         self.followers.iter_mut().for_each(|member| member.on_cut(log_end));
     }
 
-    /// Whether there are other replicas.
+    /// Returns true if the partition has other replicas.
     pub fn has_followers(&self) -> bool {
         !self.followers.is_empty()
     }
 
-    /// Whether anybody waits.
+    /// Returns true if any request is waiting.
     pub fn has_waiters(&self) -> bool {
         !self.on_write.is_empty() || !self.on_commit.is_empty()
     }
 
-    /// Whether a produce request waits for a commit. Followers then flush at once instead of waiting for
-    /// `flush.ms`.
+    /// Returns true if a produce request is waiting for a commit. Followers then fsync immediately instead of waiting
+    /// for `flush.ms`.
     pub fn wants_flush(&self) -> bool {
         !self.on_commit.is_empty()
     }
@@ -560,7 +564,7 @@ impl<T> Leader<T> {
         progress
     }
 
-    /// True while the ISR that the quorum decided on is too small to commit anything (KIP-966).
+    /// Returns true while the quorum's ISR is too small to commit anything (KIP-966).
     fn is_below_min(&self) -> bool {
         let needed = self.effective_min_isr();
         needed > 1 && 1 + self.followers.iter().filter(|member| member.in_isr).count() < needed
@@ -571,7 +575,7 @@ impl<T> Leader<T> {
         for member in self.followers.iter().filter(|member| member.counts()) {
             everywhere = everywhere.min(member.flushed);
         }
-        // It never goes back: a member that joins the ISR has caught up to it first.
+        // The high watermark never decreases: a replica catches up to it before joining the ISR.
         if everywhere <= self.high_watermark || self.is_below_min() {
             return false;
         }

@@ -1,24 +1,21 @@
-//! Partition replication as a state machine without I/O: leader epochs, the in-sync replicas (ISR), the high
-//! watermark, and the waits for acknowledgements.
+//! Partition replication as a state machine without I/O: leader epochs, the in-sync replicas (ISR), the high watermark,
+//! and waits for acknowledgements.
 //!
-//! - [`Leader`] is the leader of one partition in one leader epoch. The caller tells it what its own log and
-//!   its followers have flushed, which followers come and go, and what the metadata quorum decides. It
-//!   answers with the high watermark, the waits that are over, and the ISR that it proposes.
-//! - [`Follower`] is a follower of one partition in one leader epoch. It subscribes at the end of its log,
-//!   truncates where its log differs from the leader's, takes batches in order, and acknowledges what it has
-//!   flushed.
+//! - [`Leader`] is the leader of one partition in one leader epoch. Its inputs are the flushed offsets of its own log
+//!   and of its followers, follower connects and disconnects, and the metadata quorum's decisions. Its outputs are the
+//!   high watermark, completed waits and ISR proposals.
+//! - [`Follower`] is a follower of one partition in one leader epoch. It subscribes at the end of its log, truncates
+//!   where its log diverges from the leader's, accepts batches in order, and acknowledges what it has flushed.
 //! - [`answer_subscription`] is the leader's side of a subscription.
 //!
-//! There is no clock here: the caller passes monotonic milliseconds. A standalone node is a leader that is
-//! alone in its ISR; the code is the same.
+//! The crate has no clock: the caller passes monotonic milliseconds. A standalone node runs the same code, as a leader
+//! that is the only member of its ISR.
 //!
 //! Invariants:
-//! - The high watermark is never above the flushed end of any member of the ISR that the quorum decided on,
-//!   **nor** of any replica that a proposal of this leader may have added since (KIP-497). It never goes back
-//!   within one leader epoch.
-//! - A message of another leader epoch, of another stream, or of a node that is not a replica changes
-//!   nothing.
-//! - While the ISR is below `min.insync.replicas` the high watermark does not move (KIP-966).
+//! - The high watermark never exceeds the flushed end of any member of the quorum's ISR, **nor** of any replica that a
+//!   proposal of this leader may have added since (KIP-497). It never decreases within a leader epoch.
+//! - A message from another leader epoch, from another stream, or from a node that is not a replica has no effect.
+//! - The high watermark does not advance while the ISR is smaller than `min.insync.replicas` (KIP-966).
 
 mod acks;
 mod follower;

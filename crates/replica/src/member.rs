@@ -4,33 +4,32 @@ use chronik_base::NodeId;
 
 use crate::subscription::StreamId;
 
-/// How long a disconnected member of the ISR still counts for `min.insync.replicas`, in milliseconds. A
-/// connection that breaks and comes back must not fail producers.
+/// How long a disconnected ISR member still counts towards `min.insync.replicas`, in milliseconds. A brief
+/// disconnection must not fail producers.
 pub const DISCONNECT_GRACE_MS: u64 = 500;
 
-/// How long after the end of a follower's stream the leader keeps the tombstones that the follower has yet to
-/// copy, in milliseconds. A copy of a compacted log can then go on where it stopped, instead of starting
-/// again.
+/// How long after a follower's stream ends the leader retains the tombstones that the follower has yet to replicate, in
+/// milliseconds. Replication of a compacted log can then resume where it stopped instead of restarting.
 pub const COPY_GRACE_MS: u64 = 600_000;
 
-/// The state of a follower, as the leader sees it.
+/// The state of a follower, as seen by the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberState {
-    /// It never subscribed in this leader epoch.
+    /// The follower has not subscribed in this leader epoch.
     NeverSubscribed,
-    /// It receives the stream and is behind.
+    /// The follower is streaming and is behind.
     CatchingUp,
-    /// It receives the stream, and had flushed all of the leader's log when that was last checked.
+    /// The follower is streaming, and had flushed the leader's whole log at the last check.
     CaughtUp,
-    /// Its stream ended.
+    /// The follower's stream ended.
     Disconnected,
-    /// Its address refuses connections.
+    /// The follower's address refuses connections.
     Refused,
-    /// It is connected and can't write what it is sent: its disk is full or has failed.
+    /// The follower is connected but cannot write, because its disk is full or has failed.
     Unable,
 }
 
-/// The connection to the follower.
+/// The state of the connection to the follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Link {
     Never,
@@ -40,39 +39,40 @@ enum Link {
     Unable,
 }
 
-/// The leader's state of one follower.
+/// The leader's state for one follower.
 #[derive(Debug)]
 pub(crate) struct Member {
     pub(crate) node: NodeId,
-    /// In the ISR that the quorum decided on.
+    /// Whether the follower is in the ISR committed by the quorum.
     pub(crate) in_isr: bool,
-    /// In an ISR that this leader proposed on the current partition epoch, and that the quorum may still
-    /// accept.
+    /// Whether the follower is in an ISR that this leader proposed on the current partition epoch and that the quorum
+    /// may still accept.
     pub(crate) maybe_in_isr: bool,
-    /// Everything below it is on the follower's disk, and equals the leader's log.
+    /// Everything below this offset is on the follower's disk and matches the leader's log.
     pub(crate) flushed: i64,
-    /// The stream that it reads; `None` before its first one in this leader epoch.
+    /// The follower's stream; `None` before its first stream in this leader epoch.
     pub(crate) stream: Option<StreamId>,
     link: Link,
-    /// Since when `link` has its value.
+    /// When `link` last changed.
     pub(crate) link_since_ms: u64,
     pub(crate) last_ack_ms: Option<u64>,
-    /// Since the follower subscribed, no tombstone that it has yet to copy was removed.
+    /// True if no tombstone that the follower has yet to replicate was removed since it subscribed.
     pub(crate) gets_tombstones: bool,
-    /// The last time at which the follower is known to have held all that the leader's log held. While there
-    /// is no goal, it still does.
+    /// The last time at which the follower is known to have held the leader's whole log. While it has no catch-up
+    /// target, it still does.
     caught_up_ms: u64,
-    /// What the follower has to reach, in the order of time. Only the first `goal_count` entries count. There
-    /// are several, so that reaching one late doesn't give the next one the full time again.
+    /// The follower's catch-up targets, oldest first. Only the first `goal_count` entries are valid. Several are kept
+    /// so that reaching one late does not restart the full lag time for the next.
     goals: [Goal; GOALS],
     goal_count: usize,
 }
 
-/// How many moments are kept for a follower that is behind. They are `replica.lag.time.max.ms / GOALS` apart,
-/// so its lag is known to that precision.
+/// The number of catch-up targets kept for a lagging follower. They are `replica.lag.time.max.ms` divided by this
+/// number apart, so the lag is known to that precision.
 const GOALS: usize = 4;
 
-/// What a follower that is behind has to reach in time: everything that the leader's log held at one moment.
+/// A catch-up target: the leader's log end offset at one point in time, which a lagging follower must reach within the
+/// lag limit.
 #[derive(Clone, Copy, Debug, Default)]
 struct Goal {
     end: i64,
@@ -80,7 +80,7 @@ struct Goal {
 }
 
 impl Member {
-    /// A replica that has not subscribed yet. Its time to do so begins at `now_ms`.
+    /// Creates the state of a replica that has not subscribed yet. Its deadline to subscribe counts from `now_ms`.
     pub(crate) fn new(node: NodeId, in_isr: bool, now_ms: u64) -> Self {
         Self {
             node,
@@ -98,13 +98,12 @@ impl Member {
         }
     }
 
-    /// In the ISR, or possibly: it holds the high watermark back.
+    /// Returns true if the follower is or may be in the ISR, so that the high watermark waits for it.
     pub(crate) fn counts(&self) -> bool {
         self.in_isr || self.maybe_in_isr
     }
 
-    /// The broker epoch that the follower gave when it subscribed; -1 if it has not subscribed to this
-    /// leader.
+    /// Returns the broker epoch from the follower's subscription, or -1 if it has not subscribed to this leader.
     pub(crate) fn broker_epoch(&self) -> i64 {
         self.stream.map_or(-1, |stream| stream.broker_epoch)
     }
@@ -113,18 +112,19 @@ impl Member {
         self.link == Link::Up
     }
 
-    /// Whether the follower counts for `min.insync.replicas`: it is connected, or was until a moment ago.
+    /// Returns true if the follower counts towards `min.insync.replicas`: it is connected, or disconnected only
+    /// recently.
     pub(crate) fn is_present(&self, now_ms: u64) -> bool {
         self.absent_at().is_none_or(|at| now_ms < at)
     }
 
-    /// Whether the follower is absent for an unknown reason: it may be running on the other side of a network
-    /// partition.
+    /// Returns true if the follower is absent for an unknown reason, and so may be running on the other side of a
+    /// network partition.
     pub(crate) fn is_unreachable(&self, now_ms: u64) -> bool {
         matches!(self.link, Link::Never | Link::Down) && !self.is_present(now_ms)
     }
 
-    /// When the follower stops being present unless it connects; `None` while it is connected.
+    /// Returns when the follower stops being present unless it connects, or `None` while it is connected.
     pub(crate) fn absent_at(&self) -> Option<u64> {
         match self.link {
             Link::Up => None,
@@ -133,7 +133,7 @@ impl Member {
         }
     }
 
-    /// True if the follower has been gone for so long that tombstones are no longer kept for it.
+    /// Returns true if the follower has been disconnected for so long that tombstones are no longer retained for it.
     pub(crate) fn is_given_up(&self, now_ms: u64) -> bool {
         !self.is_up() && now_ms.saturating_sub(self.link_since_ms) >= COPY_GRACE_MS
     }
@@ -151,13 +151,13 @@ impl Member {
         self.last_ack_ms = Some(now_ms);
     }
 
-    /// The leader's log ends at `leader_end` now.
+    /// Updates the catch-up targets for the leader's current log end offset, `leader_end`.
     pub(crate) fn look(&mut self, leader_end: i64, now_ms: u64, lag_time_max_ms: u64) {
         let open = self.goals.get(..self.goal_count).unwrap_or_default();
         let reached = open.iter().take_while(|goal| self.flushed >= goal.end).count();
         match open.get(..reached).and_then(<[Goal]>::last) {
             Some(goal) => self.caught_up_ms = goal.since_ms,
-            // Until now it held everything.
+            // The follower was caught up until now.
             None if open.is_empty() => self.caught_up_ms = self.caught_up_ms.max(now_ms),
             None => {}
         }
@@ -176,19 +176,19 @@ impl Member {
         }
     }
 
-    /// The first moment for which it does not yet hold everything that the leader's log held then.
+    /// Returns the time of the oldest catch-up target that the follower has not reached.
     fn behind_since_ms(&self) -> Option<u64> {
         self.goals.get(..self.goal_count)?.first().map(|goal| goal.since_ms)
     }
 
-    /// The leader's log was cut back to `leader_end`.
+    /// Records that the leader's log was truncated to `leader_end`.
     pub(crate) fn on_cut(&mut self, leader_end: i64) {
         for goal in &mut self.goals {
             goal.end = goal.end.min(leader_end);
         }
     }
 
-    /// Time since the follower last held all of the leader's log, in milliseconds.
+    /// Returns the time since the follower last held the leader's whole log, in milliseconds.
     pub(crate) fn behind_ms(&self, leader_end: i64, now_ms: u64) -> u64 {
         if self.flushed >= leader_end { 0 } else { now_ms.saturating_sub(self.caught_up_ms) }
     }
@@ -200,7 +200,7 @@ impl Member {
         }
     }
 
-    /// The follower has had no connection to subscribe over since `since_ms`.
+    /// Records that the follower has had no connection to subscribe over since `since_ms`.
     pub(crate) fn on_unconnected(&mut self, since_ms: u64) {
         if self.link == Link::Never {
             self.link = Link::Down;
@@ -208,7 +208,7 @@ impl Member {
         }
     }
 
-    /// Ignored while a stream is up: that is better evidence than a failed dial.
+    /// Records a refused connection. Ignored while a stream is active, which is stronger evidence than a failed dial.
     pub(crate) fn on_refused(&mut self, now_ms: u64) {
         if !matches!(self.link, Link::Refused | Link::Up) {
             self.link = Link::Refused;
@@ -216,7 +216,7 @@ impl Member {
         }
     }
 
-    /// Its disk takes no writes. It subscribes again when that is over.
+    /// Records that the follower's disk is not writable. The follower resubscribes when the disk recovers.
     pub(crate) fn on_unable(&mut self, now_ms: u64) {
         if !matches!(self.link, Link::Refused | Link::Unable) {
             self.link = Link::Unable;
@@ -224,7 +224,7 @@ impl Member {
         }
     }
 
-    /// When the follower has to leave the ISR if nothing changes; `None` while it is connected and caught up.
+    /// Returns when the follower must leave the ISR if nothing changes, or `None` while it is connected and caught up.
     pub(crate) fn out_of_sync_at(
         &self,
         leader_end: i64,
@@ -233,15 +233,14 @@ impl Member {
     ) -> Option<u64> {
         match self.link {
             Link::Refused | Link::Unable => Some(self.link_since_ms),
-            // A member that comes back with less than is committed has lost records that it had
-            // acknowledged.
+            // A member that reconnects with less than the committed offset has lost records that it had acknowledged.
             Link::Up if self.in_isr && self.flushed < committed => Some(self.link_since_ms),
             Link::Up if self.flushed >= leader_end => None,
             Link::Up => self.behind_since_ms().map(|since_ms| since_ms.saturating_add(lag_time_max_ms)),
-            // A follower that was connected and is gone delays others for the grace time at most. It can
-            // rejoin as soon as it is back.
+            // A follower that has disconnected delays producers for at most the grace period. It can rejoin as soon as
+            // it is back.
             Link::Down => Some(self.link_since_ms.saturating_add(DISCONNECT_GRACE_MS.min(lag_time_max_ms))),
-            // A follower that never connected can't report that it is caught up, however little it lacks.
+            // A follower that never connected cannot report that it is caught up, however small its lag.
             Link::Never => {
                 let since_ms = self.behind_since_ms().unwrap_or(u64::MAX).min(self.link_since_ms);
                 Some(since_ms.saturating_add(lag_time_max_ms))

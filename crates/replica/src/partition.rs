@@ -5,14 +5,14 @@ use chronik_base::NodeId;
 use crate::leader::{Leader, LeaderError, Progress, Settled};
 use crate::member::Member;
 
-/// A decision of the quorum that changes neither the leader nor the leader epoch.
+/// An update from the quorum that changes neither the leader nor the leader epoch.
 #[derive(Clone, Copy, Debug)]
 pub struct PartitionUpdate<'a> {
-    /// The leader epoch. If it is not the leader's, the update is refused.
+    /// The leader epoch. The update is rejected unless it matches the leader's.
     pub leader_epoch: i32,
-    /// The partition epoch. Without a newer one, the update changes nothing.
+    /// The partition epoch. The update has no effect unless this is newer.
     pub partition_epoch: i32,
-    /// All nodes that hold the partition or will hold it.
+    /// All current and future replicas of the partition.
     pub replicas: &'a [NodeId],
     /// The in-sync replicas.
     pub isr: &'a [NodeId],
@@ -21,11 +21,11 @@ pub struct PartitionUpdate<'a> {
 }
 
 impl<T> Leader<T> {
-    /// The quorum changed the ISR or the replicas. Proposals on the previous partition epoch are over. Waits
-    /// for `acks=all` end if the ISR fell below `min.insync.replicas`.
+    /// Applies a change of the ISR or the replica set by the quorum. Proposals on the previous partition epoch become
+    /// obsolete. Waits for `acks=all` fail if the ISR shrank below `min.insync.replicas`.
     ///
     /// # Errors
-    /// [`LeaderError::Fenced`] for another leader epoch: the caller has to replace this leader.
+    /// [`LeaderError::Fenced`] for a different leader epoch: the caller must replace this leader.
     pub fn on_partition(
         &mut self,
         update: PartitionUpdate<'_>,

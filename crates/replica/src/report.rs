@@ -1,80 +1,80 @@
-//! Reports about a partition's followers, for people and programs.
+//! Status reports about a partition's followers, for operators and tools.
 
 use chronik_base::NodeId;
 
 use crate::leader::Leader;
 use crate::member::MemberState;
 
-/// The replica that holds the high watermark back.
+/// The replica that the high watermark is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WaitingOn {
-    /// The replica. The leader itself, if its own disk is slow.
+    /// The replica, which is the leader itself if its own disk is slow.
     pub node: NodeId,
-    /// The end of what it last acknowledged. It has flushed everything below.
+    /// The end offset of the replica's last acknowledgement. It has flushed everything below.
     pub acked_end: i64,
-    /// How long ago, in milliseconds; `None` if it never did in this leader epoch.
+    /// The age of that acknowledgement in milliseconds; `None` if there was none in this leader epoch.
     pub acked_ago_ms: Option<u64>,
-    /// Why it is late.
+    /// The reason for the delay.
     pub cause: WaitCause,
 }
 
-/// Why a member holds the high watermark back.
+/// The reason a replica delays the high watermark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WaitCause {
-    /// The leader's own flush.
+    /// The leader's own fsync is pending.
     OwnFlush,
-    /// It is connected and has not flushed yet.
+    /// The follower is connected but has not flushed yet.
     Slow,
-    /// Its stream ended.
+    /// The follower's stream ended.
     Disconnected,
-    /// Its address refuses connections.
+    /// The follower's address refuses connections.
     Refused,
-    /// Its disk takes no writes.
+    /// The follower's disk is not writable.
     Unable,
-    /// It did not subscribe since this leader began.
+    /// The follower has not subscribed in this leader epoch.
     NeverSubscribed,
-    /// The ISR is smaller than `min.insync.replicas`; the node is the leader.
+    /// The ISR is smaller than `min.insync.replicas`. The reported node is the leader.
     TooFewInSync,
 }
 
 impl std::fmt::Display for WaitCause {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
-            WaitCause::OwnFlush => "its own flush to disk",
+            WaitCause::OwnFlush => "local fsync pending",
             WaitCause::Slow => "slow",
             WaitCause::Disconnected => "disconnected",
             WaitCause::Refused => "connection refused",
-            WaitCause::Unable => "its disk takes no writes",
+            WaitCause::Unable => "disk not writable",
             WaitCause::NeverSubscribed => "never subscribed",
-            WaitCause::TooFewInSync => "fewer in sync than min.insync.replicas",
+            WaitCause::TooFewInSync => "ISR smaller than min.insync.replicas",
         })
     }
 }
 
-/// How far a follower is behind.
+/// The replication lag of one follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerLag {
     /// The follower.
     pub node: NodeId,
-    /// Whether it is in the ISR that the quorum decided on.
+    /// Whether the follower is in the ISR committed by the quorum.
     pub in_isr: bool,
-    /// How it is doing.
+    /// The follower's state.
     pub state: MemberState,
-    /// The end of what it has flushed.
+    /// The offset up to which the follower has flushed.
     pub flushed_end: i64,
-    /// Records of the leader's log that it has not flushed.
+    /// The number of records in the leader's log that the follower has not flushed.
     pub records: i64,
-    /// Time since it last held everything that the leader held, in milliseconds; 0 while it does.
+    /// The time since the follower was last caught up, in milliseconds; 0 while it is.
     pub behind_ms: u64,
-    /// How long ago it last acknowledged, in milliseconds; `None` if it never did in this leader epoch.
+    /// The time since its last acknowledgement, in milliseconds; `None` if there was none in this leader epoch.
     pub acked_ago_ms: Option<u64>,
     /// How long its connection has been in this state, in milliseconds.
     pub link_ms: u64,
 }
 
 impl<T> Leader<T> {
-    /// The replica that holds the high watermark back: the one that has flushed least. Among equals, a
-    /// disconnected one. `None` if nothing waits.
+    /// Returns the replica that the high watermark is waiting for: the one with the lowest flushed offset, preferring a
+    /// disconnected one on a tie. Returns `None` if nothing is waiting.
     pub fn waiting_on(&self, now_ms: u64) -> Option<WaitingOn> {
         let rank = |state: MemberState| match state {
             MemberState::Refused | MemberState::Unable => 0,
@@ -115,7 +115,7 @@ impl<T> Leader<T> {
         }
     }
 
-    /// How far each follower is behind.
+    /// Returns the lag of each follower.
     pub fn lag(&self, now_ms: u64) -> impl Iterator<Item = FollowerLag> {
         self.followers.iter().map(move |member| FollowerLag {
             node: member.node,

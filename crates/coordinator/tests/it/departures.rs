@@ -26,7 +26,10 @@ fn who_leaves_says_why() {
     assert_eq!((&*gone.group, &gone.member, gone.generation), (GROUP, &ids[1], 1));
     assert!(gone.client_host.starts_with('/') && !gone.client_id.is_empty());
     // What a client says can't pass for another line of the log.
-    assert_eq!(reasons(&mut h), ["it left: \"closed\\nERROR\"", "it left"]);
+    assert_eq!(
+        reasons(&mut h),
+        ["the member left the group: \"closed\\nERROR\"", "the member left the group"]
+    );
 }
 
 #[test]
@@ -38,7 +41,10 @@ fn who_is_silent_or_late_is_named() {
     h.send(heartbeat(&ids[1], 1));
     h.pass(SESSION_MS as u64 / 2);
     assert_eq!(h.gone[0].member, ids[2]);
-    assert_eq!(reasons(&mut h), ["nothing was heard of it for 10000 ms (the client's session.timeout.ms)"]);
+    assert_eq!(
+        reasons(&mut h),
+        ["session timed out: no heartbeat for 10000 ms (the client's session.timeout.ms)"]
+    );
     // The others have to join again. One does, the other one only sends a heartbeat.
     assert_eq!(h.state(), Some(GroupState::PreparingRebalance));
     h.send(rejoin(0, &ids[0]));
@@ -47,13 +53,13 @@ fn who_is_silent_or_late_is_named() {
         h.pass(SESSION_MS as u64 / 2);
     }
     assert_eq!(h.gone.iter().map(|gone| &gone.member).collect::<Vec<_>>(), [&ids[1]]);
-    assert!(reasons(&mut h)[0].starts_with("it did not join again within 60000 ms"));
+    assert!(reasons(&mut h)[0].starts_with("the member did not rejoin within 60000 ms"));
     // And that one never asks for its assignment.
     for _ in 0..2 * REBALANCE_MS / SESSION_MS {
         h.send(heartbeat(&ids[0], 2));
         h.pass(SESSION_MS as u64 / 2);
     }
-    assert!(reasons(&mut h)[0].starts_with("it did not fetch its assignment within 60000 ms"));
+    assert!(reasons(&mut h)[0].starts_with("the member did not send SyncGroup within 60000 ms"));
 }
 
 #[test]

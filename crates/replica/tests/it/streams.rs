@@ -17,7 +17,7 @@ fn an_acknowledgement_of_an_earlier_stream_is_refused() {
     let stale = leader.on_follower_flushed(2, 3, stream(1), 9, 2, |_| {});
     let error = LeaderError::StaleStream { node: 2, found: stream(1), current: Some(later) };
     assert_eq!(stale, Err(error));
-    assert_eq!(error.to_string(), "node 2 speaks of stream 50/1, the current one is 51/1");
+    assert_eq!(error.to_string(), "node 2 sent a message for stream 50/1, but the current stream is 51/1");
     assert_eq!(leader.high_watermark(), 5);
 }
 
