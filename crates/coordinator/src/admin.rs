@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_base::ErrorCode;
 
-use crate::context::{Context, OffsetKey, Write};
+use crate::context::{GroupContext, OffsetKey, WriteCompletion};
 use crate::coordinator::GroupCoordinator;
 use crate::event::RequestId;
 use crate::group::{Group, GroupState};
@@ -40,12 +40,12 @@ impl GroupCoordinator {
 
     pub(crate) fn list_groups(&mut self, id: RequestId, request: &ListGroupsRequest) {
         let matches = |filter: &[Arc<str>], name: &str| {
-            filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(name))
+            filter.is_empty() || filter.iter().any(|requested| requested.eq_ignore_ascii_case(name))
         };
         // Once for all groups: a filter may be as long as a request.
-        let is_wanted = |state: &GroupState| matches(&request.states_filter, state.name());
+        let matches_filter = |state: &GroupState| matches(&request.states_filter, state.name());
         let states: Vec<GroupState> = match matches(&request.types_filter, GROUP_TYPE) {
-            true => GroupState::ALL.into_iter().filter(is_wanted).collect(),
+            true => GroupState::ALL.into_iter().filter(matches_filter).collect(),
             false => Vec::new(),
         };
         let groups = self
@@ -85,14 +85,17 @@ impl GroupCoordinator {
         if records.is_empty() {
             ctx.reply(id, response);
         } else {
-            ctx.persist(records, Write::DeleteGroups { groups: deleted, reply: Some((id, response)) });
+            ctx.persist(
+                records,
+                WriteCompletion::DeleteGroups { groups: deleted, reply: Some((id, response)) },
+            );
         }
     }
 }
 
 /// Closes a group without members. The returned records remove it from the log; write them with the next
 /// token.
-pub(crate) fn begin_deletion(group: &mut Group, ctx: &mut Context) -> Vec<Record> {
+pub(crate) fn begin_deletion(group: &mut Group, ctx: &mut GroupContext) -> Vec<Record> {
     group.state = GroupState::Dead;
     for (_, (timer, _)) in std::mem::take(&mut group.pending_joins) {
         ctx.timers.cancel(Some(timer));

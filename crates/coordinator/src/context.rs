@@ -15,7 +15,7 @@ use crate::member::Member;
 use crate::records::{GroupMetadataRecord, OffsetCommitRecord, Record};
 use crate::request::{InTransaction, OffsetFetchRequest};
 use crate::response::{HeartbeatResponse, JoinGroupResponse, Response, SyncGroupResponse};
-use crate::timers::{Timer, Timers};
+use crate::timers::{Timer, TimerQueue};
 use crate::transactional_offsets::TransactionalOffsets;
 use crate::transactions::ProducerIdAndEpoch;
 
@@ -29,7 +29,7 @@ pub(crate) struct OffsetKey {
 
 /// What to do when records are safely in the log, or when the write failed.
 #[derive(Debug)]
-pub(crate) enum Write {
+pub(crate) enum WriteCompletion {
     /// A group without members: no request waits.
     EmptyGroup,
     /// The leader's assignment for each member of a generation.
@@ -54,14 +54,16 @@ pub(crate) enum Write {
     DeleteGroups { groups: Vec<Arc<str>>, reply: Option<(RequestId, Response)> },
 }
 
-impl Write {
+impl WriteCompletion {
     /// The answer that waits for the write. A static member's join is answered through its member instead.
     pub(crate) fn into_reply(self) -> Option<(RequestId, Response)> {
         match self {
-            Write::Offsets { reply, .. }
-            | Write::InTransaction { reply, .. }
-            | Write::DeleteGroups { reply, .. } => reply,
-            Write::EmptyGroup | Write::Assignment { .. } | Write::StaticMember { .. } => None,
+            WriteCompletion::Offsets { reply, .. }
+            | WriteCompletion::InTransaction { reply, .. }
+            | WriteCompletion::DeleteGroups { reply, .. } => reply,
+            WriteCompletion::EmptyGroup
+            | WriteCompletion::Assignment { .. }
+            | WriteCompletion::StaticMember { .. } => None,
         }
     }
 }
@@ -69,7 +71,7 @@ impl Write {
 /// A write, and its result if it has ended.
 #[derive(Debug)]
 pub(crate) struct PendingWrite {
-    pub(crate) write: Write,
+    pub(crate) write: WriteCompletion,
     pub(crate) result: Option<Result<(), ErrorCode>>,
     /// Fetches of offsets that came after it. A client that sends a commit and then a fetch, without waiting
     /// in between, gets what it committed.
@@ -78,10 +80,10 @@ pub(crate) struct PendingWrite {
 
 /// What the handlers of all groups share.
 #[derive(Debug)]
-pub(crate) struct Context {
+pub(crate) struct GroupContext {
     pub(crate) config: CoordinatorConfig,
     pub(crate) now: Now,
-    pub(crate) timers: Timers,
+    pub(crate) timers: TimerQueue,
     pub(crate) writes: BTreeMap<WriteToken, PendingWrite>,
     pub(crate) actions: Vec<Action>,
     /// Groups that have offsets of a topic, committed or not.
@@ -91,12 +93,12 @@ pub(crate) struct Context {
     next_token: WriteToken,
 }
 
-impl Context {
+impl GroupContext {
     pub(crate) fn new(config: CoordinatorConfig) -> Self {
         Self {
             config,
             now: Now::default(),
-            timers: Timers::default(),
+            timers: TimerQueue::default(),
             writes: BTreeMap::new(),
             actions: Vec::new(),
             groups_by_topic: BTreeMap::new(),
@@ -140,7 +142,7 @@ impl Context {
     }
 
     /// Refuses a join; `member_id` is what Kafka sends back with this error.
-    pub(crate) fn refuse_join(&mut self, request: RequestId, error: ErrorCode, member_id: Arc<str>) {
+    pub(crate) fn reject_join(&mut self, request: RequestId, error: ErrorCode, member_id: Arc<str>) {
         self.reply_join(request, JoinGroupResponse::refusal(error, member_id));
     }
 
@@ -148,7 +150,7 @@ impl Context {
         self.reply(request, Response::SyncGroup(response));
     }
 
-    pub(crate) fn refuse_sync(&mut self, request: RequestId, error: ErrorCode) {
+    pub(crate) fn reject_sync(&mut self, request: RequestId, error: ErrorCode) {
         self.reply_sync(request, SyncGroupResponse::refusal(error));
     }
 
@@ -164,19 +166,24 @@ impl Context {
     }
 
     /// Writes records. `write` says what to do after that.
-    pub(crate) fn persist(&mut self, records: Vec<Record>, write: Write) -> WriteToken {
+    pub(crate) fn persist(&mut self, records: Vec<Record>, write: WriteCompletion) -> WriteToken {
         let token = self.begin_write(write);
         self.actions.push(Action::Persist { token, records });
         token
     }
 
     /// Writes records that belong to a transaction.
-    pub(crate) fn persist_in(&mut self, transaction: InTransaction, records: Vec<Record>, write: Write) {
+    pub(crate) fn persist_in(
+        &mut self,
+        transaction: InTransaction,
+        records: Vec<Record>,
+        write: WriteCompletion,
+    ) {
         let token = self.begin_write(write);
         self.actions.push(Action::PersistInTransaction { token, transaction, records });
     }
 
-    fn begin_write(&mut self, write: Write) -> WriteToken {
+    fn begin_write(&mut self, write: WriteCompletion) -> WriteToken {
         let token = self.next_token;
         self.next_token = WriteToken(token.0 + 1);
         self.writes.insert(token, PendingWrite { write, result: None, fetches: Vec::new() });
@@ -188,7 +195,7 @@ impl Context {
         &mut self,
         group: &Arc<str>,
         record: GroupMetadataRecord,
-        write: Write,
+        write: WriteCompletion,
     ) -> WriteToken {
         self.persist(vec![Record::GroupMetadata { group: group.clone(), value: Some(record) }], write)
     }
@@ -241,11 +248,11 @@ impl Context {
         if exists && !is_indexed {
             self.groups_by_topic.entry(key.topic.clone()).or_default().insert(group.id.clone());
         } else if !exists && group.offsets.of_topic(&key.topic).next().is_none() {
-            self.topic_went(&key.topic, &group.id);
+            self.unindex_topic(&key.topic, &group.id);
         }
     }
 
-    pub(crate) fn topic_went(&mut self, topic: &str, group: &str) {
+    pub(crate) fn unindex_topic(&mut self, topic: &str, group: &str) {
         if let Some(groups) = self.groups_by_topic.get_mut(topic) {
             groups.remove(group);
             if groups.is_empty() {

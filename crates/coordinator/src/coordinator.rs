@@ -6,7 +6,7 @@ use std::sync::Arc;
 use chronik_base::ErrorCode;
 
 use crate::config::CoordinatorConfig;
-use crate::context::{Context, OffsetKey};
+use crate::context::{GroupContext, OffsetKey};
 use crate::departure::DepartureReason;
 use crate::event::{Action, Event, Now, RequestId};
 use crate::group::{Group, GroupState};
@@ -38,7 +38,7 @@ pub struct GroupCoordinator {
     state: CoordinatorState,
     /// Boxed, because about half of a tree's slots are empty.
     pub(crate) groups: BTreeMap<Arc<str>, Box<Group>>,
-    pub(crate) ctx: Context,
+    pub(crate) ctx: GroupContext,
     /// The last group that the search for expired offsets has looked at; `None` between two searches.
     pub(crate) expiry_cursor: Option<Arc<str>>,
 }
@@ -49,7 +49,7 @@ impl GroupCoordinator {
         Self {
             state: CoordinatorState::Loading,
             groups: BTreeMap::new(),
-            ctx: Context::new(config),
+            ctx: GroupContext::new(config),
             expiry_cursor: None,
         }
     }
@@ -140,10 +140,10 @@ impl GroupCoordinator {
         for group in self.groups.values_mut() {
             for member in group.members_mut() {
                 if let Some(join) = member.join.take() {
-                    self.ctx.refuse_join(join, error, member.id.clone());
+                    self.ctx.reject_join(join, error, member.id.clone());
                 }
                 if let Some(sync) = member.sync.take() {
-                    self.ctx.refuse_sync(sync, error);
+                    self.ctx.reject_sync(sync, error);
                 }
             }
         }

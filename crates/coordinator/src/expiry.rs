@@ -8,7 +8,7 @@ use std::sync::Arc;
 use chronik_base::{Capacity, Timestamp};
 
 use crate::admin;
-use crate::context::{Context, OffsetKey, Write};
+use crate::context::{GroupContext, OffsetKey, WriteCompletion};
 use crate::coordinator::GroupCoordinator;
 use crate::group::{Group, GroupState};
 use crate::offsets::OffsetWrites;
@@ -44,7 +44,7 @@ impl GroupCoordinator {
     }
 }
 
-fn expire(group: &mut Group, ctx: &mut Context) {
+fn expire(group: &mut Group, ctx: &mut GroupContext) {
     if !offsets_can_expire(group) {
         return;
     }
@@ -60,7 +60,7 @@ fn expire(group: &mut Group, ctx: &mut Context) {
     }
     if group.is(GroupState::Empty) && kept == 0 && group.pending_joins.is_empty() {
         let records = admin::begin_deletion(group, ctx);
-        ctx.persist(records, Write::DeleteGroups { groups: vec![group.id.clone()], reply: None });
+        ctx.persist(records, WriteCompletion::DeleteGroups { groups: vec![group.id.clone()], reply: None });
     } else {
         let mut writes = OffsetWrites::default();
         for key in expired {
@@ -81,7 +81,7 @@ fn offsets_can_expire(group: &Group) -> bool {
     }
 }
 
-fn has_expired(group: &Group, committed: &OffsetCommitRecord, ctx: &Context) -> bool {
+fn has_expired(group: &Group, committed: &OffsetCommitRecord, ctx: &GroupContext) -> bool {
     let now = ctx.now.wall_ms;
     if let Some(expires) = committed.expire_timestamp_ms {
         return now >= expires;

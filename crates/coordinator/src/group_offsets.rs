@@ -12,9 +12,9 @@ use crate::transactions::ProducerIdAndEpoch;
 
 /// Where a record is in the log, compared with others. What was loaded comes before what was written since.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Order(i64);
+pub(crate) struct LogOrder(i64);
 
-impl Order {
+impl LogOrder {
     /// The record of a write.
     pub(crate) fn written(token: WriteToken) -> Self {
         Self(i64::try_from(token.0).unwrap_or(i64::MAX))
@@ -35,30 +35,30 @@ pub(crate) struct OffsetEntry {
     leader_epoch: i32,
     topic_id: TopicId,
     commit_timestamp_ms: Timestamp,
-    extras: Option<Box<Extras>>,
-    pending: Option<Box<Pending>>,
+    extras: Option<Box<OptionalOffsetFields>>,
+    pending: Option<Box<PendingOffsetChanges>>,
 }
 
 /// The optional parts of a committed offset.
 #[derive(Debug)]
-struct Extras {
+struct OptionalOffsetFields {
     metadata: Arc<str>,
     expire_timestamp_ms: Option<Timestamp>,
 }
 
 /// What may still change an offset. Writes end in the order of their tokens, so only the last is remembered.
 #[derive(Debug, Default)]
-struct Pending {
+struct PendingOffsetChanges {
     /// The last unfinished write.
     write: Option<WriteToken>,
     /// The last unfinished write that is not a tombstone, and the longest metadata among such writes.
     commit: Option<(WriteToken, usize)>,
     /// What open transactions have in the log.
-    transactions: CompactMap<ProducerIdAndEpoch, (Order, OffsetCommitRecord)>,
+    transactions: CompactMap<ProducerIdAndEpoch, (LogOrder, OffsetCommitRecord)>,
     /// The length of their metadata.
     transaction_bytes: usize,
     /// Where the committed offset is in the log; `None` if it precedes every open transaction.
-    committed_order: Option<Order>,
+    committed_order: Option<LogOrder>,
 }
 
 impl OffsetEntry {
@@ -127,11 +127,15 @@ impl OffsetEntry {
 
     /// Applies a record of the log that is not part of a transaction. A tombstone also cancels what open
     /// transactions wrote before it.
-    pub(crate) fn apply(&mut self, order: Order, value: Option<OffsetCommitRecord>) {
+    pub(crate) fn apply(&mut self, order: LogOrder, value: Option<OffsetCommitRecord>) {
         let Some(value) = value else {
             (self.is_committed, self.extras) = (false, None);
             if let Some(pending) = &mut self.pending {
-                **pending = Pending { write: pending.write, commit: pending.commit, ..Pending::default() };
+                **pending = PendingOffsetChanges {
+                    write: pending.write,
+                    commit: pending.commit,
+                    ..PendingOffsetChanges::default()
+                };
             }
             return;
         };
@@ -142,7 +146,7 @@ impl OffsetEntry {
         self.topic_id = value.topic_id;
         self.commit_timestamp_ms = value.commit_timestamp_ms;
         self.extras = (!metadata.is_empty() || expire_timestamp_ms.is_some())
-            .then(|| Box::new(Extras { metadata, expire_timestamp_ms }));
+            .then(|| Box::new(OptionalOffsetFields { metadata, expire_timestamp_ms }));
         if let Some(pending) = &mut self.pending {
             pending.committed_order = Some(order);
         }
@@ -152,7 +156,7 @@ impl OffsetEntry {
     pub(crate) fn apply_in_transaction(
         &mut self,
         producer: ProducerIdAndEpoch,
-        order: Order,
+        order: LogOrder,
         value: OffsetCommitRecord,
     ) {
         let pending = self.pending.get_or_insert_default();
@@ -291,7 +295,7 @@ mod tests {
         entry.begin_write(WriteToken(2), Some(&value(6)));
         assert_eq!((entry.committed(), entry.may_exist()), (None, true));
         entry.end_write(WriteToken(1));
-        entry.apply(Order::written(WriteToken(1)), Some(value(5)));
+        entry.apply(LogOrder::written(WriteToken(1)), Some(value(5)));
         assert!(entry.tidy());
         assert_eq!((entry.committed(), entry.settled()), (Some(value(5)), None));
         entry.end_write(WriteToken(2));

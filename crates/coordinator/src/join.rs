@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use chronik_base::{ErrorCode, Uuid};
 
-use crate::context::{Context, Write};
+use crate::context::{GroupContext, WriteCompletion};
 use crate::coordinator::GroupCoordinator;
 use crate::departure::DepartureReason;
 use crate::event::RequestId;
@@ -29,36 +29,36 @@ impl GroupCoordinator {
         let ctx = &mut self.ctx;
         let member_id = &request.member_id;
         if request.group_id.is_empty() {
-            return ctx.refuse_join(id, ErrorCode::InvalidGroupId, member_id.clone());
+            return ctx.reject_join(id, ErrorCode::InvalidGroupId, member_id.clone());
         }
         let timeouts = ctx.config.min_session_timeout_ms..=ctx.config.max_session_timeout_ms;
         if !timeouts.contains(&request.session_timeout_ms) {
-            return ctx.refuse_join(id, ErrorCode::InvalidSessionTimeout, member_id.clone());
+            return ctx.reject_join(id, ErrorCode::InvalidSessionTimeout, member_id.clone());
         }
         if member_id.is_empty()
             && let Err(error) = self.create_group(&request.group_id)
         {
-            return self.ctx.refuse_join(id, error, member_id.clone());
+            return self.ctx.reject_join(id, error, member_id.clone());
         }
         let ctx = &mut self.ctx;
         let Some(group) = self.groups.get_mut(&request.group_id) else {
-            return ctx.refuse_join(id, ErrorCode::UnknownMemberId, member_id.clone());
+            return ctx.reject_join(id, ErrorCode::UnknownMemberId, member_id.clone());
         };
         if !has_room(group, request, ctx.config.max_group_size) {
             let why = DepartureReason::GroupFull(ctx.config.max_group_size);
             rebalance::remove_member(group, ctx, member_id, why);
-            ctx.refuse_join(id, ErrorCode::GroupMaxSizeReached, Arc::default());
+            ctx.reject_join(id, ErrorCode::GroupMaxSizeReached, Arc::default());
             return stop_waiting_for(group, ctx, member_id);
         }
         if group.is(GroupState::Dead) {
-            return ctx.refuse_join(id, ErrorCode::CoordinatorNotAvailable, member_id.clone());
+            return ctx.reject_join(id, ErrorCode::CoordinatorNotAvailable, member_id.clone());
         }
         if !group.supports(&request.protocol_type, &request.protocols) {
-            ctx.refuse_join(id, ErrorCode::InconsistentGroupProtocol, member_id.clone());
+            ctx.reject_join(id, ErrorCode::InconsistentGroupProtocol, member_id.clone());
             return stop_waiting_for(group, ctx, member_id);
         }
         if let Err(error) = ctx.admit(&group.id, &growth(group, request)) {
-            ctx.refuse_join(id, error, member_id.clone());
+            ctx.reject_join(id, error, member_id.clone());
             return stop_waiting_for(group, ctx, member_id);
         }
         if member_id.is_empty() {
@@ -111,12 +111,12 @@ fn has_room(group: &Group, request: &JoinGroupRequest, max_size: usize) -> bool 
 }
 
 /// A join was refused for good: if its id had only been handed out, the others need not wait for it any more.
-fn stop_waiting_for(group: &mut Group, ctx: &mut Context, member_id: &str) {
+fn stop_waiting_for(group: &mut Group, ctx: &mut GroupContext, member_id: &str) {
     ctx.timers.cancel(group.remove_pending_join(member_id));
     rebalance::complete_if_all_joined(group, ctx);
 }
 
-fn join_first_time(group: &mut Group, ctx: &mut Context, id: RequestId, request: &JoinGroupRequest) {
+fn join_first_time(group: &mut Group, ctx: &mut GroupContext, id: RequestId, request: &JoinGroupRequest) {
     let member_id = new_member_id(id_prefix(request), request.random);
     match &request.group_instance_id {
         Some(instance_id) => match group.static_member(instance_id) {
@@ -127,13 +127,13 @@ fn join_first_time(group: &mut Group, ctx: &mut Context, id: RequestId, request:
             let wait = u64::try_from(request.session_timeout_ms).unwrap_or(0);
             let timer = Timer::Session { group: group.id.clone(), member: member_id.clone() };
             group.add_pending_join(member_id.clone(), ctx.timers.set(ctx.after(wait), timer));
-            ctx.refuse_join(id, ErrorCode::MemberIdRequired, member_id);
+            ctx.reject_join(id, ErrorCode::MemberIdRequired, member_id);
         }
         None => add_member(group, ctx, id, request, member_id),
     }
 }
 
-fn join_with_id(group: &mut Group, ctx: &mut Context, id: RequestId, request: &JoinGroupRequest) {
+fn join_with_id(group: &mut Group, ctx: &mut GroupContext, id: RequestId, request: &JoinGroupRequest) {
     let member_id = &request.member_id;
     if request.group_instance_id.is_none()
         && let Some(timer) = group.remove_pending_join(member_id)
@@ -142,7 +142,7 @@ fn join_with_id(group: &mut Group, ctx: &mut Context, id: RequestId, request: &J
         return add_member(group, ctx, id, request, member_id.clone());
     }
     if let Err(error) = group.check_member(member_id, request.group_instance_id.as_deref()) {
-        return ctx.refuse_join(id, error, member_id.clone());
+        return ctx.reject_join(id, error, member_id.clone());
     }
     let same = group.member(member_id).is_some_and(|member| member.matches(&request.protocols));
     let leads = group.is_leader(member_id);
@@ -160,14 +160,14 @@ fn join_with_id(group: &mut Group, ctx: &mut Context, id: RequestId, request: &J
         }
         GroupState::CompletingRebalance | GroupState::Stable => update_member(group, ctx, id, request),
         GroupState::Empty | GroupState::Dead => {
-            ctx.refuse_join(id, ErrorCode::UnknownMemberId, member_id.clone());
+            ctx.reject_join(id, ErrorCode::UnknownMemberId, member_id.clone());
         }
     }
 }
 
 fn add_member(
     group: &mut Group,
-    ctx: &mut Context,
+    ctx: &mut GroupContext,
     id: RequestId,
     request: &JoinGroupRequest,
     member_id: Arc<str>,
@@ -184,9 +184,9 @@ fn add_member(
     rebalance::begin_or_complete(group, ctx);
 }
 
-fn update_member(group: &mut Group, ctx: &mut Context, id: RequestId, request: &JoinGroupRequest) {
+fn update_member(group: &mut Group, ctx: &mut GroupContext, id: RequestId, request: &JoinGroupRequest) {
     if let Some(earlier) = group.update(&request.member_id, request, id) {
-        ctx.refuse_join(earlier, ErrorCode::RebalanceInProgress, request.member_id.clone());
+        ctx.reject_join(earlier, ErrorCode::RebalanceInProgress, request.member_id.clone());
     }
     rebalance::begin_or_complete(group, ctx);
 }
@@ -194,7 +194,7 @@ fn update_member(group: &mut Group, ctx: &mut Context, id: RequestId, request: &
 /// A static member came back and does not know its id. It replaces its former self, which is fenced.
 fn replace_static_member(
     group: &mut Group,
-    ctx: &mut Context,
+    ctx: &mut GroupContext,
     id: RequestId,
     request: &JoinGroupRequest,
     old_id: &str,
@@ -203,11 +203,11 @@ fn replace_static_member(
     let led_by = group.leader.clone();
     let topics = topics_of(group, old_id);
     if let Some(join) = group.take_join(old_id) {
-        ctx.refuse_join(join, ErrorCode::FencedInstanceId, old_id.into());
+        ctx.reject_join(join, ErrorCode::FencedInstanceId, old_id.into());
     }
     if let Some(old) = group.member_mut(old_id) {
         if let Some(sync) = old.sync.take() {
-            ctx.refuse_sync(sync, ErrorCode::FencedInstanceId);
+            ctx.reject_sync(sync, ErrorCode::FencedInstanceId);
         }
         // While it waits for a rebalance, its session does not end.
         old.is_new = false;
@@ -236,7 +236,7 @@ fn replace_static_member(
                 response.leader = led_by.unwrap_or_default();
                 response
             };
-            let write = Write::StaticMember {
+            let write = WriteCompletion::StaticMember {
                 group: group_id.clone(),
                 generation: group.generation,
                 member: new_id,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use chronik_base::ErrorCode;
 
-use crate::context::Context;
+use crate::context::GroupContext;
 use crate::coordinator::GroupCoordinator;
 use crate::departure::DepartureReason;
 use crate::event::RequestId;
@@ -31,13 +31,14 @@ impl GroupCoordinator {
             return LeaveGroupResponse::refusal(ErrorCode::CoordinatorNotAvailable);
         }
         let Some(group) = group else {
-            let members = request.members.iter().map(|who| outcome(who, ErrorCode::UnknownMemberId));
+            let members =
+                request.members.iter().map(|identity| outcome(identity, ErrorCode::UnknownMemberId));
             return LeaveGroupResponse { error: ErrorCode::None, members: members.collect() };
         };
         let size_before = group.size();
         let mut members = Vec::with_capacity(request.members.len());
-        for who in &request.members {
-            members.push(outcome(who, leave_one(group, &mut self.ctx, who)));
+        for identity in &request.members {
+            members.push(outcome(identity, leave_one(group, &mut self.ctx, identity)));
         }
         // One rebalance for all members that left.
         match group.state {
@@ -50,30 +51,30 @@ impl GroupCoordinator {
     }
 }
 
-fn outcome(who: &MemberIdentity, error: ErrorCode) -> LeaveGroupMember {
+fn outcome(identity: &MemberIdentity, error: ErrorCode) -> LeaveGroupMember {
     LeaveGroupMember {
-        member_id: who.member_id.clone(),
-        group_instance_id: who.group_instance_id.clone(),
+        member_id: identity.member_id.clone(),
+        group_instance_id: identity.group_instance_id.clone(),
         error,
     }
 }
 
-fn leave_one(group: &mut Group, ctx: &mut Context, who: &MemberIdentity) -> ErrorCode {
-    let member_id: Arc<str> = if who.member_id.is_empty() {
-        match who.group_instance_id.as_deref().and_then(|instance_id| group.static_member(instance_id)) {
+fn leave_one(group: &mut Group, ctx: &mut GroupContext, identity: &MemberIdentity) -> ErrorCode {
+    let member_id: Arc<str> = if identity.member_id.is_empty() {
+        match identity.group_instance_id.as_deref().and_then(|instance_id| group.static_member(instance_id)) {
             Some(member_id) => member_id,
             None => return ErrorCode::UnknownMemberId,
         }
     } else {
-        who.member_id.clone()
+        identity.member_id.clone()
     };
     if let Some(timer) = group.remove_pending_join(&member_id) {
         ctx.timers.cancel(Some(timer));
         return ErrorCode::None;
     }
-    if let Err(error) = group.check_member(&member_id, who.group_instance_id.as_deref()) {
+    if let Err(error) = group.check_member(&member_id, identity.group_instance_id.as_deref()) {
         return error;
     }
-    rebalance::remove_member(group, ctx, &member_id, DepartureReason::Left(who.reason.clone()));
+    rebalance::remove_member(group, ctx, &member_id, DepartureReason::Left(identity.reason.clone()));
     ErrorCode::None
 }

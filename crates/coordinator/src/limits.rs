@@ -56,12 +56,12 @@ impl LimitExceeded {
 }
 
 #[derive(Debug)]
-struct Account {
+struct ResourceAccount {
     used: AtomicUsize,
     max: AtomicUsize,
 }
 
-impl Default for Account {
+impl Default for ResourceAccount {
     fn default() -> Self {
         Self { used: AtomicUsize::new(0), max: AtomicUsize::new(usize::MAX) }
     }
@@ -69,10 +69,10 @@ impl Default for Account {
 
 /// The limit and the usage of each [`Resource`]. Clones share them. `Default` has no limits.
 #[derive(Clone, Debug, Default)]
-pub struct Limits(Arc<[Account; Resource::ALL.len()]>);
+pub struct Limits(Arc<[ResourceAccount; Resource::ALL.len()]>);
 
 impl Limits {
-    fn account(&self, resource: Resource) -> &Account {
+    fn account(&self, resource: Resource) -> &ResourceAccount {
         &self.0[resource as usize]
     }
 

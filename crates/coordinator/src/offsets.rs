@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use chronik_base::{ErrorCode, Timestamp, TopicPartition};
 
-use crate::context::{Context, OffsetKey, Write};
+use crate::context::{GroupContext, OffsetKey, WriteCompletion};
 use crate::coordinator::GroupCoordinator;
 use crate::event::RequestId;
 use crate::group::{Group, GroupState};
@@ -29,16 +29,16 @@ pub(crate) struct OffsetWrites(Vec<(OffsetKey, Option<OffsetCommitRecord>)>);
 
 impl OffsetWrites {
     /// Adds the removal of an offset.
-    pub(crate) fn remove(&mut self, ctx: &mut Context, group: &mut Group, key: OffsetKey) {
+    pub(crate) fn remove(&mut self, ctx: &mut GroupContext, group: &mut Group, key: OffsetKey) {
         begin_write(ctx, group, &key, None);
         self.0.push((key, None));
     }
 
     /// Writes the records. Without any, the answer is sent at once.
-    pub(crate) fn write(self, ctx: &mut Context, reply: Option<(RequestId, Response)>) {
+    pub(crate) fn write(self, ctx: &mut GroupContext, reply: Option<(RequestId, Response)>) {
         if !self.0.is_empty() {
             let records = self.0.iter().map(|(key, value)| key.record(value.clone())).collect();
-            ctx.persist(records, Write::Offsets { offsets: self.0, reply });
+            ctx.persist(records, WriteCompletion::Offsets { offsets: self.0, reply });
         } else if let Some((id, response)) = reply {
             ctx.reply(id, response);
         }
@@ -46,7 +46,12 @@ impl OffsetWrites {
 }
 
 /// Notes that the next write changes an offset. Later fetches of the group wait for it.
-fn begin_write(ctx: &mut Context, group: &mut Group, key: &OffsetKey, value: Option<&OffsetCommitRecord>) {
+fn begin_write(
+    ctx: &mut GroupContext,
+    group: &mut Group,
+    key: &OffsetKey,
+    value: Option<&OffsetCommitRecord>,
+) {
     let token = ctx.next_token();
     ctx.update_offset(group, key, |entry| entry.begin_write(token, value));
     group.offset_write = Some(token);
@@ -55,7 +60,7 @@ fn begin_write(ctx: &mut Context, group: &mut Group, key: &OffsetKey, value: Opt
 /// Validates each partition of a commit; `producer` if it is transactional. Returns the accepted offsets, which
 /// must go into the next write, and the response for when that has succeeded.
 pub(crate) fn begin_commit(
-    ctx: &mut Context,
+    ctx: &mut GroupContext,
     group: &mut Group,
     request: &OffsetCommitRequest,
     producer: Option<ProducerIdAndEpoch>,
@@ -128,7 +133,7 @@ impl GroupCoordinator {
         request: &OffsetCommitRequest,
         in_transaction: bool,
         unknown: ErrorCode,
-    ) -> Result<(&mut Context, &mut Group), ErrorCode> {
+    ) -> Result<(&mut GroupContext, &mut Group), ErrorCode> {
         if request.generation < 0 {
             self.create_group(&request.group_id)?;
         }
@@ -152,15 +157,15 @@ impl GroupCoordinator {
         let mut topics: Vec<OffsetFetchTopic> = match &request.topics {
             Some(topics) => topics
                 .iter()
-                .map(|wanted| OffsetFetchTopic {
-                    topic: wanted.topic.clone(),
-                    partitions: wanted
+                .map(|requested| OffsetFetchTopic {
+                    topic: requested.topic.clone(),
+                    partitions: requested
                         .partitions
                         .iter()
                         .map(|partition| {
                             let committed =
-                                offsets.and_then(|o| o.get(&wanted.topic, *partition)?.committed());
-                            let committed = committed.filter(|o| o.is_for(wanted.topic_id));
+                                offsets.and_then(|o| o.get(&requested.topic, *partition)?.committed());
+                            let committed = committed.filter(|o| o.is_for(requested.topic_id));
                             (*partition, committed)
                         })
                         .collect(),

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use chronik_base::ErrorCode;
 
 use crate::config::MAX_INITIAL_DELAYS;
-use crate::context::{Context, Write};
+use crate::context::{GroupContext, WriteCompletion};
 use crate::departure::{Departure, DepartureReason};
 use crate::event::Action;
 use crate::group::{Group, GroupState, InitialDelay};
@@ -20,7 +20,7 @@ const ABSENT_MEMBERS_WAIT_MIN_MS: u64 = 1_000;
 
 /// A member joined or changed. Begins a rebalance, or completes the current one if this was the last missing
 /// member.
-pub(crate) fn begin_or_complete(group: &mut Group, ctx: &mut Context) {
+pub(crate) fn begin_or_complete(group: &mut Group, ctx: &mut GroupContext) {
     match group.state {
         GroupState::Empty | GroupState::CompletingRebalance | GroupState::Stable => begin(group, ctx),
         GroupState::PreparingRebalance => complete_if_all_joined(group, ctx),
@@ -29,7 +29,7 @@ pub(crate) fn begin_or_complete(group: &mut Group, ctx: &mut Context) {
 }
 
 /// Begins a rebalance. Members hear of it in their heartbeats and have to join again.
-pub(crate) fn begin(group: &mut Group, ctx: &mut Context) {
+pub(crate) fn begin(group: &mut Group, ctx: &mut GroupContext) {
     if group.is(GroupState::CompletingRebalance) {
         drop_assignments(group, ctx, ErrorCode::RebalanceInProgress);
     }
@@ -55,14 +55,14 @@ pub(crate) fn begin(group: &mut Group, ctx: &mut Context) {
 
 /// Ends the joining phase if every member has joined. The first rebalance of an empty group goes on waiting,
 /// as more members may come.
-pub(crate) fn complete_if_all_joined(group: &mut Group, ctx: &mut Context) {
+pub(crate) fn complete_if_all_joined(group: &mut Group, ctx: &mut GroupContext) {
     if group.is(GroupState::PreparingRebalance) && group.initial_delay.is_none() && group.all_joined() {
         complete(group, ctx);
     }
 }
 
 /// The time to join is over.
-pub(crate) fn on_join_timer(group: &mut Group, ctx: &mut Context) {
+pub(crate) fn on_join_timer(group: &mut Group, ctx: &mut GroupContext) {
     group.join_timer = None;
     if !group.is(GroupState::PreparingRebalance) {
         return;
@@ -79,7 +79,7 @@ pub(crate) fn on_join_timer(group: &mut Group, ctx: &mut Context) {
 }
 
 /// The time to fetch assignments is over. Members that did not are removed.
-pub(crate) fn on_sync_timer(group: &mut Group, ctx: &mut Context) {
+pub(crate) fn on_sync_timer(group: &mut Group, ctx: &mut GroupContext) {
     group.sync_timer = None;
     let in_generation = matches!(group.state, GroupState::CompletingRebalance | GroupState::Stable);
     if !in_generation || group.pending_syncs.is_empty() {
@@ -93,7 +93,12 @@ pub(crate) fn on_sync_timer(group: &mut Group, ctx: &mut Context) {
 }
 
 /// Removes a member. The others take over its partitions.
-pub(crate) fn remove_and_rebalance(group: &mut Group, ctx: &mut Context, member: &str, why: DepartureReason) {
+pub(crate) fn remove_and_rebalance(
+    group: &mut Group,
+    ctx: &mut GroupContext,
+    member: &str,
+    why: DepartureReason,
+) {
     remove_member(group, ctx, member, why);
     match group.state {
         GroupState::CompletingRebalance | GroupState::Stable => begin(group, ctx),
@@ -103,25 +108,25 @@ pub(crate) fn remove_and_rebalance(group: &mut Group, ctx: &mut Context, member:
 }
 
 /// Removes a member. Its waiting requests are refused, so that its client joins again if it is alive.
-pub(crate) fn remove_member(group: &mut Group, ctx: &mut Context, member: &str, why: DepartureReason) {
+pub(crate) fn remove_member(group: &mut Group, ctx: &mut GroupContext, member: &str, why: DepartureReason) {
     let Some(mut member) = group.remove(member) else { return };
     ctx.actions.push(Action::MemberLeft(Departure::new(&group.id, group.generation, &member, why)));
     ctx.end_session(&mut member);
     if let Some(join) = member.join.take() {
-        ctx.refuse_join(join, ErrorCode::UnknownMemberId, Arc::default());
+        ctx.reject_join(join, ErrorCode::UnknownMemberId, Arc::default());
     }
     if let Some(sync) = member.sync.take() {
-        ctx.refuse_sync(sync, ErrorCode::UnknownMemberId);
+        ctx.reject_sync(sync, ErrorCode::UnknownMemberId);
     }
 }
 
 /// Discards all assignments, and refuses the members that wait for theirs.
-pub(crate) fn drop_assignments(group: &mut Group, ctx: &mut Context, error: ErrorCode) {
+pub(crate) fn drop_assignments(group: &mut Group, ctx: &mut GroupContext, error: ErrorCode) {
     let id = group.id.clone();
     for member in group.members_mut() {
         member.assign(Bytes::new());
         if let Some(sync) = member.sync.take() {
-            ctx.refuse_sync(sync, error);
+            ctx.reject_sync(sync, error);
             ctx.keep_session(&id, member);
         }
     }
@@ -143,7 +148,7 @@ pub(crate) fn joined(group: &Group, member: &Arc<str>, members: Vec<JoinGroupMem
 
 /// Ends the joining phase. Members that did not join are removed, but static members stay until their session
 /// ends.
-fn complete(group: &mut Group, ctx: &mut Context) {
+fn complete(group: &mut Group, ctx: &mut GroupContext) {
     ctx.timers.cancel(group.join_timer.take());
     let missing: Vec<Arc<str>> = group
         .members()
@@ -170,17 +175,17 @@ fn complete(group: &mut Group, ctx: &mut Context) {
     }
 }
 
-fn become_empty(group: &mut Group, ctx: &mut Context) {
+fn become_empty(group: &mut Group, ctx: &mut GroupContext) {
     group.protocol = None;
     group.leader = None;
     group.read_subscriptions();
     group.enter(GroupState::Empty, ctx.now.wall_ms);
     group.in_log = true;
     let record = group.record(|member| member.assignment.clone());
-    ctx.persist_group(&group.id, record, Write::EmptyGroup);
+    ctx.persist_group(&group.id, record, WriteCompletion::EmptyGroup);
 }
 
-fn announce_generation(group: &mut Group, ctx: &mut Context) {
+fn announce_generation(group: &mut Group, ctx: &mut GroupContext) {
     group.protocol = group.select_protocol();
     group.read_subscriptions();
     group.enter(GroupState::CompletingRebalance, ctx.now.wall_ms);
@@ -200,7 +205,7 @@ fn announce_generation(group: &mut Group, ctx: &mut Context) {
     group.sync_timer = Some(ctx.timers.set(deadline, Timer::Sync { group: id }));
 }
 
-fn set_join_timer(group: &mut Group, ctx: &mut Context, ms: u64) {
+fn set_join_timer(group: &mut Group, ctx: &mut GroupContext, ms: u64) {
     ctx.timers.cancel(group.join_timer.take());
     group.join_timer = Some(ctx.timers.set(ctx.after(ms), Timer::Join { group: group.id.clone() }));
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_base::ErrorCode;
 
-use crate::context::{Context, Write};
+use crate::context::{GroupContext, WriteCompletion};
 use crate::coordinator::GroupCoordinator;
 use crate::event::RequestId;
 use crate::group::{Group, GroupState};
@@ -25,16 +25,16 @@ impl GroupCoordinator {
         if request.api_version >= PROTOCOL_REQUIRED_FROM
             && (request.protocol_type.is_none() || request.protocol_name.is_none())
         {
-            return ctx.refuse_sync(id, ErrorCode::InconsistentGroupProtocol);
+            return ctx.reject_sync(id, ErrorCode::InconsistentGroupProtocol);
         }
         if request.group_id.is_empty() {
-            return ctx.refuse_sync(id, ErrorCode::InvalidGroupId);
+            return ctx.reject_sync(id, ErrorCode::InvalidGroupId);
         }
         let Some(group) = self.groups.get_mut(&request.group_id) else {
-            return ctx.refuse_sync(id, ErrorCode::UnknownMemberId);
+            return ctx.reject_sync(id, ErrorCode::UnknownMemberId);
         };
         if let Err(error) = check(group, request) {
-            return ctx.refuse_sync(id, error);
+            return ctx.reject_sync(id, error);
         }
         note_sync(group, ctx, &request.member_id);
         if group.is(GroupState::Stable) {
@@ -51,7 +51,7 @@ impl GroupCoordinator {
         if let Some(member) = group.member_mut(&request.member_id)
             && let Some(earlier) = member.sync.replace(id)
         {
-            ctx.refuse_sync(earlier, ErrorCode::RebalanceInProgress);
+            ctx.reject_sync(earlier, ErrorCode::RebalanceInProgress);
         }
         if group.is_leader(&request.member_id) && group.assignment_write.is_none() {
             write_assignment(group, ctx, request);
@@ -83,14 +83,14 @@ fn check(group: &Group, request: &SyncGroupRequest) -> Result<(), ErrorCode> {
 }
 
 /// A member asked for its assignment. When all members have, the wait for them is over.
-fn note_sync(group: &mut Group, ctx: &mut Context, member: &str) {
+fn note_sync(group: &mut Group, ctx: &mut GroupContext, member: &str) {
     group.pending_syncs.remove(member);
     if group.pending_syncs.is_empty() {
         ctx.timers.cancel(group.sync_timer.take());
     }
 }
 
-fn write_assignment(group: &mut Group, ctx: &mut Context, request: &SyncGroupRequest) {
+fn write_assignment(group: &mut Group, ctx: &mut GroupContext, request: &SyncGroupRequest) {
     let assignment: BTreeMap<_, _> = request
         .assignments
         .iter()
@@ -104,7 +104,8 @@ fn write_assignment(group: &mut Group, ctx: &mut Context, request: &SyncGroupReq
         return rebalance::begin(group, ctx);
     }
     let record = group.record(|member| assignment.get(&member.id).cloned().unwrap_or_default());
-    let write = Write::Assignment { group: group.id.clone(), generation: group.generation, assignment };
+    let write =
+        WriteCompletion::Assignment { group: group.id.clone(), generation: group.generation, assignment };
     group.in_log = true;
     group.assignment_write = Some(ctx.persist_group(&group.id, record, write));
 }
@@ -112,7 +113,7 @@ fn write_assignment(group: &mut Group, ctx: &mut Context, request: &SyncGroupReq
 /// The generation's assignment is in the log. Every member that waits gets its own.
 pub(crate) fn on_assignment_written(
     group: &mut Group,
-    ctx: &mut Context,
+    ctx: &mut GroupContext,
     mut assignment: BTreeMap<Arc<str>, Bytes>,
 ) {
     group.assignment_write = None;

@@ -32,12 +32,12 @@ impl TimerHandle {
 
 /// All timers of a coordinator.
 #[derive(Debug, Default)]
-pub(crate) struct Timers {
+pub(crate) struct TimerQueue {
     by_deadline: BTreeMap<TimerHandle, Timer>,
     next_number: u64,
 }
 
-impl Timers {
+impl TimerQueue {
     /// Sets a timer.
     pub(crate) fn set(&mut self, deadline: u64, timer: Timer) -> TimerHandle {
         let handle = TimerHandle { deadline, number: self.next_number };
@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn fire_in_the_order_of_deadline_then_of_setting() {
-        let mut timers = Timers::default();
+        let mut timers = TimerQueue::default();
         timers.set(20, join("late"));
         timers.set(10, join("first"));
         timers.set(10, join("second"));
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn a_cancelled_timer_does_not_fire() {
-        let mut timers = Timers::default();
+        let mut timers = TimerQueue::default();
         let handle = timers.set(10, join("g"));
         timers.cancel(Some(handle));
         timers.cancel(Some(handle));

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_base::ErrorCode;
 
-use crate::context::{OffsetKey, Write};
+use crate::context::{OffsetKey, WriteCompletion};
 use crate::coordinator::GroupCoordinator;
 use crate::event::{RequestId, WriteToken};
-use crate::group_offsets::{OffsetEntry, Order};
+use crate::group_offsets::{LogOrder, OffsetEntry};
 use crate::offsets::begin_commit;
 use crate::records::Record;
 use crate::request::{InTransaction, TxnOffsetCommitRequest};
@@ -43,9 +43,9 @@ pub(crate) struct TransactionalOffsets {
 
 impl TransactionalOffsets {
     /// The place of the next record that is loaded.
-    pub(crate) fn next_loaded(&mut self) -> Order {
+    pub(crate) fn next_loaded(&mut self) -> LogOrder {
         self.loaded += 1;
-        Order::loaded(self.loaded)
+        LogOrder::loaded(self.loaded)
     }
 
     /// A producer's offset is in the log.
@@ -87,7 +87,7 @@ impl GroupCoordinator {
             return ctx.reply(id, response);
         }
         let records = offsets.iter().map(|(key, value)| key.record(Some(value.clone()))).collect();
-        let write = Write::InTransaction { producer, offsets, reply: Some((id, response)) };
+        let write = WriteCompletion::InTransaction { producer, offsets, reply: Some((id, response)) };
         ctx.persist_in(request.transaction, records, write);
     }
 
@@ -102,8 +102,7 @@ impl GroupCoordinator {
 
     /// A transaction has ended. Its offsets count from now on, or never.
     pub(crate) fn transaction_ended(&mut self, end: EndOfTransaction) {
-        let is_of =
-            |write: &Write| matches!(write, Write::InTransaction { producer, .. } if end.ends(*producer));
+        let is_of = |write: &WriteCompletion| matches!(write, WriteCompletion::InTransaction { producer, .. } if end.ends(*producer));
         let last = self.ctx.writes.iter().rev().find(|(_, pending)| is_of(&pending.write));
         match last.map(|(token, _)| *token) {
             Some(token) => self.ctx.transactional.ended.push((token, end)),

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use chronik_base::ErrorCode;
 
-use crate::context::{OffsetKey, PendingWrite, Write, client_error};
+use crate::context::{OffsetKey, PendingWrite, WriteCompletion, client_error};
 use crate::coordinator::GroupCoordinator;
 use crate::event::{RequestId, WriteToken};
 use crate::group::GroupState;
-use crate::group_offsets::{OffsetEntry, Order};
+use crate::group_offsets::{LogOrder, OffsetEntry};
 use crate::rebalance;
 use crate::response::Response;
 use crate::sync;
@@ -34,11 +34,11 @@ impl GroupCoordinator {
         }
     }
 
-    fn apply(&mut self, token: WriteToken, write: Write, result: Result<(), ErrorCode>) {
+    fn apply(&mut self, token: WriteToken, write: WriteCompletion, result: Result<(), ErrorCode>) {
         let ctx = &mut self.ctx;
         match write {
-            Write::EmptyGroup => {}
-            Write::Assignment { group, generation, assignment } => {
+            WriteCompletion::EmptyGroup => {}
+            WriteCompletion::Assignment { group, generation, assignment } => {
                 let Some(group) = self.groups.get_mut(&group) else { return };
                 // Another rebalance may have begun. The members that waited have been told.
                 if group.assignment_write != Some(token)
@@ -55,7 +55,7 @@ impl GroupCoordinator {
                     }
                 }
             }
-            Write::StaticMember { group, generation, member, request, response } => {
+            WriteCompletion::StaticMember { group, generation, member, request, response } => {
                 let Some(group) = self.groups.get_mut(&group) else { return };
                 // A rebalance has begun meanwhile, and answers the join when it ends.
                 if !group.is(GroupState::Stable)
@@ -74,32 +74,32 @@ impl GroupCoordinator {
                     Ok(()) => ctx.reply_join(request, response),
                     // The member keeps its new id, although no client knows it: the client comes again and
                     // replaces it.
-                    Err(error) => ctx.refuse_join(request, error, Arc::default()),
+                    Err(error) => ctx.reject_join(request, error, Arc::default()),
                 }
             }
-            Write::Offsets { offsets, reply } => {
+            WriteCompletion::Offsets { offsets, reply } => {
                 for (key, value) in offsets {
                     if result.is_ok() && value.is_none() {
                         self.cancel_transactional(&key);
                     }
                     self.end_offset_write(&key, token, result.is_ok(), |entry| {
-                        entry.apply(Order::written(token), value);
+                        entry.apply(LogOrder::written(token), value);
                     });
                 }
-                self.answer(reply, result);
+                self.respond(reply, result);
             }
-            Write::InTransaction { producer, offsets, reply } => {
+            WriteCompletion::InTransaction { producer, offsets, reply } => {
                 for (key, value) in offsets {
                     self.end_offset_write(&key, token, result.is_ok(), |entry| {
-                        entry.apply_in_transaction(producer, Order::written(token), value);
+                        entry.apply_in_transaction(producer, LogOrder::written(token), value);
                     });
                     if result.is_ok() {
                         self.ctx.transactional.add(producer, key);
                     }
                 }
-                self.answer(reply, result);
+                self.respond(reply, result);
             }
-            Write::DeleteGroups { groups, reply } => {
+            WriteCompletion::DeleteGroups { groups, reply } => {
                 for id in groups {
                     if result.is_err() {
                         if let Some(group) = self.groups.get_mut(&id) {
@@ -108,12 +108,12 @@ impl GroupCoordinator {
                         self.forget_if_unused(&id);
                     } else if let Some(group) = self.groups.remove(&id) {
                         for (key, entry) in group.offsets.entries() {
-                            self.ctx.topic_went(&key.topic, &id);
+                            self.ctx.unindex_topic(&key.topic, &id);
                             self.ctx.transactional.cancel(&OffsetKey::new(&id, key), entry);
                         }
                     }
                 }
-                self.answer(reply, result);
+                self.respond(reply, result);
             }
         }
     }
@@ -137,7 +137,7 @@ impl GroupCoordinator {
         self.forget_if_unused(&key.group);
     }
 
-    fn answer(&mut self, reply: Option<(RequestId, Response)>, result: Result<(), ErrorCode>) {
+    fn respond(&mut self, reply: Option<(RequestId, Response)>, result: Result<(), ErrorCode>) {
         if let Some((id, mut response)) = reply {
             if let Err(error) = result {
                 response.fail(error);

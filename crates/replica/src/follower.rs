@@ -201,13 +201,13 @@ impl Follower {
     pub fn on_answer(
         &mut self,
         stream: StreamId,
-        answer: Answer,
+        response: Answer,
         log: &(impl EpochLog + ?Sized),
     ) -> Result<FollowerAction, FollowerError> {
         if self.stream != Some(stream) || self.state != FollowerState::Subscribing {
             return Err(FollowerError::StaleStream { found: stream });
         }
-        match answer {
+        match response {
             Answer::Stream { high_watermark, log_start } => {
                 self.state = FollowerState::Streaming;
                 self.learn(high_watermark, log_start);
@@ -219,7 +219,7 @@ impl Follower {
             }
             Answer::Reset { .. } | Answer::Diverged { .. } => self.on_disconnected(),
         }
-        Ok(match answer {
+        Ok(match response {
             Answer::Diverged { epoch, end_offset, log_start } => {
                 // The logs match up to the lower of their two end offsets for this epoch (KIP-279).
                 match log.end_of_epoch(epoch).map(|(_, own_end)| end_offset.min(own_end)) {

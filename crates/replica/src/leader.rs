@@ -4,7 +4,7 @@
 use chronik_base::NodeId;
 
 use crate::acks::{AckQueue, AckTimeout};
-use crate::member::Member;
+use crate::member::FollowerTracker;
 use crate::proposal::Proposals;
 use crate::subscription::StreamId;
 
@@ -50,7 +50,7 @@ pub struct Leader<T> {
     pub(crate) replication_factor: usize,
     pub(crate) lag_time_max_ms: u64,
     /// All replicas except this one.
-    pub(crate) followers: Vec<Member>,
+    pub(crate) followers: Vec<FollowerTracker>,
     pub(crate) proposals: Proposals,
     /// The log end offset, including records that are not written yet.
     pub(crate) appended: i64,
@@ -63,7 +63,7 @@ pub struct Leader<T> {
 
 /// The effect of an event on the high watermark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Progress {
+pub struct WatermarkProgress {
     /// The current high watermark.
     pub high_watermark: i64,
     /// True if the high watermark advanced.
@@ -122,7 +122,7 @@ pub enum LeaderError {
     #[error("node {0} is not a replica of the partition")]
     NotReplica(NodeId),
     /// The message belongs to a stream that has ended or never began.
-    #[error("node {node} sent a message for stream {found}, but the current stream is {}", Current(*current))]
+    #[error("node {node} sent a message for stream {found}, but the current stream is {}", OptionalStreamId(*current))]
     StaleStream {
         /// The sender.
         node: NodeId,
@@ -133,9 +133,9 @@ pub enum LeaderError {
     },
 }
 
-struct Current(Option<StreamId>);
+struct OptionalStreamId(Option<StreamId>);
 
-impl std::fmt::Display for Current {
+impl std::fmt::Display for OptionalStreamId {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self.0 {
             Some(stream) => stream.fmt(f),
@@ -154,7 +154,7 @@ impl<T> Leader<T> {
             .iter()
             .chain(start.isr.iter().filter(|id| !start.replicas.contains(id)))
             .filter(|&&id| id != node)
-            .map(|&id| Member::new(id, start.isr.contains(&id), now_ms))
+            .map(|&id| FollowerTracker::new(id, start.isr.contains(&id), now_ms))
             .collect();
         let mut leader = Self {
             node,
@@ -284,7 +284,7 @@ impl<T> Leader<T> {
         if end_offset > self.appended {
             self.appended = end_offset;
             let lag_ms = self.lag_time_max_ms;
-            self.followers.iter_mut().for_each(|member| member.look(end_offset, now_ms, lag_ms));
+            self.followers.iter_mut().for_each(|member| member.update_targets(end_offset, now_ms, lag_ms));
         }
     }
 
@@ -320,7 +320,7 @@ impl<T> Leader<T> {
 
     /// Records that the leader's log is flushed up to `end_offset`.
     #[inline]
-    pub fn on_flushed(&mut self, end_offset: i64, mut to: impl FnMut(T)) -> Progress {
+    pub fn on_flushed(&mut self, end_offset: i64, mut to: impl FnMut(T)) -> WatermarkProgress {
         self.flushed = self.flushed.max(end_offset);
         self.on_written(end_offset, &mut to);
         self.settle(to)
@@ -337,7 +337,7 @@ impl<T> Leader<T> {
         start: StreamStart,
         now_ms: u64,
         to: impl FnMut(T),
-    ) -> Result<Progress, LeaderError> {
+    ) -> Result<WatermarkProgress, LeaderError> {
         self.check_epoch(start.epoch)?;
         let (log_end, lag_ms) = (self.appended, self.lag_time_max_ms);
         let member = self.member(start.node)?;
@@ -346,7 +346,7 @@ impl<T> Leader<T> {
             return Err(LeaderError::StaleStream { node: start.node, found, current });
         }
         member.on_subscribed(start.stream, start.flushed_end, now_ms);
-        member.look(log_end, now_ms, lag_ms);
+        member.update_targets(log_end, now_ms, lag_ms);
         Ok(self.settle(to))
     }
 
@@ -365,7 +365,7 @@ impl<T> Leader<T> {
         end_offset: i64,
         now_ms: u64,
         to: impl FnMut(T),
-    ) -> Result<Progress, LeaderError> {
+    ) -> Result<WatermarkProgress, LeaderError> {
         self.check_epoch(epoch)?;
         let (log_end, lag_ms) = (self.appended, self.lag_time_max_ms);
         let member = self.member(follower)?;
@@ -374,7 +374,7 @@ impl<T> Leader<T> {
             return Err(LeaderError::StaleStream { node: follower, found: stream, current });
         }
         member.on_flushed(end_offset, now_ms);
-        member.look(log_end, now_ms, lag_ms);
+        member.update_targets(log_end, now_ms, lag_ms);
         Ok(self.settle(to))
     }
 
@@ -384,7 +384,7 @@ impl<T> Leader<T> {
     pub fn copied_from(&mut self, now_ms: u64) -> i64 {
         let mut from = i64::MAX;
         for member in self.followers.iter_mut().filter(|member| member.gets_tombstones) {
-            if member.is_given_up(now_ms) {
+            if member.is_copy_grace_expired(now_ms) {
                 member.gets_tombstones = false;
             } else {
                 from = from.min(member.flushed);
@@ -462,7 +462,7 @@ impl<T> Leader<T> {
     /// [`Leader::next_tick_ms`] (an early call is harmless), then call [`Leader::propose`].
     pub fn tick(&mut self, now_ms: u64, to: impl FnMut(T, Settled)) {
         let (log_end, lag_ms) = (self.appended, self.lag_time_max_ms);
-        self.followers.iter_mut().for_each(|member| member.look(log_end, now_ms, lag_ms));
+        self.followers.iter_mut().for_each(|member| member.update_targets(log_end, now_ms, lag_ms));
         self.settle_or_fail(now_ms, to);
     }
 
@@ -541,22 +541,26 @@ impl<T> Leader<T> {
         Ok(())
     }
 
-    pub(crate) fn out_of_sync_at(&self, member: &Member) -> Option<u64> {
+    pub(crate) fn out_of_sync_at(&self, member: &FollowerTracker) -> Option<u64> {
         member.out_of_sync_at(self.appended, self.high_watermark, self.lag_time_max_ms)
     }
 
-    fn member(&mut self, node: NodeId) -> Result<&mut Member, LeaderError> {
+    fn member(&mut self, node: NodeId) -> Result<&mut FollowerTracker, LeaderError> {
         self.followers.iter_mut().find(|member| member.node == node).ok_or(LeaderError::NotReplica(node))
     }
 
     #[inline]
-    fn settle(&mut self, to: impl FnMut(T)) -> Progress {
+    fn settle(&mut self, to: impl FnMut(T)) -> WatermarkProgress {
         let advanced = self.advance();
         self.on_commit.acknowledge(self.high_watermark, to);
-        Progress { high_watermark: self.high_watermark, advanced }
+        WatermarkProgress { high_watermark: self.high_watermark, advanced }
     }
 
-    pub(crate) fn settle_or_fail(&mut self, now_ms: u64, mut to: impl FnMut(T, Settled)) -> Progress {
+    pub(crate) fn settle_or_fail(
+        &mut self,
+        now_ms: u64,
+        mut to: impl FnMut(T, Settled),
+    ) -> WatermarkProgress {
         let progress = self.settle(|who| to(who, Settled::Acknowledged));
         if !self.on_commit.is_empty() && self.check_in_sync(now_ms).is_err() {
             self.on_commit.fail_all(|who| to(who, Settled::NotEnoughReplicas));

@@ -28,7 +28,7 @@ mod subscription;
 
 pub use acks::{AckQueue, AckTimeout};
 pub use follower::{Ack, Append, Follower, FollowerAction, FollowerError, FollowerState};
-pub use leader::{Leader, LeaderError, LeaderStart, Progress, Settled, StreamStart};
+pub use leader::{Leader, LeaderError, LeaderStart, Settled, StreamStart, WatermarkProgress};
 pub use member::{COPY_GRACE_MS, DISCONNECT_GRACE_MS, MemberState};
 pub use partition::PartitionUpdate;
 pub use proposal::{IsrProposal, PROPOSAL_RETRY_MS, ProposalFailure};

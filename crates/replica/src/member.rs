@@ -31,7 +31,7 @@ pub enum MemberState {
 
 /// The state of the connection to the follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Link {
+enum FollowerLink {
     Never,
     Up,
     Down,
@@ -41,7 +41,7 @@ enum Link {
 
 /// The leader's state for one follower.
 #[derive(Debug)]
-pub(crate) struct Member {
+pub(crate) struct FollowerTracker {
     pub(crate) node: NodeId,
     /// Whether the follower is in the ISR committed by the quorum.
     pub(crate) in_isr: bool,
@@ -52,7 +52,7 @@ pub(crate) struct Member {
     pub(crate) flushed: i64,
     /// The follower's stream; `None` before its first stream in this leader epoch.
     pub(crate) stream: Option<StreamId>,
-    link: Link,
+    link: FollowerLink,
     /// When `link` last changed.
     pub(crate) link_since_ms: u64,
     pub(crate) last_ack_ms: Option<u64>,
@@ -61,25 +61,25 @@ pub(crate) struct Member {
     /// The last time at which the follower is known to have held the leader's whole log. While it has no catch-up
     /// target, it still does.
     caught_up_ms: u64,
-    /// The follower's catch-up targets, oldest first. Only the first `goal_count` entries are valid. Several are kept
+    /// The follower's catch-up targets, oldest first. Only the first `target_count` entries are valid. Several are kept
     /// so that reaching one late does not restart the full lag time for the next.
-    goals: [Goal; GOALS],
-    goal_count: usize,
+    targets: [CatchUpTarget; MAX_TARGETS],
+    target_count: usize,
 }
 
 /// The number of catch-up targets kept for a lagging follower. They are `replica.lag.time.max.ms` divided by this
 /// number apart, so the lag is known to that precision.
-const GOALS: usize = 4;
+const MAX_TARGETS: usize = 4;
 
 /// A catch-up target: the leader's log end offset at one point in time, which a lagging follower must reach within the
 /// lag limit.
 #[derive(Clone, Copy, Debug, Default)]
-struct Goal {
+struct CatchUpTarget {
     end: i64,
     since_ms: u64,
 }
 
-impl Member {
+impl FollowerTracker {
     /// Creates the state of a replica that has not subscribed yet. Its deadline to subscribe counts from `now_ms`.
     pub(crate) fn new(node: NodeId, in_isr: bool, now_ms: u64) -> Self {
         Self {
@@ -88,13 +88,13 @@ impl Member {
             maybe_in_isr: false,
             flushed: 0,
             stream: None,
-            link: Link::Never,
+            link: FollowerLink::Never,
             link_since_ms: now_ms,
             last_ack_ms: None,
             gets_tombstones: false,
             caught_up_ms: now_ms,
-            goals: [Goal::default(); GOALS],
-            goal_count: 0,
+            targets: [CatchUpTarget::default(); MAX_TARGETS],
+            target_count: 0,
         }
     }
 
@@ -109,7 +109,7 @@ impl Member {
     }
 
     pub(crate) fn is_up(&self) -> bool {
-        self.link == Link::Up
+        self.link == FollowerLink::Up
     }
 
     /// Returns true if the follower counts towards `min.insync.replicas`: it is connected, or disconnected only
@@ -121,20 +121,22 @@ impl Member {
     /// Returns true if the follower is absent for an unknown reason, and so may be running on the other side of a
     /// network partition.
     pub(crate) fn is_unreachable(&self, now_ms: u64) -> bool {
-        matches!(self.link, Link::Never | Link::Down) && !self.is_present(now_ms)
+        matches!(self.link, FollowerLink::Never | FollowerLink::Down) && !self.is_present(now_ms)
     }
 
     /// Returns when the follower stops being present unless it connects, or `None` while it is connected.
     pub(crate) fn absent_at(&self) -> Option<u64> {
         match self.link {
-            Link::Up => None,
-            Link::Refused | Link::Unable => Some(self.link_since_ms),
-            Link::Never | Link::Down => Some(self.link_since_ms.saturating_add(DISCONNECT_GRACE_MS)),
+            FollowerLink::Up => None,
+            FollowerLink::Refused | FollowerLink::Unable => Some(self.link_since_ms),
+            FollowerLink::Never | FollowerLink::Down => {
+                Some(self.link_since_ms.saturating_add(DISCONNECT_GRACE_MS))
+            }
         }
     }
 
     /// Returns true if the follower has been disconnected for so long that tombstones are no longer retained for it.
-    pub(crate) fn is_given_up(&self, now_ms: u64) -> bool {
+    pub(crate) fn is_copy_grace_expired(&self, now_ms: u64) -> bool {
         !self.is_up() && now_ms.saturating_sub(self.link_since_ms) >= COPY_GRACE_MS
     }
 
@@ -142,7 +144,7 @@ impl Member {
         self.gets_tombstones = true;
         self.stream = Some(stream);
         self.flushed = flushed;
-        self.link = Link::Up;
+        self.link = FollowerLink::Up;
         self.link_since_ms = now_ms;
     }
 
@@ -152,38 +154,38 @@ impl Member {
     }
 
     /// Updates the catch-up targets for the leader's current log end offset, `leader_end`.
-    pub(crate) fn look(&mut self, leader_end: i64, now_ms: u64, lag_time_max_ms: u64) {
-        let open = self.goals.get(..self.goal_count).unwrap_or_default();
+    pub(crate) fn update_targets(&mut self, leader_end: i64, now_ms: u64, lag_time_max_ms: u64) {
+        let open = self.targets.get(..self.target_count).unwrap_or_default();
         let reached = open.iter().take_while(|goal| self.flushed >= goal.end).count();
-        match open.get(..reached).and_then(<[Goal]>::last) {
+        match open.get(..reached).and_then(<[CatchUpTarget]>::last) {
             Some(goal) => self.caught_up_ms = goal.since_ms,
             // The follower was caught up until now.
             None if open.is_empty() => self.caught_up_ms = self.caught_up_ms.max(now_ms),
             None => {}
         }
-        self.goals.rotate_left(reached);
-        self.goal_count -= reached;
+        self.targets.rotate_left(reached);
+        self.target_count -= reached;
         if self.flushed >= leader_end {
             return;
         }
-        let apart = lag_time_max_ms / GOALS as u64;
-        let last = self.goals.get(..self.goal_count).and_then(<[Goal]>::last);
+        let apart = lag_time_max_ms / MAX_TARGETS as u64;
+        let last = self.targets.get(..self.target_count).and_then(<[CatchUpTarget]>::last);
         if last.is_none_or(|last| now_ms >= last.since_ms.saturating_add(apart))
-            && let Some(free) = self.goals.get_mut(self.goal_count)
+            && let Some(free) = self.targets.get_mut(self.target_count)
         {
-            *free = Goal { end: leader_end, since_ms: now_ms };
-            self.goal_count += 1;
+            *free = CatchUpTarget { end: leader_end, since_ms: now_ms };
+            self.target_count += 1;
         }
     }
 
     /// Returns the time of the oldest catch-up target that the follower has not reached.
     fn behind_since_ms(&self) -> Option<u64> {
-        self.goals.get(..self.goal_count)?.first().map(|goal| goal.since_ms)
+        self.targets.get(..self.target_count)?.first().map(|goal| goal.since_ms)
     }
 
     /// Records that the leader's log was truncated to `leader_end`.
     pub(crate) fn on_cut(&mut self, leader_end: i64) {
-        for goal in &mut self.goals {
+        for goal in &mut self.targets {
             goal.end = goal.end.min(leader_end);
         }
     }
@@ -194,32 +196,32 @@ impl Member {
     }
 
     pub(crate) fn on_disconnected(&mut self, now_ms: u64) {
-        if self.link == Link::Up {
-            self.link = Link::Down;
+        if self.link == FollowerLink::Up {
+            self.link = FollowerLink::Down;
             self.link_since_ms = now_ms;
         }
     }
 
     /// Records that the follower has had no connection to subscribe over since `since_ms`.
     pub(crate) fn on_unconnected(&mut self, since_ms: u64) {
-        if self.link == Link::Never {
-            self.link = Link::Down;
+        if self.link == FollowerLink::Never {
+            self.link = FollowerLink::Down;
             self.link_since_ms = since_ms;
         }
     }
 
     /// Records a refused connection. Ignored while a stream is active, which is stronger evidence than a failed dial.
     pub(crate) fn on_refused(&mut self, now_ms: u64) {
-        if !matches!(self.link, Link::Refused | Link::Up) {
-            self.link = Link::Refused;
+        if !matches!(self.link, FollowerLink::Refused | FollowerLink::Up) {
+            self.link = FollowerLink::Refused;
             self.link_since_ms = now_ms;
         }
     }
 
     /// Records that the follower's disk is not writable. The follower resubscribes when the disk recovers.
     pub(crate) fn on_unable(&mut self, now_ms: u64) {
-        if !matches!(self.link, Link::Refused | Link::Unable) {
-            self.link = Link::Unable;
+        if !matches!(self.link, FollowerLink::Refused | FollowerLink::Unable) {
+            self.link = FollowerLink::Unable;
             self.link_since_ms = now_ms;
         }
     }
@@ -232,16 +234,20 @@ impl Member {
         lag_time_max_ms: u64,
     ) -> Option<u64> {
         match self.link {
-            Link::Refused | Link::Unable => Some(self.link_since_ms),
+            FollowerLink::Refused | FollowerLink::Unable => Some(self.link_since_ms),
             // A member that reconnects with less than the committed offset has lost records that it had acknowledged.
-            Link::Up if self.in_isr && self.flushed < committed => Some(self.link_since_ms),
-            Link::Up if self.flushed >= leader_end => None,
-            Link::Up => self.behind_since_ms().map(|since_ms| since_ms.saturating_add(lag_time_max_ms)),
+            FollowerLink::Up if self.in_isr && self.flushed < committed => Some(self.link_since_ms),
+            FollowerLink::Up if self.flushed >= leader_end => None,
+            FollowerLink::Up => {
+                self.behind_since_ms().map(|since_ms| since_ms.saturating_add(lag_time_max_ms))
+            }
             // A follower that has disconnected delays producers for at most the grace period. It can rejoin as soon as
             // it is back.
-            Link::Down => Some(self.link_since_ms.saturating_add(DISCONNECT_GRACE_MS.min(lag_time_max_ms))),
+            FollowerLink::Down => {
+                Some(self.link_since_ms.saturating_add(DISCONNECT_GRACE_MS.min(lag_time_max_ms)))
+            }
             // A follower that never connected cannot report that it is caught up, however small its lag.
-            Link::Never => {
+            FollowerLink::Never => {
                 let since_ms = self.behind_since_ms().unwrap_or(u64::MAX).min(self.link_since_ms);
                 Some(since_ms.saturating_add(lag_time_max_ms))
             }
@@ -250,12 +256,12 @@ impl Member {
 
     pub(crate) fn state(&self, leader_end: i64) -> MemberState {
         match self.link {
-            Link::Down if self.stream.is_some() => MemberState::Disconnected,
-            Link::Never | Link::Down => MemberState::NeverSubscribed,
-            Link::Refused => MemberState::Refused,
-            Link::Unable => MemberState::Unable,
-            Link::Up if self.flushed >= leader_end => MemberState::CaughtUp,
-            Link::Up => MemberState::CatchingUp,
+            FollowerLink::Down if self.stream.is_some() => MemberState::Disconnected,
+            FollowerLink::Never | FollowerLink::Down => MemberState::NeverSubscribed,
+            FollowerLink::Refused => MemberState::Refused,
+            FollowerLink::Unable => MemberState::Unable,
+            FollowerLink::Up if self.flushed >= leader_end => MemberState::CaughtUp,
+            FollowerLink::Up => MemberState::CatchingUp,
         }
     }
 }

@@ -2,8 +2,8 @@
 
 use chronik_base::NodeId;
 
-use crate::leader::{Leader, LeaderError, Progress, Settled};
-use crate::member::Member;
+use crate::leader::{Leader, LeaderError, Settled, WatermarkProgress};
+use crate::member::FollowerTracker;
 
 /// An update from the quorum that changes neither the leader nor the leader epoch.
 #[derive(Clone, Copy, Debug)]
@@ -31,7 +31,7 @@ impl<T> Leader<T> {
         update: PartitionUpdate<'_>,
         now_ms: u64,
         to: impl FnMut(T, Settled),
-    ) -> Result<Progress, LeaderError> {
+    ) -> Result<WatermarkProgress, LeaderError> {
         self.check_epoch(update.leader_epoch)?;
         if update.partition_epoch > self.partition_epoch {
             self.partition_epoch = update.partition_epoch;
@@ -40,7 +40,7 @@ impl<T> Leader<T> {
             self.followers.retain(|member| update.replicas.contains(&member.node));
             for &node in update.replicas.iter().filter(|&&node| node != self.node) {
                 if !self.followers.iter().any(|member| member.node == node) {
-                    self.followers.push(Member::new(node, false, now_ms));
+                    self.followers.push(FollowerTracker::new(node, false, now_ms));
                 }
             }
             for member in &mut self.followers {

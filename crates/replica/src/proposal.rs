@@ -8,7 +8,7 @@
 use chronik_base::NodeId;
 
 use crate::leader::Leader;
-use crate::member::Member;
+use crate::member::FollowerTracker;
 
 /// The backoff after a failed proposal, in milliseconds.
 pub const PROPOSAL_RETRY_MS: u64 = 250;
@@ -70,7 +70,7 @@ impl<T> Leader<T> {
         if self.proposals.not_before(0).is_none_or(|at| now_ms < at) {
             return None;
         }
-        let wanted = |member: &Member| match member.in_isr {
+        let belongs_in_isr = |member: &FollowerTracker| match member.in_isr {
             true => self.out_of_sync_at(member).is_none_or(|at| now_ms < at),
             // A follower that would be removed again immediately stays out until it has caught up.
             false => {
@@ -79,7 +79,9 @@ impl<T> Leader<T> {
                     && eligible(member.node, member.broker_epoch())
             }
         };
-        if self.followers.iter().all(|member| wanted(member) == member.in_isr) && !self.wants_to_settle() {
+        if self.followers.iter().all(|member| belongs_in_isr(member) == member.in_isr)
+            && !self.wants_to_settle()
+        {
             if self.wants_to_grow() {
                 // Only the metadata makes these followers ineligible, so check again later.
                 self.proposals.retry_ms = now_ms.saturating_add(PROPOSAL_RETRY_MS);
@@ -88,7 +90,7 @@ impl<T> Leader<T> {
         }
         let mut isr = Vec::with_capacity(self.followers.len() + 1);
         isr.push((self.node, -1));
-        let members = self.followers.iter().filter(|&member| wanted(member));
+        let members = self.followers.iter().filter(|&member| belongs_in_isr(member));
         isr.extend(members.map(|member| (member.node, member.broker_epoch())));
         for member in &mut self.followers {
             member.maybe_in_isr |= !member.in_isr && isr.iter().any(|(node, _)| *node == member.node);
@@ -121,7 +123,7 @@ impl<T> Leader<T> {
     /// Returns true if the follower may join the ISR (KIP-497). It must hold all committed records, and also all
     /// records that were in the log when this leader epoch began, because a new leader's high watermark may be behind
     /// the one that its predecessor announced.
-    fn may_join(&self, member: &Member) -> bool {
+    fn may_join(&self, member: &FollowerTracker) -> bool {
         member.is_up() && member.flushed >= self.high_watermark && member.flushed >= self.epoch_start
     }
 

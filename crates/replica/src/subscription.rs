@@ -117,11 +117,11 @@ pub struct LeaderLog<'a, L: ?Sized> {
     pub log: &'a L,
 }
 
-/// Computes the leader's response to the subscription `asked`. After [`Answer::Stream`], call
+/// Computes the leader's response to the subscription `request`. After [`Answer::Stream`], call
 /// [`crate::Leader::on_follower_subscribed`], which also checks that the node is a replica, and send batches from
-/// `asked.log_end` on.
-pub fn answer_subscription<L: EpochLog + ?Sized>(asked: &Subscription, leader: LeaderLog<'_, L>) -> Answer {
-    let (found, current) = (asked.epoch, leader.epoch);
+/// `request.log_end` on.
+pub fn answer_subscription<L: EpochLog + ?Sized>(request: &Subscription, leader: LeaderLog<'_, L>) -> Answer {
+    let (found, current) = (request.epoch, leader.epoch);
     if found < current {
         return Answer::Refused(SubscriptionRefusal::StaleEpoch { found, current });
     }
@@ -131,22 +131,22 @@ pub fn answer_subscription<L: EpochLog + ?Sized>(asked: &Subscription, leader: L
     let log = leader.log;
     let (log_start, log_end) = (leader.first_offset.min(log.log_start()), log.log_end());
     // A follower log that ends where the leader's starts has no records to keep.
-    let stream = match asked.log_end > log_start && asked.log_end < leader.anew_below {
+    let stream = match request.log_end > log_start && request.log_end < leader.anew_below {
         true => Answer::Reset { log_start },
         false => Answer::Stream { high_watermark: leader.high_watermark, log_start },
     };
-    if asked.log_end < log_start {
+    if request.log_end < log_start {
         return Answer::Reset { log_start };
     }
-    if asked.last_epoch < 0 {
+    if request.last_epoch < 0 {
         // An empty log cannot diverge, but it may have been reset to an offset beyond this leader's log end.
-        return if asked.log_end <= log_end { stream } else { Answer::Reset { log_start } };
+        return if request.log_end <= log_end { stream } else { Answer::Reset { log_start } };
     }
-    match log.end_of_epoch(asked.last_epoch) {
-        Some((epoch, end_offset)) if epoch == asked.last_epoch && asked.log_end <= end_offset => stream,
+    match log.end_of_epoch(request.last_epoch) {
+        Some((epoch, end_offset)) if epoch == request.last_epoch && request.log_end <= end_offset => stream,
         Some((epoch, end_offset)) => Answer::Diverged { epoch, end_offset, log_start },
         // All of the leader's records from those epochs are below its log start, so the logs share nothing.
-        None if asked.log_end == log_start => stream,
+        None if request.log_end == log_start => stream,
         None => Answer::Diverged { epoch: -1, end_offset: log_start, log_start },
     }
 }

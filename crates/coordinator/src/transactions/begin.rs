@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use chronik_base::ErrorCode;
 
-use super::coordinator::{Step, TransactionCoordinator};
+use super::coordinator::{RequestOutcome, TransactionCoordinator};
 use super::event::{InitRequest, ProducerIdAndEpoch, TransactionResponse};
 use super::record::{TransactionState, TransactionValue};
 use super::transaction::{Transaction, weight};
@@ -13,56 +13,56 @@ use crate::event::RequestId;
 use crate::limits::Resource;
 
 impl TransactionCoordinator {
-    pub(super) fn init(&mut self, request_id: RequestId, request: &InitRequest) -> Step {
-        let refuse = |error| Step::Answer(TransactionResponse::Init(Err(error)));
+    pub(super) fn init(&mut self, request_id: RequestId, request: &InitRequest) -> RequestOutcome {
+        let reject = |error| RequestOutcome::Respond(TransactionResponse::Init(Err(error)));
         let id = &request.transactional_id;
         if id.is_empty() {
-            return refuse(ErrorCode::InvalidRequest);
+            return reject(ErrorCode::InvalidRequest);
         }
         if request.timeout_ms <= 0 || request.timeout_ms > self.config.max_timeout_ms {
-            return refuse(ErrorCode::InvalidTransactionTimeout);
+            return reject(ErrorCode::InvalidTransactionTimeout);
         }
         if !self.transactions.contains_key(id) {
             if let Err(error) = self.admit(id, Resource::TransactionalIds, weight(id)) {
-                return refuse(error);
+                return reject(error);
             }
-            let Some(producer_id) = self.spare_id.take() else { return Step::NeedsProducerId };
+            let Some(producer_id) = self.spare_id.take() else { return RequestOutcome::NeedsProducerId };
             let value = TransactionValue::new(producer_id, request.timeout_ms, self.now.wall_ms);
             self.transactions.insert(id.clone(), Transaction::new(id, value, &self.config.limits));
         }
-        let Some(transaction) = self.transactions.get(id) else { return Step::Wait };
+        let Some(transaction) = self.transactions.get(id) else { return RequestOutcome::Wait };
         if transaction.is_busy() {
-            return Step::Wait;
+            return RequestOutcome::Wait;
         }
         let value = &transaction.value;
         if request.current.is_some_and(|current| !is_known(value, current)) {
-            return refuse(ErrorCode::ProducerFenced);
+            return reject(ErrorCode::ProducerFenced);
         }
         if value.state == TransactionState::Ongoing {
             // Only who has the last epoch may go on with the one that the abort brings.
             let last_epoch = match request.current {
                 Some(current) if current.epoch != value.producer_epoch => {
-                    return refuse(ErrorCode::ProducerFenced);
+                    return reject(ErrorCode::ProducerFenced);
                 }
                 Some(current) => current.epoch,
                 None => NO_PRODUCER_EPOCH,
             };
             self.abort_and_fence(&id.clone(), last_epoch);
-            return Step::Wait;
+            return RequestOutcome::Wait;
         }
         let Some((next, last_epoch)) = next_epoch(transaction, request.current) else {
-            return refuse(ErrorCode::ProducerFenced);
+            return reject(ErrorCode::ProducerFenced);
         };
         let (producer_id, previous_producer_id) = match next {
-            Next::Epoch(_) => (value.producer_id, value.previous_producer_id),
-            Next::ProducerId => match self.spare_id.take() {
+            NextEpoch::Epoch(_) => (value.producer_id, value.previous_producer_id),
+            NextEpoch::ProducerId => match self.spare_id.take() {
                 Some(new) => (new, value.producer_id),
-                None => return Step::NeedsProducerId,
+                None => return RequestOutcome::NeedsProducerId,
             },
         };
         let producer_epoch = match next {
-            Next::Epoch(epoch) => epoch,
-            Next::ProducerId => 0,
+            NextEpoch::Epoch(epoch) => epoch,
+            NextEpoch::ProducerId => 0,
         };
         let value = TransactionValue {
             producer_id,
@@ -70,8 +70,8 @@ impl TransactionCoordinator {
             producer_epoch,
             ..TransactionValue::new(producer_id, request.timeout_ms, self.now.wall_ms)
         };
-        let answer = ProducerIdAndEpoch { id: producer_id, epoch: producer_epoch };
-        self.change(id, value, last_epoch, Some((request_id, TransactionResponse::Init(Ok(answer)))))
+        let producer = ProducerIdAndEpoch { id: producer_id, epoch: producer_epoch };
+        self.change(id, value, last_epoch, Some((request_id, TransactionResponse::Init(Ok(producer)))))
     }
 
     /// Aborts the open transaction, with an epoch that nobody has. `last_epoch` is the epoch of who may go on
@@ -91,7 +91,7 @@ impl TransactionCoordinator {
 }
 
 /// What a producer gets next.
-enum Next {
+enum NextEpoch {
     Epoch(i16),
     /// A new producer id with epoch 0, because the epochs of the old one are used up.
     ProducerId,
@@ -106,22 +106,21 @@ fn is_known(value: &TransactionValue, current: ProducerIdAndEpoch) -> bool {
 }
 
 /// The epoch that a producer gets, and the one that it is known by if it asks again; `None` if it is fenced.
-fn next_epoch(transaction: &Transaction, current: Option<ProducerIdAndEpoch>) -> Option<(Next, i16)> {
+fn next_epoch(transaction: &Transaction, current: Option<ProducerIdAndEpoch>) -> Option<(NextEpoch, i16)> {
     let (epoch, last) = (transaction.value.producer_epoch, transaction.last_epoch);
     let is_new = epoch == NO_PRODUCER_EPOCH;
     // It asks again for what it did not hear: nobody else has begun since, or there would be no last epoch.
-    let asks_again =
-        current.is_some_and(|current| !is_new && current.epoch != epoch && current.epoch == last);
-    if current.is_some_and(|current| !is_new && current.epoch != epoch) && !asks_again {
+    let is_retry = current.is_some_and(|current| !is_new && current.epoch != epoch && current.epoch == last);
+    if current.is_some_and(|current| !is_new && current.epoch != epoch) && !is_retry {
         return None;
     }
     let known_by = match current {
         Some(current) if !is_new => current.epoch,
         _ => NO_PRODUCER_EPOCH,
     };
-    Some(match (asks_again, transaction.value.is_exhausted()) {
-        (true, _) if epoch <= LAST_EPOCH => (Next::Epoch(epoch), last),
-        (false, false) => (Next::Epoch(epoch + 1), known_by),
-        _ => (Next::ProducerId, known_by),
+    Some(match (is_retry, transaction.value.is_exhausted()) {
+        (true, _) if epoch <= LAST_EPOCH => (NextEpoch::Epoch(epoch), last),
+        (false, false) => (NextEpoch::Epoch(epoch + 1), known_by),
+        _ => (NextEpoch::ProducerId, known_by),
     })
 }

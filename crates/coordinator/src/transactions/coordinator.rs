@@ -7,7 +7,7 @@ use chronik_base::{ErrorCode, Timestamp, TopicPartition};
 
 use super::event::{EndingId, TransactionAction, TransactionEvent, TransactionRequest, TransactionResponse};
 use super::record::{TransactionRecord, TransactionState, TransactionValue};
-use super::transaction::{Transaction, Waiting};
+use super::transaction::{Transaction, WaitingRequest};
 use crate::context::client_error;
 use crate::event::{Now, RequestId, WriteToken};
 use crate::limits::{LimitExceeded, Limits, Resource};
@@ -44,7 +44,7 @@ impl Default for TransactionConfig {
 
 /// Whether the coordinator may serve its ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
+enum TransactionCoordinatorState {
     Loading,
     Serving,
     Resigned,
@@ -52,7 +52,7 @@ enum Phase {
 
 /// What to do when records are safely in the log, or when the write failed.
 #[derive(Debug)]
-pub(super) enum Change {
+pub(super) enum TransactionChange {
     /// An id stands as `value` says from then on.
     Next {
         id: Arc<str>,
@@ -69,8 +69,8 @@ pub(super) enum Change {
 }
 
 /// What became of a request.
-pub(super) enum Step {
-    Answer(TransactionResponse),
+pub(super) enum RequestOutcome {
+    Respond(TransactionResponse),
     /// It is answered when a write ends.
     Writing,
     /// It has to wait until nothing is under way any more for its id.
@@ -85,12 +85,12 @@ pub(super) enum Step {
 /// call [`loaded`](Self::loaded). Until then it answers `COORDINATOR_LOAD_IN_PROGRESS`.
 #[derive(Debug)]
 pub struct TransactionCoordinator {
-    phase: Phase,
+    phase: TransactionCoordinatorState,
     pub(super) config: TransactionConfig,
     pub(super) now: Now,
     pub(super) transactions: BTreeMap<Arc<str>, Transaction>,
     pub(super) actions: Vec<TransactionAction>,
-    pub(super) writes: BTreeMap<WriteToken, Change>,
+    pub(super) writes: BTreeMap<WriteToken, TransactionChange>,
     next_token: u64,
     endings: BTreeMap<EndingId, Arc<str>>,
     next_ending: u64,
@@ -101,14 +101,14 @@ pub struct TransactionCoordinator {
     /// A producer id that nobody had before.
     pub(super) spare_id: Option<i64>,
     /// Requests that need one.
-    need_id: VecDeque<Waiting>,
+    need_id: VecDeque<WaitingRequest>,
 }
 
 impl TransactionCoordinator {
     /// A coordinator that waits to be loaded.
     pub fn new(config: TransactionConfig) -> Self {
         Self {
-            phase: Phase::Loading,
+            phase: TransactionCoordinatorState::Loading,
             config,
             now: Now::default(),
             transactions: BTreeMap::new(),
@@ -130,15 +130,15 @@ impl TransactionCoordinator {
         match event {
             TransactionEvent::Request { id, request } => {
                 let refused = match self.phase {
-                    Phase::Loading => Some(ErrorCode::CoordinatorLoadInProgress),
-                    Phase::Resigned => Some(ErrorCode::NotCoordinator),
-                    Phase::Serving => None,
+                    TransactionCoordinatorState::Loading => Some(ErrorCode::CoordinatorLoadInProgress),
+                    TransactionCoordinatorState::Resigned => Some(ErrorCode::NotCoordinator),
+                    TransactionCoordinatorState::Serving => None,
                 };
                 match refused {
                     Some(error) => self.reply(id, TransactionResponse::refusal(&request, error)),
                     None => {
                         let until = now.monotonic_ms.saturating_add(self.config.max_wait_ms);
-                        self.process(Waiting { id, request, until });
+                        self.process(WaitingRequest { id, request, until });
                     }
                 }
             }
@@ -159,7 +159,7 @@ impl TransactionCoordinator {
 
     /// Takes a record of the log. Ignored after [`loaded`](Self::loaded).
     pub fn load_record(&mut self, record: TransactionRecord) {
-        if self.phase != Phase::Loading {
+        if self.phase != TransactionCoordinatorState::Loading {
             return;
         }
         match record.value {
@@ -176,9 +176,9 @@ impl TransactionCoordinator {
     /// All records are loaded: from now on the ids are served. Ends that the log has a decision for, and no
     /// completion, go on.
     pub fn loaded(&mut self, now: Now) -> Vec<TransactionAction> {
-        if self.phase == Phase::Loading {
+        if self.phase == TransactionCoordinatorState::Loading {
             self.now = now;
-            self.phase = Phase::Serving;
+            self.phase = TransactionCoordinatorState::Serving;
             self.next_expiry = now.monotonic_ms.saturating_add(self.config.expiry_interval_ms.max(1));
             let ids: Vec<_> = self.transactions.keys().cloned().collect();
             ids.iter().for_each(|id| self.settle(id));
@@ -190,14 +190,14 @@ impl TransactionCoordinator {
     /// `NOT_COORDINATOR`. Everything is forgotten, and results that come later are ignored; markers that are
     /// still to be written are now another node's concern.
     pub fn resign(&mut self) -> Vec<TransactionAction> {
-        self.phase = Phase::Resigned;
+        self.phase = TransactionCoordinatorState::Resigned;
         let error = ErrorCode::NotCoordinator;
         let waiting = std::mem::take(&mut self.transactions).into_values().flat_map(|t| t.waiting);
         for waiting in waiting.chain(std::mem::take(&mut self.need_id)).collect::<Vec<_>>() {
             self.reply(waiting.id, TransactionResponse::refusal(&waiting.request, error));
         }
         for change in std::mem::take(&mut self.writes).into_values() {
-            self.answer(change, Err(error));
+            self.respond(change, Err(error));
         }
         self.endings.clear();
         self.due.clear();
@@ -207,8 +207,8 @@ impl TransactionCoordinator {
 
     /// This node leads the partition again after [`resign`](Self::resign). Load its records again.
     pub fn start_loading(&mut self) {
-        if self.phase == Phase::Resigned {
-            self.phase = Phase::Loading;
+        if self.phase == TransactionCoordinatorState::Resigned {
+            self.phase = TransactionCoordinatorState::Loading;
         }
     }
 
@@ -238,30 +238,30 @@ impl TransactionCoordinator {
     // Requests.
 
     /// Does what a request asks for, now or later.
-    pub(super) fn process(&mut self, waiting: Waiting) {
+    pub(super) fn process(&mut self, waiting: WaitingRequest) {
         let step = match &waiting.request {
             TransactionRequest::Init(request) => self.init(waiting.id, request),
             TransactionRequest::AddPartitions(request) => self.add_partitions(waiting.id, request),
-            TransactionRequest::Verify(request) => Step::Answer(self.verify(request)),
+            TransactionRequest::Verify(request) => RequestOutcome::Respond(self.verify(request)),
             TransactionRequest::End(request) => self.end(waiting.id, request),
-            TransactionRequest::Describe(id) => Step::Answer(self.describe(id)),
-            TransactionRequest::List(filter) => Step::Answer(self.list(filter)),
+            TransactionRequest::Describe(id) => RequestOutcome::Respond(self.describe(id)),
+            TransactionRequest::List(filter) => RequestOutcome::Respond(self.list(filter)),
         };
         match step {
-            Step::Answer(response) if response.is_final() => self.confirm(waiting.id, response),
-            Step::Answer(response) => self.reply(waiting.id, response),
-            Step::Writing => {}
-            Step::NeedsProducerId => {
+            RequestOutcome::Respond(response) if response.is_final() => self.confirm(waiting.id, response),
+            RequestOutcome::Respond(response) => self.reply(waiting.id, response),
+            RequestOutcome::Writing => {}
+            RequestOutcome::NeedsProducerId => {
                 if self.need_id.is_empty() {
                     self.actions.push(TransactionAction::NeedProducerId);
                 }
                 self.need_id.push_back(waiting);
             }
-            Step::Wait => self.wait(waiting),
+            RequestOutcome::Wait => self.wait(waiting),
         }
     }
 
-    fn wait(&mut self, waiting: Waiting) {
+    fn wait(&mut self, waiting: WaitingRequest) {
         let id = match &waiting.request {
             TransactionRequest::Init(request) => request.transactional_id.clone(),
             TransactionRequest::AddPartitions(request) => request.transactional_id.clone(),
@@ -329,17 +329,26 @@ impl TransactionCoordinator {
         value: TransactionValue,
         last_epoch: i16,
         reply: Option<(RequestId, TransactionResponse)>,
-    ) -> Step {
+    ) -> RequestOutcome {
         if let Some(transaction) = self.transactions.get_mut(id) {
             transaction.is_changing = true;
         }
         let record = TransactionRecord { transactional_id: id.clone(), value: Some(value.clone()) };
         let replies = reply.into_iter().collect();
-        self.persist(vec![record], true, Change::Next { id: id.clone(), value, last_epoch, replies });
-        Step::Writing
+        self.persist(
+            vec![record],
+            true,
+            TransactionChange::Next { id: id.clone(), value, last_epoch, replies },
+        );
+        RequestOutcome::Writing
     }
 
-    pub(super) fn persist(&mut self, records: Vec<TransactionRecord>, is_awaited: bool, change: Change) {
+    pub(super) fn persist(
+        &mut self,
+        records: Vec<TransactionRecord>,
+        is_awaited: bool,
+        change: TransactionChange,
+    ) {
         let token = WriteToken(self.next_token);
         self.next_token += 1;
         self.writes.insert(token, change);
@@ -351,7 +360,7 @@ impl TransactionCoordinator {
         let Some(change) = self.writes.remove(&token) else { return };
         let result = result.map_err(client_error);
         match &change {
-            Change::Next { id, value, last_epoch, .. } => {
+            TransactionChange::Next { id, value, last_epoch, .. } => {
                 let id = id.clone();
                 if let Some(transaction) = self.transactions.get_mut(&id) {
                     transaction.is_changing = false;
@@ -360,15 +369,15 @@ impl TransactionCoordinator {
                         transaction.last_epoch = *last_epoch;
                     }
                 }
-                self.answer(change, result);
+                self.respond(change, result);
                 if let Err(error) = result {
                     self.write_failed(&id, error);
                 }
                 self.settle(&id);
             }
-            Change::Completed => {}
-            Change::Confirmed(..) => self.answer(change, result),
-            Change::Expired(ids) => self.expired(ids, result.is_ok()),
+            TransactionChange::Completed => {}
+            TransactionChange::Confirmed(..) => self.respond(change, result),
+            TransactionChange::Expired(ids) => self.expired(ids, result.is_ok()),
         }
     }
 
@@ -386,11 +395,11 @@ impl TransactionCoordinator {
         }
     }
 
-    fn answer(&mut self, change: Change, result: Result<(), ErrorCode>) {
+    fn respond(&mut self, change: TransactionChange, result: Result<(), ErrorCode>) {
         let replies = match change {
-            Change::Next { replies, .. } => replies,
-            Change::Confirmed(id, response) => vec![(id, response)],
-            Change::Completed | Change::Expired(_) => return,
+            TransactionChange::Next { replies, .. } => replies,
+            TransactionChange::Confirmed(id, response) => vec![(id, response)],
+            TransactionChange::Completed | TransactionChange::Expired(_) => return,
         };
         for (id, response) in replies {
             let response = match result {
@@ -461,7 +470,7 @@ impl TransactionCoordinator {
         transaction.set_value(transaction.value.completed(self.now.wall_ms));
         let record =
             TransactionRecord { transactional_id: id.clone(), value: Some(transaction.value.clone()) };
-        self.persist(vec![record], false, Change::Completed);
+        self.persist(vec![record], false, TransactionChange::Completed);
         self.resume(&id);
     }
 }

@@ -2,7 +2,7 @@
 
 use chronik_base::{ErrorCode, Timestamp};
 
-use super::coordinator::{Step, TransactionCoordinator};
+use super::coordinator::{RequestOutcome, TransactionCoordinator};
 use super::event::{EndRequest, Marker, ProducerIdAndEpoch, TransactionResponse};
 use super::record::{TransactionState, TransactionValue};
 use super::{LAST_EPOCH, NO_PRODUCER_ID};
@@ -10,31 +10,31 @@ use crate::event::RequestId;
 
 /// What an EndTxn leads to.
 #[derive(Debug, PartialEq, Eq)]
-enum Verdict {
-    Refuse(ErrorCode),
+enum EndTxnVerdict {
+    Reject(ErrorCode),
     /// It was done before: the producer asks again because it did not hear of it.
-    Again,
+    Retry,
     /// The transaction before, or a write, is under way.
     Wait,
     Decide,
 }
 
 impl TransactionCoordinator {
-    pub(super) fn end(&mut self, request_id: RequestId, request: &EndRequest) -> Step {
-        let answer = |result| Step::Answer(TransactionResponse::End(result));
+    pub(super) fn end(&mut self, request_id: RequestId, request: &EndRequest) -> RequestOutcome {
+        let respond = |result| RequestOutcome::Respond(TransactionResponse::End(result));
         let id = &request.transactional_id;
         if id.is_empty() {
-            return answer(Err(ErrorCode::InvalidRequest));
+            return respond(Err(ErrorCode::InvalidRequest));
         }
         let Some(transaction) = self.transactions.get(id) else {
-            return answer(Err(ErrorCode::InvalidProducerIdMapping));
+            return respond(Err(ErrorCode::InvalidProducerIdMapping));
         };
         let value = &transaction.value;
-        match judge(value, request, transaction.is_changing) {
-            Verdict::Refuse(error) => return answer(Err(error)),
+        match classify_end(value, request, transaction.is_changing) {
+            EndTxnVerdict::Reject(error) => return respond(Err(error)),
             // A transaction of the last epoch took too long. The epoch that it was aborted with is no client's.
-            Verdict::Again if value.producer_epoch > LAST_EPOCH => {
-                let Some(new) = self.spare_id.take() else { return Step::NeedsProducerId };
+            EndTxnVerdict::Retry if value.producer_epoch > LAST_EPOCH => {
+                let Some(new) = self.spare_id.take() else { return RequestOutcome::NeedsProducerId };
                 let next = TransactionValue {
                     producer_id: new,
                     previous_producer_id: value.producer_id,
@@ -45,9 +45,9 @@ impl TransactionCoordinator {
                 let response = TransactionResponse::End(Ok(next.producer()));
                 return self.change(id, next, LAST_EPOCH, Some((request_id, response)));
             }
-            Verdict::Again => return answer(Ok(value.producer())),
-            Verdict::Wait => return Step::Wait,
-            Verdict::Decide => {}
+            EndTxnVerdict::Retry => return respond(Ok(value.producer())),
+            EndTxnVerdict::Wait => return RequestOutcome::Wait,
+            EndTxnVerdict::Decide => {}
         }
         let mut next = TransactionValue {
             state: match request.commit {
@@ -64,7 +64,7 @@ impl TransactionCoordinator {
             last_epoch = value.producer_epoch;
             next.producer_epoch = value.producer_epoch.saturating_add(1);
             if value.is_exhausted() {
-                let Some(new) = self.spare_id.take() else { return Step::NeedsProducerId };
+                let Some(new) = self.spare_id.take() else { return RequestOutcome::NeedsProducerId };
                 next.next_producer_id = new;
             }
         }
@@ -81,22 +81,22 @@ impl TransactionCoordinator {
 /// | Empty | fenced | done | fenced | refused |
 /// | CompleteAbort | as before | done | fenced | refused |
 /// | CompleteCommit | refused | done | as before | refused |
-fn judge(value: &TransactionValue, request: &EndRequest, is_changing: bool) -> Verdict {
+fn classify_end(value: &TransactionValue, request: &EndRequest, is_changing: bool) -> EndTxnVerdict {
     let producer = request.producer;
     let is_current = producer == value.producer();
     // The next epoch came with the end of its transaction. If the last one ended without, by a client that
     // keeps its epoch, that client has fenced this one.
     let next_epoch = value.client_version >= 2 && producer.epoch.checked_add(1) == Some(value.producer_epoch);
     let ends_last = request.bumps_epoch && producer.id == value.producer_id && next_epoch;
-    let is_again = ends_last
+    let is_retry = ends_last
         || (request.bumps_epoch
             && producer.id == value.previous_producer_id
             && producer.epoch == LAST_EPOCH
             && value.producer_epoch == 0);
-    if producer.id != value.producer_id && !is_again {
+    if producer.id != value.producer_id && !is_retry {
         return match producer == value.next_producer() {
-            true => Verdict::Wait,
-            false => Verdict::Refuse(ErrorCode::InvalidProducerIdMapping),
+            true => EndTxnVerdict::Wait,
+            false => EndTxnVerdict::Reject(ErrorCode::InvalidProducerIdMapping),
         };
     }
     use TransactionState::*;
@@ -104,30 +104,32 @@ fn judge(value: &TransactionValue, request: &EndRequest, is_changing: bool) -> V
         _ if !request.bumps_epoch => is_current,
         Ongoing | Empty => is_current,
         PrepareCommit | PrepareAbort => ends_last || is_current,
-        CompleteCommit | CompleteAbort => is_again || is_current,
+        CompleteCommit | CompleteAbort => is_retry || is_current,
     };
     if !is_valid {
-        return Verdict::Refuse(ErrorCode::ProducerFenced);
+        return EndTxnVerdict::Reject(ErrorCode::ProducerFenced);
     }
     // Who has the next epoch already ends the next transaction. Kafka takes it for fenced until this one is
     // over.
     if is_changing || (value.state.is_ending() && request.bumps_epoch && is_current) {
-        return Verdict::Wait;
+        return EndTxnVerdict::Wait;
     }
-    let refused = Verdict::Refuse(ErrorCode::InvalidTxnState);
+    let rejected = EndTxnVerdict::Reject(ErrorCode::InvalidTxnState);
     match (value.state, request.commit) {
-        (Ongoing, _) => Verdict::Decide,
-        (PrepareCommit, true) | (PrepareAbort, false) => Verdict::Wait,
+        (Ongoing, _) => EndTxnVerdict::Decide,
+        (PrepareCommit, true) | (PrepareAbort, false) => EndTxnVerdict::Wait,
         // The coordinator aborted the transaction, for example on its timeout, before the commit arrived.
         // Clients recover from PRODUCER_FENCED, but not from INVALID_TXN_STATE (KAFKA-20785).
-        (PrepareAbort | CompleteAbort, true) if is_again => Verdict::Refuse(ErrorCode::ProducerFenced),
-        (PrepareCommit, false) | (PrepareAbort, true) => refused,
-        (CompleteCommit, true) | (CompleteAbort, false) if is_again || !request.bumps_epoch => Verdict::Again,
-        // An abort without a transaction gives the producer a new epoch.
-        (Empty | CompleteCommit | CompleteAbort, false) if request.bumps_epoch && !is_again => {
-            Verdict::Decide
+        (PrepareAbort | CompleteAbort, true) if is_retry => EndTxnVerdict::Reject(ErrorCode::ProducerFenced),
+        (PrepareCommit, false) | (PrepareAbort, true) => rejected,
+        (CompleteCommit, true) | (CompleteAbort, false) if is_retry || !request.bumps_epoch => {
+            EndTxnVerdict::Retry
         }
-        _ => refused,
+        // An abort without a transaction gives the producer a new epoch.
+        (Empty | CompleteCommit | CompleteAbort, false) if request.bumps_epoch && !is_retry => {
+            EndTxnVerdict::Decide
+        }
+        _ => rejected,
     }
 }
 

@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use chronik_base::{Capacity, ErrorCode};
 
-use super::coordinator::{Change, TransactionCoordinator};
+use super::coordinator::{TransactionChange, TransactionCoordinator};
 use super::event::{TransactionAction, TransactionResponse};
 use super::record::{TransactionRecord, TransactionState};
 
 /// Ids that are removed with one write.
-const EXPIRED_AT_ONCE: Capacity = Capacity::new(1_000, 1);
+const EXPIRY_BATCH_SIZE: Capacity = Capacity::new(1_000, 1);
 
 impl TransactionCoordinator {
     pub(super) fn tick(&mut self) {
@@ -20,8 +20,8 @@ impl TransactionCoordinator {
             && *at <= now
         {
             let Some((_, id)) = self.due.pop_first() else { break };
-            self.refuse_late(&id);
-            self.abort_late(&id);
+            self.reject_timed_out(&id);
+            self.abort_timed_out(&id);
         }
         if self.next_expiry <= now {
             self.next_expiry = now.saturating_add(self.config.expiry_interval_ms.max(1));
@@ -30,7 +30,7 @@ impl TransactionCoordinator {
     }
 
     /// Refuses the requests that have waited long enough.
-    fn refuse_late(&mut self, id: &Arc<str>) {
+    fn reject_timed_out(&mut self, id: &Arc<str>) {
         let now = self.now.monotonic_ms;
         let Some(transaction) = self.transactions.get_mut(id) else { return };
         let (late, waiting): (VecDeque<_>, _) =
@@ -43,7 +43,7 @@ impl TransactionCoordinator {
     }
 
     /// Aborts a transaction that has taken longer than its timeout.
-    fn abort_late(&mut self, id: &Arc<str>) {
+    fn abort_timed_out(&mut self, id: &Arc<str>) {
         let now = self.now.monotonic_ms;
         let Some(transaction) = self.transactions.get_mut(id) else { return };
         if transaction.deadline.is_none_or(|deadline| deadline > now) {
@@ -73,14 +73,14 @@ impl TransactionCoordinator {
             .filter(|(_, t)| t.value.state.is_idle() && !t.is_busy() && t.value.updated_ms <= oldest)
             .map(|(id, _)| id.clone())
             .collect();
-        for ids in expired.chunks(EXPIRED_AT_ONCE.get()) {
+        for ids in expired.chunks(EXPIRY_BATCH_SIZE.get()) {
             for id in ids {
                 if let Some(transaction) = self.transactions.get_mut(id) {
                     transaction.is_changing = true;
                 }
             }
             let tombstone = |id: &Arc<str>| TransactionRecord { transactional_id: id.clone(), value: None };
-            self.persist(ids.iter().map(tombstone).collect(), true, Change::Expired(ids.to_vec()));
+            self.persist(ids.iter().map(tombstone).collect(), true, TransactionChange::Expired(ids.to_vec()));
         }
     }
 

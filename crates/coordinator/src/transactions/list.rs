@@ -16,13 +16,13 @@ impl TransactionCoordinator {
 
     pub(super) fn list(&self, filter: &ListFilter) -> TransactionResponse {
         let now = self.now.wall_ms;
-        let is_asked = |t: &super::transaction::Transaction| {
+        let matches_filter = |t: &super::transaction::Transaction| {
             (filter.states.is_empty() || filter.states.contains(&t.value.state))
                 && (filter.producer_ids.is_empty() || filter.producer_ids.contains(&t.value.producer_id))
                 && filter.longer_than_ms.is_none_or(|ms| now.saturating_sub(t.value.started_ms) > ms)
         };
         let listings =
-            self.transactions.iter().filter(|(_, t)| is_asked(t)).map(|(id, t)| TransactionListing {
+            self.transactions.iter().filter(|(_, t)| matches_filter(t)).map(|(id, t)| TransactionListing {
                 transactional_id: id.clone(),
                 producer_id: t.value.producer_id,
                 state: t.value.state,

@@ -30,10 +30,10 @@
 mod begin;
 mod coordinator;
 mod end;
+mod epoch_check;
 mod event;
 mod expiry;
 mod list;
-mod office;
 mod partitions;
 mod record;
 mod transaction;

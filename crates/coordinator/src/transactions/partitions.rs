@@ -4,30 +4,38 @@ use std::collections::BTreeSet;
 
 use chronik_base::ErrorCode;
 
-use super::coordinator::{Change, Step, TransactionCoordinator};
+use super::coordinator::{RequestOutcome, TransactionChange, TransactionCoordinator};
 use super::event::{AddPartitionsRequest, TransactionAction, TransactionResponse};
 use super::record::{TransactionState, TransactionValue};
 use crate::event::RequestId;
 use crate::limits::Resource;
 
 impl TransactionCoordinator {
-    pub(super) fn add_partitions(&mut self, request_id: RequestId, request: &AddPartitionsRequest) -> Step {
-        let answer = |result| Step::Answer(TransactionResponse::AddPartitions(result));
+    pub(super) fn add_partitions(
+        &mut self,
+        request_id: RequestId,
+        request: &AddPartitionsRequest,
+    ) -> RequestOutcome {
+        let respond = |result| RequestOutcome::Respond(TransactionResponse::AddPartitions(result));
         let value = match self.admit_partitions(request).and_then(|()| self.value_of(request)) {
             Ok(value) => value,
-            Err(error) => return answer(Err(error)),
+            Err(error) => return respond(Err(error)),
         };
         let id = &request.transactional_id;
         let is_busy = self.transactions.get(id).is_some_and(|transaction| transaction.is_busy());
         if is_busy {
             // Several partitions that are written to at once are one write.
-            return if self.join_unsent(request_id, request) { Step::Writing } else { Step::Wait };
+            return if self.join_unsent(request_id, request) {
+                RequestOutcome::Writing
+            } else {
+                RequestOutcome::Wait
+            };
         }
         let is_ongoing = value.state == TransactionState::Ongoing;
         if request.partitions.is_empty()
             || (is_ongoing && request.partitions.iter().all(|partition| value.partitions.contains(partition)))
         {
-            return answer(Ok(()));
+            return respond(Ok(()));
         }
         let mut next = TransactionValue {
             state: TransactionState::Ongoing,
@@ -57,7 +65,7 @@ impl TransactionCoordinator {
     fn join_unsent(&mut self, request_id: RequestId, request: &AddPartitionsRequest) -> bool {
         for action in self.actions.iter_mut().rev() {
             let TransactionAction::Persist { token, records, .. } = action else { continue };
-            let (Some(Change::Next { id, value, replies, .. }), [record]) =
+            let (Some(TransactionChange::Next { id, value, replies, .. }), [record]) =
                 (self.writes.get_mut(token), &mut records[..])
             else {
                 continue;

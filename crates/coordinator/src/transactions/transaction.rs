@@ -18,7 +18,7 @@ pub(super) fn weight(id: &str) -> usize {
 
 /// A request that waits for the transaction before it to end, or for a write.
 #[derive(Debug)]
-pub(super) struct Waiting {
+pub(super) struct WaitingRequest {
     pub(super) id: RequestId,
     pub(super) request: TransactionRequest,
     /// When it is refused, on the monotonic clock.
@@ -37,7 +37,7 @@ pub(super) struct Transaction {
     pub(super) is_changing: bool,
     /// The end that is under way, and the partitions that have no marker yet.
     pub(super) ending: Option<(EndingId, BTreeSet<TopicPartition>)>,
-    pub(super) waiting: VecDeque<Waiting>,
+    pub(super) waiting: VecDeque<WaitingRequest>,
     /// When the transaction has to have ended, on the monotonic clock.
     pub(super) deadline: Option<u64>,
     charge: Charge,

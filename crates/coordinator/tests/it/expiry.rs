@@ -153,8 +153,8 @@ fn the_search_goes_over_some_groups_at_a_time() {
 fn a_group_without_offsets_ends_with_the_next_search() {
     let mut h = harness();
     committed(&mut h, commit("", -1, 5));
-    let wanted = TopicPartitions { topic: "t".into(), partitions: vec![0], ..TopicPartitions::default() };
-    let delete = OffsetDeleteRequest { group_id: GROUP.into(), topics: vec![wanted] };
+    let requested = TopicPartitions { topic: "t".into(), partitions: vec![0], ..TopicPartitions::default() };
+    let delete = OffsetDeleteRequest { group_id: GROUP.into(), topics: vec![requested] };
     let actions = h.send(Request::OffsetDelete(delete));
     h.persist_all(actions);
     assert_eq!(h.state(), Some(GroupState::Empty));

@@ -230,8 +230,8 @@ pub fn fetch(harness: &mut Harness) -> i64 {
 }
 
 /// The offset that an answer to [`fetch_request`] shows, or -1.
-pub fn fetched(answer: &Action) -> i64 {
-    match answer {
+pub fn fetched(action: &Action) -> i64 {
+    match action {
         Action::Reply { response: Response::OffsetFetch(response), .. } => {
             assert_eq!(response.error, ErrorCode::None);
             response.topics[0].partitions[0].1.as_ref().map_or(-1, |committed| committed.offset)

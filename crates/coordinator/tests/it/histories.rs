@@ -203,7 +203,7 @@ impl World {
                 Action::Reply { request, response } => {
                     let (client, sent) =
                         self.waiting.remove(&request).expect("answered once, and only if asked");
-                    self.check_answer(client, &sent, response);
+                    self.check_response(client, &sent, response);
                 }
             }
         }
@@ -224,7 +224,7 @@ impl World {
         }
     }
 
-    fn check_answer(&mut self, client: Option<usize>, sent: &Request, response: Response) {
+    fn check_response(&mut self, client: Option<usize>, sent: &Request, response: Response) {
         match (sent, response) {
             (Request::JoinGroup(request), Response::JoinGroup(response)) => {
                 self.check_join(client.unwrap(), request, response);

@@ -231,9 +231,12 @@ fn an_offset_of_an_earlier_topic_of_that_name_is_not_shown() {
     h.persist_all(actions);
     let id = |byte| TopicId::from_random([byte; 16]);
     for (topic_id, shown) in [(TopicId::ZERO, true), (id(1), true), (id(2), false)] {
-        let wanted = TopicPartitions { topic: "t".into(), topic_id, partitions: vec![0] };
-        let request =
-            OffsetFetchRequest { group_id: GROUP.into(), topics: Some(vec![wanted]), require_stable: false };
+        let requested = TopicPartitions { topic: "t".into(), topic_id, partitions: vec![0] };
+        let request = OffsetFetchRequest {
+            group_id: GROUP.into(),
+            topics: Some(vec![requested]),
+            require_stable: false,
+        };
         let actions = h.send(Request::OffsetFetch(request));
         let [Action::Reply { response: Response::OffsetFetch(response), .. }] = &actions[..] else {
             panic!("{actions:?}")

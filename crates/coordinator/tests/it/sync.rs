@@ -93,7 +93,7 @@ fn who_fetches_its_assignment_late_is_alive() {
 
 #[test]
 fn a_failed_write_is_told_and_everybody_joins_anew() {
-    for (log_error, told) in [
+    for (log_error, client_error) in [
         (ErrorCode::NotEnoughReplicas, ErrorCode::CoordinatorNotAvailable),
         (ErrorCode::RequestTimedOut, ErrorCode::CoordinatorNotAvailable),
         (ErrorCode::KafkaStorageError, ErrorCode::NotCoordinator),
@@ -103,7 +103,7 @@ fn a_failed_write_is_told_and_everybody_joins_anew() {
         let mut h = Harness::new();
         let ids = joined(&mut h);
         h.send(leader_sync(&ids));
-        assert_eq!(h.write_failed(0, log_error), [sync_refused(h.last(), told)]);
+        assert_eq!(h.write_failed(0, log_error), [sync_refused(h.last(), client_error)]);
         assert_eq!(h.state(), Some(GroupState::PreparingRebalance));
         assert_eq!(
             h.send(heartbeat(&ids[0], 1)),

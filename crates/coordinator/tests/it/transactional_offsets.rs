@@ -72,13 +72,13 @@ fn unstable_offsets_are_looked_up() {
     let transaction = InTransaction { producer_id: PRODUCER, producer_epoch: 0, guard: None };
     h.send(Request::TxnOffsetCommit(TxnOffsetCommitRequest { commit: many, transaction }));
     h.persisted(0);
-    let wanted = TopicPartitions {
+    let requested = TopicPartitions {
         topic: "t".into(),
         partitions: (0..1_000_000).rev().collect(),
         ..Default::default()
     };
     let fetch =
-        OffsetFetchRequest { group_id: GROUP.into(), topics: Some(vec![wanted]), require_stable: true };
+        OffsetFetchRequest { group_id: GROUP.into(), topics: Some(vec![requested]), require_stable: true };
     let began = std::time::Instant::now();
     let answer = h.send(Request::OffsetFetch(fetch));
     assert!(began.elapsed() < std::time::Duration::from_secs(30), "{:?}", began.elapsed());

@@ -160,7 +160,7 @@ fn a_commit_that_races_with_the_timeout_is_fenced_at_every_stage_of_the_abort() 
     assert_eq!((h.end(producer, true), h.state()), (Err(ErrorCode::ProducerFenced), PrepareAbort));
     let (ending, _, partitions) = h.markers.remove(0);
     h.event(TransactionEvent::Marked { ending, partitions });
-    assert_eq!(h.answers[&commit], TransactionResponse::End(Err(ErrorCode::ProducerFenced)));
+    assert_eq!(h.responses[&commit], TransactionResponse::End(Err(ErrorCode::ProducerFenced)));
     h.fail_over();
     assert_eq!((h.end(producer, true), h.state()), (Err(ErrorCode::ProducerFenced), CompleteAbort));
 }
@@ -198,7 +198,7 @@ fn a_timeout_leaves_alone_what_is_being_decided() {
     let held = h.held.take().unwrap();
     assert_eq!(held.len(), 1);
     held.into_iter().for_each(|event| h.event(event));
-    assert_eq!(h.answers[&ending], TransactionResponse::End(Ok(with_epoch(producer, 1))));
+    assert_eq!(h.responses[&ending], TransactionResponse::End(Ok(with_epoch(producer, 1))));
     assert_eq!((h.state(), h.timed_out.len()), (CompleteCommit, 0));
 }
 

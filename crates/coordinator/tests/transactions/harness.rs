@@ -23,7 +23,7 @@ pub struct Harness {
     pub writes_markers: bool,
     /// Markers that were asked for, and not written yet.
     pub markers: Vec<(EndingId, Marker, Vec<TopicPartition>)>,
-    pub answers: BTreeMap<RequestId, TransactionResponse>,
+    pub responses: BTreeMap<RequestId, TransactionResponse>,
     pub timed_out: Vec<Arc<str>>,
     next_request: u64,
     next_producer_id: i64,
@@ -46,7 +46,7 @@ impl Harness {
             held: None,
             writes_markers: true,
             markers: Vec::new(),
-            answers: BTreeMap::new(),
+            responses: BTreeMap::new(),
             timed_out: Vec::new(),
             next_request: 0,
             next_producer_id: 100,
@@ -57,7 +57,7 @@ impl Harness {
     pub fn fail_over(&mut self) {
         self.coordinator.resign().into_iter().for_each(|action| {
             if let TransactionAction::Reply { request, response } = action {
-                self.answers.insert(request, response);
+                self.responses.insert(request, response);
             }
         });
         self.markers.clear();
@@ -77,7 +77,7 @@ impl Harness {
         while let Some(action) = todo.pop_front() {
             let event = match action {
                 TransactionAction::Reply { request, response } => {
-                    assert_eq!(self.answers.insert(request, response), None, "answered twice");
+                    assert_eq!(self.responses.insert(request, response), None, "answered twice");
                     continue;
                 }
                 TransactionAction::Persist { token, records, .. } => {
@@ -124,7 +124,7 @@ impl Harness {
     /// Sends a request that is answered at once.
     pub fn ask(&mut self, request: TransactionRequest) -> TransactionResponse {
         let id = self.send(request.clone());
-        self.answers.get(&id).cloned().unwrap_or_else(|| panic!("no answer to {request:?}"))
+        self.responses.get(&id).cloned().unwrap_or_else(|| panic!("no answer to {request:?}"))
     }
 
     /// Lets time pass, with a tick at each deadline on the way.

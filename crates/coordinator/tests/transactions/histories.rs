@@ -30,7 +30,7 @@ enum Step {
         commit: bool,
     },
     /// A producer stops waiting for an answer, and asks the same again.
-    AskAgain {
+    Retry {
         client: usize,
     },
     /// A leader that has asked the coordinator appends.
@@ -64,7 +64,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => (client(), any::<bool>()).prop_map(|(client, anew)| Step::Init { client, anew }),
         12 => (client(), 0..PARTITIONS).prop_map(|(client, partition)| Step::Write { client, partition }),
         8 => (client(), prop::bool::weighted(0.8)).prop_map(|(client, commit)| Step::End { client, commit }),
-        1 => client().prop_map(|client| Step::AskAgain { client }),
+        1 => client().prop_map(|client| Step::Retry { client }),
         8 => (0..4usize).prop_map(|which| Step::Append { which }),
         8 => (0..6usize, prop::bool::weighted(0.2)).prop_map(|(which, stays)| Step::Marker { which, stays }),
         12 => (0..3usize, prop::bool::weighted(0.9), any::<bool>())
@@ -85,7 +85,7 @@ struct Client {
     writing: usize,
     /// A write failed, or the producer was fenced: it may only abort, or begin anew.
     failed: bool,
-    asked: Option<(RequestId, TransactionRequest)>,
+    in_flight: Option<(RequestId, TransactionRequest)>,
 }
 
 /// A producer, as a partition knows it.
@@ -116,10 +116,10 @@ struct World {
     clients: [Client; CLIENTS],
     partitions: [BTreeMap<i64, Known>; PARTITIONS],
     /// Leaders that wait for the coordinator, and those that may append.
-    asking: BTreeMap<RequestId, Append>,
+    verifying: BTreeMap<RequestId, Append>,
     appends: Vec<Append>,
     /// For each transaction: what its producer was told, and what became of its records.
-    told: Vec<Option<bool>>,
+    acknowledged: Vec<Option<bool>>,
     records: Vec<Vec<Option<bool>>>,
     next: u64,
     producer_ids: i64,
@@ -141,9 +141,9 @@ impl World {
             markers: Vec::new(),
             clients: Default::default(),
             partitions: Default::default(),
-            asking: BTreeMap::new(),
+            verifying: BTreeMap::new(),
             appends: Vec::new(),
-            told: Vec::new(),
+            acknowledged: Vec::new(),
             records: Vec::new(),
             next: 0,
             producer_ids: 0,
@@ -159,7 +159,7 @@ impl World {
     fn carry_out(&mut self, actions: Vec<TransactionAction>) {
         for action in actions {
             match action {
-                TransactionAction::Reply { request, response } => self.answered(request, response),
+                TransactionAction::Reply { request, response } => self.on_response(request, response),
                 TransactionAction::Persist { token, records, .. } => self.writes.push_back((token, records)),
                 TransactionAction::WriteMarkers { ending, marker, partitions } => {
                     let epoch = self.coordinator_epoch;
@@ -181,12 +181,12 @@ impl World {
 
     fn ask(&mut self, client: usize, request: TransactionRequest) {
         let id = self.request();
-        self.clients[client].asked = Some((id, request.clone()));
+        self.clients[client].in_flight = Some((id, request.clone()));
         self.event(TransactionEvent::Request { id, request });
     }
 
-    fn answered(&mut self, id: RequestId, response: TransactionResponse) {
-        if let Some(append) = self.asking.remove(&id) {
+    fn on_response(&mut self, id: RequestId, response: TransactionResponse) {
+        if let Some(append) = self.verifying.remove(&id) {
             match response.error() {
                 None => self.appends.push(append),
                 Some(_) => self.written(&append, false),
@@ -194,12 +194,12 @@ impl World {
             return;
         }
         // Who asked may have given up.
-        let Some(at) = self.clients.iter().position(|c| c.asked.as_ref().is_some_and(|(a, _)| *a == id))
+        let Some(at) = self.clients.iter().position(|c| c.in_flight.as_ref().is_some_and(|(a, _)| *a == id))
         else {
             return;
         };
         let client = &mut self.clients[at];
-        let Some((_, request)) = client.asked.take() else { return };
+        let Some((_, request)) = client.in_flight.take() else { return };
         match response {
             TransactionResponse::Init(Ok(producer)) => {
                 *client = Client { producer: Some(producer), ..Client::default() };
@@ -207,7 +207,7 @@ impl World {
             TransactionResponse::End(Ok(producer)) => {
                 if let Some(transaction) = client.transaction.take() {
                     let TransactionRequest::End(request) = request else { panic!("{request:?}") };
-                    self.told[transaction] = Some(request.commit);
+                    self.acknowledged[transaction] = Some(request.commit);
                 }
                 client.failed = false;
                 if self.bumps {
@@ -220,7 +220,7 @@ impl World {
                     ErrorCode::ConcurrentTransactions
                     | ErrorCode::CoordinatorNotAvailable
                     | ErrorCode::NotCoordinator,
-                ) => client.asked = Some((RequestId(0), request)),
+                ) => client.in_flight = Some((RequestId(0), request)),
                 _ => *client = Client::default(),
             },
         }
@@ -237,7 +237,7 @@ impl World {
     fn step(&mut self, step: &Step) {
         match *step {
             Step::Init { client, anew } => {
-                if self.clients[client].asked.is_none() {
+                if self.clients[client].in_flight.is_none() {
                     let current = self.clients[client].producer.filter(|_| anew);
                     self.clients[client].transaction = None;
                     self.ask(client, init(current));
@@ -248,15 +248,15 @@ impl World {
                 let client = &self.clients[at];
                 let commit = commit && !client.failed;
                 if let Some(producer) = client.producer
-                    && client.asked.is_none()
+                    && client.in_flight.is_none()
                     && client.transaction.is_some()
                     && client.writing == 0
                 {
                     self.ask(at, end(producer, commit, self.bumps));
                 }
             }
-            Step::AskAgain { client } => {
-                if let Some((_, request)) = self.clients[client].asked.clone() {
+            Step::Retry { client } => {
+                if let Some((_, request)) = self.clients[client].in_flight.clone() {
                     self.ask(client, request);
                 }
             }
@@ -320,13 +320,13 @@ impl World {
         let guard = self.next + 1;
         let client = &mut self.clients[at];
         let Some(producer) = client.producer else { return };
-        if client.asked.is_some() || client.failed {
+        if client.in_flight.is_some() || client.failed {
             return;
         }
         let transaction = *client.transaction.get_or_insert_with(|| {
-            self.told.push(None);
+            self.acknowledged.push(None);
             self.records.push(Vec::new());
-            self.told.len() - 1
+            self.acknowledged.len() - 1
         });
         client.writing += 1;
         let known = self.partitions[partition].entry(producer.id).or_default();
@@ -338,7 +338,7 @@ impl World {
         append.guard = Some(guard);
         known.guard = Some(guard);
         let id = self.request();
-        self.asking.insert(id, append);
+        self.verifying.insert(id, append);
         let request = TransactionRequest::AddPartitions(add(producer, &[i32::try_from(partition).unwrap()]));
         self.event(TransactionEvent::Request { id, request });
     }
@@ -386,8 +386,12 @@ impl World {
                 records.iter().all(|r| Some(r) == first),
                 "transaction {transaction} is torn: {records:?}"
             );
-            if let (Some(told), Some(first)) = (self.told[transaction], first) {
-                assert_eq!(*first, Some(told), "transaction {transaction} is not as its producer was told");
+            if let (Some(acknowledged), Some(first)) = (self.acknowledged[transaction], first) {
+                assert_eq!(
+                    *first,
+                    Some(acknowledged),
+                    "transaction {transaction} is not as its producer was told"
+                );
             }
         }
     }
@@ -415,7 +419,7 @@ impl World {
         if let Some(value) = self.coordinator.transaction(ID) {
             assert!(value.state.is_idle(), "{value:?}");
         }
-        assert!(self.asking.is_empty(), "{} leaders have no answer", self.asking.len());
+        assert!(self.verifying.is_empty(), "{} leaders have no answer", self.verifying.len());
     }
 }
 
@@ -428,8 +432,8 @@ fn run(bumps: bool, steps: &[Step]) {
     world.end();
     world.check();
     if std::env::var_os("SHOW").is_some() {
-        let told = world.told.iter().filter(|t| **t == Some(true)).count();
-        eprintln!("{} transactions, {told} committed", world.told.len());
+        let acknowledged = world.acknowledged.iter().filter(|t| **t == Some(true)).count();
+        eprintln!("{} transactions, {acknowledged} committed", world.acknowledged.len());
     }
 }
 

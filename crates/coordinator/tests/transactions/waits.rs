@@ -18,11 +18,11 @@ fn the_next_transaction_waits_for_the_markers_of_the_last() {
     let again = h.send(end(producer, true, true));
     let (ending, _, partitions) = h.markers.remove(0);
     h.event(TransactionEvent::Marked { ending, partitions: partitions[..1].to_vec() });
-    assert!(!h.answers.contains_key(&adding));
+    assert!(!h.responses.contains_key(&adding));
     h.event(TransactionEvent::Marked { ending, partitions });
-    assert_eq!(h.answers[&adding], TransactionResponse::AddPartitions(Ok(())));
+    assert_eq!(h.responses[&adding], TransactionResponse::AddPartitions(Ok(())));
     // It asked for an end that is over by now.
-    assert_eq!(h.answers[&again], TransactionResponse::End(Err(ErrorCode::ProducerFenced)));
+    assert_eq!(h.responses[&again], TransactionResponse::End(Err(ErrorCode::ProducerFenced)));
     assert_eq!(h.value().partitions, [TopicPartition::new("t", 2)].into());
 }
 
@@ -38,7 +38,7 @@ fn the_next_transaction_waits_also_where_it_has_a_new_producer_id() {
     let adding = h.send(TransactionRequest::AddPartitions(add(next, &[0])));
     let (ending, _, partitions) = h.markers.remove(0);
     h.event(TransactionEvent::Marked { ending, partitions });
-    assert_eq!(h.answers[&adding], TransactionResponse::AddPartitions(Ok(())));
+    assert_eq!(h.responses[&adding], TransactionResponse::AddPartitions(Ok(())));
 }
 
 /// Its successor may have opened the transaction that it knows nothing of.
@@ -85,10 +85,10 @@ fn an_abort_of_nothing_waits_for_the_commit_before_it() {
     h.writes_markers = false;
     let next = h.end(producer, true).unwrap();
     let aborting = h.send(end(next, false, true));
-    assert!(!h.answers.contains_key(&aborting));
+    assert!(!h.responses.contains_key(&aborting));
     let (ending, _, partitions) = h.markers.remove(0);
     h.event(TransactionEvent::Marked { ending, partitions });
-    assert_eq!(h.answers[&aborting], TransactionResponse::End(Ok(with_epoch(next, next.epoch + 1))));
+    assert_eq!(h.responses[&aborting], TransactionResponse::End(Ok(with_epoch(next, next.epoch + 1))));
 }
 
 #[test]
@@ -100,9 +100,9 @@ fn nobody_waits_for_long() {
     h.end(producer, true).unwrap();
     let waits = h.send(init(None));
     h.pass(499);
-    assert!(!h.answers.contains_key(&waits));
+    assert!(!h.responses.contains_key(&waits));
     h.pass(1);
-    assert_eq!(h.answers[&waits], TransactionResponse::Init(Err(ErrorCode::ConcurrentTransactions)));
+    assert_eq!(h.responses[&waits], TransactionResponse::Init(Err(ErrorCode::ConcurrentTransactions)));
     assert_eq!(h.end(producer, false), Err(ErrorCode::InvalidTxnState));
 }
 
@@ -118,7 +118,7 @@ fn partitions_that_join_together_are_one_write() {
     let (ending, _, partitions) = h.markers.remove(0);
     h.event(TransactionEvent::Marked { ending, partitions });
     for id in adding {
-        assert_eq!(h.answers[&id], TransactionResponse::AddPartitions(Ok(())));
+        assert_eq!(h.responses[&id], TransactionResponse::AddPartitions(Ok(())));
     }
     // The end of the last one, and the partitions of the next.
     assert_eq!(h.log.len(), before + 2);
@@ -134,7 +134,7 @@ fn a_coordinator_that_resigns_answers_everybody() {
     h.end(producer, true).unwrap();
     let waits = h.send(init(None));
     h.fail_over();
-    assert_eq!(h.answers[&waits], TransactionResponse::Init(Err(ErrorCode::NotCoordinator)));
+    assert_eq!(h.responses[&waits], TransactionResponse::Init(Err(ErrorCode::NotCoordinator)));
 }
 
 #[test]

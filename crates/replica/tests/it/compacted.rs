@@ -6,7 +6,7 @@ use chronik_replica::{Answer, COPY_GRACE_MS, Follower, LeaderLog, answer_subscri
 use crate::world::{Log, ack, decide, leader, stream, subscribe};
 
 /// The answer to a follower whose log holds `from..end`.
-fn answer(from: i64, end: i64, leader: LeaderLog<'_, Log>) -> Answer {
+fn respond(from: i64, end: i64, leader: LeaderLog<'_, Log>) -> Answer {
     let epochs = vec![1; usize::try_from(end - from).unwrap()];
     let log = Log { start: from, epochs };
     answer_subscription(&Follower::new(1, 9, 0, end).subscribe(stream(1), &log, end), leader)
@@ -23,9 +23,9 @@ fn a_copy_begins_with_the_first_batch() {
         first_offset,
         log: &log,
     };
-    assert_eq!(answer(0, 0, leader(2)), Answer::Reset { log_start: 2 });
-    assert_eq!(answer(2, 2, leader(2)), Answer::Stream { high_watermark: 0, log_start: 2 });
-    assert_eq!(answer(2, 2, leader(4)), Answer::Reset { log_start: 4 });
+    assert_eq!(respond(0, 0, leader(2)), Answer::Reset { log_start: 2 });
+    assert_eq!(respond(2, 2, leader(2)), Answer::Stream { high_watermark: 0, log_start: 2 });
+    assert_eq!(respond(2, 2, leader(4)), Answer::Reset { log_start: 4 });
 }
 
 #[test]
@@ -34,10 +34,10 @@ fn who_may_lack_deletions_begins_anew() {
     let leader =
         |anew_below| LeaderLog { epoch: 9, high_watermark: 0, anew_below, first_offset: 0, log: &log };
     let goes_on = Answer::Stream { high_watermark: 0, log_start: 0 };
-    assert_eq!(answer(0, 8, leader(9)), Answer::Reset { log_start: 0 });
-    assert_eq!(answer(0, 9, leader(9)), goes_on);
+    assert_eq!(respond(0, 8, leader(9)), Answer::Reset { log_start: 0 });
+    assert_eq!(respond(0, 9, leader(9)), goes_on);
     // It has nothing that could have been deleted.
-    assert_eq!(answer(0, 0, leader(9)), goes_on);
+    assert_eq!(respond(0, 0, leader(9)), goes_on);
 }
 
 #[test]

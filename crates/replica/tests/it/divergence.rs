@@ -16,9 +16,10 @@ fn leader_of(log: &Log) -> LeaderLog<'_, Log> {
 pub fn join(follower_log: &mut Log, leader_log: &Log) -> usize {
     let mut follower = Follower::new(1, 9, 0, 0);
     for round in 0..100 {
-        let asked = follower.subscribe(stream(round), follower_log, follower_log.log_end());
+        let request = follower.subscribe(stream(round), follower_log, follower_log.log_end());
         let leader = leader_of(leader_log);
-        match follower.on_answer(stream(round), answer_subscription(&asked, leader), follower_log).unwrap() {
+        match follower.on_answer(stream(round), answer_subscription(&request, leader), follower_log).unwrap()
+        {
             FollowerAction::Stream => return round as usize,
             FollowerAction::TruncateTo(end) => {
                 assert!(end < follower_log.log_end(), "each round cuts something");
@@ -85,8 +86,8 @@ fn another_epoch_of_the_leader_is_refused() {
         (8, SubscriptionRefusal::StaleEpoch { found: 8, current: 9 }),
         (10, SubscriptionRefusal::NewerEpoch { found: 10, current: 9 }),
     ] {
-        let asked = Follower::new(1, found, 0, 0).subscribe(stream(1), &log, 1);
+        let request = Follower::new(1, found, 0, 0).subscribe(stream(1), &log, 1);
         let leader = leader_of(&log);
-        assert_eq!(answer_subscription(&asked, leader), Answer::Refused(refusal));
+        assert_eq!(answer_subscription(&request, leader), Answer::Refused(refusal));
     }
 }

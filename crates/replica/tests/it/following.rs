@@ -13,8 +13,8 @@ fn append(number: u64, base_offset: i64, end_offset: i64) -> Append {
 fn streaming(log: &Log) -> Follower {
     let mut follower = Follower::new(1, 3, 0, 0);
     follower.subscribe(stream(1), log, log.epochs.len() as i64);
-    let answer = Answer::Stream { high_watermark: 1, log_start: 0 };
-    assert_eq!(follower.on_answer(stream(1), answer, log), Ok(FollowerAction::Stream));
+    let response = Answer::Stream { high_watermark: 1, log_start: 0 };
+    assert_eq!(follower.on_answer(stream(1), response, log), Ok(FollowerAction::Stream));
     follower
 }
 
@@ -22,8 +22,8 @@ fn streaming(log: &Log) -> Follower {
 fn asks_from_its_logs_end() {
     let log = Log::new(&[0, 0, 2]);
     let mut follower = Follower::new(1, 3, 0, 0);
-    let asked = follower.subscribe(stream(1), &log, 2);
-    assert_eq!((asked.epoch, asked.log_end, asked.flushed_end, asked.last_epoch), (3, 3, 2, 2));
+    let request = follower.subscribe(stream(1), &log, 2);
+    assert_eq!((request.epoch, request.log_end, request.flushed_end, request.last_epoch), (3, 3, 2, 2));
     assert_eq!(follower.state(), FollowerState::Subscribing);
 }
 

@@ -101,7 +101,7 @@ impl Truth {
         }
     }
 
-    fn answered(&mut self, who: Vec<u32>) {
+    fn check_acknowledged(&mut self, who: Vec<u32>) {
         for who in who {
             let end = self.waiting.remove(&who).unwrap();
             assert!(end <= self.leader.high_watermark(), "answered before it was committed");
@@ -219,7 +219,7 @@ impl Truth {
                 self.decide(isr);
             }
         }
-        self.answered(out);
+        self.check_acknowledged(out);
     }
 
     /// What must hold whatever came before.

@@ -41,8 +41,8 @@ fn a_subscription_of_another_epoch_or_a_stranger_is_refused() {
     let start = StreamStart { node: 2, epoch: 2, stream: stream(1), flushed_end: 0 };
     let fenced = leader.on_follower_subscribed(start, 0, |_| {});
     assert_eq!(fenced, Err(LeaderError::Fenced { found: 2, current: 3 }));
-    let stranger = leader.on_follower_subscribed(StreamStart { node: 7, epoch: 3, ..start }, 0, |_| {});
-    assert_eq!(stranger, Err(LeaderError::NotReplica(7)));
+    let non_replica = leader.on_follower_subscribed(StreamStart { node: 7, epoch: 3, ..start }, 0, |_| {});
+    assert_eq!(non_replica, Err(LeaderError::NotReplica(7)));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! The high watermark is what every member of the ISR has flushed, and a wait for `acks=all` ends with it.
 
-use chronik_replica::{Leader, LeaderError, Progress};
+use chronik_replica::{Leader, LeaderError, WatermarkProgress};
 
 use crate::world::{ack, decide, leader, start, stream, subscribe};
 
@@ -16,7 +16,7 @@ fn alone_it_is_what_is_flushed() {
     assert_eq!(out, [1]);
     assert_eq!(leader.high_watermark(), 10, "written is not flushed");
     let progress = leader.on_flushed(12, |who| out.push(who));
-    assert_eq!(progress, Progress { high_watermark: 12, advanced: true });
+    assert_eq!(progress, WatermarkProgress { high_watermark: 12, advanced: true });
     assert_eq!(out, [1, 2]);
     assert_eq!(leader.wait_for_commit(12, 0, 10, 3), Some(3));
     assert!(!leader.wants_flush());

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use chronik_base::ErrorCode;
 
-use super::coordinator::{Change, TransactionCoordinator};
+use super::coordinator::{TransactionChange, TransactionCoordinator};
 use super::event::TransactionResponse;
 use super::record::TransactionRecord;
 use crate::event::RequestId;
@@ -19,7 +19,7 @@ impl TransactionCoordinator {
     pub(super) fn confirm(&mut self, id: RequestId, response: TransactionResponse) {
         // No producer has an empty id, so the record changes nothing.
         let nothing = TransactionRecord { transactional_id: Arc::default(), value: None };
-        self.persist(vec![nothing], true, Change::Confirmed(id, response));
+        self.persist(vec![nothing], true, TransactionChange::Confirmed(id, response));
     }
 }
 
