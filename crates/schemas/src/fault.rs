@@ -1,12 +1,12 @@
-//! What is wrong with a value.
+//! Value validation errors.
 
 use crate::Misfit;
 
-/// What is wrong with a value, and where.
+/// A value's error and its location.
 #[derive(Debug)]
 pub(crate) struct Fault {
     reason: String,
-    /// The names of the fields around the value, from within.
+    /// The names of the enclosing fields, innermost first.
     path: Vec<String>,
 }
 
@@ -15,7 +15,7 @@ impl Fault {
         Fault { reason: reason.into(), path: Vec::new() }
     }
 
-    /// The same fault, seen from the value around it.
+    /// Adds an enclosing field to the path.
     pub(crate) fn within(mut self, name: &str) -> Self {
         self.path.push(name.to_owned());
         self

@@ -1,5 +1,5 @@
-//! JSON as texts of schemas: reading it within limits, and writing it character for character as registries
-//! on the JVM do, because clients compare those texts.
+//! JSON schema text: parses it within limits, and prints it exactly as JVM registries do, because clients compare the
+//! texts.
 
 use std::fmt::Write as _;
 
@@ -7,14 +7,14 @@ use serde_json::{Number, Value};
 
 use crate::Invalid;
 
-/// The longest text of a schema, in bytes. It is what a record may have by default, and registries keep
-/// schemas in records.
+/// The maximum size of a schema text, in bytes. This is the default record size limit, and registries store schemas in
+/// records.
 const MAX_TEXT: usize = 1024 * 1024;
 
-/// How deep the JSON of a schema may nest. It is the limit of the parser, which recurses.
+/// The maximum nesting depth of a schema's JSON, which is the limit of the recursive parser.
 pub(crate) const MAX_DEPTH: usize = 127;
 
-/// Reads a schema's text. Comments as in C are let through, because Avro's own parser does.
+/// Parses a schema text. Accepts C-style comments, as Avro's own parser does.
 pub(crate) fn read(text: &str) -> Result<Value, Invalid> {
     check_length(text)?;
     parse(text).or_else(|error| match without_comments(text) {
@@ -23,23 +23,24 @@ pub(crate) fn read(text: &str) -> Result<Value, Invalid> {
     })
 }
 
-/// Refuses a text that is too long for a schema.
+/// Rejects a schema text that is too long.
 pub(crate) fn check_length(text: &str) -> Result<(), Invalid> {
     if text.len() <= MAX_TEXT {
         return Ok(());
     }
     Err(Invalid(format!(
-        "the schema has {} bytes, and the limit is {MAX_TEXT}. Move parts of it to schemas that it refers to",
+        "the schema has {} bytes, which exceeds the limit of {MAX_TEXT}; move parts of it to referenced \
+         schemas",
         text.len()
     )))
 }
 
-/// Reads JSON without comments, of any length.
+/// Parses JSON without comments, of any length.
 pub(crate) fn parse(text: &str) -> Result<Value, Invalid> {
     serde_json::from_str(text).map_err(|error| Invalid(format!("the schema is not valid JSON: {error}")))
 }
 
-/// The text with blanks for comments, or nothing if it has none.
+/// Replaces comments with spaces. Returns `None` if the text has no comments.
 fn without_comments(text: &str) -> Option<String> {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
@@ -76,12 +77,12 @@ fn without_comments(text: &str) -> Option<String> {
     found.then_some(out)
 }
 
-/// Writes a value without blanks.
+/// Writes a value without whitespace.
 pub(crate) fn write(out: &mut String, value: &Value) {
     write_with(out, value, &write_string);
 }
 
-/// Writes a value without blanks, and its strings with `string`.
+/// Writes a value without whitespace, using `string` for its strings.
 pub(crate) fn write_with(out: &mut String, value: &Value, string: &dyn Fn(&mut String, &str)) {
     match value {
         Value::Null => out.push_str("null"),
@@ -147,7 +148,8 @@ fn write_number(out: &mut String, number: &Number) {
     }
 }
 
-/// As `Double.toString` in Java: from 0.001 to 10,000,000 with a point, beyond with an exponent.
+/// Writes a number as Java's `Double.toString` does: in decimal notation from 0.001 to 10,000,000, otherwise with an
+/// exponent.
 fn write_double(out: &mut String, number: f64) {
     let size = number.abs();
     if size == 0.0 || (1e-3..1e7).contains(&size) {
@@ -160,7 +162,7 @@ fn write_double(out: &mut String, number: f64) {
     let _ = write!(out, "{digits}{point}E{exponent}");
 }
 
-/// The value with the names in its objects sorted.
+/// Returns the value with sorted object keys.
 pub(crate) fn sorted(value: &Value) -> Value {
     match value {
         Value::Array(list) => list.iter().map(sorted).collect(),
@@ -173,7 +175,7 @@ pub(crate) fn sorted(value: &Value) -> Value {
     }
 }
 
-/// JSON as it is shown in messages: its beginning, if it is long.
+/// Formats JSON for a message, truncating it if it is long.
 pub(crate) fn short(json: &Value) -> String {
     struct Beginning(String);
     impl std::fmt::Write for Beginning {
@@ -185,7 +187,7 @@ pub(crate) fn short(json: &Value) -> String {
             }
             let end = (0..=room).rev().find(|end| text.is_char_boundary(*end)).unwrap_or(0);
             self.0.push_str(text.get(..end).unwrap_or_default());
-            // Nothing more is written after an error.
+            // The error stops the formatting.
             Err(std::fmt::Error)
         }
     }

@@ -1,5 +1,5 @@
-//! Schemas of records in Avro, JSON Schema and Protobuf: parsing them within limits, comparing versions of
-//! them, and reading and writing values by them. Nothing here does I/O.
+//! Record schemas in Avro, JSON Schema and Protobuf: parsing within limits, compatibility checks, and encoding and
+//! decoding of values. This crate does no I/O.
 
 mod avro;
 mod fault;

@@ -6,14 +6,15 @@ use crate::avro::AvroSchema;
 use crate::json::JsonSchema;
 use crate::protobuf::ProtobufSchema;
 
-/// How many problems between two schemas are told at most, and in how many bytes, but for the first one.
+/// The maximum number of reported problems between two schemas, and their maximum total size. The first problem is
+/// exempt.
 const MAX_PROBLEMS: usize = 1000;
 const MAX_BYTES: usize = 256 << 10;
 
-/// The languages in which schemas are written, under the names that registries use.
+/// The schema languages, under the names that registries use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum SchemaType {
-    /// Apache Avro, which is meant where nothing is said.
+    /// Apache Avro, the default.
     #[default]
     Avro,
     /// JSON Schema.
@@ -23,7 +24,7 @@ pub enum SchemaType {
 }
 
 impl SchemaType {
-    /// `AVRO`, `JSON` or `PROTOBUF`.
+    /// Returns `AVRO`, `JSON` or `PROTOBUF`.
     pub fn name(self) -> &'static str {
         match self {
             SchemaType::Avro => "AVRO",
@@ -32,44 +33,43 @@ impl SchemaType {
         }
     }
 
-    /// The type of this name, if there is one.
+    /// Returns the type with this name, if any.
     pub fn from_name(name: &str) -> Option<Self> {
         [SchemaType::Avro, SchemaType::Json, SchemaType::Protobuf].into_iter().find(|one| one.name() == name)
     }
 }
 
-/// How values are written in JSON.
+/// The JSON representation of values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum JsonForm {
-    /// As people read them.
+    /// The human-readable form.
     #[default]
     Readable,
-    /// As the schema's language defines it. In Avro, a union's value names its type, and logical types count
-    /// for nothing. In Protobuf, whole numbers of 64 bits are texts.
+    /// The form that the schema language defines. In Avro, a union's value names its branch, and logical types are
+    /// ignored. In Protobuf, 64-bit integers are strings.
     Standard,
 }
 
-/// A schema that another one refers to.
+/// A referenced schema.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Referred {
-    /// What it is called there: a type's full name in Avro, a URL in JSON Schema, an imported file in
-    /// Protobuf.
+    /// The reference name: a full type name in Avro, a URL in JSON Schema, an imported file in Protobuf.
     pub name: String,
-    /// Its text.
+    /// The schema text.
     pub text: String,
 }
 
-/// Why a text is no schema.
+/// Why a schema is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Invalid(pub String);
 
-/// Why a value can't be read or written by a schema.
+/// Why a value cannot be encoded or decoded with a schema.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Misfit(pub String);
 
-/// A schema that was read. Each type has a folder with a type that has these same functions.
+/// A parsed schema. Each schema type has a module with a type that provides the same functions.
 #[derive(Clone, Debug)]
 pub enum ParsedSchema {
     /// Apache Avro.
@@ -81,11 +81,10 @@ pub enum ParsedSchema {
 }
 
 impl ParsedSchema {
-    /// Reads a schema. `references` are all schemas that it refers to, also indirectly, each after those that
-    /// it refers to itself.
+    /// Parses a schema. `references` are all its direct and indirect references, dependencies first.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The schema is invalid.
     pub fn parse(kind: SchemaType, text: &str, references: &[Referred]) -> Result<Self, Invalid> {
         Ok(match kind {
             SchemaType::Avro => ParsedSchema::Avro(AvroSchema::parse(text, references)?),
@@ -94,11 +93,11 @@ impl ParsedSchema {
         })
     }
 
-    /// Reads a schema that a registry has accepted already, maybe another one and long ago. Rules that only
-    /// new schemas must keep aren't checked.
+    /// Parses a schema that a registry, possibly another or an older one, has already accepted. Skips the rules that
+    /// apply only to new schemas.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The schema is invalid.
     pub fn parse_stored(kind: SchemaType, text: &str, references: &[Referred]) -> Result<Self, Invalid> {
         match kind {
             SchemaType::Avro => Ok(ParsedSchema::Avro(AvroSchema::parse_stored(text, references)?)),
@@ -109,11 +108,11 @@ impl ParsedSchema {
         }
     }
 
-    /// Checks that the defaults in a schema are values of their types. Only Avro has those, and registries
-    /// ask for it only where a new schema is normalized.
+    /// Validates the schema's defaults against their types. This applies only to Avro, and registries require it only
+    /// when they normalize a new schema.
     ///
     /// # Errors
-    /// The first one that isn't.
+    /// The first invalid default.
     pub fn check_defaults(&self) -> Result<(), Invalid> {
         match self {
             ParsedSchema::Avro(schema) => schema.check_defaults(),
@@ -121,7 +120,7 @@ impl ParsedSchema {
         }
     }
 
-    /// Its type.
+    /// Returns the schema type.
     pub fn kind(&self) -> SchemaType {
         match self {
             ParsedSchema::Avro(_) => SchemaType::Avro,
@@ -130,7 +129,7 @@ impl ParsedSchema {
         }
     }
 
-    /// The text as a registry keeps it and gives it back.
+    /// Returns the text that a registry stores and serves.
     pub fn canonical(&self) -> &str {
         match self {
             ParsedSchema::Avro(schema) => schema.canonical(),
@@ -139,7 +138,7 @@ impl ParsedSchema {
         }
     }
 
-    /// The text that all schemas with the same meaning share (`normalize=true`).
+    /// Returns the text that all equivalent schemas share (`normalize=true`).
     pub fn normalized(&self) -> String {
         match self {
             ParsedSchema::Avro(schema) => schema.normalized(),
@@ -148,8 +147,8 @@ impl ParsedSchema {
         }
     }
 
-    /// The text in one of the forms that clients ask registries for: `resolved` for Avro, `serialized` for
-    /// Protobuf. It is the canonical one for names that mean nothing here.
+    /// Returns the text in a format that clients can request: `resolved` for Avro, `serialized` for Protobuf. Any other
+    /// format returns the canonical text.
     pub fn formatted(&self, format: &str) -> String {
         match (self, format) {
             (ParsedSchema::Avro(schema), "resolved") => schema.resolved(),
@@ -158,30 +157,30 @@ impl ParsedSchema {
         }
     }
 
-    /// Why values that were written by `writer`, an older schema, can't be read by this one: one message for
-    /// each reason, in the words that registries use. Empty if all can.
+    /// Returns the reasons why this schema cannot read data written with `writer`, an older schema, in the wording that
+    /// registries use. Empty if the schemas are compatible.
     pub fn problems_reading(&self, writer: &ParsedSchema) -> Vec<String> {
         told(&problems(self, writer), "new", "old")
     }
 
-    /// Why values that are written by this schema can't be read by `reader`, an older one.
+    /// Returns the reasons why `reader`, an older schema, cannot read data written with this one.
     pub fn problems_read_by(&self, reader: &ParsedSchema) -> Vec<String> {
         told(&problems(reader, self), "old", "new")
     }
 
-    /// The value that these bytes stand for. They are what follows the schema's id in a record; in Protobuf
-    /// they begin with the message's place in the file. The value was written by this very schema.
+    /// Decodes a value that was written with exactly this schema. `bytes` is what follows the schema id in a record; in
+    /// Protobuf it starts with the message indexes.
     ///
     /// # Errors
-    /// Where the bytes don't fit the schema.
+    /// The bytes do not match the schema.
     pub fn decode(&self, bytes: &[u8]) -> Result<Value, Misfit> {
         self.decode_as(JsonForm::Readable, bytes)
     }
 
-    /// The same in a form of JSON.
+    /// Decodes a value to the given JSON form.
     ///
     /// # Errors
-    /// Where the bytes don't fit the schema.
+    /// The bytes do not match the schema.
     pub fn decode_as(&self, form: JsonForm, bytes: &[u8]) -> Result<Value, Misfit> {
         match self {
             ParsedSchema::Avro(schema) => schema.decode_as(form, bytes),
@@ -190,30 +189,30 @@ impl ParsedSchema {
         }
     }
 
-    /// The bytes for this value, as [`decode`](Self::decode) reads them. Values of all types are checked
-    /// here; JSON that was written by others is not checked when it is read.
+    /// Encodes a value; the inverse of [`decode`](Self::decode). Encoding validates values for all schema types,
+    /// whereas decoding does not validate JSON values.
     ///
     /// # Errors
-    /// Where the value doesn't fit the schema.
+    /// The value does not match the schema.
     pub fn encode(&self, value: &Value) -> Result<Vec<u8>, Misfit> {
         self.encode_as(JsonForm::Readable, value)
     }
 
-    /// The same for a value in a form of JSON.
+    /// Encodes a value from the given JSON form.
     ///
     /// # Errors
-    /// Where the value doesn't fit the schema.
+    /// The value does not match the schema.
     pub fn encode_as(&self, form: JsonForm, value: &Value) -> Result<Vec<u8>, Misfit> {
         match self {
             ParsedSchema::Avro(schema) => schema.encode_as(form, value),
             ParsedSchema::Json(schema) => schema.encode(value),
-            // It is read in either form.
+            // The encoder accepts either form.
             ParsedSchema::Protobuf(schema) => schema.encode(value),
         }
     }
 
-    /// What the schema itself calls what it describes, if it does: the full name of a record in Avro or of
-    /// the first message in Protobuf, the title in JSON Schema. Subjects may be named after it.
+    /// Returns the schema's own name, if it has one: the full record name in Avro, the first message's full name in
+    /// Protobuf, the title in JSON Schema. Subjects may be named after it.
     pub fn name(&self) -> Option<String> {
         match self {
             ParsedSchema::Avro(schema) => schema.name(),
@@ -223,7 +222,7 @@ impl ParsedSchema {
     }
 }
 
-/// Each type gives messages with two places, `%s`: for what the reader's schema is called, and the writer's.
+/// Returns messages with two `%s` placeholders, for the names of the reader's and the writer's schema.
 fn problems(reader: &ParsedSchema, writer: &ParsedSchema) -> Vec<String> {
     match (reader, writer) {
         (ParsedSchema::Avro(reader), ParsedSchema::Avro(writer)) => reader.problems_reading(writer),
@@ -233,7 +232,7 @@ fn problems(reader: &ParsedSchema, writer: &ParsedSchema) -> Vec<String> {
     }
 }
 
-/// The problems in full, as many as people may read. There is at least one if any were found.
+/// Fills in the placeholders and limits the list to a readable size. Keeps at least one problem, if there are any.
 fn told(problems: &[String], reader: &str, writer: &str) -> Vec<String> {
     let mut bytes = 0;
     let few = problems.iter().take(MAX_PROBLEMS).take_while(|message| {

@@ -1,8 +1,8 @@
-//! Whether a schema can read what another one wrote, by the rules for schema resolution in Avro's
+//! Checks whether a reader schema can read a writer schema's data, by the schema resolution rules of the Avro
 //! specification.
 //!
-//! The order of the checks, the places and the words are those of `SchemaCompatibility` in Avro's Java
-//! classes and of the registries that use it, because clients show them and test them.
+//! The order of the checks, the paths and the messages match `SchemaCompatibility` in Avro's Java library and the
+//! registries that use it, because clients display and test them.
 
 use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
@@ -10,34 +10,33 @@ use std::rc::Rc;
 use super::types::{Field, Id, Kind, Named, Symbols, Type, Types};
 use super::write;
 
-/// How much may be looked at: each type, field and symbol counts whenever it is compared. Two unions of some
-/// thousand types reach it.
+/// The work limit: each comparison of a type, field or symbol is one step. Two unions of a few thousand types reach it.
 const MAX_STEPS: usize = 1_000_000;
 
-/// So many bytes of what is told of a problem count as one step.
+/// This many bytes of problem text count as one step.
 const BYTES_PER_STEP: usize = 32;
 
 const TOO_MUCH: &str = "the schemas are too large or nest too deeply to be compared";
 
-/// How many steps a place may have, which is three for each record in a record. Recursive types whose loops
-/// have different lengths nest deeper than either schema does.
+/// The maximum number of path segments; each nested record adds three. Recursive types whose cycles have different
+/// lengths nest deeper than either schema does.
 const MAX_DEPTH: usize = 1000;
 
-/// How many problems are told at most. A type that is used often tells its problems each time.
+/// The maximum number of reported problems. A type reports its problems at every use.
 const MAX_PROBLEMS: usize = 1000;
 
-/// One reason why values can't be read.
+/// One reason why values cannot be read.
 #[derive(Clone, Debug)]
 struct Problem {
     kind: &'static str,
-    /// Where it is in the reader's schema, as a JSON pointer.
+    /// The location in the reader's schema, as a JSON pointer.
     path: String,
     detail: String,
 }
 
 type Problems = Rc<Vec<Problem>>;
 
-/// Why values that `writer` wrote can't be read by `reader`, with `%s` for the names of both.
+/// Returns the reasons why `reader` cannot read data written with `writer`, with `%s` placeholders for their names.
 pub(super) fn problems(reader: (&Types, Id), writer: (&Types, Id)) -> Vec<String> {
     let mut check = Check {
         reader: reader.0,
@@ -56,8 +55,8 @@ pub(super) fn problems(reader: (&Types, Id), writer: (&Types, Id)) -> Vec<String
 struct Check<'a> {
     reader: &'a Types,
     writer: &'a Types,
-    /// What is known of pairs of types. It is nothing while a pair is being compared: it is good then, unless
-    /// something else is found.
+    /// Memoized results for pairs of types. `None` marks a pair in progress, which is assumed compatible unless another
+    /// problem is found.
     known: HashMap<(Id, Id), Option<Problems>>,
     place: Vec<String>,
     none: Problems,
@@ -70,7 +69,7 @@ impl Check<'_> {
         if self.steps > MAX_STEPS { Err(TOO_MUCH.to_owned()) } else { Ok(()) }
     }
 
-    /// Compares two types at the current place.
+    /// Compares two types at the current path.
     fn pair(&mut self, reader: Id, writer: Id) -> Result<Problems, String> {
         self.spend(1)?;
         if let Some(known) = self.known.get(&(reader, writer)) {
@@ -81,14 +80,14 @@ impl Check<'_> {
         }
         self.known.insert((reader, writer), None);
         let problems = self.fresh(reader, writer)?;
-        // They stay in memory, and are copied to wherever else the types are used.
+        // Problems stay in memory, and are copied to every other use of the types.
         let bytes: usize = problems.iter().map(|problem| problem.path.len() + problem.detail.len()).sum();
         self.spend(problems.len() + bytes / BYTES_PER_STEP)?;
         self.known.insert((reader, writer), Some(problems.clone()));
         Ok(problems)
     }
 
-    /// Compares two types at a place within the current one.
+    /// Compares two types at a child of the current path.
     fn within(&mut self, step: &str, reader: Id, writer: Id) -> Result<Problems, String> {
         self.place.push(step.to_owned());
         let problems = self.pair(reader, writer);
@@ -98,7 +97,7 @@ impl Check<'_> {
 
     /// Compares two types as if they were whole schemas.
     fn apart(&mut self, reader: Id, writer: Id) -> Result<bool, String> {
-        // The places count towards the limit of depth all the same.
+        // The outer path still counts towards the depth limit.
         let depth = self.place.len();
         self.place.push(String::new());
         let good = self.pair(reader, writer).map(|problems| problems.is_empty());
@@ -176,8 +175,8 @@ impl Check<'_> {
         }
     }
 
-    /// The names of two types must be the same, but not their namespaces, unless the reader knows the
-    /// writer's full name as an alias.
+    /// Compares the names of two types, ignoring namespaces. They must match, unless the reader has the writer's full
+    /// name as an alias.
     fn names(&self, to: &Named, from: &Named) -> Vec<Problem> {
         if to.name.name == from.name.name || to.aliases.contains(&from.name) {
             return Vec::new();
@@ -239,7 +238,7 @@ impl Check<'_> {
     }
 
     fn problem(&self, kind: &'static str, step: &str, detail: String) -> Problem {
-        // Whatever was compared apart has a place of its own.
+        // A standalone comparison starts its own path.
         let start = self.place.iter().rposition(String::is_empty).map_or(0, |at| at + 1);
         let steps =
             self.place.iter().skip(start).map(String::as_str).chain((!step.is_empty()).then_some(step));
@@ -283,7 +282,7 @@ fn add(all: &mut Vec<Problem>, more: &Problems) {
     all.extend(more.iter().take(room).cloned());
 }
 
-/// Whether values of a type without parts can be read as another one.
+/// Returns whether values of a primitive type can be read as another type.
 fn reads(to: &Kind, from: &Kind) -> bool {
     match (to, from) {
         (Kind::Long, Kind::Int)

@@ -1,4 +1,4 @@
-//! Values from Avro's binary encoding to JSON, as people read them or as Avro's own classes write it.
+//! Decodes Avro's binary encoding to JSON, in a human-readable form or in Avro's JSON encoding.
 
 use serde_json::{Map, Number, Value};
 
@@ -10,19 +10,19 @@ use super::{decimal, moment};
 use crate::JsonForm;
 use crate::fault::Fault;
 
-/// Reads the value in `bytes`, which must be all of them.
+/// Decodes a value, which must span all of `bytes`.
 pub(super) fn decode(types: &Types, root: Id, bytes: &[u8], form: JsonForm) -> Result<Value, Fault> {
     let mut reader = Reader { types, rest: bytes, limits: Limits::of(bytes.len()), form };
     let value = match &types.get(root).kind {
-        // Alone, bytes are written without their length by the clients of registries.
+        // Registry clients write top-level bytes without a length prefix.
         Kind::Bytes => reader.bytes(bytes.len(), types.get(root))?,
-        // Avro's classes write a whole record by its own type, not by the union that it is of.
+        // Avro's Java library writes a top-level value as its own type, without the union wrapper.
         Kind::Union(branches) if form == JsonForm::Standard => reader.branch(branches)?.1,
         _ => reader.value(root)?,
     };
     match reader.rest.len() {
         0 => Ok(value),
-        left => Err(Fault::new(format!("the value has ended, and {left} of {} bytes are left", bytes.len()))),
+        left => Err(Fault::new(format!("{left} of {} bytes remain after the end of the value", bytes.len()))),
     }
 }
 
@@ -43,7 +43,7 @@ impl Reader<'_> {
             Kind::Boolean => match self.take(1)? {
                 [0] => Value::Bool(false),
                 [1] => Value::Bool(true),
-                other => return Err(Fault::new(format!("a boolean is 0 or 1, and this is {other:?}"))),
+                other => return Err(Fault::new(format!("invalid boolean {other:?}: expected 0 or 1"))),
             },
             Kind::Int => {
                 let number = self.long()?;
@@ -54,7 +54,7 @@ impl Reader<'_> {
             Kind::Long => whole(self.long()?, self.logical(one)),
             Kind::Float => {
                 let number = f32::from_le_bytes(self.array()?);
-                // The shortest digits that give the same `float`: 0.1, and not 0.10000000149011612.
+                // Use the shortest digits that round-trip as a `float`: 0.1, not 0.10000000149011612.
                 float(number.to_string().parse().unwrap_or(f64::NAN))
             }
             Kind::Double => float(f64::from_le_bytes(self.array()?)),
@@ -117,10 +117,10 @@ impl Reader<'_> {
         })
     }
 
-    /// A union's value, after its type.
+    /// Decodes a union's branch and its value.
     fn branch(&mut self, branches: &[Id]) -> Result<(Id, Value), Fault> {
         let at = self.length()?;
-        let branch = *branches.get(at).ok_or_else(|| Fault::new(format!("the union has no type {at}")))?;
+        let branch = *branches.get(at).ok_or_else(|| Fault::new(format!("the union has no branch {at}")))?;
         self.limits.spend(branches.len())?;
         self.limits.enter()?;
         let value = self.value(branch)?;
@@ -128,12 +128,12 @@ impl Reader<'_> {
         Ok((branch, value))
     }
 
-    /// A union's value as it is shown. For people, it says its type only if another one's values could look
-    /// the same.
+    /// Renders a union's value. The human-readable form names the branch only if the value would otherwise be
+    /// ambiguous.
     fn with_type(&mut self, branches: &[Id], branch: Id, value: Value) -> Result<Value, Fault> {
         let is_clear = match self.form {
             JsonForm::Readable => {
-                // A map with the key `long` could be taken for a `long`.
+                // A map with the key `long` could be misread as a `long` branch.
                 let looks_named = shape::named(self.types, branches, &value)
                     .is_some_and(|(at, ..)| shape::is_named(self.types, branches, at));
                 !looks_named && shape::only(self.types, branches, Shape::of(&value)) == Some(branch)
@@ -148,11 +148,11 @@ impl Reader<'_> {
         Ok(Value::Object([(tag, value)].into_iter().collect()))
     }
 
-    /// The number of values in the next block of an array or a map, or nothing after the last one.
+    /// Returns the item count of the next block of an array or map, or `None` after the last block.
     fn block(&mut self) -> Result<Option<u64>, Fault> {
         let count = self.long()?;
         if count < 0 {
-            // The size in bytes is there for readers that skip the block.
+            // The block's byte size is only for readers that skip it.
             self.long()?;
         }
         Ok(Some(count.unsigned_abs()).filter(|count| *count > 0))
@@ -176,7 +176,7 @@ impl Reader<'_> {
         })
     }
 
-    /// What a type's values mean beyond their bytes, where that is shown.
+    /// Returns the logical type, if this JSON form uses logical types.
     fn logical(&self, one: &Type) -> Option<Logical> {
         one.logical.filter(|_| self.form == JsonForm::Readable)
     }
@@ -184,22 +184,22 @@ impl Reader<'_> {
     fn take(&mut self, length: usize) -> Result<&[u8], Fault> {
         let left = self.rest.len();
         let (taken, rest) = self.rest.split_at_checked(length).ok_or_else(|| {
-            Fault::new(format!("the record ends too early: {length} bytes should follow, and {left} do"))
+            Fault::new(format!("the record is truncated: expected {length} more bytes, found {left}"))
         })?;
         self.rest = rest;
         Ok(taken)
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N], Fault> {
-        self.take(N)?.try_into().map_err(|_| Fault::new("the record ends too early"))
+        self.take(N)?.try_into().map_err(|_| Fault::new("the record is truncated"))
     }
 
     fn length(&mut self) -> Result<usize, Fault> {
         let length = self.long()?;
-        usize::try_from(length).map_err(|_| Fault::new(format!("{length} can't be a length or a place")))
+        usize::try_from(length).map_err(|_| Fault::new(format!("invalid length or index {length}")))
     }
 
-    /// A whole number: seven bits in each byte, and the sign in the lowest bit of all.
+    /// Decodes a zigzag varint.
     fn long(&mut self) -> Result<i64, Fault> {
         let mut number = 0u64;
         for shift in (0..64).step_by(7) {
@@ -209,7 +209,7 @@ impl Reader<'_> {
                 return Ok((number >> 1) as i64 ^ -((number & 1) as i64));
             }
         }
-        Err(Fault::new("a number has more than ten bytes"))
+        Err(Fault::new("a varint is longer than ten bytes"))
     }
 }
 
@@ -223,13 +223,13 @@ fn whole(number: i64, logical: Option<Logical>) -> Value {
     };
     match (text, logical) {
         (Some(text), _) => text.into(),
-        // A time that has no date still looks like one, so that a union's type can be told.
+        // An out-of-range time is still rendered as a string, so that the union branch stays identifiable.
         (None, Some(_)) => number.to_string().into(),
         (None, None) => number.into(),
     }
 }
 
-/// JSON has no numbers for what isn't finite.
+/// Converts a float to JSON, which has no non-finite numbers.
 fn float(number: f64) -> Value {
     match Number::from_f64(number) {
         Some(number) => Value::Number(number),

@@ -1,5 +1,5 @@
-//! Whether the defaults of fields are values of their types. Schemas may be registered without that, so only
-//! those that are normalized are asked.
+//! Validates field defaults against their types. Schemas with invalid defaults may be registered, so only normalized
+//! schemas are checked.
 
 use serde_json::Value;
 
@@ -7,10 +7,10 @@ use super::types::{Id, Kind, Types};
 use crate::Invalid;
 use crate::json_text::{self, short};
 
-/// How many defaults are compared with their types at most, also through records whose fields have defaults.
+/// The maximum number of default checks, including those of nested records whose fields have defaults.
 const MAX_CHECKS: usize = 100_000;
 
-/// Refuses the first default that is no value of its field's type.
+/// Rejects the first default that does not match its field's type.
 pub(super) fn check(types: &Types) -> Result<(), Invalid> {
     let mut checks = 0;
     for each in types.iter() {
@@ -22,18 +22,18 @@ pub(super) fn check(types: &Types) -> Result<(), Invalid> {
             }
             if checks > MAX_CHECKS {
                 return Err(Invalid(
-                    "the defaults are too many to be checked: records have records as defaults".to_owned(),
+                    "too many defaults to validate: records have nested record defaults".to_owned(),
                 ));
             }
             let word = types.get(field.of).kind.tag();
             let (name, default) = (&field.name, short(default));
-            return Err(Invalid(format!("the default of the field {name}, {default}, is no {word}")));
+            return Err(Invalid(format!("the default of field {name}, {default}, is not a valid {word}")));
         }
     }
     Ok(())
 }
 
-/// Whether a value is one of this type, as defaults are written.
+/// Returns whether a value, in the notation for defaults, matches this type.
 fn fits(types: &Types, id: Id, value: &Value, checks: &mut usize, depth: usize) -> bool {
     *checks += 1;
     if *checks > MAX_CHECKS || depth > json_text::MAX_DEPTH {
@@ -45,7 +45,7 @@ fn fits(types: &Types, id: Id, value: &Value, checks: &mut usize, depth: usize) 
         Kind::Boolean => value.is_boolean(),
         Kind::Int => value.as_i64().is_some_and(|whole| i32::try_from(whole).is_ok()),
         Kind::Long => value.is_i64(),
-        // What isn't finite has stayed a text.
+        // Non-finite numbers remain strings.
         Kind::Float | Kind::Double => value.is_number() || depth == 0 && value.is_string(),
         Kind::Bytes | Kind::String | Kind::Enum(..) | Kind::Fixed(..) => value.is_string(),
         Kind::Array(items) => {

@@ -1,4 +1,4 @@
-//! Values from JSON to Avro's binary encoding, in either form that `decode` gives.
+//! Encodes JSON, in either form that `decode` produces, to Avro's binary encoding.
 
 use std::collections::HashSet;
 
@@ -13,16 +13,16 @@ use crate::JsonForm;
 use crate::fault::Fault;
 use crate::json_text::short;
 
-/// The size of records whose limits hold. It allows a million values, and types of unions that are tried
-/// for them.
+/// The record size that the encoding limits are derived from. It allows a million values, counting the union branches
+/// that are tried.
 const ROOM: usize = 256 * 1024;
 
-/// Writes a value.
+/// Encodes a value.
 pub(super) fn encode(types: &Types, root: Id, value: &Value, form: JsonForm) -> Result<Vec<u8>, Fault> {
     let mut writer = Writer { types, out: Vec::new(), limits: Limits::of(ROOM), form, is_default: false };
     let one = types.get(root);
     match &one.kind {
-        // Alone, bytes are written without their length by the clients of registries.
+        // Registry clients write top-level bytes without a length prefix.
         Kind::Bytes => bytes(one, writer.logical(one), None, value),
         _ => {
             writer.value(root, value)?;
@@ -36,8 +36,7 @@ struct Writer<'a> {
     out: Vec<u8>,
     limits: Limits,
     form: JsonForm,
-    /// Whether this is a field's default, which has a form of its own: without logical types, and without the
-    /// types of unions.
+    /// Whether a field default is being encoded. Defaults use neither logical types nor union branch names.
     is_default: bool,
 }
 
@@ -71,7 +70,7 @@ impl Writer<'_> {
                 self.out.extend(bytes);
             }
             (Kind::Fixed(_, size), _) => {
-                // A short number may stand for all of them.
+                // A short number may expand to the full size.
                 self.limits.spend(*size)?;
                 self.out.extend(bytes(one, logical, Some(*size), value)?);
             }
@@ -79,7 +78,7 @@ impl Writer<'_> {
             (Kind::Enum(_, symbols), Value::String(text)) => {
                 let at = symbols.list.iter().position(|symbol| symbol == text);
                 let at = at.ok_or_else(|| {
-                    Fault::new(format!("{} is no symbol of {}", short(value), one.kind.tag()))
+                    Fault::new(format!("{} is not a symbol of {}", short(value), one.kind.tag()))
                 })?;
                 self.long(at as i64);
             }
@@ -124,9 +123,9 @@ impl Writer<'_> {
             given += usize::from(value.is_some());
             let before = self.is_default;
             self.is_default |= value.is_none();
-            let value = value.or(field.default.as_ref()).ok_or_else(|| {
-                Fault::new("it is missing, and the schema has no default for it").within(&field.name)
-            })?;
+            let value = value
+                .or(field.default.as_ref())
+                .ok_or_else(|| Fault::new("the field is missing and has no default").within(&field.name))?;
             self.value(field.of, value).map_err(|fault| fault.within(&field.name))?;
             self.is_default = before;
         }
@@ -138,8 +137,12 @@ impl Writer<'_> {
         Err(Fault::new(format!("the schema has no field {:?}", strange.map_or("", String::as_str))))
     }
 
-    /// A union's value: of the type that it names if that is always named, else of the only type that looks
-    /// like it, or of the type that it names, or else of the first one that takes it.
+    /// Encodes a union's value. The branch is the first of:
+    ///
+    /// 1. the named branch, if that branch is always named;
+    /// 2. the only branch with the value's shape;
+    /// 3. the named branch;
+    /// 4. the first branch that accepts the value.
     fn branch(&mut self, branches: &[Id], value: &Value) -> Result<(), Fault> {
         self.limits.enter()?;
         let written = self.choose(branches, value);
@@ -161,7 +164,7 @@ impl Writer<'_> {
             if written.is_ok() || self.form == JsonForm::Standard {
                 return written;
             }
-            // People may leave a type out.
+            // Hand-written input may omit the branch name.
             self.out.truncate(start);
         }
         let only = shape::only(self.types, branches, Shape::of(value));
@@ -185,14 +188,14 @@ impl Writer<'_> {
         Err(fault.unwrap_or_else(|| {
             let tags: Vec<String> =
                 branches.iter().take(20).map(|branch| self.types.get(*branch).kind.tag()).collect();
-            Fault::new(format!("{} is of none of the union's types: {}", short(value), tags.join(", ")))
+            Fault::new(format!("{} matches none of the union's types: {}", short(value), tags.join(", ")))
         }))
     }
 
     fn of_branch(&mut self, branches: &[Id], at: usize, value: &Value) -> Result<(), Fault> {
-        let branch = *branches.get(at).ok_or_else(|| Fault::new(format!("the union has no type {at}")))?;
+        let branch = *branches.get(at).ok_or_else(|| Fault::new(format!("the union has no branch {at}")))?;
         self.long(at as i64);
-        // What fails comes back without leaving.
+        // A failed attempt returns without restoring these.
         let (depth, is_default) = (*self.limits.depth(), self.is_default);
         let written = self.value(branch, value);
         *self.limits.depth() = depth;
@@ -200,7 +203,7 @@ impl Writer<'_> {
         written
     }
 
-    /// What a type's values mean beyond their bytes, where they are written so.
+    /// Returns the logical type, if this JSON form uses logical types.
     fn logical(&self, one: &Type) -> Option<Logical> {
         one.logical.filter(|_| self.form == JsonForm::Readable && !self.is_default)
     }
@@ -264,7 +267,7 @@ fn bytes(one: &Type, logical: Option<Logical>, size: Option<usize>, value: &Valu
             let bytes: Result<Vec<u8>, _> = text.chars().map(u8::try_from).collect();
             bytes.map_err(|_| {
                 Fault::new(format!(
-                    "{} has characters above U+00FF. Each character stands for one byte",
+                    "{} has characters above U+00FF; each character must represent one byte",
                     short(value)
                 ))
             })?
@@ -272,15 +275,17 @@ fn bytes(one: &Type, logical: Option<Logical>, size: Option<usize>, value: &Valu
         _ => return Err(unfit(one, value)),
     };
     match size.filter(|size| *size != bytes.len()) {
-        Some(size) => {
-            Err(Fault::new(format!("{} has {} bytes, and the type has {size}", short(value), bytes.len())))
-        }
+        Some(size) => Err(Fault::new(format!(
+            "{} has {} bytes, but the type requires {size}",
+            short(value),
+            bytes.len()
+        ))),
         None => Ok(bytes),
     }
 }
 
-/// A number as decimals are written: without an exponent, which JSON gives to 0.000001, and without a point
-/// where nothing follows. A large one stays as it is, because it may have lost digits.
+/// Formats a number in decimal notation: without the exponent that JSON uses for 0.000001, and without a trailing
+/// point. Large numbers are unchanged, because they may have lost precision.
 fn plain(number: &Number) -> String {
     match number.as_f64().filter(|float| number.is_f64() && float.abs() < 1e15) {
         Some(float) => float.to_string(),
@@ -288,7 +293,7 @@ fn plain(number: &Number) -> String {
     }
 }
 
-/// The bytes that hexadecimal digits stand for.
+/// Decodes hexadecimal digits.
 pub(super) fn hex(digits: &str) -> Option<Vec<u8>> {
     let digits: Option<Vec<u8>> = digits.chars().map(|digit| digit.to_digit(16)?.try_into().ok()).collect();
     let digits = digits.filter(|digits| digits.len() % 2 == 0)?;
@@ -297,5 +302,9 @@ pub(super) fn hex(digits: &str) -> Option<Vec<u8>> {
 
 fn unfit(one: &Type, value: &Value) -> Fault {
     let logical = one.properties.get("logicalType").filter(|_| one.logical.is_some()).and_then(Value::as_str);
-    Fault::new(format!("{} is no {}", short(value), logical.map_or_else(|| one.kind.tag(), str::to_owned)))
+    Fault::new(format!(
+        "{} is not a valid {}",
+        short(value),
+        logical.map_or_else(|| one.kind.tag(), str::to_owned)
+    ))
 }

@@ -1,10 +1,10 @@
-//! Whether two types are the same, which a name that is defined twice needs.
+//! Type equality, which is needed when a name is defined twice.
 
 use std::collections::HashSet;
 
 use super::types::{Id, Kind, Types};
 
-/// Whether two types have the same values and properties. Documentation and aliases don't count.
+/// Returns whether two types have the same values and properties, ignoring documentation and aliases.
 pub(super) fn equal(types: &Types, one: Id, other: Id) -> bool {
     let mut seen = HashSet::new();
     let mut open = vec![(one, other)];

@@ -1,25 +1,25 @@
-//! Limits for reading and writing values, whose counts and nesting come from somebody else.
+//! Limits for encoding and decoding values, whose counts and nesting are untrusted.
 
 use crate::fault::Fault;
 
-/// How deep values may nest. JSON that nests deeper can't be read again.
+/// The maximum nesting depth of values. Deeper JSON could not be parsed again.
 const MAX_DEPTH: usize = 100;
 
 /// The most memory for one record, in bytes. A record can decompress to far more than its size in the log.
 const MAX_MEMORY: usize = 256 << 20;
 
-/// What a value costs, in bytes of memory.
+/// The memory cost of one value, in bytes.
 pub(super) const VALUE: usize = 64;
 
-/// What may still be used for one record.
+/// The remaining budget for one record.
 pub(super) struct Limits {
     left: usize,
     depth: usize,
 }
 
 impl Limits {
-    /// Limits for a record of this size: far more than real values need, and little enough that a small
-    /// record can't fill the memory.
+    /// Returns the limits for a record of this size: far more than real values need, but low enough that a small record
+    /// cannot exhaust memory.
     pub(super) fn of(bytes: usize) -> Self {
         Limits { left: bytes.saturating_mul(256).saturating_add(1024 * 1024).min(MAX_MEMORY), depth: 0 }
     }
@@ -33,7 +33,7 @@ impl Limits {
             }
             None => {
                 self.left = 0;
-                Err(Fault::new("there are more values than the size of the record allows"))
+                Err(Fault::new("too many values for the size of the record"))
             }
         }
     }
@@ -50,7 +50,7 @@ impl Limits {
         self.depth = self.depth.saturating_sub(1);
     }
 
-    /// The depth, for those who try something that may end early.
+    /// Returns the depth, so that callers can restore it after a failed attempt.
     pub(super) fn depth(&mut self) -> &mut usize {
         &mut self.depth
     }

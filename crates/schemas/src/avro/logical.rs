@@ -1,11 +1,10 @@
-//! Logical types: what a value means beyond its bytes.
+//! Avro logical types.
 
 use serde_json::{Map, Value};
 
 use super::types::Kind;
 
-/// A logical type that fits the type that it stands at. One that doesn't is ignored, as the specification
-/// says.
+/// A logical type that is valid for its underlying type. Invalid ones are ignored, as the specification requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Logical {
     Decimal { precision: u32, scale: u32 },
@@ -18,7 +17,7 @@ pub(super) enum Logical {
     Duration,
 }
 
-/// What a time is counted in.
+/// The unit of a time value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Unit {
     Millis,
@@ -27,7 +26,7 @@ pub(super) enum Unit {
 }
 
 impl Logical {
-    /// The logical type that a type's properties name, if it is one for this type.
+    /// Returns the logical type that a type's properties name, if it is valid for this type.
     pub(super) fn of(kind: &Kind, properties: &Map<String, Value>) -> Option<Logical> {
         let logical = match (properties.get("logicalType")?.as_str()?, kind) {
             ("decimal", Kind::Bytes | Kind::Fixed(..)) => return decimal(kind, properties),
@@ -58,7 +57,7 @@ fn decimal(kind: &Kind, properties: &Map<String, Value>) -> Option<Logical> {
         None => 0,
     };
     let most = match kind {
-        // As many digits as fit into this many bytes, of which one bit is the sign.
+        // The number of digits that fit in this many bytes, less the sign bit.
         Kind::Fixed(_, size) => (2f64.log10() * (8.0 * *size as f64 - 1.0)).floor(),
         _ => f64::from(i32::MAX),
     };

@@ -1,8 +1,8 @@
-//! Schemas in Apache Avro, and the values that they describe.
+//! Apache Avro schemas and values.
 //!
-//! The crate `apache-avro` isn't used. Registries keep schemas in the words of Avro's Java classes: with
-//! their order of properties, names within namespaces, documentation, aliases and the defaults as they were
-//! written. That crate keeps some of it, and what it brings (codecs, files, macros) is of no use here.
+//! The `apache-avro` crate is not used. Registries store schemas as Avro's Java library prints them: with its property
+//! order, namespace-relative names, documentation, aliases and defaults as written. That crate preserves only some of
+//! this, and its other features (codecs, files, macros) are not needed here.
 
 mod compare;
 mod decimal;
@@ -31,7 +31,7 @@ use self::parse::Parser;
 use self::types::{Id, Kind, Types};
 use crate::{Invalid, JsonForm, Misfit, Referred};
 
-/// A schema in Apache Avro. Its functions are those of [`ParsedSchema`](crate::ParsedSchema).
+/// An Apache Avro schema. Its functions mirror those of [`ParsedSchema`](crate::ParsedSchema).
 #[derive(Clone, Debug)]
 pub struct AvroSchema(Arc<Inner>);
 
@@ -39,7 +39,7 @@ pub struct AvroSchema(Arc<Inner>);
 struct Inner {
     types: Types,
     root: Id,
-    /// The types that the schemas referred to stand for. Texts name them alone.
+    /// The types that referenced schemas define. The schema text contains only their names.
     known: HashSet<String>,
     canonical: String,
 }
@@ -59,7 +59,7 @@ impl AvroSchema {
         for each in references {
             let id = parser
                 .read(&each.text)
-                .map_err(|error| Invalid(format!("{} is referred to: {error}", each.name)))?;
+                .map_err(|error| Invalid(format!("invalid reference {}: {error}", each.name)))?;
             known.extend(parser.types.get(id).kind.named().map(|named| named.name.full()));
         }
         let root = parser.read(text)?;
@@ -78,14 +78,14 @@ impl AvroSchema {
 
     pub(crate) fn normalized(&self) -> String {
         let Inner { types, root, known, canonical } = &*self.0;
-        // What could be written once can be written again.
+        // Printing succeeded once, so it cannot fail here.
         write::write(types, *root, known.clone(), true).unwrap_or_else(|_| canonical.clone())
     }
 
-    /// The text with all types that are referred to written out.
+    /// Returns the schema text with all referenced types inlined.
     pub fn resolved(&self) -> String {
         let Inner { types, root, canonical, .. } = &*self.0;
-        // It may nest too deeply to be read again.
+        // The result may nest too deeply to be parsed again.
         write::write(types, *root, HashSet::new(), false).unwrap_or_else(|_| canonical.clone())
     }
 

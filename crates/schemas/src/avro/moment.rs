@@ -1,4 +1,4 @@
-//! Dates and times, which Avro keeps as numbers, in the form of RFC 3339.
+//! Converts Avro's numeric dates and times to and from RFC 3339.
 
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -17,7 +17,7 @@ impl Unit {
     }
 }
 
-// Nothing comes back for numbers outside of the years 0 to 9999.
+// These return `None` outside the years 0 to 9999.
 
 pub(super) fn timestamp(number: i64, unit: Unit) -> Option<String> {
     shown(i128::from(number) * unit.nanos())
@@ -41,7 +41,7 @@ fn shown(nanos: i128) -> Option<String> {
     OffsetDateTime::from_unix_timestamp_nanos(nanos).ok()?.format(&Rfc3339).ok()
 }
 
-// Nothing comes back for texts of another form, and for times that the unit is too coarse for.
+// These return `None` for other formats, and for times that are finer than the unit.
 
 pub(super) fn read_timestamp(text: &str, unit: Unit) -> Option<i64> {
     whole(read(text)?, unit.nanos())

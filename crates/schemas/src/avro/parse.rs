@@ -1,4 +1,4 @@
-//! Reading a schema in Avro, by the rules of Apache Avro's own parser in Java (1.12).
+//! Parses Avro schemas by the rules of Apache Avro's Java parser (1.12).
 
 use std::collections::{HashMap, HashSet};
 
@@ -10,27 +10,27 @@ use super::types::{Field, Id, Kind, Name, Named, Order, Symbols, Type, Types};
 use crate::Invalid;
 use crate::json_text::{self, short};
 
-/// Has a meaning of its own in a type, so it is no property.
+/// The reserved attributes of a type, which are not custom properties.
 const TYPE_WORDS: [&str; 10] =
     ["doc", "fields", "items", "name", "namespace", "size", "symbols", "values", "type", "aliases"];
 const FIELD_WORDS: [&str; 6] = ["default", "doc", "name", "order", "type", "aliases"];
 
-/// How many bytes all names may have together, each with its namespace. A long namespace belongs to every
-/// name in it, and would fill the memory.
+/// The maximum total size of all full names, in bytes. A long namespace is repeated in each of its names, and could
+/// exhaust memory.
 const MAX_NAMES: usize = 16 << 20;
 
-/// The longest value of a fixed size that clients on the JVM can hold.
+/// The largest `fixed` size that JVM clients can hold.
 const MAX_FIXED: i64 = i32::MAX as i64 - 8;
 
-/// Reads schemas one after the other. Each may use the types of those before.
+/// Parses a sequence of schemas. Each may use the types of earlier ones.
 pub(super) struct Parser {
     pub(super) types: Types,
     names: HashMap<String, Id>,
-    /// Whether the rules for new schemas hold: plain letters in names.
+    /// Whether the rules for new schemas apply: names must be ASCII.
     strict: bool,
-    /// How many bytes names may still have.
+    /// The remaining budget for names, in bytes.
     room: usize,
-    /// How many of the types belong to schemas that have been read.
+    /// The number of types that belong to fully parsed schemas.
     linked: usize,
 }
 
@@ -39,12 +39,12 @@ impl Parser {
         Parser { types: Types::new(), names: HashMap::new(), strict, room: MAX_NAMES, linked: 0 }
     }
 
-    /// Reads a whole schema.
+    /// Parses a whole schema.
     pub(super) fn read(&mut self, text: &str) -> Result<Id, Invalid> {
         let json = json_text::read(text)?;
         let read = self.any(&json, "")?;
         self.link()?;
-        // A type that was there before, and is the same, stays the one that is used.
+        // If an equal type was already defined, keep using that one.
         let name = self.types.get(read).kind.named().map(|named| named.name.full());
         Ok(name.and_then(|name| self.names.get(&name).copied()).unwrap_or(read))
     }
@@ -58,13 +58,14 @@ impl Parser {
                     branches.iter().map(|branch| self.any(branch, space)).collect::<Result<_, _>>()?;
                 Ok(self.types.add(Kind::Union(branches).into()))
             }
-            other => {
-                Err(Invalid(format!("a type is a name, an object or an array, and this is {}", short(other))))
-            }
+            other => Err(Invalid(format!(
+                "a type must be a name, an object or an array, but found {}",
+                short(other)
+            ))),
         }
     }
 
-    /// A type by its name: in this namespace, or else in none.
+    /// Resolves a type name in this namespace, or else in the null namespace.
     fn named(&mut self, name: &str, space: &str) -> Result<Id, Invalid> {
         if let Some(primitive) = Kind::primitive(name) {
             return Ok(self.types.add(primitive.into()));
@@ -78,13 +79,11 @@ impl Parser {
         })
     }
 
-    /// Accounts for a name.
+    /// Charges a name against the budget.
     fn make_room(&mut self, name: &str, space: &str) -> Result<(), Invalid> {
         let room = self.room.checked_sub(name.len() + space.len());
         self.room = room.ok_or_else(|| {
-            Invalid(format!(
-                "the names have more than {MAX_NAMES} bytes together, each with its namespace; use shorter namespaces"
-            ))
+            Invalid(format!("the full names exceed {MAX_NAMES} bytes in total; use shorter namespaces"))
         })?;
         Ok(())
     }
@@ -103,7 +102,7 @@ impl Parser {
             }
             _ => match Kind::primitive(word) {
                 Some(primitive) => primitive,
-                // It should be written as the name alone, but Avro's classes took this for it up to 1.12.1.
+                // This should be the bare name, but Avro's Java library accepted this form up to 1.12.1.
                 None => return self.named(word, space),
             },
         };
@@ -123,11 +122,7 @@ impl Parser {
         for json in list {
             let field = self.field(json, &named.name)?;
             if !seen.insert(field.name.clone()) {
-                return Err(Invalid(format!(
-                    "{} has two fields with the name {:?}",
-                    named.name.full(),
-                    field.name
-                )));
+                return Err(Invalid(format!("{} has two fields named {:?}", named.name.full(), field.name)));
             }
             fields.push(field);
         }
@@ -136,10 +131,10 @@ impl Parser {
 
     fn field(&mut self, json: &Value, record: &Name) -> Result<Field, Invalid> {
         let object = json.as_object().ok_or_else(|| {
-            Invalid(format!("a field of {} is an object, and this is {}", record.full(), short(json)))
+            Invalid(format!("a field of {} must be an object, but found {}", record.full(), short(json)))
         })?;
         let name = text(object, "name").ok_or_else(|| lacks(object, "a \"name\""))?;
-        self.check_name(name, "the field")?;
+        self.check_name(name, "field name")?;
         let of = self.any(object.get("type").ok_or_else(|| lacks(object, "a \"type\""))?, &record.space)?;
         let order = match object.get("order") {
             None => Order::Ascending,
@@ -149,7 +144,7 @@ impl Parser {
                 Some("ignore") => Order::Ignore,
                 _ => {
                     return Err(Invalid(format!(
-                        "the \"order\" of the field {name} is {}. It can be ascending, descending or ignore",
+                        "invalid \"order\" of field {name}: {}; expected ascending, descending or ignore",
                         short(value)
                     )));
                 }
@@ -158,9 +153,10 @@ impl Parser {
         let mut default = object.get("default").cloned();
         if let (Kind::Float | Kind::Double, Some(Value::String(text))) = (&self.types.get(of).kind, &default)
         {
-            default = Some(number(text).ok_or_else(|| {
-                Invalid(format!("the default of the field {name} is {text:?}, which is no number"))
-            })?);
+            default =
+                Some(number(text).ok_or_else(|| {
+                    Invalid(format!("the default of field {name}, {text:?}, is not a number"))
+                })?);
         }
         Ok(Field {
             name: name.to_owned(),
@@ -182,16 +178,16 @@ impl Parser {
         let mut seen = HashSet::new();
         for json in list {
             let symbol = json.as_str().unwrap_or_default();
-            self.check_name(symbol, "the symbol")?;
+            self.check_name(symbol, "enum symbol")?;
             if !seen.insert(symbol) {
-                return Err(Invalid(format!("{} has the symbol {symbol:?} twice", named.name.full())));
+                return Err(Invalid(format!("{} has a duplicate symbol {symbol:?}", named.name.full())));
             }
             symbols.push(symbol.to_owned());
         }
         let default = text(object, "default").map(str::to_owned);
         if let Some(default) = default.as_deref().filter(|default| !seen.contains(default)) {
             return Err(Invalid(format!(
-                "the default of {}, {default:?}, is none of its symbols",
+                "the default of {}, {default:?}, is not one of its symbols",
                 named.name.full()
             )));
         }
@@ -206,18 +202,18 @@ impl Parser {
         self.define(object, Kind::Fixed(Box::new(named), size))
     }
 
-    /// What all types with a name begin with.
+    /// Parses the attributes that all named types share.
     fn head(&mut self, object: &Map<String, Value>, space: &str) -> Result<Named, Invalid> {
         let name = text(object, "name").ok_or_else(|| lacks(object, "a \"name\""))?;
         let name = Name::new(name, text(object, "namespace").unwrap_or(space));
         self.make_room(&name.name, &name.space)?;
-        self.check_name(&name.name, "the type")?;
+        self.check_name(&name.name, "type name")?;
         if self.strict && !name.space.is_empty() {
-            name.space.split('.').try_for_each(|part| self.check_name(part, "a part of the namespace"))?;
+            name.space.split('.').try_for_each(|part| self.check_name(part, "namespace component"))?;
         }
         let full = name.full();
         if Kind::primitive(&full).is_some() {
-            return Err(Invalid(format!("a type can't have the name of the primitive type {full}")));
+            return Err(Invalid(format!("cannot redefine the primitive type {full}")));
         }
         let mut others = Vec::new();
         let mut seen = HashSet::new();
@@ -225,7 +221,7 @@ impl Parser {
             let alias = Name::new(&alias, &name.space);
             self.make_room(&alias.name, &alias.space)?;
             if self.strict {
-                self.check_name(&alias.name, "the alias")?;
+                self.check_name(&alias.name, "alias name")?;
             }
             if seen.insert(alias.full()) {
                 others.push(alias);
@@ -234,7 +230,7 @@ impl Parser {
         Ok(Named { name, doc: text(object, "doc").map(str::to_owned), aliases: others, is_error: false })
     }
 
-    /// Adds a type that has a name.
+    /// Adds a named type.
     fn define(&mut self, object: &Map<String, Value>, kind: Kind) -> Result<Id, Invalid> {
         let reserved = TYPE_WORDS.iter().copied().chain(matches!(kind, Kind::Enum(..)).then_some("default"));
         let properties = properties(object, &reserved.collect::<Vec<_>>());
@@ -253,13 +249,13 @@ impl Parser {
         }
     }
 
-    /// Puts the types that were named before they were defined in their places, and checks what needs them.
+    /// Resolves forward references, and runs the checks that depend on them.
     fn link(&mut self) -> Result<(), Invalid> {
         let mut later = HashMap::new();
         for (id, each) in self.types.iter().enumerate().skip(self.linked) {
             if let Kind::Later(name) = &each.kind {
                 let known = self.names.get(name);
-                later.insert(id, *known.ok_or_else(|| Invalid(format!("the type {name} is not defined")))?);
+                later.insert(id, *known.ok_or_else(|| Invalid(format!("type {name} is not defined")))?);
             }
         }
         self.types.replace_uses(self.linked, |id| later.get(&id).copied().unwrap_or(id));
@@ -277,11 +273,11 @@ impl Parser {
         for branch in branches {
             let kind = &self.types.get(*branch).kind;
             if matches!(kind, Kind::Union(_)) {
-                return Err(Invalid("a union can't have a union among its types".to_owned()));
+                return Err(Invalid("a union cannot directly contain another union".to_owned()));
             }
             let tag = kind.tag();
             if seen.contains(&tag) {
-                return Err(Invalid(format!("a union has the type {tag} twice")));
+                return Err(Invalid(format!("duplicate type {tag} in a union")));
             }
             seen.insert(tag);
         }
@@ -295,12 +291,12 @@ impl Parser {
         };
         let digit = |each: char| if strict { each.is_ascii_digit() } else { each.is_numeric() };
         let good = name.starts_with(letter) && name.chars().all(|each| letter(each) || digit(each));
-        let rule = "Names have letters, digits and _, and don't begin with a digit";
-        if good { Ok(()) } else { Err(Invalid(format!("{what} can't have the name {name:?}. {rule}"))) }
+        let rule = "Names consist of letters, digits and _, and must not start with a digit";
+        if good { Ok(()) } else { Err(Invalid(format!("invalid {what} {name:?}. {rule}"))) }
     }
 }
 
-/// A number that was written as text. What JSON has no number for stays text.
+/// Parses a number written as a string. Values that JSON cannot represent as numbers remain strings.
 fn number(text: &str) -> Option<Value> {
     let trimmed = text.trim();
     match trimmed {
@@ -320,7 +316,7 @@ fn aliases(object: &Map<String, Value>) -> Result<Vec<String>, Invalid> {
     let mut names = Vec::with_capacity(list.len());
     let mut seen = HashSet::new();
     for alias in list {
-        let alias = alias.as_str().ok_or_else(|| lacks(object, "names alone as \"aliases\""))?;
+        let alias = alias.as_str().ok_or_else(|| lacks(object, "only strings in \"aliases\""))?;
         if seen.insert(alias) {
             names.push(alias.to_owned());
         }

@@ -1,4 +1,4 @@
-//! How values look as JSON, which decides whether a union's values must say their type.
+//! The JSON shapes of values, which determine whether a union's values must name their branch.
 
 use serde_json::Value;
 
@@ -41,7 +41,7 @@ impl Shape {
     }
 }
 
-/// A type of a union that an object with one member names: its place, its name, and what stands there.
+/// Returns the union branch that a single-member object names: its index, its name and the member's value.
 pub(super) fn named<'v>(
     types: &Types,
     branches: &[Id],
@@ -52,14 +52,14 @@ pub(super) fn named<'v>(
     Some((at, name, inner))
 }
 
-/// Whether values of this type are always shown with its name, because those of another one look alike.
+/// Returns whether this branch is always named, because another branch has the same shape.
 pub(super) fn is_named(types: &Types, branches: &[Id], at: usize) -> bool {
     let branch = branches.get(at).copied();
     let shape = branch.map(|branch| Shape::of_type(types.get(branch)));
     shape.is_some_and(|shape| shape != Shape::Object && only(types, branches, shape) != branch)
 }
 
-/// The only type of a union whose values look like this. Such values are shown without their type's name.
+/// Returns the only branch of a union with this shape. Its values are rendered without the branch name.
 pub(super) fn only(types: &Types, branches: &[Id], shape: Shape) -> Option<Id> {
     let mut alike = branches.iter().filter(|branch| Shape::of_type(types.get(**branch)) == shape);
     match (alike.next(), alike.next()) {

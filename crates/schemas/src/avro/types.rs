@@ -1,17 +1,17 @@
-//! The types that a schema in Avro is made of.
+//! The type model of an Avro schema.
 
 use serde_json::{Map, Value};
 
 use super::logical::Logical;
 
-/// Where a type is in its schema's list.
+/// The index of a type in its schema's type list.
 pub(super) type Id = usize;
 
-/// All types of a schema. Types name each other by their place in the list, so that they may be recursive.
+/// All types of a schema. Types refer to each other by index, so that they can be recursive.
 #[derive(Clone, Debug)]
 pub(super) struct Types {
     list: Vec<Type>,
-    /// For places that no type has.
+    /// The fallback for an invalid index.
     null: Type,
 }
 
@@ -19,7 +19,7 @@ pub(super) struct Types {
 #[derive(Clone, Debug)]
 pub(super) struct Type {
     pub(super) kind: Kind,
-    /// What the specification has no meaning for, and what belongs to the logical type.
+    /// Custom properties, and the attributes of the logical type.
     pub(super) properties: Map<String, Value>,
     pub(super) logical: Option<Logical>,
 }
@@ -40,11 +40,11 @@ pub(super) enum Kind {
     Record(Box<Named>, Vec<Field>),
     Enum(Box<Named>, Symbols),
     Fixed(Box<Named>, usize),
-    /// A type that was named before it was defined. There is none once a schema has been read.
+    /// A forward reference. None remain once a schema is parsed.
     Later(String),
 }
 
-/// What records, enums and types of a fixed size have in common.
+/// The attributes that record, enum and `fixed` types share.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Named {
     pub(super) name: Name,
@@ -64,7 +64,7 @@ pub(super) struct Name {
 #[derive(Clone, Debug)]
 pub(super) struct Symbols {
     pub(super) list: Vec<String>,
-    /// What a reader takes for symbols that it doesn't know.
+    /// The symbol that a reader substitutes for unknown symbols.
     pub(super) default: Option<String>,
 }
 
@@ -87,7 +87,7 @@ pub(super) enum Order {
 }
 
 impl Name {
-    /// The name that `text` means within a namespace.
+    /// Resolves `text` within a namespace.
     pub(super) fn new(text: &str, space: &str) -> Self {
         let (space, name) = text.rsplit_once('.').unwrap_or((space, text));
         Name { space: space.to_owned(), name: name.to_owned() }
@@ -99,7 +99,7 @@ impl Name {
 }
 
 impl Kind {
-    /// The primitive type of this name.
+    /// Returns the primitive type with this name.
     pub(super) fn primitive(name: &str) -> Option<Kind> {
         Some(match name {
             "null" => Kind::Null,
@@ -114,7 +114,7 @@ impl Kind {
         })
     }
 
-    /// `int`, `record` and so on.
+    /// Returns the type keyword: `int`, `record` and so on.
     pub(super) fn word(&self) -> &'static str {
         match self {
             Kind::Null => "null",
@@ -141,7 +141,7 @@ impl Kind {
         }
     }
 
-    /// How a union's values tell this type from others: by its full name, or by the word for it.
+    /// Returns the name that identifies this type in a union: its full name or its keyword.
     pub(super) fn tag(&self) -> String {
         match self {
             Kind::Later(name) => name.clone(),
@@ -166,7 +166,7 @@ impl Types {
         self.list.len() - 1
     }
 
-    /// A type by its place. Places come from [`add`](Self::add), so there is always one.
+    /// Returns a type by index. Indexes come from [`add`](Self::add), so they are always valid.
     pub(super) fn get(&self, id: Id) -> &Type {
         self.list.get(id).unwrap_or(&self.null)
     }
@@ -175,7 +175,7 @@ impl Types {
         self.list.iter()
     }
 
-    /// Lets every type from `start` that uses a type use what `of` gives for it instead.
+    /// Maps every type reference through `of`, in the types from `start` onwards.
     pub(super) fn replace_uses(&mut self, start: Id, of: impl Fn(Id) -> Id) {
         for each in self.list.iter_mut().skip(start) {
             match &mut each.kind {

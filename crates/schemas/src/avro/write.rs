@@ -1,5 +1,5 @@
-//! The text of a schema, as `Schema.toString()` of Apache Avro's Java classes writes it. Registries keep that
-//! text, and clients compare it.
+//! Prints a schema as `Schema.toString()` in Apache Avro's Java library does. Registries store that text, and clients
+//! compare it.
 
 use std::collections::{HashMap, HashSet};
 
@@ -10,14 +10,14 @@ use super::types::{Field, Id, Kind, Name, Named, Order, Type, Types};
 use crate::Invalid;
 use crate::json_text::{self, sorted};
 
-/// Words that mean a type wherever they stand, so a type of this name needs its namespace.
+/// The type keywords. A type with one of these names must be qualified with its namespace.
 const TYPE_NAMES: [&str; 14] = [
     "record", "enum", "array", "map", "union", "fixed", "string", "bytes", "int", "long", "float", "double",
     "boolean", "null",
 ];
 
-/// Writes a schema. Types in `known` are named and not written out. With `normal`, all that may stand in any
-/// order is sorted, and defaults are written as their types are.
+/// Prints a schema. Types in `known` are printed by name only. With `normal`, unordered elements are sorted and
+/// defaults are normalized to their types.
 pub(super) fn write(
     types: &Types,
     root: Id,
@@ -33,7 +33,7 @@ struct Writer<'a> {
     types: &'a Types,
     known: HashSet<String>,
     normal: bool,
-    /// The types of fields by their names, for records that are written as defaults.
+    /// Field types by field name, for records that are printed as defaults.
     places: HashMap<Id, HashMap<&'a str, Id>>,
     out: String,
 }
@@ -42,7 +42,8 @@ impl<'a> Writer<'a> {
     fn any(&mut self, id: Id, space: &str, depth: usize) -> Result<(), Invalid> {
         if depth >= json_text::MAX_DEPTH {
             return Err(Invalid(format!(
-                "the schema's types nest deeper than {} levels of JSON. Move some of them to schemas that it refers to",
+                "the schema's types nest deeper than {} levels of JSON; move some of them to referenced \
+                 schemas",
                 json_text::MAX_DEPTH
             )));
         }
@@ -140,8 +141,8 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// A default as a value of its type, so that 1 and 1.0 look the same for a `double`. Nothing if it is
-    /// none.
+    /// Normalizes a default to its type, so that 1 and 1.0 print the same for a `double`. Returns `None` if it does not
+    /// match the type.
     fn normal_default(&mut self, id: Id, value: &Value) -> Option<Value> {
         let types: &'a Types = self.types;
         let kind = &types.get(id).kind;
@@ -154,7 +155,7 @@ impl<'a> Writer<'a> {
             }
             (Value::Number(number), Kind::Double) => float(number.as_f64()?)?,
             (Value::Number(number), Kind::Float) => {
-                // The shortest digits that give the same `float`.
+                // Use the shortest digits that round-trip as a `float`.
                 float((number.as_f64()? as f32).to_string().parse().ok()?)?
             }
             (Value::Number(number), Kind::Int | Kind::Long) if !number.is_f64() => value.clone(),
@@ -182,7 +183,7 @@ impl<'a> Writer<'a> {
         })
     }
 
-    /// The type of a value with this name in a map or a record.
+    /// Returns the type of the member with this name in a map or record.
     fn place(&mut self, id: Id, name: &str) -> Option<Id> {
         match &self.types.get(id).kind {
             Kind::Map(values) => Some(*values),
@@ -200,7 +201,7 @@ impl<'a> Writer<'a> {
         json_text::write_string(&mut self.out, word);
     }
 
-    /// A type's name, with its namespace where that isn't the one around it.
+    /// Prints a type's name, and its namespace if that differs from the enclosing one.
     fn name(&mut self, named: &Named, space: &str) {
         self.text("name", &named.name.name);
         if named.name.space != space {
@@ -216,7 +217,7 @@ impl<'a> Writer<'a> {
         if let Some(named) = named {
             let mut aliases: Vec<&Name> = named.aliases.iter().collect();
             if self.normal {
-                // One without a namespace comes first, as if its name began with a point.
+                // Aliases without a namespace sort first, as if they began with a dot.
                 aliases.sort_by_key(|alias| {
                     let point = if alias.space.is_empty() && !named.name.space.is_empty() { "." } else { "" };
                     format!("{point}{}", alias.full())
@@ -269,7 +270,7 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// A name as it is written within a namespace.
+/// Formats a name relative to a namespace.
 fn qualified(name: &Name, space: &str) -> String {
     if !name.space.is_empty() && name.space == space && !TYPE_NAMES.contains(&name.name.as_str()) {
         name.name.clone()
@@ -278,7 +279,7 @@ fn qualified(name: &Name, space: &str) -> String {
     }
 }
 
-/// What belongs to a logical type comes before other properties.
+/// Returns the sort rank of a property: logical type attributes come first.
 fn first(name: &str, logical: Option<Logical>) -> usize {
     match (name, logical) {
         ("logicalType", Some(_)) => 0,

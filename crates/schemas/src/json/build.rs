@@ -1,4 +1,4 @@
-//! From the text of a JSON Schema to its model, which also finds what is wrong with it.
+//! Builds the model of a JSON Schema, and validates the schema in the process.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -54,10 +54,9 @@ struct Builder<'a> {
     index: &'a Index<'a>,
     draft: Draft,
     model: &'a mut Model,
-    /// Rules by the place in memory that they were read from.
+    /// Rules, by the memory address of their source.
     known: HashMap<*const Value, Id>,
-    /// What was referred to and is yet to be read. To read it at once would nest as deep as the references
-    /// do.
+    /// Reference targets that are yet to be built. Building them eagerly would recurse as deep as the reference chain.
     referred: Vec<(Id, Place<'a>)>,
 }
 
@@ -70,7 +69,7 @@ impl<'a> Builder<'a> {
         Ok(id)
     }
 
-    /// The rule for a place, and whether it is yet to be read.
+    /// Returns the rule for a location, and whether it is yet to be built.
     fn id_of(&mut self, place: Place<'a>) -> (Id, bool) {
         let address = std::ptr::from_ref(place.value);
         if let Some(id) = self.known.get(&address) {
@@ -88,7 +87,7 @@ impl<'a> Builder<'a> {
             Value::Object(object) => self.object(place, object)?,
             other => {
                 return Err(Invalid(format!(
-                    "a schema is an object, true or false, and this is {}",
+                    "a schema must be an object, true or false, but found {}",
                     short(other)
                 )));
             }
@@ -114,13 +113,12 @@ impl<'a> Builder<'a> {
         self.model.rules.len() - 1
     }
 
-    /// A schema asks for everything that its keywords ask for. Most have keywords for one kind of values
-    /// alone.
+    /// Builds the conjunction of a schema's keywords. Most schemas have keywords for only one type.
     fn object(&mut self, place: Place<'a>, object: &'a Map<String, Value>) -> Result<Kind, Invalid> {
         let mut parts = Vec::new();
         for word in ["$ref", "$dynamicRef", "$recursiveRef"] {
             let Some(reference) = object.get(word) else { continue };
-            let reference = reference.as_str().ok_or_else(|| wrong(word, "an address", reference))?;
+            let reference = reference.as_str().ok_or_else(|| wrong(word, "a URI reference", reference))?;
             parts.push(match self.index.find(place, reference)? {
                 Some(found) => {
                     let (id, new) = self.id_of(found);
@@ -130,7 +128,7 @@ impl<'a> Builder<'a> {
                 None => Kind::Anything,
             });
             if self.draft < Draft::Of2019 {
-                // Whatever stands beside it has no meaning.
+                // Sibling keywords are ignored.
                 return Ok(parts.pop().unwrap_or(Kind::Anything));
             }
         }
@@ -141,7 +139,7 @@ impl<'a> Builder<'a> {
             if let Some(schemas) = object.get(word) {
                 let mut seen: Vec<&Value> = Vec::new();
                 for each in list(word, schemas)? {
-                    // Large groups have no doubles worth the time.
+                    // Deduplicating large groups is not worth the time.
                     if how == How::One || seen.len() > 100 || !seen.contains(&each) {
                         seen.push(each);
                     }
@@ -175,8 +173,8 @@ impl<'a> Builder<'a> {
                 let mut all = Vec::new();
                 let mut seen = HashSet::new();
                 for name in list("type", names)? {
-                    let name = name.as_str().ok_or_else(|| wrong("type", "a type's name", name))?;
-                    // Each has rules of its own, which may be many.
+                    let name = name.as_str().ok_or_else(|| wrong("type", "a type name", name))?;
+                    // Skip duplicates: each type gets its own rules, which may be many.
                     if !seen.insert(name) {
                         continue;
                     }
@@ -202,7 +200,7 @@ impl<'a> Builder<'a> {
         })
     }
 
-    /// What a schema asks of the values of one type, and whether all others are wrong.
+    /// Builds the constraints for one type, and optionally rejects all other types.
     fn typed(
         &mut self,
         place: Place<'a>,
@@ -218,14 +216,14 @@ impl<'a> Builder<'a> {
             "null" => Kind::Null,
             "boolean" => Kind::Boolean,
             "number" | "integer" => {
-                // In the oldest draft these were switches.
+                // In the oldest draft these were booleans.
                 let limit = |word: &str| match object.get(word) {
                     Some(Value::Bool(_)) if self.draft == Draft::Four => Ok(None),
                     _ => number(word),
                 };
                 let multiple_of = number("multipleOf")?;
                 if multiple_of == Some(0.0) {
-                    return Err(Invalid("\"multipleOf\" can't be 0".to_owned()));
+                    return Err(Invalid("\"multipleOf\" must not be 0".to_owned()));
                 }
                 let switch = |word: &str| object.get(word) == Some(&Value::Bool(true));
                 Kind::Number(Box::new(Numbers {
@@ -281,7 +279,8 @@ impl<'a> Builder<'a> {
             }
             _ => {
                 return Err(Invalid(format!(
-                    "there is no type {name:?}. There are null, boolean, number, integer, string, array and object"
+                    "unknown type {name:?}: expected null, boolean, number, integer, string, array or \
+                     object"
                 )));
             }
         })
@@ -353,7 +352,7 @@ impl<'a> Builder<'a> {
                         into.conditions.insert(name.clone(), self.schema(place.at(needs))?);
                     }
                     _ if word == "dependencies" => {}
-                    _ => return Err(wrong(word, "names or a schema", needs)),
+                    _ => return Err(wrong(word, "an array of names or a schema", needs)),
                 }
             }
         }
@@ -397,5 +396,5 @@ fn names_in<T: FromIterator<String>>(word: &str, value: &Value) -> Result<T, Inv
 }
 
 fn wrong(word: &str, what: &str, value: &Value) -> Invalid {
-    Invalid(format!("{word:?} must be {what}, and this is {}", short(value)))
+    Invalid(format!("{word:?} must be {what}, but found {}", short(value)))
 }

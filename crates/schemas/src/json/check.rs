@@ -1,8 +1,13 @@
-//! Whether a value fits a schema.
+//! Validates a value against a JSON Schema.
 //!
-//! There is a crate for this, `jsonschema`. It brings 20 others, and the model is here already. What isn't
-//! checked: `format`, as the newer drafts have it; patterns that look ahead or back; and whether a value is a
-//! schema itself. `$dynamicRef` and `$recursiveRef` mean what a `$ref` would mean in their place.
+//! The `jsonschema` crate is not used: it has 20 dependencies, and the model already exists here. These are not
+//! checked:
+//!
+//! - `format`, as in the newer drafts;
+//! - patterns with lookahead or lookbehind;
+//! - whether a value is itself a schema.
+//!
+//! `$dynamicRef` and `$recursiveRef` are treated as `$ref`.
 
 use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
@@ -14,23 +19,23 @@ use super::model::{How, Id, Kind, Lists, Model, Numbers, Objects, Others, Rule, 
 use crate::fault::Fault;
 use crate::json_text::short;
 
-/// How many times a value is compared with a schema at most.
+/// The maximum number of comparisons of a value with a schema.
 const MAX_STEPS: usize = 2_000_000;
 
-/// How deep schemas may nest for a value, also through their `$ref`s.
+/// The maximum schema nesting depth for a value, including `$ref`s.
 const MAX_DEPTH: usize = 200;
 
-/// Compares a value with a schema.
+/// Validates a value against a schema.
 pub(super) fn check(model: &Model, root: Id, value: &Value) -> Result<(), Fault> {
     let mut check = Check { model, known: HashMap::new(), steps: 0, depth: 0 };
     let fits = check.fits(root, value);
     if check.steps > MAX_STEPS {
-        return Err(Fault::new("there is too much in the schema or the value to compare them"));
+        return Err(Fault::new("the schema or the value is too complex to validate"));
     }
     fits.map(|_| ())
 }
 
-/// What a schema had a word for, of an object's properties or an array's items.
+/// The object properties or array items that a schema evaluated.
 #[derive(Clone, Default)]
 struct Seen {
     properties: HashSet<String>,
@@ -48,8 +53,8 @@ type Fits = Result<Rc<Seen>, Fault>;
 
 struct Check<'a> {
     model: &'a Model,
-    /// What is known of schemas that are referred to, by the value's place in memory. A pair that is being
-    /// compared is taken for good, so that schemas that refer to themselves alone come to an end.
+    /// Memoized results for referenced schemas, by the value's memory address. A pair in progress is assumed valid, so
+    /// that purely self-referential schemas terminate.
     known: HashMap<(Id, *const Value), Result<Rc<Seen>, ()>>,
     steps: usize,
     depth: usize,
@@ -59,7 +64,7 @@ impl Check<'_> {
     /// Accounts for work.
     fn spend(&mut self, steps: usize) -> Result<(), Fault> {
         self.steps = self.steps.saturating_add(steps);
-        if self.steps > MAX_STEPS { Err(Fault::new("too much")) } else { Ok(()) }
+        if self.steps > MAX_STEPS { Err(Fault::new("too complex")) } else { Ok(()) }
     }
 
     fn fits(&mut self, id: Id, value: &Value) -> Fits {
@@ -94,10 +99,10 @@ impl Check<'_> {
     fn kind(&mut self, kind: &Kind, value: &Value) -> Fits {
         match (kind, value) {
             (Kind::Anything, _) | (Kind::Null, Value::Null) | (Kind::Boolean, Value::Bool(_)) => {}
-            (Kind::Nothing, _) => return Err(Fault::new("it is not allowed")),
+            (Kind::Nothing, _) => return Err(Fault::new("the value is not allowed")),
             (Kind::Null, _) => return Err(Fault::new(format!("{} is not null", short(value)))),
             (Kind::Boolean, _) => {
-                return Err(Fault::new(format!("{} is neither true nor false", short(value))));
+                return Err(Fault::new(format!("{} is not a boolean", short(value))));
             }
             (Kind::Same(id), _) => return self.same(*id, value),
             (Kind::Number(rules), Value::Number(number)) => {
@@ -110,16 +115,16 @@ impl Check<'_> {
             (Kind::List(rules), Value::Array(list)) => return self.list(rules, list),
             (Kind::Object(rules), Value::Object(map)) => return self.object(rules, value, map),
             (Kind::Number(rules), _) if rules.only => {
-                return Err(Fault::new(format!("{} is no number", short(value))));
+                return Err(Fault::new(format!("{} is not a number", short(value))));
             }
             (Kind::Text(rules), _) if rules.only => {
-                return Err(Fault::new(format!("{} is no string", short(value))));
+                return Err(Fault::new(format!("{} is not a string", short(value))));
             }
             (Kind::List(rules), _) if rules.only => {
-                return Err(Fault::new(format!("{} is no array", short(value))));
+                return Err(Fault::new(format!("{} is not an array", short(value))));
             }
             (Kind::Object(rules), _) if rules.only => {
-                return Err(Fault::new(format!("{} is no object", short(value))));
+                return Err(Fault::new(format!("{} is not an object", short(value))));
             }
             (Kind::Number(_) | Kind::Text(_) | Kind::List(_) | Kind::Object(_), _) => {}
             (Kind::Enum(values), _) => {
@@ -127,7 +132,11 @@ impl Check<'_> {
                 if !values.iter().any(|one| equal(one, value)) {
                     let some: Vec<String> = values.iter().take(20).map(short).collect();
                     let more = if values.len() > some.len() { " and others" } else { "" };
-                    return Err(Fault::new(format!("{} is none of {}{more}", short(value), some.join(", "))));
+                    return Err(Fault::new(format!(
+                        "{} is not one of {}{more}",
+                        short(value),
+                        some.join(", ")
+                    )));
                 }
             }
             (Kind::Const(one), _) => {
@@ -137,7 +146,10 @@ impl Check<'_> {
             }
             (Kind::Not(id), _) => {
                 if self.fits(*id, value).is_ok() {
-                    return Err(Fault::new(format!("{} is what it must not be", short(value))));
+                    return Err(Fault::new(format!(
+                        "{} matches a schema that it must not match",
+                        short(value)
+                    )));
                 }
             }
             (Kind::Conditional([test, then, or_else]), _) => {
@@ -152,7 +164,7 @@ impl Check<'_> {
         let pair = (id, std::ptr::from_ref(value));
         match self.known.get(&pair) {
             Some(Ok(seen)) => return Ok(seen.clone()),
-            Some(Err(())) => return Err(Fault::new(format!("{} doesn't fit", short(value)))),
+            Some(Err(())) => return Err(Fault::new(format!("{} does not match the schema", short(value)))),
             None => self.known.insert(pair, Ok(Rc::default())),
         };
         let fits = self.fits(id, value);
@@ -190,10 +202,13 @@ impl Check<'_> {
         }
         match (how, fitted, fault) {
             (How::All, ..) | (How::Any, 1.., _) | (How::One, 1, _) => Ok(Rc::new(seen)),
-            // With one choice, its reason is the best one.
+            // With a single alternative, its error is the most specific.
             (_, 0, Some(fault)) if ids.len() == 1 => Err(fault),
-            (_, 0, _) => Err(Fault::new(format!("{} fits none of {} schemas", short(value), ids.len()))),
-            _ => Err(Fault::new(format!("{} fits {fitted} schemas, and should fit one", short(value)))),
+            (_, 0, _) => Err(Fault::new(format!("{} matches none of {} schemas", short(value), ids.len()))),
+            _ => Err(Fault::new(format!(
+                "{} matches {fitted} schemas, but must match exactly one",
+                short(value)
+            ))),
         }
     }
 
@@ -202,14 +217,14 @@ impl Check<'_> {
         let length = list.len() as f64;
         between(length, rules.least, rules.most, "items").map_err(Fault::new)?;
         let mut seen = Seen::default();
-        // What holds for the others holds for nothing where no items are described by their place.
+        // The rule for additional items has no effect without positional items.
         let others = if rules.first.is_empty() && !rules.closes { Others::Free } else { rules.others };
         for (at, value) in list.iter().enumerate() {
             let id = match (rules.first.get(at), rules.each, others) {
                 (Some(id), ..) => Some(*id),
                 (None, Some(id), _) | (None, None, Others::Fit(id)) => Some(id),
                 (None, None, Others::Forbidden) => {
-                    return Err(Fault::new("there are more items than allowed").within(&at.to_string()));
+                    return Err(Fault::new("additional items are not allowed").within(&at.to_string()));
                 }
                 (None, None, Others::Allowed) => None,
                 (None, None, Others::Free) => continue,
@@ -227,7 +242,7 @@ impl Check<'_> {
                 .map(|(at, _)| at)
                 .collect();
             let least = rules.least_alike.or(Some(1.0));
-            between(fitting.len() as f64, least, rules.most_alike, "items that fit \"contains\"")
+            between(fitting.len() as f64, least, rules.most_alike, "items that match \"contains\"")
                 .map_err(Fault::new)?;
             if rules.sees_some {
                 seen.items.extend(fitting);
@@ -236,7 +251,7 @@ impl Check<'_> {
         if rules.unique {
             let mut known = HashSet::new();
             if let Some(double) = list.iter().find(|value| !known.insert(key(value))) {
-                return Err(Fault::new(format!("{} is there twice", short(double))));
+                return Err(Fault::new(format!("duplicate item {}", short(double))));
             }
         }
         Ok(Rc::new(seen))
@@ -246,12 +261,12 @@ impl Check<'_> {
         self.spend(map.len())?;
         between(map.len() as f64, rules.least, rules.most, "properties").map_err(Fault::new)?;
         if let Some(name) = rules.required.iter().find(|name| !map.contains_key(*name)) {
-            return Err(Fault::new("it is missing").within(name));
+            return Err(Fault::new("the required property is missing").within(name));
         }
         let mut seen = Seen::default();
         for (name, value) in map {
             if let Some(id) = rules.names {
-                // What is known of places in memory says nothing of a value that is there for a moment only.
+                // Results keyed by memory address are invalid for a temporary value.
                 let known = std::mem::take(&mut self.known);
                 let fits = self.fits(id, &Value::String(name.clone()));
                 self.known = known;
@@ -276,7 +291,7 @@ impl Check<'_> {
         for (name, needs) in rules.companions.iter().filter(|(name, _)| map.contains_key(*name)) {
             if let Some(missing) = needs.iter().find(|need| !map.contains_key(*need)) {
                 return Err(
-                    Fault::new(format!("it is missing, and must be there with {name}")).within(missing)
+                    Fault::new(format!("the property is missing, but {name} requires it")).within(missing)
                 );
             }
         }
@@ -290,9 +305,11 @@ impl Check<'_> {
 fn between(number: f64, least: Option<f64>, most: Option<f64>, what: &str) -> Result<(), String> {
     match (least, most) {
         (Some(least), _) if number < least => {
-            Err(format!("there are {number} {what}, and at least {least} are needed"))
+            Err(format!("found {number} {what}, but at least {least} are required"))
         }
-        (_, Some(most)) if number > most => Err(format!("there are {number} {what}, and {most} are allowed")),
+        (_, Some(most)) if number > most => {
+            Err(format!("found {number} {what}, but at most {most} are allowed"))
+        }
         _ => Ok(()),
     }
 }
@@ -310,10 +327,10 @@ fn numbers(rules: &Numbers, number: f64) -> Result<(), String> {
         return Err(format!("{number} is too small: the limit is {limit}"));
     }
     if rules.integer && number.fract() != 0.0 {
-        return Err(format!("{number} is no whole number"));
+        return Err(format!("{number} is not an integer"));
     }
     match rules.multiple_of.filter(|of| !multiple(number, *of)) {
-        Some(of) => Err(format!("{number} is no multiple of {of}")),
+        Some(of) => Err(format!("{number} is not a multiple of {of}")),
         None => Ok(()),
     }
 }
@@ -323,12 +340,12 @@ fn texts(rules: &Texts, text: &str) -> Result<(), String> {
         between(text.chars().count() as f64, rules.shortest, rules.longest, "characters")?;
     }
     match rules.pattern.as_ref().filter(|pattern| pattern.is_in(text) == Some(false)) {
-        Some(pattern) => Err(format!("{} doesn't match {:?}", short(&text.into()), pattern.text)),
+        Some(pattern) => Err(format!("{} does not match {:?}", short(&text.into()), pattern.text)),
         None => Ok(()),
     }
 }
 
-/// Whether two values are the same, where 1 and 1.0 are one number.
+/// Returns whether two values are equal, treating 1 and 1.0 as the same number.
 fn equal(one: &Value, other: &Value) -> bool {
     match (one, other) {
         (Value::Number(_), Value::Number(_)) => one == other || key(one) == key(other),
@@ -344,7 +361,7 @@ fn equal(one: &Value, other: &Value) -> bool {
     }
 }
 
-/// A text that only equal values share.
+/// Returns a string that only equal values share.
 fn key(value: &Value) -> String {
     match value {
         Value::Number(number) if number.is_f64() => match number.as_f64() {

@@ -1,7 +1,7 @@
-//! Whether values that fit an old schema also fit a new one.
+//! Checks whether values that are valid under an old schema are also valid under a new one.
 //!
-//! The rules, and the names of what is found, are those that registries have made common. Only what is not
-//! allowed is told.
+//! The rules and the names of the differences are those that registries commonly use. Only incompatible differences are
+//! reported.
 
 use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
@@ -10,32 +10,33 @@ use super::matching;
 use super::model::{How, Id, Kind, Lists, Model, Numbers, Objects, Others, Texts};
 use super::words;
 
-/// How much may be looked at: each pair of schemas, property and value counts whenever it is compared.
+/// The work limit: each comparison of a schema pair, property or value is one step.
 const MAX_STEPS: usize = 2_000_000;
 
-/// So many bytes of what is told of a problem count as one step.
+/// This many bytes of problem text count as one step.
 const BYTES_PER_STEP: usize = 32;
 
-/// How deep pairs of schemas may nest.
+/// The maximum nesting depth of schema pairs.
 const MAX_DEPTH: usize = 200;
 
-/// How many problems are told at most.
+/// The maximum number of reported problems.
 const MAX_PROBLEMS: usize = 1000;
 
-/// How many bytes the places of problems may have, but for the first one.
+/// The maximum total size of problem paths, in bytes. The first problem is exempt.
 const MAX_BYTES: usize = 1 << 20;
 
-/// What is not allowed, and where it is.
+/// An incompatible difference and its location.
 #[derive(Clone, Debug)]
 struct Problem {
     name: &'static str,
-    /// Within the schemas that were compared, such as `properties/size`.
+    /// The path within the compared schemas, such as `properties/size`.
     path: String,
 }
 
 type Problems = Rc<Vec<Problem>>;
 
-/// Why values that fit `old` may not fit `new`, with `%s` for the names of the new schema and the old one.
+/// Returns the reasons why values that match `old` may not match `new`, with `%s` placeholders for the names of the new
+/// and the old schema.
 pub(super) fn problems(model: &Model, old: Id, new: Id) -> Vec<String> {
     let mut check = Check {
         model,
@@ -58,21 +59,21 @@ pub(super) fn problems(model: &Model, old: Id, new: Id) -> Vec<String> {
     }
 }
 
-/// A comparison. Where schemas are recursive, a pair that is being compared already is taken for good. If
-/// that was wrong, it starts again with what is known then.
+/// A comparison. For recursive schemas, a pair in progress is assumed compatible. If that assumption fails, the
+/// comparison restarts with the results so far.
 struct Check<'a> {
     model: &'a Model,
     known: HashMap<(Id, Id), Problems>,
     open: HashSet<(Id, Id)>,
-    /// Pairs that were taken for good.
+    /// Pairs that were assumed compatible.
     assumed: HashSet<(Id, Id)>,
-    /// Pairs in which earlier rounds found something.
+    /// Pairs that earlier rounds found incompatible.
     bad: HashMap<(Id, Id), Problems>,
     depth: usize,
     steps: usize,
 }
 
-/// What is found in a pair of schemas.
+/// The problems found in a pair of schemas.
 #[derive(Default)]
 struct Found {
     problems: Vec<Problem>,
@@ -92,7 +93,7 @@ impl Found {
         self.problems.len() < MAX_PROBLEMS && self.bytes < MAX_BYTES
     }
 
-    /// Adds what was found in schemas within these.
+    /// Adds the problems of nested schemas.
     fn within(&mut self, path: &str, inner: &Problems) {
         for Problem { name, path: further } in inner.iter() {
             if !self.has_room() {
@@ -102,7 +103,7 @@ impl Found {
         }
     }
 
-    /// Adds what is wrong with a limit: `names` are for one that is new, and for one that is narrower.
+    /// Adds the problem with a changed limit. `names` are for an added limit and for a narrowed one.
     fn limit(
         &mut self,
         path: &str,
@@ -154,7 +155,7 @@ impl Check<'_> {
         self.depth += 1;
         let found = self.kinds(pair, from, to);
         self.depth -= 1;
-        // They stay in memory, and are copied to wherever else the schemas are used.
+        // Problems stay in memory, and are copied to every other use of the schemas.
         self.steps += found.problems.len() + found.bytes / BYTES_PER_STEP;
         let found = Rc::new(found.problems);
         self.known.insert(pair, found.clone());
@@ -167,11 +168,11 @@ impl Check<'_> {
             (Kind::Group(how, olds), Kind::Group(now, news)) => {
                 self.groups(&mut found, (*how, olds), (*now, news))
             }
-            // One schema that everything old fits is enough, unless all must be fitted.
+            // One alternative that accepts all old values is enough, unless all must match.
             (_, Kind::Group(how, news))
                 if (news.len() == 1 || *how != How::All)
                     && news.iter().any(|new| self.good(pair.0, *new)) => {}
-            // What was fitted by everything old is enough, unless old values had a choice.
+            // One schema that all old values matched is enough, unless they had alternatives.
             (Kind::Group(how, olds), _)
                 if (olds.len() == 1 || *how == How::All)
                     && olds.iter().any(|old| self.good(*old, pair.1)) => {}
@@ -194,7 +195,7 @@ impl Check<'_> {
                 }
             }
             (Kind::Not(old), Kind::Not(new)) => {
-                // What is excluded now must have been excluded before.
+                // Whatever is excluded now must have been excluded before.
                 if !self.good(*new, *old) {
                     found.add("NOT_TYPE_EXTENDED", "not");
                 }
@@ -225,7 +226,7 @@ impl Check<'_> {
         if olds.len() > news.len() && how != How::All {
             found.add("SUM_TYPE_NARROWED", "");
         }
-        // Each schema of the smaller group needs a partner of its own.
+        // Each schema of the smaller group needs a distinct match.
         let edges: Vec<Vec<usize>> = olds
             .iter()
             .map(|old| {
@@ -329,7 +330,7 @@ impl Check<'_> {
         );
     }
 
-    /// What a property must fit that is not described by its name.
+    /// Returns the schema for a property that is not declared by name.
     fn covering(&mut self, objects: &Objects, name: &str) -> Option<Id> {
         for (pattern, id) in &objects.patterns {
             self.steps += pattern.steps(name);
@@ -404,7 +405,8 @@ impl Check<'_> {
         found.limit("minContains", old.least_alike, new.least_alike, f64::gt, names);
     }
 
-    /// `names` are for what is forbidden now, and for what must fit something now.
+    /// Compares the rules for additional items or properties. `names` are for newly forbidden and for newly constrained
+    /// ones.
     fn others(&mut self, found: &mut Found, path: &str, old: Others, new: Others, names: [&'static str; 2]) {
         match (old.plain(), new.plain()) {
             (Others::Free | Others::Fit(_), Others::Forbidden) => found.add(names[0], path),
@@ -463,13 +465,13 @@ fn numbers(found: &mut Found, old: &Numbers, new: &Numbers) {
     }
 }
 
-/// Whether a number is a multiple of another one, as far as decimals such as 0.1 can tell.
+/// Returns whether a number is a multiple of another, within the rounding error of decimals such as 0.1.
 pub(super) fn multiple(number: f64, of: f64) -> bool {
     if number.fract() == 0.0 && of.fract() == 0.0 {
         return number % of == 0.0;
     }
     let times = number / of;
-    // Both numbers and their quotient are rounded, each by half of the last digit at most.
+    // Both numbers and their quotient are rounded, each by at most half a unit in the last place.
     times.is_finite() && (times - times.round()).abs() <= 4.0 * f64::EPSILON * times.abs()
 }
 
@@ -489,7 +491,7 @@ fn texts(found: &mut Found, old: &Texts, new: &Texts) {
     }
 }
 
-/// What holds for items that a schema doesn't describe by their place.
+/// Returns the rule for items that a schema does not describe by position.
 fn free(model: &Model, others: Others, unevaluated: Option<Id>) -> Others {
     match (others.plain(), unevaluated) {
         (Others::Free, Some(id)) => match model.get(id).1 {
@@ -501,7 +503,7 @@ fn free(model: &Model, others: Others, unevaluated: Option<Id>) -> Others {
     }
 }
 
-/// Whether an object may have properties of any name and kind.
+/// Returns whether an object allows properties of any name and type.
 fn open(model: &Model, objects: &Objects) -> bool {
     objects.patterns.is_empty() && free(model, objects.others, objects.unevaluated) == Others::Free
 }

@@ -1,6 +1,6 @@
-//! The documents that a schema is made of, and what its `$ref`s mean.
+//! The documents that make up a schema, and `$ref` resolution.
 //!
-//! Nothing is fetched: whatever a schema refers to must have been given with it.
+//! Nothing is fetched: every referenced document must be supplied with the schema.
 
 use std::cell::Cell;
 use std::collections::HashMap;
@@ -11,37 +11,37 @@ use serde_json::Value;
 use super::draft::Draft;
 use crate::{Invalid, Referred, json_text};
 
-/// The address of a schema that has none.
+/// The base URI of a schema that has none.
 const HOME: &str = "mem://input/";
 
-/// How many bytes all addresses may have together. Each is relative to the ones around it, so that a long one
-/// and many short ones would fill the memory.
+/// The maximum total size of all resolved URIs, in bytes. Each is relative to the enclosing ones, so one long URI and
+/// many short ones could exhaust memory.
 const MAX_ADDRESSES: usize = 16 << 20;
 
-/// What holds schemas by names that people chose, which may be those of keywords.
+/// Keywords that map user-chosen names to schemas. Those names may collide with keywords.
 const OF_NAMES: &[&str] =
     &["properties", "patternProperties", "definitions", "$defs", "dependencies", "dependentSchemas"];
 
-/// A schema and all schemas that it refers to.
+/// A schema and all the schemas that it references.
 #[derive(Debug)]
 pub(super) struct Documents {
-    /// Each with its address, the schema itself first.
+    /// The documents with their URIs, the root schema first.
     list: Vec<(String, Value)>,
 }
 
-/// A place in a document.
+/// A location in a document.
 #[derive(Clone, Copy)]
 pub(super) struct Place<'a> {
     pub(super) value: &'a Value,
-    /// The document that it is in.
+    /// The index of the document.
     document: usize,
 }
 
-/// What is known by an address or by a name: schemas with an `$id` or an anchor of their own.
+/// An index of the schemas that have their own `$id` or anchor.
 pub(super) struct Index<'a> {
     documents: &'a Documents,
     named: HashMap<String, Place<'a>>,
-    /// The address that `$ref`s within a schema are relative to, by where the schema is in memory.
+    /// The base URI for the `$ref`s within a schema, by the schema's memory address.
     bases: HashMap<*const Value, Rc<str>>,
     left: Cell<usize>,
 }
@@ -56,7 +56,7 @@ impl Documents {
         let mut list = vec![(home.clone(), root)];
         for each in references {
             let value = json_text::read(&each.text)
-                .map_err(|error| Invalid(format!("{} is referred to: {error}", each.name)))?;
+                .map_err(|error| Invalid(format!("invalid reference {}: {error}", each.name)))?;
             list.push((resolve(&home, &each.name), value));
         }
         Ok(Documents { list })
@@ -77,7 +77,7 @@ impl Documents {
         for (document, (address, value)) in self.list.iter().enumerate() {
             let place = Place { value, document };
             index.named.insert(without_fragment(address).to_owned(), place);
-            // What is referred to is of the same draft, unless it says otherwise.
+            // Referenced documents inherit the draft, unless they declare their own.
             let draft =
                 if value.get("$schema").is_some() { Draft::of(value) } else { Draft::of(self.root().value) };
             index.add(place, &address.as_str().into(), draft, false)?;
@@ -87,12 +87,12 @@ impl Documents {
 }
 
 impl<'a> Index<'a> {
-    /// Adds what has a name of its own, from here on. `by_name` says that this is one of [`OF_NAMES`].
+    /// Indexes the named schemas from this location down. `by_name` is true within one of [`OF_NAMES`].
     fn add(&mut self, place: Place<'a>, base: &Rc<str>, draft: Draft, by_name: bool) -> Result<(), Invalid> {
         let mut base = base.clone();
         match place.value {
             Value::Object(object) => {
-                // Beside a `$ref` nothing had a meaning once.
+                // Older drafts ignore the siblings of a `$ref`.
                 let alone = draft < Draft::Of2019 && object.contains_key("$ref");
                 if let Some(id) = id(place.value, draft).filter(|_| !alone) {
                     let address = self.resolve(&base, id)?;
@@ -113,7 +113,7 @@ impl<'a> Index<'a> {
                 {
                     self.bases.insert(place.value, base.clone());
                 }
-                // What is in these is no schema, even if it looks like one.
+                // The contents of these keywords are not schemas, even if they look like one.
                 let mut inner = object.iter().filter(|(name, _)| {
                     by_name || !matches!(name.as_str(), "const" | "enum" | "default" | "examples")
                 });
@@ -129,25 +129,25 @@ impl<'a> Index<'a> {
         }
     }
 
-    /// The address that `reference` means, seen from `base`.
+    /// Resolves `reference` against `base`.
     fn resolve(&self, base: &str, reference: &str) -> Result<String, Invalid> {
         let left = self.left.get().checked_sub(base.len() + reference.len());
         self.left.set(left.ok_or_else(too_long)?);
         Ok(resolve(base, reference))
     }
 
-    /// What a `$ref` in this place means.
+    /// Resolves a `$ref` at this location.
     pub(super) fn find(&self, from: Place<'a>, reference: &str) -> Result<Option<Place<'a>>, Invalid> {
         let base = self.bases.get(&std::ptr::from_ref(from.value));
         let address = self.resolve(base.map_or(HOME, |base| base), reference)?;
         if Draft::of_address(&address).is_some() {
-            // A schema of schemas, which everybody knows. It says nothing about records.
+            // A well-known meta-schema, which places no constraints on records.
             return Ok(None);
         }
         let missing = || {
             Invalid(format!(
-                "nothing was given for the $ref {reference:?}. It must be in the schema itself, or one of its references \
-                 must have the name {:?}",
+                "cannot resolve $ref {reference:?}: the target must be in the schema itself, or in a \
+                 reference named {:?}",
                 without_fragment(reference)
             ))
         };
@@ -157,7 +157,7 @@ impl<'a> Index<'a> {
         let (document, pointer) = address.split_once('#').unwrap_or((&address, ""));
         let document = match self.named.get(document) {
             Some(place) => *place,
-            // A schema without an address of its own is its own home.
+            // In a schema without its own URI, a fragment refers to the schema itself.
             None if reference.starts_with('#') => {
                 let home = self.documents.list.get(from.document).ok_or_else(missing)?;
                 Place { value: &home.1, document: from.document }
@@ -165,7 +165,7 @@ impl<'a> Index<'a> {
             None => return Err(missing()),
         };
         let pointer = decode(pointer);
-        // `definitions` was renamed to `$defs`, and both are used for each other.
+        // `definitions` was renamed to `$defs`, and the two are used interchangeably.
         let renamed = |from: &str, to: &str| pointer.strip_prefix(from).map(|rest| format!("{to}{rest}"));
         let other = renamed("/$defs/", "/definitions/").or_else(|| renamed("/definitions/", "/$defs/"));
         let value = document.value.pointer(&pointer).or_else(|| document.value.pointer(&other?));
@@ -174,7 +174,7 @@ impl<'a> Index<'a> {
 }
 
 impl<'a> Place<'a> {
-    /// A place within this one.
+    /// Returns a location within this one.
     pub(super) fn at(self, value: &'a Value) -> Self {
         Place { value, ..self }
     }
@@ -185,16 +185,14 @@ fn id(value: &Value, draft: Draft) -> Option<&str> {
 }
 
 fn too_long() -> Invalid {
-    Invalid(format!(
-        "the addresses in the schema have more than {MAX_ADDRESSES} bytes together; \"$id\"s can be shorter"
-    ))
+    Invalid(format!("the URIs in the schema exceed {MAX_ADDRESSES} bytes in total; use shorter \"$id\"s"))
 }
 
 fn without_fragment(address: &str) -> &str {
     address.split_once('#').map_or(address, |(before, _)| before)
 }
 
-/// The address that `reference` means, seen from `base`.
+/// Resolves `reference` against `base`.
 fn resolve(base: &str, reference: &str) -> String {
     let base = without_fragment(base);
     let scheme = |text: &str| {
@@ -210,7 +208,7 @@ fn resolve(base: &str, reference: &str) -> String {
         Some((path, fragment)) => (path, format!("#{fragment}")),
         None => (reference, String::new()),
     };
-    // Where the path of the base begins: after `scheme://host`.
+    // The base's path starts after `scheme://host`.
     let root =
         base.find("://").and_then(|at| Some(at + 3 + base.get(at + 3..)?.find('/')?)).unwrap_or(base.len());
     let (host, folder) = base.split_at_checked(root).unwrap_or((base, ""));
@@ -230,7 +228,7 @@ fn resolve(base: &str, reference: &str) -> String {
     format!("{host}/{}{end}{fragment}", steps.join("/"))
 }
 
-/// A JSON pointer as it stands in an address.
+/// Decodes a JSON pointer from a URI fragment.
 fn decode(pointer: &str) -> String {
     let mut bytes = Vec::with_capacity(pointer.len());
     let mut rest = pointer.as_bytes();

@@ -1,13 +1,13 @@
-//! The versions of JSON Schema.
+//! JSON Schema drafts.
 
 use serde_json::Value;
 
-/// A version of JSON Schema, which a schema names as its `$schema`.
+/// A JSON Schema draft, which a schema declares in `$schema`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Draft {
     Four,
     Six,
-    /// What is meant where nothing is said.
+    /// The default.
     Seven,
     Of2019,
     Of2020,
@@ -19,7 +19,7 @@ impl Draft {
         named.and_then(Draft::of_address).unwrap_or(Draft::Seven)
     }
 
-    /// The version whose own schema has this address.
+    /// Returns the draft whose meta-schema has this URI.
     pub(super) fn of_address(address: &str) -> Option<Self> {
         let address = address.trim_end_matches('#');
         let name = ["http://json-schema.org/", "https://json-schema.org/"]

@@ -1,6 +1,6 @@
-//! JSON whose numbers keep their digits, so that a price of `0.50` is still one after the schema was kept.
+//! JSON that preserves the digits of numbers, so that a price of `0.50` is still `0.50` after the schema is stored.
 //!
-//! Numbers with a point or an exponent are read as strings that begin with a mark, and written without it.
+//! Numbers with a decimal point or an exponent are parsed as strings with a marker prefix, and printed without it.
 
 use serde_json::Value;
 
@@ -8,18 +8,18 @@ use crate::{Invalid, json_text};
 
 const MARK: char = '\0';
 
-/// A schema that can be written as it was.
+/// A schema that can be printed with its original numbers.
 pub(super) struct Exact {
     value: Value,
-    /// Whether strings with the mark are numbers.
+    /// Whether strings with the marker are numbers.
     marked: bool,
 }
 
-/// Reads a schema for writing it again.
+/// Parses a schema for reprinting.
 pub(super) fn read(text: &str) -> Result<Exact, Invalid> {
     let plain = || json_text::read(text).map(|value| Exact { value, marked: false });
     if text.contains("\\u0000") {
-        // A string could be taken for a number.
+        // A string could be misread as a marked number.
         return plain();
     }
     let mut marked = String::with_capacity(text.len() + 64);
@@ -39,13 +39,13 @@ pub(super) fn read(text: &str) -> Result<Exact, Invalid> {
         }
         rest = after;
     }
-    // The marks make the text longer, so its own length is what counts.
+    // Markers lengthen the text, so check the original length.
     json_text::check_length(text)?;
     json_text::parse(&marked).map(|value| Exact { value, marked: true }).or_else(|_| plain())
 }
 
 impl Exact {
-    /// Without blanks, and otherwise as it was.
+    /// Prints the schema unchanged, except for whitespace, which is removed.
     pub(super) fn write(&self) -> String {
         let mut out = String::new();
         json_text::write_with(&mut out, &self.value, &|out, text| match text
@@ -58,13 +58,13 @@ impl Exact {
         out
     }
 
-    /// With the names in its objects sorted.
+    /// Returns a copy with sorted object keys.
     pub(super) fn sorted(&self) -> Self {
         Exact { value: json_text::sorted(&self.value), marked: self.marked }
     }
 }
 
-/// The length of the string that a text begins with, with its quotes.
+/// Returns the length of the string at the start of `text`, including its quotes.
 fn string(text: &str) -> usize {
     let mut escaped = true;
     for (at, each) in text.char_indices() {
@@ -77,7 +77,7 @@ fn string(text: &str) -> usize {
     text.len()
 }
 
-/// A number with a point or an exponent, as `BigDecimal.toString` in Java writes it.
+/// Formats a number with a decimal point or an exponent as Java's `BigDecimal.toString` does.
 fn decimal(token: &str) -> Option<String> {
     let (sign, digits) = token.strip_prefix('-').map_or(("", token), |digits| ("-", digits));
     let (mantissa, exponent) =

@@ -1,10 +1,10 @@
-//! How many partners can be found between two groups.
+//! Maximum bipartite matching.
 
-/// How many partners are asked at most. Then the result may be too small, which is on the safe side.
+/// The maximum number of candidates to try. Beyond it the result may be too small, which is the conservative direction.
 const MAX_ASKED: usize = 20_000_000;
 
-/// The most pairs that can be made if everybody is in one pair at most. `edges` has for each of one group the
-/// places of those in the other group that it can go with.
+/// Returns the size of a maximum matching. `edges` lists, for each member of one group, the indexes of its candidates
+/// in the other group.
 pub(super) fn size(edges: &[Vec<usize>], others: usize) -> usize {
     let mut partners = vec![None; others];
     let mut pairs = 0;
@@ -16,7 +16,7 @@ pub(super) fn size(edges: &[Vec<usize>], others: usize) -> usize {
     pairs
 }
 
-/// Finds a partner, for whom others may have to change theirs.
+/// Finds an augmenting path.
 fn find(
     edges: &[Vec<usize>],
     of: usize,
@@ -25,7 +25,7 @@ fn find(
     depth: usize,
     left: &mut usize,
 ) -> bool {
-    // A longer chain of changes is given up as well.
+    // Give up on longer paths too.
     if depth > 500 {
         return false;
     }

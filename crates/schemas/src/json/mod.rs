@@ -1,4 +1,4 @@
-//! Schemas in JSON Schema, and the values that they describe.
+//! JSON Schema schemas and values.
 
 mod build;
 mod check;
@@ -21,7 +21,7 @@ use self::documents::Documents;
 use self::model::{Id, Model};
 use crate::{Invalid, Misfit, Referred, json_text};
 
-/// A schema in JSON Schema. Its functions are those of [`ParsedSchema`](crate::ParsedSchema).
+/// A JSON Schema. Its functions mirror those of [`ParsedSchema`](crate::ParsedSchema).
 #[derive(Clone, Debug)]
 pub struct JsonSchema(Arc<Inner>);
 
@@ -29,7 +29,7 @@ pub struct JsonSchema(Arc<Inner>);
 struct Inner {
     canonical: String,
     documents: Documents,
-    /// What values are checked with, from the first one on.
+    /// The validation model, built for the first value.
     checked: OnceLock<Option<(Model, Id)>>,
 }
 
@@ -53,7 +53,7 @@ impl JsonSchema {
     }
 
     pub(crate) fn problems_reading(&self, writer: &Self) -> Vec<String> {
-        // They were built once when the schemas were read. To keep them would cost more memory than time.
+        // The models were already built during parsing, but rebuilding them is cheaper than keeping them in memory.
         let mut model = Model::default();
         let old = build::build(&writer.0.documents, &mut model);
         match (old, build::build(&self.0.documents, &mut model)) {
@@ -75,10 +75,10 @@ impl JsonSchema {
         self.0.documents.root().value.get("title")?.as_str().map(str::to_owned)
     }
 
-    /// Whether a value fits the schema.
+    /// Validates a value against the schema.
     ///
     /// # Errors
-    /// The first thing that is wrong with it, and where.
+    /// The first violation and its location.
     pub fn check(&self, value: &Value) -> Result<(), Misfit> {
         let built = self.0.checked.get_or_init(|| {
             let mut model = Model::default();
@@ -87,7 +87,7 @@ impl JsonSchema {
         });
         match built {
             Some((model, root)) => Ok(check::check(model, *root, value)?),
-            None => Err(Misfit("the schema can't be read".to_owned())),
+            None => Err(Misfit("cannot parse the schema".to_owned())),
         }
     }
 }

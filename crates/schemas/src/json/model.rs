@@ -1,4 +1,4 @@
-//! What a JSON Schema asks of values, sorted by the kinds of values, so that two of them can be compared.
+//! The constraints of a JSON Schema, grouped by value type so that two schemas can be compared.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,27 +6,26 @@ use serde_json::Value;
 
 use super::pattern::Pattern;
 
-/// Where a rule is in its model's list.
+/// The index of a rule in its model.
 pub(super) type Id = usize;
 
-/// All rules of some schemas. They name each other by their place in the list, because schemas may be
-/// recursive.
+/// The rules of one or more schemas. Rules refer to each other by index, because schemas may be recursive.
 #[derive(Debug, Default)]
 pub(super) struct Model {
     pub(super) rules: Vec<Rule>,
-    /// Which rule is behind all `$ref`s of each.
+    /// For each rule, the rule at the end of its `$ref` chain.
     behind: Vec<Id>,
 }
 
-/// What one schema within a schema asks.
+/// The constraints of one subschema.
 #[derive(Debug)]
 pub(super) struct Rule {
     pub(super) kind: Kind,
-    /// Whether values that lack it get one.
+    /// Whether the subschema has a default.
     pub(super) has_default: bool,
-    /// What properties and items must fit that nothing else in this schema has a word for.
+    /// The rules for unevaluated properties and items.
     pub(super) leftover: [Option<Id>; 2],
-    /// Bytes may be described as strings or as numbers by Kafka Connect, which means the same.
+    /// Whether this is Kafka Connect's bytes type, whose string and number forms are equivalent.
     pub(super) connect_bytes: bool,
 }
 
@@ -50,7 +49,7 @@ pub(super) enum Kind {
     Group(How, Vec<Id>),
 }
 
-/// How many schemas of a group a value must fit.
+/// How many schemas of a group a value must match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum How {
     All,
@@ -58,7 +57,7 @@ pub(super) enum How {
     One,
 }
 
-// Where a schema names no type, values of other types fit as well: `only` is false then.
+// If a schema declares no type, values of other types also match, and `only` is false.
 
 #[derive(Debug, Default)]
 pub(super) struct Numbers {
@@ -66,7 +65,7 @@ pub(super) struct Numbers {
     pub(super) integer: bool,
     pub(super) maximum: Option<f64>,
     pub(super) minimum: Option<f64>,
-    /// Whether the maximum and the minimum themselves are too much, as the oldest draft says it.
+    /// Whether the maximum and the minimum are exclusive, in the oldest draft's notation.
     pub(super) excluded: [bool; 2],
     pub(super) below: Option<f64>,
     pub(super) above: Option<f64>,
@@ -81,36 +80,36 @@ pub(super) struct Texts {
     pub(super) pattern: Option<Pattern>,
 }
 
-/// What a schema says of what it doesn't describe by name or place.
+/// The rule for additional properties or items.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Others {
-    /// Nothing.
+    /// Unspecified.
     #[default]
     Free,
-    /// That they may be anything.
+    /// Explicitly unconstrained.
     Allowed,
     Forbidden,
-    /// They must fit this.
+    /// They must match this rule.
     Fit(Id),
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Lists {
     pub(super) only: bool,
-    /// For every item.
+    /// The rule for every item.
     pub(super) each: Option<Id>,
-    /// For the items at the beginning.
+    /// The rules for the leading items, by position.
     pub(super) first: Vec<Id>,
     pub(super) others: Others,
-    /// Whether `others` has a meaning even if no items are described by their place.
+    /// Whether `others` applies even without positional items.
     pub(super) closes: bool,
     pub(super) unevaluated: Option<Id>,
     pub(super) most: Option<f64>,
     pub(super) least: Option<f64>,
     pub(super) unique: bool,
-    /// What some items must fit.
+    /// The `contains` rule.
     pub(super) some: Option<Id>,
-    /// Whether those items count as described.
+    /// Whether items that match `contains` count as evaluated.
     pub(super) sees_some: bool,
     pub(super) most_alike: Option<f64>,
     pub(super) least_alike: Option<f64>,
@@ -119,40 +118,40 @@ pub(super) struct Lists {
 #[derive(Debug, Default)]
 pub(super) struct Objects {
     pub(super) only: bool,
-    /// What the names of properties must fit.
+    /// The rule for property names.
     pub(super) names: Option<Id>,
     pub(super) properties: BTreeMap<String, Id>,
     pub(super) required: BTreeSet<String>,
     pub(super) patterns: Vec<(Pattern, Id)>,
     pub(super) others: Others,
     pub(super) unevaluated: Option<Id>,
-    /// Properties that must be there if another one is.
+    /// The properties that are required when a given property is present.
     pub(super) companions: BTreeMap<String, BTreeSet<String>>,
-    /// What must fit if a property is there.
+    /// The rules that apply when a given property is present.
     pub(super) conditions: BTreeMap<String, Id>,
     pub(super) most: Option<f64>,
     pub(super) least: Option<f64>,
 }
 
 impl Others {
-    /// Without the difference between what is allowed and what isn't mentioned.
+    /// Treats explicitly allowed and unspecified as the same.
     pub(super) fn plain(self) -> Self {
         if self == Others::Allowed { Others::Free } else { self }
     }
 }
 
 impl Model {
-    /// A rule, behind all `$ref`s.
+    /// Returns a rule, following all `$ref`s.
     pub(super) fn get(&self, id: Id) -> (Id, &Kind) {
         let at = self.behind.get(id).copied().unwrap_or(id);
         match self.rules.get(at).map(|rule| &rule.kind) {
-            // References form a ring, which says nothing.
+            // A reference cycle imposes no constraints.
             Some(Kind::Same(_)) | None => (at, &Kind::Anything),
             Some(kind) => (at, kind),
         }
     }
 
-    /// Follows the `$ref`s of all rules that were added lately. They may lead through many others.
+    /// Resolves the `$ref` chains of all newly added rules. Chains may be long.
     pub(super) fn settle(&mut self) {
         let first = self.behind.len();
         self.behind.extend(first..self.rules.len());

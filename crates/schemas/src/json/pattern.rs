@@ -4,13 +4,13 @@ use std::sync::OnceLock;
 
 use regex::{Regex, RegexBuilder};
 
-/// The memory that one may take. It bounds the time as well.
+/// The memory limit for one regular expression, which also bounds its run time.
 const MAX_SIZE: usize = 256 * 1024;
 
-/// What making one ready takes, in steps of a comparison.
+/// The cost of compiling a pattern, in comparison steps.
 const READY_STEPS: usize = 2_000;
 
-/// A regular expression, which is made ready when it is first used.
+/// A regular expression, compiled on first use.
 #[derive(Debug)]
 pub(super) struct Pattern {
     pub(super) text: String,
@@ -22,14 +22,14 @@ impl Pattern {
         Pattern { text: text.to_owned(), ready: OnceLock::new() }
     }
 
-    /// How many steps of a comparison it takes to look for it in a text.
+    /// Returns the cost of matching a string, in comparison steps.
     pub(super) fn steps(&self, text: &str) -> usize {
         let ready = if self.ready.get().is_some() { 1 } else { READY_STEPS };
         ready + text.len() / 8
     }
 
-    /// Whether it is somewhere in a text. Nothing is known where it needs more than regular languages have,
-    /// such as looking ahead.
+    /// Returns whether the pattern matches anywhere in `text`, or `None` if it needs non-regular features such as
+    /// lookahead.
     pub(super) fn is_in(&self, text: &str) -> Option<bool> {
         let ready =
             self.ready.get_or_init(|| RegexBuilder::new(&self.text).size_limit(MAX_SIZE).build().ok());

@@ -1,5 +1,5 @@
-//! Compares two versions of a schema, by the rules of Confluent's registry: a field is what has its number,
-//! and messages are told apart by their names without the package.
+//! Compares two versions of a schema by the rules of Confluent's registry: fields are identified by number, and
+//! messages by their name without the package.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -7,9 +7,10 @@ use super::difference::{Changed, Difference};
 use super::file::{Field, File, Kind, Label, Message, Type, is_scalar, messages};
 use super::names::{Definition, Found, Names, within};
 
-/// Types in other files are compared when a field has them. Files can be made in which that takes forever.
+/// The maximum number of compared type pairs. Imported types are compared when a field uses them, which crafted files
+/// could make take forever.
 const MOST_PAIRS: usize = 100_000;
-/// And how many fields these types may have together. What comes after them counts as different.
+/// The maximum total number of fields in those types. Types beyond the limit count as different.
 const MOST_FIELDS: usize = 300_000;
 
 /// A version of a schema.
@@ -19,7 +20,7 @@ pub(super) struct Version<'a> {
     pub names: &'a Names<'a>,
 }
 
-/// What in `reader` keeps it from reading the values of `writer`.
+/// Returns the differences that prevent `reader` from reading data written with `writer`.
 pub(super) fn compare(writer: Version, reader: Version) -> Vec<Difference> {
     let mut comparison = Comparison {
         writer: writer.names,
@@ -36,7 +37,7 @@ pub(super) fn compare(writer: Version, reader: Version) -> Vec<Difference> {
         comparison.add(&place, Changed::Package);
     }
     comparison.types(&place, &writer.file.types, &reader.file.types);
-    // Comparing one pair can find others.
+    // Comparing one pair can add others.
     let mut next = 1;
     comparison.fields = 0;
     while let Some(Some((place, writer, reader))) = comparison.pairs.get(next).cloned() {
@@ -53,39 +54,39 @@ pub(super) fn compare(writer: Version, reader: Version) -> Vec<Difference> {
 struct Comparison<'a> {
     writer: &'a Names<'a>,
     reader: &'a Names<'a>,
-    /// Messages that are compared because a field has them. The first place stands for the schema itself.
+    /// The message pairs that are compared because a field uses them. Index 0 stands for the schema itself.
     pairs: Vec<Option<(Place, &'a Message, &'a Message)>>,
-    /// Where a pair is in the list, by the full names of both.
+    /// The index of each pair, by the full names of both messages.
     known: HashMap<(String, String), usize>,
     found: Vec<Finding>,
-    /// How many fields were compared.
+    /// The number of compared fields.
     fields: usize,
 }
 
 struct Finding {
     pair: usize,
     difference: Difference,
-    /// It is none unless this pair has one.
+    /// The finding counts only if this pair has a difference.
     only_if: Option<usize>,
 }
 
 #[derive(Clone)]
 struct Place {
-    /// What is being compared.
+    /// The index of the pair being compared.
     pair: usize,
     path: String,
-    /// The full names that types are looked for in, of the writer and the reader.
+    /// The scopes for resolving type names, of the writer and the reader.
     scopes: [String; 2],
 }
 
 impl Place {
-    /// A field or oneof in here.
+    /// Returns the location of a nested field or oneof.
     fn at(&self, name: impl std::fmt::Display) -> Place {
         let between = if self.path.ends_with('/') { "" } else { "/" };
         Place { path: format!("{}{between}{name}", self.path), ..self.clone() }
     }
 
-    /// A message in here.
+    /// Returns the location of a nested message.
     fn of(&self, name: &str) -> Place {
         Place { scopes: self.scopes.each_ref().map(|scope| within(scope, name)), ..self.at(name) }
     }
@@ -125,7 +126,7 @@ impl<'a> Comparison<'a> {
         let (before, after) = (fields(writer), fields(reader));
         self.fields += before.len() + after.len() + 1;
         self.oneofs(place, &before, reader);
-        // A oneof that went with all its fields is no loss to readers.
+        // Removing a oneof with all its fields does not affect readers.
         let names = reader.oneofs.iter().map(|oneof| oneof.name.as_str()).collect::<HashSet<_>>();
         let gone = writer.oneofs.iter().filter(|oneof| {
             !names.contains(oneof.name.as_str())
@@ -153,7 +154,7 @@ impl<'a> Comparison<'a> {
         self.types(place, &writer.types, &reader.types);
     }
 
-    /// Fields that could be set together, and now no longer can.
+    /// Finds fields that could be set together before, and no longer can.
     fn oneofs(&mut self, place: &Place, before: &Fields, reader: &Message) {
         for oneof in &reader.oneofs {
             let known = oneof.fields.iter().filter_map(|field| before.get(&field.number));
@@ -185,7 +186,7 @@ impl<'a> Comparison<'a> {
             }
             (Meaning::Scalar(scalar), Meaning::Scalar(_)) => {
                 let labels = label_before.zip(label_after).is_some_and(|(before, after)| before != after);
-                // One value of these is written like a list of one.
+                // For these types, a single value is encoded like a list of one.
                 if labels && scalar != Scalar::StringOrBytes {
                     self.add(place, Changed::FieldNumericLabel);
                 }
@@ -199,7 +200,7 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// Types of a map's keys or values.
+    /// Compares the types of a map's keys or values.
     fn named(&mut self, place: &Place, before: &'a str, after: &'a str) {
         let [scope_before, scope_after] = &place.scopes;
         let before = Meaning::of_name(self.writer, scope_before, before);
@@ -227,7 +228,7 @@ impl<'a> Comparison<'a> {
         else {
             return;
         };
-        // Types of the schemas themselves are compared anyway.
+        // The schemas' own types are compared anyway.
         if (one.is_own && other.is_own) || std::ptr::eq(writer, reader) {
             return;
         }
@@ -248,7 +249,7 @@ impl<'a> Comparison<'a> {
         self.found.push(Finding { pair: place.pair, difference, only_if: Some(pair) });
     }
 
-    /// A field whose type differs is a difference of the message that it is in, and so on.
+    /// Propagates differences: a field whose type differs is a difference of its message, transitively.
     fn finish(self) -> Vec<Difference> {
         let mut users = HashMap::<usize, Vec<usize>>::new();
         let mut differs = Vec::new();
@@ -271,7 +272,7 @@ impl<'a> Comparison<'a> {
     }
 }
 
-/// Types whose values can be read as one another.
+/// Groups of wire-compatible types.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Scalar {
     Number,
@@ -283,7 +284,7 @@ enum Scalar {
     StringOrBytes,
 }
 
-/// What the name of a type means where it stands.
+/// What a type name resolves to in its scope.
 enum Meaning<'a> {
     Scalar(Scalar),
     Map(&'a str, &'a str),
@@ -297,7 +298,7 @@ struct Named<'a> {
 }
 
 impl Named<'_> {
-    /// The name without the package.
+    /// Returns the name without the package.
     fn local_name(&self) -> &str {
         let package = self.found.map_or("", |found| found.package);
         let local = self.name.strip_prefix(package).and_then(|name| name.strip_prefix('.'));
@@ -336,7 +337,7 @@ impl<'a> Meaning<'a> {
     }
 }
 
-/// The map that this message is an entry of.
+/// Returns the map type, if this message is a map entry.
 fn map_entry<'a>(named: &Named<'a>) -> Option<Meaning<'a>> {
     let Definition::Message(message) = named.found?.definition else { return None };
     let kind = |name| match &message.field(name)?.kind {

@@ -7,22 +7,23 @@ use prost_reflect::{Kind, MessageDescriptor};
 /// The most memory for one decoded value, and again for its JSON: 256 MiB.
 pub(super) const MEMORY_MAX: usize = 256 << 20;
 
-/// Bytes of memory for a message that has a field, and for each field or element.
+/// The memory cost, in bytes, of a non-empty message, and of each field or element.
 const MESSAGE: usize = 1024;
 const FIELD: usize = 96;
 
 /// The decoder rejects deeper messages.
 const DEPTH_MAX: usize = 100;
 
-/// About how many bytes of memory decoding `bytes` as `kind` takes. Malformed bytes count up to the point where
-/// the decoder rejects them.
+/// Estimates the memory, in bytes, for decoding `bytes` as `kind`. Malformed input counts up to the point where the
+/// decoder rejects it.
 pub(super) fn of_decoding(kind: &MessageDescriptor, mut bytes: &[u8]) -> usize {
     let mut cost = bytes.len();
     add_fields(Some(kind), &mut bytes, 0, &mut cost);
     cost
 }
 
-/// Adds the fields up to the end of the message or group. `None` if they are malformed, or beyond the limit.
+/// Adds the cost of the fields up to the end of the message or group. Returns `None` if they are malformed or exceed
+/// the limit.
 fn add_fields(
     kind: Option<&MessageDescriptor>,
     bytes: &mut &[u8],

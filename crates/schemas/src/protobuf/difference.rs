@@ -1,13 +1,13 @@
-//! Differences between versions of a schema, in the words of Confluent's registry. `%s` stands for `new` or
-//! `old`: first the schema that reads, then the one that wrote.
+//! Differences between schema versions, in the wording of Confluent's registry. `%s` stands for `new` or `old`: first
+//! the reader, then the writer.
 
 use std::fmt;
 
-/// A difference because of which values can't be read.
+/// A difference that makes values unreadable.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Difference {
     pub kind: Changed,
-    /// Where it is: the names of messages and oneofs, and a field's number.
+    /// The location: message and oneof names, and a field number.
     pub path: String,
 }
 

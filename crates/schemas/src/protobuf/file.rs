@@ -1,7 +1,7 @@
-//! A `.proto` file as it is written: names aren't resolved, and what belongs together stays together. A
-//! descriptor doesn't keep that, and the text that a registry gives back is made of it.
+//! The syntax tree of a `.proto` file. Names are unresolved and the source grouping is preserved. A descriptor loses
+//! both, and the text that a registry returns depends on them.
 
-/// The language's version, where a file says it.
+/// The syntax version that a file declares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Syntax {
     Proto2,
@@ -10,7 +10,7 @@ pub(super) enum Syntax {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct File {
-    /// Without it, `proto2` is meant.
+    /// The default is `proto2`.
     pub syntax: Option<Syntax>,
     pub package: Option<String>,
     pub imports: Vec<String>,
@@ -40,11 +40,11 @@ pub(super) struct Message {
     pub types: Vec<Type>,
 }
 
-/// What a line with `reserved` or `extensions` lists.
+/// An element of a `reserved` or `extensions` statement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Range {
     Number(i32),
-    /// Both are in it.
+    /// An inclusive range.
     Numbers(i32, i32),
     Name(String),
 }
@@ -75,10 +75,9 @@ impl Label {
 /// A field's type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// A scalar, or the name of a message or enum as it is written: relative to where it is, or absolute with
-    /// a dot before it.
+    /// A scalar, or a message or enum name as written: relative to its scope, or absolute with a leading dot.
     Named(String),
-    /// A map from one to the other.
+    /// A map, with its key and value types.
     Map(String, String),
 }
 
@@ -124,7 +123,7 @@ pub(super) struct Constant {
     pub options: Vec<Setting>,
 }
 
-/// Fields that are added to a message of another place.
+/// Fields that extend a message defined elsewhere.
 #[derive(Clone, Debug)]
 pub(super) struct Extend {
     pub name: String,
@@ -152,7 +151,7 @@ pub(super) struct Call {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Setting {
     pub name: String,
-    /// In parentheses: somebody defined it, the language doesn't know it.
+    /// Whether this is a custom option, which is written in parentheses.
     pub custom: bool,
     pub value: Literal,
 }
@@ -160,17 +159,17 @@ pub(super) struct Setting {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Literal {
     Text(String),
-    /// `true`, or the name of an enum's constant.
+    /// `true`, or the name of an enum constant.
     Word(String),
     Number(String),
     Map(Vec<(String, Literal)>),
     List(Vec<Literal>),
-    /// The rest of a name with dots, as in `(one).two = 3`.
+    /// The rest of a dotted name, as in `(one).two = 3`.
     Inner(Box<Setting>),
 }
 
 impl Literal {
-    /// The value of an option that takes one word, number or text.
+    /// Returns the value if it is a single word, number or string.
     pub(super) fn plain(&self) -> Option<&str> {
         match self {
             Literal::Text(text) | Literal::Word(text) | Literal::Number(text) => Some(text),
@@ -180,19 +179,19 @@ impl Literal {
 }
 
 impl File {
-    /// The messages on the outside, which clients count to say which one a value is of.
+    /// Returns the top-level messages, which clients identify by index.
     pub(super) fn messages(&self) -> impl Iterator<Item = &Message> {
         messages(&self.types)
     }
 }
 
 impl Message {
-    /// Whether it stands for an entry of a map. Descriptors write maps so.
+    /// Returns whether this is a map entry, which is how descriptors represent maps.
     pub(super) fn is_map_entry(&self) -> bool {
         self.options.iter().any(|option| option.name == "map_entry" && option.value.plain() == Some("true"))
     }
 
-    /// The field of this name.
+    /// Returns the field with this name.
     pub(super) fn field(&self, name: &str) -> Option<&Field> {
         let inner = self.oneofs.iter().flat_map(|oneof| &oneof.fields);
         self.fields.iter().chain(inner).find(|field| field.name == name)
@@ -208,7 +207,7 @@ impl Type {
     }
 }
 
-/// The messages among these types.
+/// Returns the messages among these types.
 pub(super) fn messages(types: &[Type]) -> impl Iterator<Item = &Message> {
     types.iter().filter_map(|one| match one {
         Type::Message(message) => Some(message),
@@ -216,7 +215,7 @@ pub(super) fn messages(types: &[Type]) -> impl Iterator<Item = &Message> {
     })
 }
 
-/// The enums among these types.
+/// Returns the enums among these types.
 pub(super) fn enums(types: &[Type]) -> impl Iterator<Item = &Enum> {
     types.iter().filter_map(|one| match one {
         Type::Enum(one) => Some(one),
@@ -224,7 +223,7 @@ pub(super) fn enums(types: &[Type]) -> impl Iterator<Item = &Enum> {
     })
 }
 
-/// Whether the language has a scalar of this name.
+/// Returns whether this is the name of a scalar type.
 pub(super) fn is_scalar(name: &str) -> bool {
     matches!(
         name,

@@ -1,7 +1,7 @@
-//! Reads a `.proto` file.
+//! Parses a `.proto` file.
 //!
-//! It takes what Confluent's registry takes, so that a topic of its schemas can be read; that is a little
-//! more than `protoc` does. Whether types exist is looked at elsewhere.
+//! The parser accepts what Confluent's registry accepts, which is slightly more than `protoc`, so that it can read that
+//! registry's topic. Type resolution happens elsewhere.
 
 use std::collections::HashSet;
 
@@ -12,16 +12,16 @@ use super::file::{
 use super::reader::{DEEPEST, Reader};
 use crate::Invalid;
 
-/// The greatest number that a field can have.
+/// The largest field number.
 pub(super) const GREATEST_NUMBER: i32 = 536_870_911;
 
-/// The common form repeats the options of extensions for each of their ranges. So many bytes may come of it.
+/// The limit, in bytes, on extension options, which the normalized form repeats for each range.
 const MOST_REPEATED: usize = 4 << 20;
 
-/// Reads the text of a file.
+/// Parses the text of a file.
 ///
 /// # Errors
-/// What is wrong with it, and where.
+/// The syntax error and its position.
 pub(super) fn parse(text: &str) -> Result<File, Invalid> {
     let mut parser = Parser { reader: Reader::new(text), is_proto3: false, scope: 0, repeated: 0 };
     parser.file()
@@ -30,7 +30,7 @@ pub(super) fn parse(text: &str) -> Result<File, Invalid> {
 struct Parser<'a> {
     reader: Reader<'a>,
     is_proto3: bool,
-    /// The length of the package's name and of the messages' that are being read.
+    /// The combined name length of the package and the enclosing messages.
     scope: usize,
     repeated: usize,
 }
@@ -55,7 +55,7 @@ impl Parser<'_> {
                     if package.split('.').count() > DEEPEST {
                         return Err(self
                             .reader
-                            .wrong(format_args!("a package has at most {DEEPEST} levels")));
+                            .wrong(format_args!("a package name may have at most {DEEPEST} levels")));
                     }
                     self.scope = package.len();
                     file.package = Some(package);
@@ -68,10 +68,10 @@ impl Parser<'_> {
                 "extend" => file.extends.push(self.extend()?),
                 "service" => file.services.push(self.service()?),
                 "edition" => {
-                    return Err(self.reader.wrong("editions aren't supported; use proto2 or proto3"));
+                    return Err(self.reader.wrong("editions are not supported; use proto2 or proto3"));
                 }
                 "syntax" => return Err(self.reader.wrong("'syntax' must come first in a file")),
-                other => return Err(self.reader.wrong(format_args!("'{other}' can't stand here"))),
+                other => return Err(self.reader.wrong(format_args!("unexpected '{other}'"))),
             }
             is_first = false;
             if let Some(last) = file.types.last()
@@ -102,14 +102,14 @@ impl Parser<'_> {
         match how {
             "" => file.imports.push(name),
             "public" => file.public_imports.push(name),
-            // A file can do without what it imports weakly.
+            // A weak import is optional.
             "weak" => {}
-            other => return Err(self.reader.wrong(format_args!("'{other}' can't stand after 'import'"))),
+            other => return Err(self.reader.wrong(format_args!("unexpected '{other}' after 'import'"))),
         }
         self.reader.expect(b';')
     }
 
-    /// What follows the word `option`.
+    /// Parses what follows the `option` keyword.
     fn option(&mut self) -> Result<Setting, Invalid> {
         let setting = self.reader.setting(b'=')?;
         self.reader.expect(b';')?;
@@ -151,7 +151,7 @@ impl Parser<'_> {
         Ok(Extend { name, fields: self.fields()? })
     }
 
-    /// Fields between braces.
+    /// Parses fields between braces.
     fn fields(&mut self) -> Result<Vec<Field>, Invalid> {
         let mut fields = Vec::new();
         self.reader.expect(b'{')?;
@@ -162,18 +162,20 @@ impl Parser<'_> {
             let word = self.reader.word()?;
             match self.member(word)? {
                 Member::Field(field) => fields.push(field),
-                Member::Group(_) => return Err(self.reader.wrong("a group can't stand here")),
+                Member::Group(_) => return Err(self.reader.wrong("a group is not allowed here")),
             }
         }
         Ok(fields)
     }
 
-    /// A field or group that begins with this word.
+    /// Parses a field or group that starts with this word.
     fn member(&mut self, word: &str) -> Result<Member, Invalid> {
         let label = match word {
             "optional" => Some(Label::Optional),
             "repeated" => Some(Label::Repeated),
-            "required" if self.is_proto3 => return Err(self.reader.wrong("proto3 has no 'required' fields")),
+            "required" if self.is_proto3 => {
+                return Err(self.reader.wrong("'required' fields are not allowed in proto3"));
+            }
             "required" => Some(Label::Required),
             _ => None,
         };
@@ -181,11 +183,12 @@ impl Parser<'_> {
         let is_map = word == "map" && self.reader.peek()? == b'<';
         if label.is_none() && !self.is_proto3 && !is_map {
             return Err(self.reader.wrong(format_args!(
-                "expected 'optional', 'required' or 'repeated' before '{word}'; only proto3 does without"
+                "expected 'optional', 'required' or 'repeated' before '{word}'; only proto3 allows \
+                 omitting the label"
             )));
         }
         if label.is_some() && is_map {
-            return Err(self.reader.wrong("a map has no label"));
+            return Err(self.reader.wrong("a map field cannot have a label"));
         }
         if word == "group" && self.reader.peek()? != b'.' {
             return Ok(Member::Group(self.group(label)?));
@@ -193,13 +196,13 @@ impl Parser<'_> {
         Ok(Member::Field(self.field(label, word)?))
     }
 
-    /// The rest of a field whose type begins with this word.
+    /// Parses the rest of a field whose type starts with this word.
     fn field(&mut self, label: Option<Label>, word: &str) -> Result<Field, Invalid> {
         let kind = if word == "map" && self.reader.peek()? == b'<' {
             self.reader.expect(b'<')?;
             let key = self.reader.name()?;
             if !is_scalar(&key) || matches!(key.as_str(), "bytes" | "double" | "float") {
-                return Err(self.reader.wrong(format_args!("'{key}' can't be the key of a map")));
+                return Err(self.reader.wrong(format_args!("invalid map key type '{key}'")));
             }
             self.reader.expect(b',')?;
             let value = self.reader.full_name()?;
@@ -218,12 +221,14 @@ impl Parser<'_> {
         Ok(Field { label, kind, name, number, default, json_name, options })
     }
 
-    /// What looks like an option, but belongs to the field itself.
+    /// Removes a pseudo-option, which belongs to the field itself.
     fn take_out(&self, options: &mut Vec<Setting>, name: &str) -> Result<Option<String>, Invalid> {
         let mut found = None;
         for option in options.extract_if(.., |option| !option.custom && option.name == name) {
             let Some(value) = option.value.plain() else {
-                return Err(self.reader.wrong(format_args!("'{name}' must be a text, a number or a word")));
+                return Err(self
+                    .reader
+                    .wrong(format_args!("'{name}' must be a string, a number or an identifier")));
             };
             found = Some(value.to_owned());
         }
@@ -298,13 +303,13 @@ impl Parser<'_> {
         let options = self.reader.settings()?;
         self.repeated += ranges.len().saturating_mul(self.reader.position() - start);
         if self.repeated > MOST_REPEATED {
-            return Err(self.reader.wrong("these are too many extensions with such long options"));
+            return Err(self.reader.wrong("too many extension ranges for options of this length"));
         }
         self.reader.expect(b';')?;
         Ok(Extensions { ranges, options })
     }
 
-    /// `5`, `5 to 9` or `5 to max`, which is the greatest number.
+    /// Parses `5`, `5 to 9` or `5 to max`, where `max` is `greatest`.
     fn range(&mut self, greatest: i32) -> Result<Range, Invalid> {
         let first = self.reader.number()?;
         if matches!(self.reader.peek()?, b',' | b';' | b'[') {
@@ -332,7 +337,7 @@ impl Parser<'_> {
             match self.reader.word()? {
                 "option" => service.options.push(self.option()?),
                 "rpc" => service.calls.push(self.call()?),
-                other => return Err(self.reader.wrong(format_args!("'{other}' can't stand in a service"))),
+                other => return Err(self.reader.wrong(format_args!("unexpected '{other}' in a service"))),
             }
         }
         Ok(service)
@@ -354,7 +359,7 @@ impl Parser<'_> {
                 }
                 match self.reader.word()? {
                     "option" => options.push(self.option()?),
-                    other => return Err(self.reader.wrong(format_args!("'{other}' can't stand in a call"))),
+                    other => return Err(self.reader.wrong(format_args!("unexpected '{other}' in an rpc"))),
                 }
             }
         } else {
@@ -363,7 +368,7 @@ impl Parser<'_> {
         Ok(Call { name, request, request_streams, response, response_streams, options })
     }
 
-    /// The type in parentheses, and whether there is a stream of it.
+    /// Parses the type in parentheses, and whether it is a stream.
     fn message_of_call(&mut self) -> Result<(String, bool), Invalid> {
         self.reader.expect(b'(')?;
         let word = self.reader.word()?;

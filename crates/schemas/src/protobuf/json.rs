@@ -1,5 +1,5 @@
-//! Writes a message as JSON, in the mapping that Protobuf defines. Only for people numbers of 64 bits are
-//! numbers, not strings, as they are in the values of other types of schemas.
+//! Writes a message in Protobuf's JSON mapping. The human-readable form differs in one way: 64-bit integers are numbers
+//! instead of strings, as with the other schema types.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -9,13 +9,12 @@ use serde_json::{Map, Number, Value as Json};
 use super::cost;
 use crate::{JsonForm, Misfit};
 
-/// Messages within messages, also within `google.protobuf.Any`.
+/// The maximum message nesting depth, including within `google.protobuf.Any`.
 const DEEPEST: usize = 100;
-/// What a value costs, in bytes of memory.
+/// The memory cost of one value, in bytes.
 const VALUE: usize = 64;
 
-/// The message as JSON. Fields that were not set have their default, unless these are too many for a record
-/// of this size.
+/// Converts the message to JSON. Unset fields get their defaults, unless there are too many for a record of this size.
 pub(super) fn write(message: &DynamicMessage, size: usize, form: JsonForm) -> Result<Json, Misfit> {
     let room = size.saturating_mul(256).saturating_add(1 << 20).min(cost::MEMORY_MAX);
     match (Writer { defaults: true, room, decoding_room: cost::MEMORY_MAX, form }).message(message, 0) {
@@ -28,19 +27,19 @@ pub(super) fn write(message: &DynamicMessage, size: usize, form: JsonForm) -> Re
 }
 
 enum Stop {
-    /// Names and defaults of the schema make too much of the record.
+    /// The schema's names and defaults expand the record beyond its budget.
     Room,
     Depth,
-    /// A type with a form of its own has no such value.
+    /// The value is invalid for a well-known type with a special JSON form.
     Value(String),
 }
 
 impl From<Stop> for Misfit {
     fn from(stop: Stop) -> Self {
         Misfit(match stop {
-            Stop::Room => "there are more values than the size of the record allows".to_owned(),
+            Stop::Room => "too many values for the size of the record".to_owned(),
             Stop::Depth => format!("messages nest deeper than {DEEPEST} levels"),
-            Stop::Value(error) => format!("the message can't be shown as JSON: {error}"),
+            Stop::Value(error) => format!("cannot convert the message to JSON: {error}"),
         })
     }
 }
@@ -48,7 +47,7 @@ impl From<Stop> for Misfit {
 struct Writer {
     defaults: bool,
     room: usize,
-    /// Bytes of memory for decoding the messages in `google.protobuf.Any`.
+    /// The memory budget, in bytes, for decoding the messages in `google.protobuf.Any`.
     decoding_room: usize,
     form: JsonForm,
 }
@@ -99,7 +98,7 @@ impl Writer {
         Ok(fields)
     }
 
-    /// A message of any type, after the type's name. Of a type that the schema doesn't know, it's the bytes.
+    /// Writes the type name and the embedded message, or its bytes if the schema does not know the type.
     fn any(&mut self, message: &DynamicMessage, depth: usize) -> Result<Json, Stop> {
         let (name, value) = (message.get_field_by_number(1), message.get_field_by_number(2));
         let name = name.as_deref().and_then(Value::as_str).unwrap_or_default();
@@ -113,7 +112,7 @@ impl Writer {
         }
         json.insert("@type".to_owned(), Json::from(name));
         if let Some(kind) = &kind {
-            // Each stays in memory while the messages in it are decoded.
+            // Each message stays in memory while its nested messages are decoded.
             let cost = cost::of_decoding(kind, &bytes);
             self.decoding_room = self.decoding_room.checked_sub(cost).ok_or(Stop::Room)?;
         }
@@ -140,7 +139,7 @@ impl Writer {
             Value::I64(value) => Json::from(*value),
             Value::U32(value) => Json::from(*value),
             Value::U64(value) => Json::from(*value),
-            // With the digits that tell it from others of its kind, not those of the nearest double.
+            // Use the shortest digits that round-trip as an `f32`, not those of the nearest double.
             Value::F32(value) => float(value.to_string().parse().unwrap_or(f64::from(*value))),
             Value::F64(value) => float(*value),
             Value::String(text) => Json::from(text.as_str()),
@@ -177,7 +176,7 @@ impl Writer {
     }
 }
 
-/// Whether a message has a form of its own, which is no list of its fields.
+/// Returns whether a message has a special JSON form instead of an object of its fields.
 fn is_special(message: &DynamicMessage) -> bool {
     message.descriptor().full_name().starts_with("google.protobuf.")
 }

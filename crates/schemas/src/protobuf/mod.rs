@@ -1,4 +1,4 @@
-//! Schemas in Protocol Buffers.
+//! Protocol Buffers schemas.
 
 mod compare;
 mod cost;
@@ -28,14 +28,14 @@ use compare::Version;
 use file::File;
 use names::Names;
 
-/// The longest text of one file. Topics take no longer records, unless they are set so.
+/// The maximum size of one file's text. By default, topics accept no larger records.
 const LONGEST: usize = 1 << 20;
 
-/// A schema in Protocol Buffers. Its functions are those of [`ParsedSchema`](crate::ParsedSchema).
+/// A Protocol Buffers schema. Its functions mirror those of [`ParsedSchema`](crate::ParsedSchema).
 #[derive(Clone, Debug)]
 pub struct ProtobufSchema {
     file: Arc<File>,
-    /// By the names that they are imported by.
+    /// The imported files, by import name.
     imported: Arc<[(String, File)]>,
     canonical: Arc<str>,
     pool: Arc<OnceLock<Result<DescriptorPool, Misfit>>>,
@@ -44,12 +44,12 @@ pub struct ProtobufSchema {
 impl ProtobufSchema {
     pub(crate) fn parse(text: &str, references: &[Referred]) -> Result<Self, Invalid> {
         let schema = Self::parse_stored(text, references)?;
-        // This looks for all types that are named.
+        // Normalization resolves every type name.
         normalize::normalize(&schema.file, &schema.names())?;
         Ok(schema)
     }
 
-    /// Reads a schema in which types may be missing. Registries didn't always look for them.
+    /// Parses a schema that may have unresolved types, which registries did not always check for.
     pub(crate) fn parse_stored(text: &str, references: &[Referred]) -> Result<Self, Invalid> {
         let file = read(text)?;
         let imported = references.iter().map(|reference| {
@@ -71,7 +71,7 @@ impl ProtobufSchema {
         normalized.map_or_else(|_| self.canonical.to_string(), |file| printer::print(&file))
     }
 
-    /// The file's descriptor in base64, as some clients ask for it.
+    /// Returns the file's descriptor in base64, which some clients request.
     pub fn serialized(&self) -> String {
         BASE64.encode(self.descriptor_of("default", &self.file))
     }
@@ -87,17 +87,20 @@ impl ProtobufSchema {
         Names::new(Some(&self.file), self.imported.iter().map(|(_, file)| file), Some(known::names()))
     }
 
-    /// The descriptor of the schema, or of a file that it imports.
+    /// Returns the descriptor of the schema, or of an imported file.
     fn descriptor_of(&self, name: &str, file: &File) -> Vec<u8> {
         let has = |name: &str| known::has(name) || self.imported.iter().any(|(imported, _)| imported == name);
         descriptor::write(known::pool(), &self.names(), name, file, has)
     }
 }
 
-/// Reads a file from its text or from its descriptor in base64.
+/// Parses a file from its text or from its base64 descriptor.
 fn read(text: &str) -> Result<File, Invalid> {
     if text.len() > LONGEST {
-        return Err(Invalid(format!("the schema has {} bytes; at most {LONGEST} can be read", text.len())));
+        return Err(Invalid(format!(
+            "the schema has {} bytes, which exceeds the limit of {LONGEST}",
+            text.len()
+        )));
     }
     let error = match grammar::parse(text) {
         Ok(file) => return Ok(file),
@@ -105,8 +108,8 @@ fn read(text: &str) -> Result<File, Invalid> {
     };
     let Ok(bytes) = BASE64.decode(text) else { return Err(error) };
     let file = descriptor::read(known::pool(), &bytes)?;
-    // Names in a descriptor can be anything. Those that come back from text are names.
+    // A descriptor may contain arbitrary names. A round trip through text validates them.
     let text = printer::print(&file);
     grammar::parse(&text)
-        .map_err(|error| Invalid(format!("this descriptor's text can't be read: {error}\n{text}")))
+        .map_err(|error| Invalid(format!("cannot parse the text of this descriptor: {error}\n{text}")))
 }

@@ -1,4 +1,4 @@
-//! Finds the types and extensions that names mean.
+//! Resolves the names of types and extensions.
 
 use std::collections::HashMap;
 
@@ -9,16 +9,16 @@ use super::file::{Extend, Field, File, Message, Type};
 pub(super) struct Names<'a> {
     types: HashMap<String, Found<'a>>,
     extensions: HashMap<String, &'a Field>,
-    /// Those that every file can name.
+    /// The well-known types, which every file can name.
     known: Option<&'static Names<'static>>,
 }
 
 #[derive(Clone, Copy)]
 pub(super) struct Found<'a> {
     pub definition: Definition<'a>,
-    /// The package that it is in; empty for none.
+    /// The type's package; empty if it has none.
     pub package: &'a str,
-    /// Whether it is in the schema itself, not in a file that this imports.
+    /// Whether the type is defined in the schema itself, not in an import.
     pub is_own: bool,
 }
 
@@ -29,8 +29,8 @@ pub(super) enum Definition<'a> {
 }
 
 impl<'a> Names<'a> {
-    /// Of a file and what it can import. Where two files have the same name, the later one's is meant, and
-    /// the file's own before all.
+    /// Collects the names of a file and its imports. On a conflict the later import wins, and the file's own names take
+    /// precedence over all.
     pub(super) fn new(
         own: Option<&'a File>,
         imported: impl Iterator<Item = &'a File>,
@@ -69,7 +69,7 @@ impl<'a> Names<'a> {
         }
     }
 
-    /// The type that a name means in this scope, with its full name.
+    /// Resolves a type name in a scope. Returns the full name and the type.
     pub(super) fn find(&self, scope: &str, name: &str) -> Option<(String, Found<'a>)> {
         search(scope, name, |full| {
             let known = || self.known.and_then(|known| known.types.get(full).copied());
@@ -77,7 +77,7 @@ impl<'a> Names<'a> {
         })
     }
 
-    /// The extension that a name means in this scope, with its full name.
+    /// Resolves an extension name in a scope. Returns the full name and the field.
     pub(super) fn find_extension(&self, scope: &str, name: &str) -> Option<(String, &'a Field)> {
         search(scope, name, |full| {
             let known = || self.known.and_then(|known| known.extensions.get(full).copied());
@@ -86,12 +86,12 @@ impl<'a> Names<'a> {
     }
 }
 
-/// A name in a scope, which may be empty.
+/// Qualifies a name with a scope, which may be empty.
 pub(super) fn within(scope: &str, name: &str) -> String {
     if scope.is_empty() { name.to_owned() } else { format!("{scope}.{name}") }
 }
 
-/// Looks in the innermost scope first. A name with a dot before it is a full one.
+/// Searches from the innermost scope outwards. A name with a leading dot is fully qualified.
 fn search<T>(scope: &str, name: &str, look: impl Fn(&str) -> Option<T>) -> Option<(String, T)> {
     if let Some(full) = name.strip_prefix('.') {
         return look(full).map(|found| (full.to_owned(), found));

@@ -1,5 +1,5 @@
-//! Brings files that mean the same to the same text: names are written in full, and what has no order is
-//! sorted. Messages keep their order, because clients count them.
+//! Normalizes files, so that equivalent ones have the same text: names are fully qualified, and unordered elements are
+//! sorted. Messages keep their order, because clients identify them by index.
 
 use std::collections::{HashMap, HashSet};
 
@@ -11,13 +11,13 @@ use super::names::{Definition, Names, within};
 use super::printer::own_settings;
 use crate::Invalid;
 
-/// How many parts of options are put together in one place. Each costs as much as all before it.
+/// The maximum number of option parts merged for one element. The cost is quadratic.
 const MOST_JOINED: usize = 200;
 
-/// The file in its common form.
+/// Returns the normalized file.
 ///
 /// # Errors
-/// Which type can't be found.
+/// A type cannot be resolved.
 pub(super) fn normalize(file: &File, names: &Names) -> Result<File, Invalid> {
     let normalizer = Normalizer { names };
     let scope = file.package.as_deref().unwrap_or("");
@@ -48,17 +48,17 @@ struct Normalizer<'a> {
 }
 
 impl Normalizer<'_> {
-    /// The full name of a type, with a dot before it.
+    /// Returns the full name of a type, with a leading dot.
     fn resolve(&self, scope: &str, name: &str) -> Result<String, Invalid> {
         match self.names.find(scope, name) {
             Some((full, _)) => Ok(format!(".{full}")),
             None => Err(Invalid(format!(
-                "the type '{name}' in '{scope}' is defined neither here nor in a file that is referred to"
+                "type '{name}' in '{scope}' is not defined in this schema or its references"
             ))),
         }
     }
 
-    /// Entries of maps are left out; the fields say what is in them.
+    /// Normalizes types. Map entries are omitted, because the map fields describe them.
     fn types(&self, scope: &str, types: &[Type]) -> Result<Vec<Type>, Invalid> {
         let mut normalized = Vec::with_capacity(types.len());
         for one in types {
@@ -127,7 +127,7 @@ impl Normalizer<'_> {
             },
             Kind::Map(key, value) => self.map(scope, key, value),
         };
-        // What belongs to the field itself is sorted among the options.
+        // Pseudo-options are sorted together with the options.
         let mut options = field.options.clone();
         options.extend(own_settings(field));
         Ok(Field {
@@ -141,7 +141,7 @@ impl Normalizer<'_> {
         })
     }
 
-    /// The types of the key and the value, if this is the entry of a map.
+    /// Returns the key and value types, if this is a map entry.
     fn map_of(&self, scope: &str, name: &str) -> Option<(&str, &str)> {
         let (_, found) = self.names.find(scope, name)?;
         let Definition::Message(message) = found.definition else { return None };
@@ -171,7 +171,7 @@ impl Normalizer<'_> {
         }
     }
 
-    /// Fields for the same message come together.
+    /// Groups extension fields by the message that they extend.
     fn extends(&self, scope: &str, extends: &[Extend]) -> Result<Vec<Extend>, Invalid> {
         let mut normalized: Vec<Extend> = Vec::new();
         let mut places = HashMap::new();
@@ -200,8 +200,7 @@ impl Normalizer<'_> {
         Ok(Service { name: service.name.clone(), options: self.settings(scope, &service.options), calls })
     }
 
-    /// Options sorted by name. An option that can have one value has the parts of it together, however they
-    /// were written.
+    /// Sorts options by name, and merges the parts of each single-valued option, however they were written.
     fn settings(&self, scope: &str, settings: &[Setting]) -> Vec<Setting> {
         let full = settings.iter().map(|setting| match self.names.find_extension(scope, &setting.name) {
             Some((name, _)) if setting.custom => {
@@ -231,7 +230,7 @@ impl Normalizer<'_> {
         merged
     }
 
-    /// The value of a field that was set twice.
+    /// Merges the values of a field that was set twice.
     fn merge(&self, scope: &str, field: &Field, before: Literal, value: Literal) -> Literal {
         match (before, together(value)) {
             (Literal::Map(before), Literal::Map(entries)) => {
@@ -305,7 +304,7 @@ impl Normalizer<'_> {
         }
     }
 
-    /// A value within another one: a list of one thing is that thing.
+    /// Normalizes a nested value: a one-element list becomes that element.
     fn item(&self, scope: &str, literal: &Literal) -> Literal {
         match literal {
             Literal::List(items) if let [one] = items.as_slice() => self.item(scope, one),
@@ -313,7 +312,7 @@ impl Normalizer<'_> {
         }
     }
 
-    /// An extension is in square brackets.
+    /// Normalizes an entry name. Extensions are in square brackets.
     fn name_of_entry(&self, scope: &str, name: &str) -> String {
         let inner = name.strip_prefix('[').and_then(|name| name.strip_suffix(']'));
         let found = inner.and_then(|name| self.names.find_extension(scope, name));
@@ -321,7 +320,7 @@ impl Normalizer<'_> {
     }
 }
 
-/// `.a.b = 1` as `{a: {b: 1}}`.
+/// Rewrites `.a.b = 1` as `{a: {b: 1}}`.
 fn together(value: Literal) -> Literal {
     match value {
         Literal::Inner(setting) => Literal::Map(vec![(setting.name, together(setting.value))]),
@@ -333,7 +332,7 @@ fn listed(value: Literal) -> Vec<Literal> {
     if let Literal::List(items) = value { items } else { vec![value] }
 }
 
-/// One range on each line, the lowest first, and names after them.
+/// Puts one range in each statement, in ascending order, followed by the names.
 fn reserved(lines: &[Vec<Range>]) -> Vec<Vec<Range>> {
     let mut ranges = lines.iter().flat_map(|line| single(line)).collect::<Vec<_>>();
     ranges.sort_by_cached_key(|range| {
@@ -347,7 +346,7 @@ fn reserved(lines: &[Vec<Range>]) -> Vec<Vec<Range>> {
     ranges.into_iter().map(|range| vec![range]).collect()
 }
 
-/// The ranges, where one that begins with its end is a number.
+/// Returns the ranges, with one-element ranges as single numbers.
 fn single(ranges: &[Range]) -> impl Iterator<Item = Range> {
     ranges.iter().map(|range| match range {
         Range::Numbers(first, last) if first == last => Range::Number(*first),
@@ -362,7 +361,7 @@ fn start(range: &Range) -> i32 {
     }
 }
 
-/// A number in decimal digits, without an exponent. What is none, as `inf`, stays.
+/// Formats a number in decimal without an exponent. Non-numbers such as `inf` are unchanged.
 fn number(text: &str) -> String {
     let (sign, digits) = text.strip_prefix('-').map_or(("", text), |digits| ("-", digits));
     let whole = match digits.strip_prefix("0x").or_else(|| digits.strip_prefix("0X")) {

@@ -1,5 +1,5 @@
-//! Writes a `.proto` file as Confluent's registry does. Clients and other registries compare these texts, so
-//! the order, the spaces and the empty lines are part of what they mean.
+//! Prints a `.proto` file as Confluent's registry does. Clients and other registries compare these texts, so order,
+//! spaces and blank lines are significant.
 
 use super::file::{
     Call, Constant, Enum, Extend, Extensions, Field, File, Group, Kind, Literal, Message, Oneof, Range,
@@ -7,7 +7,7 @@ use super::file::{
 };
 use super::grammar::GREATEST_NUMBER;
 
-/// The text of this file.
+/// Returns the text of the file.
 pub(super) fn print(file: &File) -> String {
     let mut printer = Printer { text: String::new() };
     printer.file(file);
@@ -18,8 +18,7 @@ struct Printer {
     text: String,
 }
 
-/// What stands between the braces of a message, enum, …: its parts have empty lines between them, and braces
-/// around nothing are on one line.
+/// The body of a message, enum or similar. Blank lines separate its sections, and empty braces stay on one line.
 struct Braces {
     level: usize,
     is_empty: bool,
@@ -85,7 +84,7 @@ impl Printer {
         Braces { level, is_empty: true }
     }
 
-    /// Begins a part, unless there is nothing in it.
+    /// Starts a section, unless it is empty.
     fn part<T>(&mut self, braces: &mut Braces, items: &[T]) {
         if items.is_empty() {
             return;
@@ -173,7 +172,7 @@ impl Printer {
         let mut braces = self.open(level, &format!("enum {}", one.name));
         self.part(&mut braces, &one.reserved);
         one.reserved.iter().for_each(|ranges| self.reserved(ranges, level + 1));
-        // An enum has no empty lines between its parts.
+        // An enum has no blank lines between its sections.
         if braces.is_empty {
             self.part(&mut braces, &one.options);
         }
@@ -231,7 +230,7 @@ impl Printer {
         self.add(";\n");
     }
 
-    /// Options with lines of their own.
+    /// Prints options as separate statements.
     fn options(&mut self, options: &[Setting], level: usize) {
         for option in options {
             self.indent(level);
@@ -241,7 +240,7 @@ impl Printer {
         }
     }
 
-    /// Options in square brackets, if there are any.
+    /// Prints options in square brackets, if there are any.
     fn settings(&mut self, settings: Vec<&Setting>, level: usize) {
         if !settings.is_empty() {
             self.add(" ");
@@ -249,7 +248,7 @@ impl Printer {
         }
     }
 
-    /// One thing in brackets is on the line that they are on.
+    /// Prints items in brackets. A single item stays on the same line.
     fn bracketed<T: Copy>(&mut self, items: &[T], level: usize, mut print: impl FnMut(&mut Self, T, usize)) {
         if let [one] = items {
             self.add("[");
@@ -320,7 +319,7 @@ impl Printer {
     }
 }
 
-/// What a field has itself, but is written like an option.
+/// Returns a field's pseudo-options: its own attributes that are written like options.
 pub(super) fn own_settings(field: &Field) -> impl Iterator<Item = Setting> {
     let setting = |name: &str, value| Setting { name: name.to_owned(), custom: false, value };
     let default =
@@ -329,7 +328,7 @@ pub(super) fn own_settings(field: &Field) -> impl Iterator<Item = Setting> {
     default.into_iter().chain(json_name)
 }
 
-/// A default as it must be written for a field of this type.
+/// Returns a default as a literal of the field's type.
 fn literal_of_default(kind: &Kind, text: &str) -> Literal {
     match kind {
         Kind::Named(name) if matches!(name.as_str(), "string" | "bytes") => Literal::Text(text.to_owned()),

@@ -1,13 +1,13 @@
-//! Reads words, numbers and quoted strings from the text of a `.proto` file.
+//! The lexer for `.proto` files: words, numbers and quoted strings.
 
 use crate::Invalid;
 
-/// Levels of messages within messages, and of values within values. Readers of descriptors allow 100 for both
-/// together, and the depth here is also the depth of the stack.
+/// The maximum nesting depth of messages, and of option values. Descriptor decoders allow 100 for both together, and
+/// this also bounds the stack depth.
 pub(super) const DEEPEST: usize = 32;
 
-/// The longest name with all that is around it. Types are looked for in each part of it, and texts in their
-/// common form repeat it at each field.
+/// The maximum length of a fully qualified name. Type resolution searches each of its components, and normalized text
+/// repeats it at every field.
 const LONGEST_NAME: usize = 512;
 
 pub(super) struct Reader<'a> {
@@ -21,12 +21,12 @@ impl<'a> Reader<'a> {
         Reader { text, at: 0, depth: 0 }
     }
 
-    /// How many bytes were read.
+    /// Returns the number of bytes read.
     pub(super) fn position(&self) -> usize {
         self.at
     }
 
-    /// An error that says where it is.
+    /// Returns an error at the current position.
     pub(super) fn wrong(&self, what: impl std::fmt::Display) -> Invalid {
         let before = self.text.get(..self.at).unwrap_or(self.text);
         let line = before.matches('\n').count() + 1;
@@ -34,11 +34,11 @@ impl<'a> Reader<'a> {
         Invalid(format!("line {line}, column {column}: {what}"))
     }
 
-    /// Must be called before reading what can be within itself, and [`leave`](Self::leave) after it.
+    /// Enters a recursive construct. Call [`leave`](Self::leave) after parsing it.
     pub(super) fn enter(&mut self) -> Result<(), Invalid> {
         self.depth += 1;
         if self.depth > DEEPEST {
-            return Err(self.wrong(format_args!("this is nested deeper than {DEEPEST} levels")));
+            return Err(self.wrong(format_args!("nesting exceeds {DEEPEST} levels")));
         }
         Ok(())
     }
@@ -55,7 +55,7 @@ impl<'a> Reader<'a> {
         self.text.get(self.at..).unwrap_or("")
     }
 
-    /// Skips spaces and comments.
+    /// Skips whitespace and comments.
     fn skip(&mut self) -> Result<(), Invalid> {
         loop {
             let rest = self.rest();
@@ -64,7 +64,7 @@ impl<'a> Reader<'a> {
             if trimmed.starts_with("//") {
                 self.at += trimmed.find('\n').unwrap_or(trimmed.len());
             } else if let Some(comment) = trimmed.strip_prefix("/*") {
-                let end = comment.find("*/").ok_or_else(|| self.wrong("this comment has no end"))?;
+                let end = comment.find("*/").ok_or_else(|| self.wrong("unterminated comment"))?;
                 self.at += end + 4;
             } else {
                 return Ok(());
@@ -72,26 +72,26 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Whether nothing but spaces and comments is left.
+    /// Returns whether only whitespace and comments remain.
     pub(super) fn is_at_end(&mut self) -> Result<bool, Invalid> {
         self.skip()?;
         Ok(self.rest().is_empty())
     }
 
-    /// The next character, which stays.
+    /// Returns the next character without consuming it.
     pub(super) fn peek(&mut self) -> Result<u8, Invalid> {
         self.skip()?;
-        self.byte().ok_or_else(|| self.wrong("the text ends too early"))
+        self.byte().ok_or_else(|| self.wrong("unexpected end of input"))
     }
 
-    /// Takes this character if it is next.
+    /// Consumes this character if it is next.
     pub(super) fn take(&mut self, wanted: u8) -> Result<bool, Invalid> {
         let found = self.peek()? == wanted;
         self.at += usize::from(found);
         Ok(found)
     }
 
-    /// Takes this character, which must be next.
+    /// Consumes this character, which must be next.
     pub(super) fn expect(&mut self, wanted: u8) -> Result<(), Invalid> {
         if self.take(wanted)? {
             return Ok(());
@@ -100,7 +100,7 @@ impl<'a> Reader<'a> {
         Err(self.wrong(format_args!("expected '{}', found {found:?}", char::from(wanted))))
     }
 
-    /// Letters, digits, `_` and `-`, and dots if they are allowed.
+    /// Reads letters, digits, `_` and `-`, and dots if they are allowed.
     fn letters(&mut self, dots: bool) -> Result<&'a str, Invalid> {
         self.skip()?;
         let rest = self.rest();
@@ -108,42 +108,43 @@ impl<'a> Reader<'a> {
         let end = rest.find(|c| !fits(c)).unwrap_or(rest.len());
         let (word, after) = rest.split_at(end);
         if word.is_empty() {
-            let found = after.chars().next().map_or("the end".to_owned(), |c| format!("{c:?}"));
-            return Err(self.wrong(format_args!("expected a word, found {found}")));
+            let found = after.chars().next().map_or("end of input".to_owned(), |c| format!("{c:?}"));
+            return Err(self.wrong(format_args!("expected an identifier, found {found}")));
         }
         self.at += end;
         Ok(word)
     }
 
-    /// A word, which may have dots in it.
+    /// Reads a word, which may contain dots.
     pub(super) fn word(&mut self) -> Result<&'a str, Invalid> {
         self.letters(true)
     }
 
-    /// A name without dots.
+    /// Reads a name without dots.
     pub(super) fn name(&mut self) -> Result<String, Invalid> {
         let word = self.word()?;
         self.check_name(word)?;
         Ok(word.to_owned())
     }
 
-    /// Whether code can be made with this name.
+    /// Checks that a name is a valid identifier for generated code.
     pub(super) fn check_name(&self, word: &str) -> Result<(), Invalid> {
         let starts = word.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_');
         if starts && word.bytes().all(|c| c.is_ascii_alphanumeric() || c == b'_') {
             return Ok(());
         }
-        Err(self
-            .wrong(format_args!("a name has letters, digits and '_', and no digit first; found '{word}'")))
+        Err(self.wrong(format_args!(
+            "invalid name '{word}': expected letters, digits and '_', not starting with a digit"
+        )))
     }
 
-    /// A name with dots.
+    /// Reads a dotted name.
     pub(super) fn full_name(&mut self) -> Result<String, Invalid> {
         let first = self.word()?;
         self.full_name_after(first)
     }
 
-    /// The name with dots that begins with this word. It may have a dot before it.
+    /// Reads the dotted name that starts with this word. It may have a leading dot.
     pub(super) fn full_name_after(&mut self, first: &str) -> Result<String, Invalid> {
         let mut name = first.to_owned();
         while self.take(b'.')? {
@@ -155,16 +156,15 @@ impl<'a> Reader<'a> {
         Ok(name)
     }
 
-    /// Whether a full name may be so long.
+    /// Checks the length of a fully qualified name.
     pub(super) fn check_length(&self, length: usize) -> Result<(), Invalid> {
         if length <= LONGEST_NAME {
             return Ok(());
         }
-        Err(self.wrong(format_args!("with all that is around it, a name has at most {LONGEST_NAME} letters")))
+        Err(self.wrong(format_args!("the fully qualified name exceeds {LONGEST_NAME} characters")))
     }
 
-    /// The name of an option: `name`, `(name)` or `[name]`, without what is around it. The second value is
-    /// the character before it.
+    /// Reads an option name: `name`, `(name)` or `[name]`. Returns the bare name and the opening bracket, if any.
     pub(super) fn option_name(&mut self, dots: bool) -> Result<(&'a str, Option<u8>), Invalid> {
         let close = match self.peek()? {
             b'(' => b')',
@@ -178,7 +178,7 @@ impl<'a> Reader<'a> {
         Ok((word, open))
     }
 
-    /// A whole number, also in hexadecimal digits.
+    /// Reads a decimal or hexadecimal integer.
     pub(super) fn number(&mut self) -> Result<i32, Invalid> {
         let word = self.word()?;
         let hexadecimal = word.strip_prefix("0x").or_else(|| word.strip_prefix("0X"));
@@ -186,16 +186,16 @@ impl<'a> Reader<'a> {
             Some(digits) => i32::from_str_radix(digits, 16),
             None => word.parse(),
         };
-        number.map_err(|_| self.wrong(format_args!("expected a whole number, found '{word}'")))
+        number.map_err(|_| self.wrong(format_args!("expected an integer, found '{word}'")))
     }
 
-    /// A string in quotes. Strings beside each other are one.
+    /// Reads a quoted string. Adjacent strings are concatenated.
     pub(super) fn quoted(&mut self) -> Result<String, Invalid> {
         let mut text = String::new();
         loop {
             let quote = self.peek()?;
             if !matches!(quote, b'"' | b'\'') {
-                return Err(self.wrong("expected a string in quotes"));
+                return Err(self.wrong("expected a quoted string"));
             }
             self.at += 1;
             self.until(char::from(quote), &mut text)?;
@@ -209,7 +209,7 @@ impl<'a> Reader<'a> {
     fn until(&mut self, quote: char, text: &mut String) -> Result<(), Invalid> {
         loop {
             let rest = self.rest();
-            let end = rest.find([quote, '\\']).ok_or_else(|| self.wrong("this string has no end"))?;
+            let end = rest.find([quote, '\\']).ok_or_else(|| self.wrong("unterminated string"))?;
             text.push_str(rest.get(..end).unwrap_or(""));
             self.at += end + 1;
             if rest.as_bytes().get(end) != Some(&b'\\') {
@@ -219,9 +219,9 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The character that what follows a backslash stands for.
+    /// Reads the escape sequence after a backslash.
     fn escaped(&mut self) -> Result<char, Invalid> {
-        let c = self.rest().chars().next().ok_or_else(|| self.wrong("this string has no end"))?;
+        let c = self.rest().chars().next().ok_or_else(|| self.wrong("unterminated string"))?;
         if c.is_digit(8) {
             return self.code(8, 3);
         }
@@ -246,6 +246,6 @@ impl<'a> Reader<'a> {
         }
         self.at += digits.len();
         let code = digits.into_iter().fold(0, |code, digit| code * radix + digit);
-        char::from_u32(code).ok_or_else(|| self.wrong("no character has this number"))
+        char::from_u32(code).ok_or_else(|| self.wrong("invalid character code"))
     }
 }

@@ -1,4 +1,4 @@
-//! Reads options and their values.
+//! Parses options and their values.
 
 use std::collections::HashMap;
 
@@ -7,7 +7,7 @@ use super::reader::Reader;
 use crate::Invalid;
 
 impl Reader<'_> {
-    /// The options of a field, in square brackets, if there are any.
+    /// Parses a field's options in square brackets, if there are any.
     pub(super) fn settings(&mut self) -> Result<Vec<Setting>, Invalid> {
         let mut settings = Vec::new();
         if !self.take(b'[')? {
@@ -22,7 +22,7 @@ impl Reader<'_> {
         }
     }
 
-    /// `name = value`, or `name: value` within a value.
+    /// Parses `name = value`, or `name: value` within a value.
     pub(super) fn setting(&mut self, between: u8) -> Result<Setting, Invalid> {
         let (name, around) = self.option_name(true)?;
         let name = if around == Some(b'[') { format!("[{name}]") } else { name.to_owned() };
@@ -31,10 +31,10 @@ impl Reader<'_> {
             let (part, around) = self.option_name(false)?;
             parts.push((part.to_owned(), around == Some(b'(')));
             if parts.len() > 16 {
-                return Err(self.wrong("the name of an option has at most 16 parts"));
+                return Err(self.wrong("an option name may have at most 16 parts"));
             }
         }
-        // Before a map the colon can be left out.
+        // The colon is optional before a map.
         if between == b'=' || self.peek()? != b'{' {
             self.expect(between)?;
         }
@@ -94,7 +94,7 @@ impl Reader<'_> {
     }
 }
 
-/// A name that comes twice has both values.
+/// Combines the values of a repeated name.
 fn join(before: &mut Literal, value: Literal) {
     if !matches!(before, Literal::List(_)) {
         let first = std::mem::replace(before, Literal::List(Vec::new()));

@@ -1,7 +1,7 @@
-//! Values: from Protobuf's bytes to JSON and back.
+//! Converts values between Protobuf's binary encoding and JSON.
 //!
-//! Clients write before a value which message of the file it is: a count and then a place among the messages
-//! of each level, as numbers of variable length. One 0 stands for the first message.
+//! Clients prefix a value with its message indexes: a count, and then the message's index at each nesting level, as
+//! varints. A single 0 means the first message.
 
 use prost_reflect::prost::Message as _;
 use prost_reflect::{DescriptorPool, DynamicMessage, Kind, MessageDescriptor};
@@ -13,9 +13,9 @@ use super::{ProtobufSchema, cost, json, known};
 use crate::json_text::short;
 use crate::{JsonForm, Misfit};
 
-/// How many messages of a file are tried for a value.
+/// The maximum number of messages that are tried for a value.
 const MOST_TRIED: usize = 100;
-/// Levels of messages in a file. No schema has more.
+/// The maximum number of message indexes. No schema nests deeper.
 const DEEPEST: usize = 100;
 
 impl ProtobufSchema {
@@ -29,11 +29,11 @@ impl ProtobufSchema {
             )));
         }
         let message = DynamicMessage::decode(kind, bytes)
-            .map_err(|error| Misfit(format!("the bytes don't fit the message: {error}")))?;
+            .map_err(|error| Misfit(format!("the bytes do not match the message type: {error}")))?;
         json::write(&message, bytes.len(), form)
     }
 
-    /// The full name of the first message, or of the first enum if there is none.
+    /// Returns the full name of the first message, or of the first enum if there are no messages.
     pub(crate) fn name(&self) -> Option<String> {
         let file = self.effective();
         let first = file.messages().next().map(|message| message.name.as_str());
@@ -41,7 +41,7 @@ impl ProtobufSchema {
         Some(within(file.package.as_deref().unwrap_or_default(), name))
     }
 
-    /// Writes the first message on the outside of the file that the value fits.
+    /// Encodes the value as the first top-level message that it matches.
     pub(crate) fn encode(&self, value: &serde_json::Value) -> Result<Vec<u8>, Misfit> {
         let mut first_error = None;
         for place in 0..self.effective().messages().count().clamp(1, MOST_TRIED) {
@@ -66,7 +66,7 @@ impl ProtobufSchema {
         Err(Misfit(first_error.unwrap_or_default()))
     }
 
-    /// The file that messages are counted in. One that does nothing but import another stands for that one.
+    /// Returns the file that message indexes refer to. A file that only imports another stands for that one.
     fn effective(&self) -> &File {
         let file = &self.file;
         let is_empty = file.types.is_empty() && file.extends.is_empty() && file.services.is_empty();
@@ -79,15 +79,15 @@ impl ProtobufSchema {
         }
     }
 
-    /// The message at this place.
+    /// Returns the message at these indexes.
     fn message(&self, places: &[usize]) -> Result<MessageDescriptor, Misfit> {
         let file = self.effective();
         let mut name = file.package.clone().unwrap_or_default();
         let mut types = &file.types;
         for place in places {
-            let message: &Message = messages(types).nth(*place).ok_or_else(|| {
-                Misfit(format!("the value is of the message at {places:?}, which the schema doesn't have"))
-            })?;
+            let message: &Message = messages(types)
+                .nth(*place)
+                .ok_or_else(|| Misfit(format!("the schema has no message at indexes {places:?}")))?;
             name = within(&name, &message.name);
             types = &message.types;
         }
@@ -95,21 +95,22 @@ impl ProtobufSchema {
         pool.get_message_by_name(&name).ok_or_else(|| Misfit(format!("the schema has no message '{name}'")))
     }
 
-    /// What values are read by. It's made for the first one.
+    /// Builds the descriptor pool for decoding. Called for the first value.
     fn build(&self) -> Result<DescriptorPool, Misfit> {
         let mut pool = DescriptorPool::new();
         let files = self.imported.iter().map(|(name, file)| (name.as_str(), file));
         for (name, file) in files.chain([("default", &*self.file)]) {
             file.imports.iter().chain(&file.public_imports).for_each(|name| add_known(&mut pool, name));
             let bytes = self.descriptor_of(name, file);
-            pool.decode_file_descriptor_proto(bytes.as_slice())
-                .map_err(|error| Misfit(format!("the schema can't be used for values: {error}")))?;
+            pool.decode_file_descriptor_proto(bytes.as_slice()).map_err(|error| {
+                Misfit(format!("cannot use the schema to encode or decode values: {error}"))
+            })?;
         }
         Ok(pool)
     }
 }
 
-/// Which field has the wrong value, and what it should be; `None` if it is the message itself.
+/// Describes the field with the invalid value and its expected type. Returns `None` if the message itself is invalid.
 fn unfit(message: MessageDescriptor, value: &serde_json::Value, path: &Path) -> Option<String> {
     let (mut kind, mut value) = (Kind::Message(message), value);
     for segment in path {
@@ -128,22 +129,22 @@ fn unfit(message: MessageDescriptor, value: &serde_json::Value, path: &Path) -> 
             _ => return None,
         }
     }
-    (path.iter().len() > 0).then(|| format!("{path}: {} is no {kind:?}", short(value)))
+    (path.iter().len() > 0).then(|| format!("{path}: {} is not a valid {kind:?}", short(value)))
 }
 
-/// Adds a file that every schema can import, and what that one imports.
+/// Adds a well-known file and its imports.
 fn add_known(pool: &mut DescriptorPool, name: &str) {
     let Some(file) = known::pool().get_file_by_name(name) else { return };
     if pool.get_file_by_name(name).is_none() {
         file.dependencies().for_each(|file| add_known(pool, file.name()));
-        // They were in a pool already, so they fit into another one.
+        // This cannot fail: the files come from another pool.
         let _ = pool.decode_file_descriptor_proto(file.encode_to_vec().as_slice());
     }
 }
 
-/// The place of the message in the file, and the bytes after it.
+/// Splits a payload into its message indexes and the remaining bytes.
 fn places(bytes: &[u8]) -> Result<(Vec<usize>, &[u8]), Misfit> {
-    let cut = || Misfit("the bytes end before they say which message they are".to_owned());
+    let cut = || Misfit("the message indexes are truncated".to_owned());
     let (count, mut rest) = read_number(bytes).ok_or_else(cut)?;
     if count == 0 {
         return Ok((vec![0], rest));
@@ -154,13 +155,13 @@ fn places(bytes: &[u8]) -> Result<(Vec<usize>, &[u8]), Misfit> {
         (place, rest) = read_number(rest).ok_or_else(cut)?;
         places.push(place);
         if places.len() > DEEPEST {
-            return Err(Misfit(format!("the bytes are of a message deeper than {DEEPEST} levels")));
+            return Err(Misfit(format!("the message indexes exceed {DEEPEST} levels")));
         }
     }
     Ok((places, rest))
 }
 
-/// Reads a number as Kafka writes them: seven bits in each byte, and the lowest bit is the sign.
+/// Reads a zigzag varint, as Kafka encodes them.
 fn read_number(bytes: &[u8]) -> Option<(usize, &[u8])> {
     let mut number = 0_u64;
     for (place, byte) in bytes.iter().enumerate().take(5) {

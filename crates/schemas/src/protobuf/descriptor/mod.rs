@@ -1,4 +1,4 @@
-//! Descriptors: the binary form of a `.proto` file, which some clients send and others ask for.
+//! Descriptors: the binary form of a `.proto` file, which some clients send or request.
 
 mod options;
 mod read;

@@ -1,11 +1,11 @@
-//! Options in descriptors. Each is a field there, of a message for the place where the option stands.
+//! Options in descriptors. Each option is a field of the options message for its element.
 
 use prost_reflect::{DescriptorPool, DynamicMessage, Kind, ReflectMessage, Value};
 
 use crate::protobuf::file::{Literal, Setting};
 
-/// The options that are set in this message: the language's in this order, then what Confluent's registry
-/// notes. Other people's can't be read, because a descriptor doesn't say how.
+/// Reads the options that are set in this message: the built-in ones in the given order, then Confluent's metadata.
+/// Other custom options cannot be read, because a descriptor does not define them.
 pub(super) fn read(options: &DynamicMessage, names: &[&str], notes: &str) -> Vec<Setting> {
     let mut settings = Vec::new();
     for name in names {
@@ -55,7 +55,7 @@ fn entries(message: &DynamicMessage) -> Vec<(String, Literal)> {
         .collect()
 }
 
-/// What is noted, with the precision and scale of numbers in the order that the registry always wrote them.
+/// Reads Confluent's metadata, with precision and scale in the order that its registry has always used.
 fn entries_of_notes(meta: &DynamicMessage) -> Vec<(String, Literal)> {
     let mut notes = entries(meta);
     for (_, value) in notes.iter_mut().filter(|(name, _)| name == "params") {
@@ -73,7 +73,7 @@ fn entries_of_notes(meta: &DynamicMessage) -> Vec<(String, Literal)> {
     notes
 }
 
-/// The message for options of this place, as `google.protobuf.FieldOptions`. `None` if nothing is in it.
+/// Builds an element's options message, such as `google.protobuf.FieldOptions`. Returns `None` if it is empty.
 pub(super) fn write(pool: &DescriptorPool, place: &str, settings: &[Setting]) -> Option<DynamicMessage> {
     if settings.is_empty() {
         return None;
@@ -96,7 +96,7 @@ pub(super) fn write(pool: &DescriptorPool, place: &str, settings: &[Setting]) ->
     (!is_empty).then_some(options)
 }
 
-/// Adds a value to what is there: entries to a message, items to a list.
+/// Merges a value into an existing one: entries into a message, items into a list.
 fn merge(there: &mut Value, value: &Literal) {
     let Value::Message(message) = there else { return };
     match value {
@@ -106,7 +106,7 @@ fn merge(there: &mut Value, value: &Literal) {
     }
 }
 
-/// Sets a field. What doesn't fit is left out, as it says nothing about values.
+/// Sets a field. Invalid options are dropped, because they do not affect values.
 fn set(message: &mut DynamicMessage, name: &str, literal: &Literal) {
     let Some(field) = message.descriptor().get_field_by_name(name) else { return };
     if field.is_map() {

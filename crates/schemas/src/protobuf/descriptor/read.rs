@@ -1,4 +1,4 @@
-//! Makes a file of its descriptor, with the names and the order that Confluent's registry gives it.
+//! Converts a descriptor to a file, with the names and order that Confluent's registry uses.
 
 use std::collections::{HashMap, HashSet};
 
@@ -51,15 +51,15 @@ const OF_ENUM: &[&str] = &["allow_alias", "deprecated", "features"];
 const OF_CONSTANT: &[&str] = &["deprecated", "debug_redact", "features", "feature_support"];
 const OF_CALL: &[&str] = &["deprecated", "idempotency_level", "features"];
 
-/// Reads the bytes of a descriptor. `pool` knows how these are written.
+/// Decodes a file descriptor. `pool` provides the descriptor message types.
 ///
 /// # Errors
-/// Where they are none.
+/// The bytes are not a valid descriptor.
 pub(in crate::protobuf) fn read(pool: &DescriptorPool, bytes: &[u8]) -> Result<File, Invalid> {
     let kind = pool.get_message_by_name("google.protobuf.FileDescriptorProto");
-    let kind = kind.ok_or_else(|| Invalid("descriptors can't be read".to_owned()))?;
+    let kind = kind.ok_or_else(|| Invalid("cannot read descriptors".to_owned()))?;
     let message = DynamicMessage::decode(kind, bytes)
-        .map_err(|error| Invalid(format!("these bytes are no file descriptor: {error}")))?;
+        .map_err(|error| Invalid(format!("invalid file descriptor: {error}")))?;
     Ok(file(&Part(&message)))
 }
 
@@ -173,7 +173,7 @@ fn message(part: &Part, is_proto3: bool) -> Message {
     message
 }
 
-/// Which oneof a field is in. Optional fields of proto3 have one each, which nobody wrote.
+/// Returns the oneof that a field is in, ignoring the synthetic oneofs of proto3 optional fields.
 fn oneof_of(part: &Part) -> Option<usize> {
     let is_in_one = part.0.has_field_by_name("oneof_index") && !part.flag("proto3_optional");
     is_in_one.then(|| usize::try_from(part.number("oneof_index")).ok())?
@@ -201,18 +201,18 @@ fn field(part: &Part, is_proto3: bool) -> Field {
     }
 }
 
-/// Bytes are written as in source code.
+/// Converts a default. Bytes are escaped as in source code.
 fn default(kind: i32, text: String) -> String {
     if scalar(kind) == "bytes" { Reader::new(&format!("\"{text}\"")).quoted().unwrap_or(text) } else { text }
 }
 
-/// The scalar with this number; groups and messages have names instead.
+/// Returns the scalar type with this number. Groups and messages have names instead.
 fn scalar(number: i32) -> &'static str {
     let found = super::write::SCALARS.iter().find(|(_, its)| *its == number);
     found.map_or("double", |(name, _)| name)
 }
 
-/// Ranges come one by one. The last number of a message's range isn't in it, that of an enum's is.
+/// Reads reserved ranges, one per statement. The end is exclusive for messages and inclusive for enums.
 fn reserved(part: &Part, beyond: i32) -> Vec<Vec<Range>> {
     let ranges = part.parts("reserved_range", |part| vec![range(part, beyond)]);
     let names = part.texts("reserved_name").into_iter().map(|name| vec![Range::Name(name)]);
@@ -237,7 +237,7 @@ fn one_enum(part: &Part) -> Enum {
     }
 }
 
-/// Fields for the same message are together.
+/// Groups extension fields by the message that they extend.
 fn extends(part: &Part, is_proto3: bool) -> Vec<Extend> {
     let mut extends: Vec<Extend> = Vec::new();
     let fields =

@@ -1,4 +1,4 @@
-//! Writes the descriptor of a file: for readers of values, and for clients that ask for it.
+//! Writes the descriptor of a file, for decoding values and for clients that request it.
 
 use prost_reflect::DescriptorPool;
 use prost_reflect::prost::Message as _;
@@ -10,7 +10,7 @@ use crate::protobuf::file::{
 };
 use crate::protobuf::names::{Definition, Names, within};
 
-/// Scalars by the numbers that they have in descriptors.
+/// The scalar types with their descriptor type numbers.
 pub(super) const SCALARS: &[(&str, i32)] = &[
     ("double", 1),
     ("float", 2),
@@ -32,7 +32,7 @@ const GROUP: i32 = 10;
 const MESSAGE: i32 = 11;
 const ENUM: i32 = 14;
 
-/// The descriptor of a file that is imported by this name. Imports that `has` doesn't know are left out.
+/// Writes the descriptor of the file with this import name. Imports that `has` does not know are omitted.
 pub(in crate::protobuf) fn write(
     pool: &DescriptorPool,
     names: &Names,
@@ -84,7 +84,7 @@ impl Writer<'_> {
     fn message(&self, out: &mut Part, scope: &str, message: &Message) {
         let scope = within(scope, &message.name);
         out.text(1, &message.name);
-        // Oneofs that were written come first, those of optional fields in proto3 after them.
+        // Declared oneofs come first, then the synthetic ones of proto3 optional fields.
         let mut oneofs = message.oneofs.iter().map(|oneof| oneof.name.clone()).collect::<Vec<_>>();
         let mut entries = Vec::new();
         for (place, oneof) in message.oneofs.iter().enumerate() {
@@ -148,7 +148,7 @@ impl Writer<'_> {
         reserved(out, (9, 10), 1, &message.reserved);
     }
 
-    /// The message that stands for a map's entry.
+    /// Writes the synthetic message for a map entry.
     fn entry(&self, out: &mut Part, scope: &str, name: &str, key: &str, value: &str) {
         let scope = within(scope, name);
         out.text(1, name);
@@ -200,7 +200,7 @@ impl Writer<'_> {
         }
     }
 
-    /// A type by its number, and by its full name if it has one.
+    /// Writes a type's number, and its full name if it has one.
     fn kind(&self, out: &mut Part, scope: &str, name: &str) {
         if let Some((_, number)) = SCALARS.iter().find(|(scalar, _)| *scalar == name) {
             return out.number(5, *number);
@@ -211,7 +211,7 @@ impl Writer<'_> {
         out.text(6, &self.full_name(scope, name));
     }
 
-    /// The full name with a dot before it, or the name as it is if nothing is called so.
+    /// Returns the full name with a leading dot, or the name unchanged if it does not resolve.
     fn full_name(&self, scope: &str, name: &str) -> String {
         self.names.find(scope, name).map_or_else(|| name.to_owned(), |(full, _)| format!(".{full}"))
     }
@@ -272,7 +272,7 @@ fn group_field(out: &mut Part, scope: &str, group: &Group, oneof: Option<usize>)
     oneof.into_iter().for_each(|place| out.count(9, place));
 }
 
-/// The name that `protoc` gives to the message for an entry of a map.
+/// Returns the name that `protoc` gives to a map entry message.
 fn entry_name(field: &str) -> String {
     let mut name = String::with_capacity(field.len() + 5);
     for part in field.split('_') {
@@ -283,14 +283,14 @@ fn entry_name(field: &str) -> String {
     name + "Entry"
 }
 
-/// Whether a message can be the entry of a map. Readers rely on it where the message says so.
+/// Returns whether a message is a valid map entry. Decoders rely on this if the message is marked as one.
 fn is_entry(message: &Message) -> bool {
     let [key, value] = message.fields.as_slice() else { return false };
     let is_key = |name: &str| is_scalar(name) && !matches!(name, "bytes" | "double" | "float");
     (key.number, value.number) == (1, 2) && matches!(&key.kind, Kind::Named(name) if is_key(name))
 }
 
-/// In descriptors, bytes are text in which all but letters and the like are numbers.
+/// Converts a default. Descriptors store bytes as text, with numeric escapes for non-printable bytes.
 fn default(kind: &Kind, text: &str) -> String {
     if !matches!(kind, Kind::Named(name) if name == "bytes") {
         return text.to_owned();
@@ -330,7 +330,7 @@ fn reserved(out: &mut Part, (of_ranges, of_names): (u8, u8), beyond: i32, lines:
     }
 }
 
-/// The bytes of a message. Tags are below 32.
+/// An encoded message. Tags are below 32.
 #[derive(Default)]
 struct Part(Vec<u8>);
 

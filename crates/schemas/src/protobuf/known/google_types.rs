@@ -1,6 +1,6 @@
-//! What the files below `google/type/` define. They all are in proto3, in the package `google.type`.
+//! The definitions of the files under `google/type/`. All are proto3, in the package `google.type`.
 
-/// The names of the files, without folder and ending, and what is in them.
+/// The file names, without directory and extension, and their contents.
 pub(super) const FILES: &[(&str, &str)] = &[
     (
         "calendar_period",

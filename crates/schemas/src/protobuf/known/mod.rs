@@ -1,4 +1,4 @@
-//! Files that every schema can import without a reference to them.
+//! Well-known files, which every schema can import without a reference.
 
 mod google_types;
 
@@ -16,10 +16,10 @@ const CONFLUENTS: &[(&str, &str)] = &[
     ("confluent/type/variant.proto", include_str!("variant.proto")),
 ];
 
-/// The files with the names that they are imported by. Like all here, they are made when a schema needs them.
+/// The files by import name. Like all statics here, they are built on first use.
 static FILES: LazyLock<Vec<(String, File)>> = LazyLock::new(|| {
     let pool = DescriptorPool::global();
-    // The parser of values brings those below `google/protobuf/`.
+    // The decoding library bundles the files under `google/protobuf/`.
     let brought = pool.files().filter_map(|file| {
         Some((file.name().to_owned(), descriptor::read(&pool, &file.encode_to_vec()).ok()?))
     });
@@ -45,29 +45,29 @@ static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
     for (name, file) in FILES.iter() {
         if pool.get_file_by_name(name).is_none() {
             let bytes = descriptor::write(&DescriptorPool::global(), &NAMES, name, file, has);
-            // A test looks whether all are there.
+            // A test checks that all files are added.
             let _ = pool.decode_file_descriptor_proto(bytes.as_slice());
         }
     }
     pool
 });
 
-/// The types in them.
+/// Returns the types in the well-known files.
 pub(super) fn names() -> &'static Names<'static> {
     &NAMES
 }
 
-/// Their descriptors.
+/// Returns the descriptors of the well-known files.
 pub(super) fn pool() -> &'static DescriptorPool {
     &POOL
 }
 
-/// Whether a file of this name is among them.
+/// Returns whether a well-known file has this name.
 pub(super) fn has(name: &str) -> bool {
     file(name).is_some()
 }
 
-/// The file of this name.
+/// Returns the well-known file with this name.
 pub(super) fn file(name: &str) -> Option<&'static File> {
     FILES.iter().find(|(known, _)| known == name).map(|(_, file)| file)
 }
