@@ -1,5 +1,5 @@
-# Alert rules for Prometheus. What each means and what to do is in docs/operations.md, under its name.
-# The job that scrapes the nodes is to be called "chronik".
+# Prometheus alerting rules. The runbook for each alert is in docs/guides/monitoring.md, under the alert's name.
+# The job that scrapes the nodes must be named "chronik".
 groups:
   - name: chronik-availability
     rules:
@@ -8,55 +8,55 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} doesn't answer"
-          description: "Its partitions have other leaders meanwhile, where they have replicas elsewhere."
+          summary: "{{ $labels.instance }} is down or unreachable"
+          description: "Leadership fails over for the partitions that have replicas on other nodes."
       - alert: ChronikNotReady
         expr: chronik_ready == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} doesn't serve everything"
-          description: "GET /health/ready on it says why."
+          summary: "{{ $labels.instance }} is not ready"
+          description: "GET /health/ready on the node reports the reason."
       - alert: ChronikOfflinePartitions
         expr: max(chronik_offline_partitions) > 0
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} partitions have no leader"
-          description: "They can be neither written nor read until a replica that has everything is back."
+          summary: "{{ $value }} partitions are offline (no leader)"
+          description: "These partitions are unavailable for reads and writes until a replica with all committed records returns."
       - alert: ChronikNoMetadataLeader
         expr: max(chronik_metadata_leader) < 0
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "The metadata have no leader"
-          description: "Topics, settings and partition leaders can't change; partitions whose leaders are up go on."
+          summary: "The metadata quorum has no leader"
+          description: "Topics, settings and partition leaders cannot change. Partitions whose leaders are up remain available."
       - alert: ChronikStorageFull
         expr: chronik_storage_state{state="full"} == 1
         labels: {severity: critical}
         annotations:
           summary: "The disk of {{ $labels.instance }} is full"
-          description: "Writes are refused, reads go on. Writes are taken again by themselves once there is space."
+          description: "Writes are rejected and reads continue. Writes resume automatically once space is available."
       - alert: ChronikStorageFailed
         expr: chronik_storage_state{state="failed"} == 1
         labels: {severity: critical}
         annotations:
-          summary: "A write or a flush failed on {{ $labels.instance }}"
-          description: "Nothing is acknowledged there any more until the node is started again."
+          summary: "A disk write or fsync failed on {{ $labels.instance }}"
+          description: "The node acknowledges no writes until it is restarted."
       - alert: ChronikDamagedLog
         expr: chronik_log_damaged_partitions > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} partitions have a damaged log on {{ $labels.instance }}"
-          description: "No other replica has replaced them; the node's log names the files."
+          summary: "{{ $value }} partitions have a corrupt log on {{ $labels.instance }}"
+          description: "The logs have not been restored from another replica. The node's log lists the affected files."
       - alert: ChronikUncleanable
         expr: chronik_log_uncleanable_partitions > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} partitions can't be compacted on {{ $labels.instance }}"
-          description: "They grow until they can; the node's log names them and says why."
+          summary: "{{ $value }} partitions cannot be compacted on {{ $labels.instance }}"
+          description: "These partitions grow until compaction succeeds. The node's log lists them with the cause."
 
   - name: chronik-durability
     rules:
@@ -65,48 +65,48 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} partitions have fewer replicas in sync than min.insync.replicas"
-          description: "acks=all is refused there."
+          summary: "{{ $value }} partitions have an ISR smaller than min.insync.replicas"
+          description: "Produce requests with acks=all are rejected for these partitions."
       - alert: ChronikUncleanElection
         expr: increase(chronik_cluster_unclean_leader_elections_total[15m]) > 0
         labels: {severity: critical}
         annotations:
-          summary: "A replica that lacked records was made leader"
+          summary: "An unclean leader election made an out-of-sync replica the leader"
           description: "Acknowledged records may have been lost."
       - alert: ChronikUnderReplicated
         expr: sum(chronik_under_replicated_partitions) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} partitions have fewer replicas in sync than they have"
-          description: "One more failure may make some unavailable."
+          summary: "{{ $value }} partitions are under-replicated"
+          description: "One more failure may make some of these partitions unavailable."
       - alert: ChronikIsrFlapping
         expr: sum by (instance) (rate(chronik_isr_shrinks_total[10m])) * 600 > 10
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Replicas keep leaving the ISR of what {{ $labels.instance }} leads"
-          description: "A follower or the network between is too slow."
+          summary: "Frequent ISR shrinks on partitions led by {{ $labels.instance }}"
+          description: "A follower, or the network between it and the leader, is too slow."
       - alert: ChronikFollowerLag
         expr: max by (instance, follower) (chronik_follower_max_lag_seconds) > 10
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "Node {{ $labels.follower }} is {{ $value }} s behind {{ $labels.instance }}"
-          description: "It leaves the ISR after replica.lag.time.max.ms."
+          summary: "Follower {{ $labels.follower }} lags {{ $value }} s behind {{ $labels.instance }}"
+          description: "The follower is removed from the ISR after replica.lag.time.max.ms."
       - alert: ChronikPeerUnreachable
         expr: chronik_peer_connected == 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} can't reach node {{ $labels.node }}"
-          description: "chronik cluster status says why."
+          summary: "{{ $labels.instance }} cannot reach node {{ $labels.node }}"
+          description: "Run `chronik cluster status` to see the cause."
       - alert: ChronikMetadataUnstable
         expr: changes(chronik_metadata_term[15m]) > 5
         labels: {severity: warning}
         annotations:
-          summary: "The metadata leader changes again and again, says {{ $labels.instance }}"
-          description: "Voters are overloaded, their disks slow, or the network between them fails."
+          summary: "{{ $labels.instance }} reports frequent metadata leader elections"
+          description: "The voters are overloaded, their disks are slow, or the network between them is unreliable."
 
   - name: chronik-performance
     rules:
@@ -115,29 +115,29 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Acknowledgements time out on {{ $labels.instance }}: {{ $labels.cause }}"
-          description: "Producers with acks=all see REQUEST_TIMED_OUT."
+          summary: "Acknowledgements are timing out on {{ $labels.instance }}: {{ $labels.cause }}"
+          description: "Producers with acks=all receive REQUEST_TIMED_OUT."
       - alert: ChronikAckSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(chronik_acknowledgement_wait_seconds_bucket[5m]))) > 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "One of a hundred acknowledgements takes more than {{ $value }} s on {{ $labels.instance }}"
-          description: "The log lines of slow requests say whether the disk or a follower is slow."
+          summary: "The p99 acknowledgement latency is {{ $value }} s on {{ $labels.instance }}"
+          description: "The slow request log lines show whether the disk or a follower is slow."
       - alert: ChronikSlowRequests
         expr: sum by (instance, api) (rate(chronik_slow_requests_total[5m])) > 1
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.api }} requests are slow on {{ $labels.instance }}"
-          description: "The node's log says where their time goes."
+          description: "The node's log shows where the time is spent."
       - alert: ChronikConsumerLag
         expr: sum by (group, topic) (chronik_consumer_lag) > 100000 and sum by (group, topic) (delta(chronik_consumer_lag[15m])) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Group {{ $labels.group }} is {{ $value }} records behind on {{ $labels.topic }}, and falls behind further"
-          description: "Its consumers are too slow or too few, or gone."
+          summary: "Consumer group {{ $labels.group }} has a growing lag of {{ $value }} records on {{ $labels.topic }}"
+          description: "The group's consumers are too slow, too few, or not running."
 
   - name: chronik-capacity
     rules:
@@ -146,46 +146,46 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "The disk of {{ $labels.instance }} is full within a day, at this rate"
-          description: "Lower the retention, or add disks or nodes."
+          summary: "The disk of {{ $labels.instance }} will be full within a day at the current rate"
+          description: "Reduce retention, or add disks or nodes."
       - alert: ChronikDiskNearlyFull
         expr: chronik_disk_free_bytes / chronik_disk_size_bytes < 0.1
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "The disk of {{ $labels.instance }} has less than a tenth free"
-          description: "Writes are refused when it is full."
+          summary: "The disk of {{ $labels.instance }} has less than 10% free space"
+          description: "Writes are rejected once the disk is full."
       - alert: ChronikCoordinatorLimit
         expr: chronik_coordinator_usage / chronik_coordinator_limit > 0.9
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "The coordinators on {{ $labels.instance }} are close to their limit of {{ $labels.resource }}"
-          description: "At the limit, requests that add more fail with POLICY_VIOLATION. Raise the limit, or delete unused groups."
+          description: "At the limit, requests that add state fail with POLICY_VIOLATION. Raise the limit, or delete unused groups."
       - alert: ChronikRequestMemory
         expr: chronik_queued_request_bytes / chronik_queued_request_limit_bytes > 0.9
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Requests fill the memory that {{ $labels.instance }} has for them"
-          description: "It reads no further ones until some are answered."
+          summary: "The request memory pool of {{ $labels.instance }} is nearly full"
+          description: "When the pool is full, the node applies backpressure: it stops reading requests until pending ones complete."
       - alert: ChronikFileDescriptors
         expr: process_open_fds{job="chronik"} / process_max_fds{job="chronik"} > 0.9
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has nearly as many files and connections open as it may"
-          description: "Raise `ulimit -n`, or find out who opens so many connections."
+          summary: "{{ $labels.instance }} is close to its file descriptor limit"
+          description: "Raise `ulimit -n`, or find the clients that open so many connections."
       - alert: ChronikChangesNotRecorded
         expr: increase(chronik_audit_records_total{outcome="dropped"}[15m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} could not write {{ $value }} changes to the topic of audit.topic"
-          description: "They are in its log, which also says why."
+          summary: "{{ $labels.instance }} failed to write {{ $value }} audit log records to the audit topic (audit.topic)"
+          description: "The dropped records are in the node's log, along with the cause."
       - alert: ChronikCertificateExpires
         expr: chronik_certificate_expiry_seconds - time() < 14 * 24 * 3600
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "The certificate {{ $labels.subject }} of {{ $labels.instance }} expires within two weeks"
-          description: "Replace its file; the node reads it again by itself."
+          description: "Rotate the certificate by replacing its file. The node reloads it automatically."

@@ -1,8 +1,8 @@
-# `promtool test rules deploy/prometheus/alerts_test.yml`: series as nodes show them, and the alerts that they must and must not cause.
+# `promtool test rules deploy/prometheus/alerts_test.yml`: series as the nodes export them, and the alerts that must and must not fire.
 rule_files: [alerts.yml]
 evaluation_interval: 30s
 tests:
-  - name: a healthy cluster alerts nobody
+  - name: a healthy cluster fires no alerts
     interval: 30s
     input_series:
       - {series: 'up{job="chronik",instance="a"}', values: '1x60'}
@@ -27,7 +27,7 @@ tests:
       - {eval_time: 20m, alertname: ChronikStorageFull, exp_alerts: []}
       - {eval_time: 20m, alertname: ChronikStorageFailed, exp_alerts: []}
 
-  - name: a node that is gone
+  - name: a node is down
     interval: 30s
     input_series:
       - {series: 'up{job="chronik",instance="b"}', values: '1 1 0x20'}
@@ -40,25 +40,25 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: chronik, instance: b}
             exp_annotations:
-              summary: "b doesn't answer"
-              description: "Its partitions have other leaders meanwhile, where they have replicas elsewhere."
+              summary: "b is down or unreachable"
+              description: "Leadership fails over for the partitions that have replicas on other nodes."
       - {eval_time: 3m, alertname: ChronikUnderReplicated, exp_alerts: []}
       - eval_time: 8m
         alertname: ChronikUnderReplicated
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations:
-              summary: "7 partitions have fewer replicas in sync than they have"
-              description: "One more failure may make some unavailable."
+              summary: "7 partitions are under-replicated"
+              description: "One more failure may make some of these partitions unavailable."
       - eval_time: 4m
         alertname: ChronikPeerUnreachable
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, node: "2"}
             exp_annotations:
-              summary: "a can't reach node 2"
-              description: "chronik cluster status says why."
+              summary: "a cannot reach node 2"
+              description: "Run `chronik cluster status` to see the cause."
 
-  - name: a damaged log that is copied again, and one that is not
+  - name: one corrupt log is restored from a replica and another is not
     interval: 30s
     input_series:
       - {series: 'chronik_log_damaged_partitions{instance="a"}', values: '0 1 0x10'}
@@ -70,10 +70,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, instance: b}
             exp_annotations:
-              summary: "2 partitions have a damaged log on b"
-              description: "No other replica has replaced them; the node's log names the files."
+              summary: "2 partitions have a corrupt log on b"
+              description: "The logs have not been restored from another replica. The node's log lists the affected files."
 
-  - name: a disk that is full, and an unclean election
+  - name: a full disk and an unclean leader election
     interval: 30s
     input_series:
       - {series: 'chronik_storage_state{instance="a",state="full"}', values: '0 0 1x10'}
@@ -87,23 +87,23 @@ tests:
           - exp_labels: {severity: critical, instance: a, state: full}
             exp_annotations:
               summary: "The disk of a is full"
-              description: "Writes are refused, reads go on. Writes are taken again by themselves once there is space."
+              description: "Writes are rejected and reads continue. Writes resume automatically once space is available."
       - eval_time: 2m
         alertname: ChronikUncleanElection
         exp_alerts:
           - exp_labels: {severity: critical, instance: a}
             exp_annotations:
-              summary: "A replica that lacked records was made leader"
+              summary: "An unclean leader election made an out-of-sync replica the leader"
               description: "Acknowledged records may have been lost."
       - eval_time: 10m
         alertname: ChronikDiskNearlyFull
         exp_alerts:
           - exp_labels: {severity: critical, instance: a}
             exp_annotations:
-              summary: "The disk of a has less than a tenth free"
-              description: "Writes are refused when it is full."
+              summary: "The disk of a has less than 10% free space"
+              description: "Writes are rejected once the disk is full."
 
-  - name: acknowledgements that time out
+  - name: acknowledgement timeouts
     interval: 30s
     input_series:
       - {series: 'chronik_acknowledgement_timeouts_total{instance="a",cause="slow"}', values: '0+3x40'}
@@ -116,8 +116,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, cause: slow}
             exp_annotations:
-              summary: "Acknowledgements time out on a: slow"
-              description: "Producers with acks=all see REQUEST_TIMED_OUT."
+              summary: "Acknowledgements are timing out on a: slow"
+              description: "Producers with acks=all receive REQUEST_TIMED_OUT."
 
   - name: a certificate that was not renewed
     interval: 30s
@@ -131,4 +131,4 @@ tests:
           - exp_labels: {severity: warning, instance: a, subject: "CN=a"}
             exp_annotations:
               summary: "The certificate CN=a of a expires within two weeks"
-              description: "Replace its file; the node reads it again by itself."
+              description: "Rotate the certificate by replacing its file. The node reloads it automatically."
