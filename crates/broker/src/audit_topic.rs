@@ -1,6 +1,7 @@
-//! The topic of `audit.topic`: one task takes the recorded changes out of their outbox and writes them,
-//! wherever the topic's leader is. It tries again until a record is written, or too old. A write that was
-//! only taken for lost leaves its records there twice, with the same ids.
+//! The writer for `audit.topic`: one task drains the outbox and writes to the partition's leader, on any node.
+//!
+//! It retries until a record is written or expires. Retrying a write that actually succeeded duplicates its records,
+//! with the same ids.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,21 +26,21 @@ use crate::settings::NodeSettings;
 use crate::util::random;
 use crate::util::rate_limit::RateLimit;
 
-/// How long one write may take.
+/// The timeout of one write.
 const WRITE_TIMEOUT_MS: i32 = 10_000;
-/// The wait after a write that failed. It doubles with each further one.
+/// The initial backoff after a failed write. It doubles with each failure.
 const RETRY_MIN: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(5);
-/// Failures are logged once the waits are longer than this. An election takes less.
+/// Failures are logged once the backoff exceeds this. A leader election takes less.
 const TOLD_FROM: Duration = Duration::from_secs(1);
-/// A cluster that is just coming about has this long to become whole, so that the topic gets all its replicas.
+/// How long to wait for the nodes of a forming cluster, so that the topic gets its full replication factor.
 const NODES_WAIT_MS: u64 = 30_000;
-/// What a node that ends gives the last records.
+/// How long shutdown waits for the last records.
 const LAST_WRITES_MAX: Duration = Duration::from_secs(1);
-/// The version of Produce in which nodes hand each other records. It has topics by name.
+/// The Produce version that nodes use to forward records. It identifies topics by name.
 const PRODUCE_VERSION: i16 = 9;
 
-/// What the task uses.
+/// The components that the writer task uses.
 pub(crate) struct AuditTopic {
     pub(crate) node: Arc<Node>,
     pub(crate) settings: Arc<NodeSettings>,
@@ -54,19 +55,19 @@ pub(crate) struct AuditTopic {
 pub(crate) struct AuditWriter(tokio::sync::Mutex<Option<JoinHandle<()>>>);
 
 impl AuditWriter {
-    /// Starts to write, if `audit.topic` is set.
+    /// Starts the writer if `audit.topic` is set.
     pub(crate) fn start(topic: AuditTopic) -> Self {
         let Some(name) = topic.settings.fixed.audit_topic.clone() else { return Self::default() };
         Self(tokio::sync::Mutex::new(Some(tokio::spawn(async move { topic.run(&name).await }))))
     }
 
-    /// Writes what is left, within a second, and ends.
+    /// Writes the remaining records for up to a second, then stops.
     pub(crate) async fn stop(&self, audit: &Audit, node: &Node) {
         let (Some(outbox), Some(mut task)) = (audit.outbox(), self.0.lock().await.take()) else { return };
         outbox.close();
         if tokio::time::timeout(LAST_WRITES_MAX, &mut task).await.is_err() {
             task.abort();
-            // It holds the log until it is gone.
+            // The task holds a reference to the log until it exits.
             let _ = task.await;
             outbox.give_up(node.now_ms());
         }
@@ -85,10 +86,10 @@ impl AuditTopic {
                     (wait, most) = (RETRY_MIN, usize::MAX);
                 }
                 Err(problem) => {
-                    // The topic may take less at a time (max.message.bytes).
+                    // The batch may exceed the topic's max.message.bytes.
                     most = (records.len() / 2).max(1);
                     if wait > TOLD_FROM && line.allow(self.node.now_ms()).is_some() {
-                        tracing::warn!("changes wait to be written to {name} (audit.topic): {problem}");
+                        tracing::warn!(topic = name, error = %problem, "failed to write to audit.topic; retrying");
                     }
                     tokio::time::sleep(wait).await;
                     wait = (wait * 2).min(RETRY_MAX);
@@ -103,7 +104,7 @@ impl AuditTopic {
             None => {
                 let waited_ms = records.first().map_or(0, |oldest| oldest.waited_ms(self.node.now_ms()));
                 self.create(name, waited_ms).await?;
-                self.place(name).ok_or("the topic is not there yet")?
+                self.place(name).ok_or("the topic does not exist yet")?
             }
         };
         let batch = batch(records)?;
@@ -128,8 +129,8 @@ impl AuditTopic {
         answer.map(|_| ()).map_err(|error: CallError| error.to_string())
     }
 
-    /// The partition that this node writes to, always the same so that its records keep their order, and who
-    /// leads it. `None` while there is no such topic.
+    /// Returns this node's partition and its leader, or `None` if the topic does not exist. A node always uses the same
+    /// partition, to keep its records in order.
     fn place(&self, name: &str) -> Option<(i32, NodeId)> {
         let image = self.metadata.image();
         let topic = image.topic(name)?;
@@ -137,16 +138,18 @@ impl AuditTopic {
         Some((index, topic.partitions.get(index)?.leader))
     }
 
-    /// Makes the topic for records of which the oldest has `waited_ms`.
+    /// Creates the topic. `waited_ms` is the age of the oldest queued record.
     async fn create(&self, name: &str, waited_ms: u64) -> Result<(), String> {
         let image = self.metadata.image();
         let nodes = image.brokers().count();
         let wanted = self.settings.now().settings.default_replication_factor(nodes);
         if nodes < wanted && waited_ms < NODES_WAIT_MS {
-            return Err(format!("{nodes} nodes are known yet, and the topic is to have {wanted} replicas"));
+            return Err(format!(
+                "only {nodes} nodes are known so far, but the topic needs {wanted} replicas"
+            ));
         }
         let replicas = wanted.min(nodes).max(1);
-        // One partition: so the records of all nodes are in one order.
+        // One partition gives a total order over the records of all nodes.
         let assignments = automatic(&image, 0, 1, replicas).map_err(|refusal| refusal.message)?;
         let command = Command::CreateTopic {
             name: name.to_owned(),
@@ -164,9 +167,9 @@ impl AuditTopic {
                 self.audit.record(&self.audit.by_node(), [made]);
                 Ok(())
             }
-            // Another node was faster.
+            // Another node created it first.
             Some(error) if error.code() == ErrorCode::TopicAlreadyExists => Ok(()),
-            Some(error) => Err(format!("the topic can't be created: {error}")),
+            Some(error) => Err(format!("failed to create the topic: {error}")),
         }
     }
 }
@@ -179,7 +182,7 @@ fn batch(records: &[Packed]) -> Result<Bytes, String> {
     batch.finish().map_err(|error| error.to_string())
 }
 
-/// Answers another node's [`APPEND_AUDIT`].
+/// Handles another node's [`APPEND_AUDIT`] call.
 pub(crate) async fn append_of_node(replicas: Arc<Replicas>, payload: Bytes) -> Result<Bytes, String> {
     let (_, request) = decode_payload::<ProduceRequest>(payload).map_err(|error| error.to_string())?;
     for topic in request.topic_data {
@@ -190,10 +193,9 @@ pub(crate) async fn append_of_node(replicas: Arc<Replicas>, payload: Bytes) -> R
     Ok(Bytes::new())
 }
 
-/// Appends a batch to a partition that this node leads. When this ends without an error, every in-sync
-/// replica has it.
+/// Appends a batch to a partition that this node leads. On success, every in-sync replica has it.
 async fn append(replicas: &Replicas, name: &str, index: i32, batch: Bytes) -> Result<(), String> {
-    let refused = |error: ErrorCode| format!("{name}-{index} refused it with {}", error.name());
+    let refused = |error: ErrorCode| format!("{name}-{index} rejected the batch with {}", error.name());
     let topic = replicas.topics.by_name(name).ok_or_else(|| refused(ErrorCode::UnknownTopicOrPartition))?;
     if topic.is_internal() {
         return Err(refused(ErrorCode::InvalidTopicException));
@@ -202,13 +204,13 @@ async fn append(replicas: &Replicas, name: &str, index: i32, batch: Bytes) -> Re
     let time = replicas.append_time(WRITE_TIMEOUT_MS);
     let rules = partition.settings().produce_rules(PRODUCE_VERSION);
     let checked = validate_produce(batch.clone(), &rules, time.wall_ms)
-        .map_err(|error| format!("{name}-{index} refused it: {}", error.message))?;
+        .map_err(|error| format!("{name}-{index} rejected the batch: {}", error.message))?;
     let (size, count) = (checked.size(), checked.count());
     let batch = if checked.rewritten { checked.to_bytes(0, 0) } else { batch };
     let wait = ProduceWait::new(1);
     partition
         .append(batch, Acks::All, None, wait.share(0), time)
-        .map_err(|error| format!("{name}-{index} refused it: {error}"))?;
+        .map_err(|error| format!("{name}-{index} rejected the batch: {error}"))?;
     replicas.on_appended(partition, Acks::All, size, count);
     replicas.request_flush();
     replicas.write();

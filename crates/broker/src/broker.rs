@@ -1,4 +1,4 @@
-//! The broker itself: puts its parts together, and is what connections, HTTP and search talk to.
+//! The broker: assembles the components, and is the entry point for connections, HTTP and search.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -52,52 +52,51 @@ pub struct Broker {
     audit_writer: AuditWriter,
 }
 
-/// What a broker starts with.
+/// The inputs for starting a broker.
 pub struct BrokerOptions {
-    /// Every setting, with where it came from.
+    /// All settings, with their sources.
     pub settings: Settings,
     /// The data directory, locked.
     pub data_dir: DataDir,
-    /// The listener's own address.
+    /// The listener's bound address.
     pub address: SocketAddr,
-    /// The host and port that clients are told, if not the address by which they came (setting `advertise`).
+    /// The advertised host and port (setting `advertise`), if different from the address that clients connect to.
     pub advertised: Option<(String, u16)>,
-    /// The time.
+    /// The clock.
     pub clock: Arc<dyn Clock>,
-    /// How the node takes part in the metadata.
+    /// The node's role in the metadata quorum.
     pub membership: Membership,
     /// Connections to other nodes.
     pub peers: Peers,
-    /// What hears of these connections; it is bound to the broker.
+    /// The handler of events on these connections. It is bound to the broker at startup.
     pub ear: Arc<PeerEar>,
     /// The user of `admin.password.file`.
     pub administrator: Option<Administrator>,
-    /// What checks the tokens of OAUTHBEARER, where it is enabled.
+    /// The OAUTHBEARER token validator, if that mechanism is enabled.
     pub bearers: Option<Arc<Bearers>>,
-    /// Nodes whose addresses the settings name.
+    /// Nodes whose addresses are in the settings.
     pub first_peers: Vec<(NodeId, String)>,
 }
 
-/// Why the broker doesn't start.
+/// A failure to start the broker.
 #[derive(Debug, thiserror::Error)]
 pub enum BrokerError {
-    /// The log can't be opened.
+    /// The log cannot be opened.
     #[error(transparent)]
     Log(#[from] chronik_log::LogError),
-    /// The metadata can't be read or written.
+    /// The metadata cannot be read or written.
     #[error(transparent)]
     Metadata(#[from] QuorumError),
-    /// The topics of the metadata can't be opened.
-    #[error("the topics can't be opened: {0}")]
+    /// The topics in the metadata cannot be opened.
+    #[error("failed to open the topics: {0}")]
     Topics(String),
 }
 
 impl Broker {
-    /// Opens the log and the metadata, recovering what the last run left, and serves from then on. Must be
-    /// called within a tokio runtime.
+    /// Opens and recovers the log and the metadata, and starts serving. Must be called within a tokio runtime.
     ///
     /// # Errors
-    /// The disk can't be read or written, or holds what this version doesn't understand.
+    /// The disk cannot be read or written, or holds data in a format that this version does not support.
     pub async fn start(options: BrokerOptions) -> Result<(Arc<Self>, RecoverySummary), BrokerError> {
         let BrokerOptions { data_dir, clock, membership, peers, ear, administrator, bearers, .. } = options;
         let settings = Arc::new(NodeSettings::new(options.settings));
@@ -121,7 +120,7 @@ impl Broker {
         let audit = Audit::new(node.clone(), settings.fixed.audit_topic.is_some());
         if administrator.is_some() {
             let what =
-                format!("user {} may do everything while admin.password.file is set", Administrator::NAME);
+                format!("user {} is a super user while admin.password.file is set", Administrator::NAME);
             audit.record(&audit.by_node(), [Change::of_cluster(Operation::Alter, 0, what)]);
         }
         let tokens = Arc::new(Tokens::new(node.clone(), &settings.fixed, metadata.clone(), peers.clone()));
@@ -192,7 +191,7 @@ impl Broker {
         ear.set(&parts);
         parts.replicas.start();
         let followers = parts.clone();
-        // It opens logs, and may have to make some.
+        // This blocks: it opens logs and may create some.
         let followed = tokio::task::spawn_blocking(move || followers.follow_metadata());
         followed.await.map_err(|error| BrokerError::Topics(error.to_string()))?;
         parts.groups.start();
@@ -211,29 +210,29 @@ impl Broker {
         Ok((Arc::new(Self { parts, audit_writer }), recovery))
     }
 
-    /// One frame, without its length prefix. What fixes the order of requests happens before this returns,
-    /// or before an [`Outcome::Later`] ends; what must wait is in the outcome.
+    /// Handles one frame, without its length prefix. Everything that determines request order happens before this
+    /// returns, or before an [`Outcome::Later`] completes. Any waiting is in the outcome.
     pub fn handle(&self, connection: &Arc<ConnectionContext>, frame: Bytes) -> Outcome {
         dispatch::dispatch(&self.parts, connection, frame)
     }
 
-    /// Lets a new connection from an address in.
+    /// Admits a new connection from an address.
     ///
     /// # Errors
-    /// There were too many lately (`connection_creation_rate`): it is to be closed after this time.
+    /// The address exceeds `connection_creation_rate`. The caller must close the connection after the returned delay.
     pub fn admit_connection(&self, from: IpAddr) -> Result<(), Duration> {
         self.parts.quotas.admit_connection(from)
     }
 
-    /// Whether a request over HTTP is served, and who asks.
+    /// Authenticates and authorizes an HTTP request.
     ///
     /// # Errors
-    /// Why not.
+    /// The reason for rejecting it.
     pub async fn admit_http(&self, asker: HttpAsker, wanted: Wanted) -> Result<Admitted, Unwelcome> {
         self.parts.access.admit_http(asker, wanted).await
     }
 
-    /// A listener's `sasl.enabled.mechanisms`, which also apply to HTTP.
+    /// Returns a listener's `sasl.enabled.mechanisms`, which also apply to HTTP.
     pub fn http_mechanisms<'a>(&'a self, listener: Option<&'a Listener>) -> &'a [Mechanism] {
         self.parts.access.sign_in().enabled(listener)
     }
@@ -251,85 +250,84 @@ impl Broker {
         self.parts.access.sign_in().scram_step(peer, server, message).await
     }
 
-    /// Waits, for some seconds after the start, until the node knows the user if there is one.
+    /// Waits until the node has loaded the user, if it exists. Waits only during the first seconds after startup.
     pub async fn wait_for_user(&self, user: &str) {
         self.parts.access.wait_for_user(user).await;
     }
 
-    /// What the passwords of a user are checked with. Who has signed in with one for longer than a request, as
-    /// browsers do, is that user only as long as this stays the same.
+    /// Returns a user's stored credentials. A long-lived session, such as a browser's, is valid only while they are
+    /// unchanged.
     pub fn passwords_of(&self, user: &str) -> Passwords {
         self.parts.access.passwords_of(user)
     }
 
-    /// Whether a token of an identity provider is still valid: who was let in with it may go on.
+    /// Returns whether a bearer token is still valid, so that its session may continue.
     pub fn is_valid(&self, token: &Secret) -> bool {
         self.parts.access.is_valid(token)
     }
 
-    /// The settings as they were when the node started.
+    /// Returns the settings as of startup.
     pub fn startup_config(&self) -> &NodeConfig {
         &self.parts.settings.fixed
     }
 
-    /// Whether any client of this node is subject to ACLs.
+    /// Returns whether any client of this node is subject to ACLs.
     pub fn enforces_acls(&self) -> bool {
         self.parts.access.enforces_acls()
     }
 
-    /// What somebody who was let in may do, and may ask of the cluster.
+    /// Returns a handle that authorizes and executes requests on behalf of an admitted client.
     pub fn on_behalf_of(&self, admitted: Admitted) -> OnBehalf {
         OnBehalf::new(self.parts.clone(), admitted)
     }
 
-    /// What was written and read here since the start.
+    /// Returns the traffic produced to and fetched from this node since startup.
     pub fn traffic(&self) -> Traffic {
         self.parts.replicas.traffic()
     }
 
-    /// Records what a request over HTTP changed, or was refused.
+    /// Audits an applied or rejected change of an HTTP request.
     pub fn record_http(&self, change: HttpChange) {
         self.parts.audit.record_http(change);
     }
 
-    /// Whether the client is served: where it must sign in, once it has. From then on it always is.
+    /// Returns whether the client is served: it has authenticated, or does not need to. Once true, this stays true.
     pub fn serves(&self, connection: &ConnectionContext) -> bool {
         self.parts.access.serves(connection)
     }
 
-    /// To be called when all frames of one read from a socket were handled: starts the write of what they
-    /// appended.
+    /// Starts writing the appends of one socket read. Call it after handling all frames of that read.
     pub fn end_of_read(&self) {
         self.parts.replicas.write_little();
     }
 
-    /// True while storage is behind by as much as memory allows: connections then stop reading.
+    /// Returns true while unwritten data fills the memory budget. Connections then stop reading, as backpressure.
     pub fn pressured(&self) -> bool {
         self.parts.replicas.pressured()
     }
 
-    /// Ends when [`Broker::pressured`] may be false again.
+    /// Completes when [`Broker::pressured`] may have become false.
     pub async fn pressure_relieved(&self) {
         self.parts.replicas.pressure_relieved().await;
     }
 
-    /// True while much waits to be written. A connection that brings records in bulk then waits for
-    /// [`Broker::backlog_shrunk`] after each read, so that the records of others don't queue behind many of its own.
+    /// Returns true while the write backlog is large. A bulk producer's connection then waits for
+    /// [`Broker::backlog_shrunk`] after each read, so that other clients' records do not queue behind many of its own.
     pub fn has_backlog(&self) -> bool {
         self.parts.replicas.has_backlog()
     }
 
-    /// Ends when a part of that is written.
+    /// Completes when part of the backlog is written.
     pub async fn backlog_shrunk(&self) {
         self.parts.replicas.backlog_shrunk().await;
     }
 
-    /// The partitions that this node has replicas of, for what reads them beside the broker: search.
+    /// Returns this node's replicas, for readers outside the broker, such as search.
     pub fn replicas(&self) -> &Replicas {
         &self.parts.replicas
     }
 
-    /// The topic of this name, for what all nodes write to.
+    /// Returns a handle to a topic that all nodes write to.
     pub fn shared_topic(&self, name: &'static str) -> SharedTopic {
         SharedTopic {
             name,
@@ -342,22 +340,22 @@ impl Broker {
         }
     }
 
-    /// The quorum that decides on the metadata, as this node takes part in it.
+    /// Returns this node's handle to the metadata quorum.
     pub fn quorum(&self) -> &Quorum {
         self.parts.metadata.quorum()
     }
 
-    /// Connections to other nodes.
+    /// Returns the connections to other nodes.
     pub fn peers(&self) -> &Peers {
         &self.parts.peers
     }
 
-    /// The data directory.
+    /// Returns the data directory.
     pub fn data_path(&self) -> &Path {
         &self.parts.node.data_path
     }
 
-    /// This node's id.
+    /// Returns this node's id.
     pub fn node_id(&self) -> NodeId {
         self.parts.node.id
     }
@@ -376,95 +374,93 @@ impl Broker {
         self.parts.status.write_metrics(page);
     }
 
-    /// Why this node doesn't serve, or not everything; `None` when it does.
+    /// Returns why this node is not fully ready, or `None` if it is.
     pub fn not_ready(&self) -> Option<String> {
         self.parts.status.not_ready()
     }
 
-    /// Why this node's replicas or metadata are not in sync; `None` when they are.
+    /// Returns why this node's replicas or metadata are not in sync, or `None` if they are.
     pub async fn not_in_sync(&self) -> Option<String> {
         self.parts.status.not_in_sync().await
     }
 
-    /// Whether a node, by default this one, is safe to stop.
+    /// Checks whether a node, by default this one, is safe to stop.
     pub async fn check_stop(&self, node: Option<NodeId>) -> StopCheck {
         self.parts.status.check_stop(node).await
     }
 
-    /// What this node knows of its cluster.
+    /// Returns this node's view of the cluster.
     pub fn cluster_status(&self) -> ClusterStatus {
         self.parts.status.cluster()
     }
 
-    /// The topics that are wanted by their names, with how their partitions are.
+    /// Returns the topics whose names match the filter, with the state of their partitions.
     pub fn topics(&self, is_wanted: &dyn Fn(&str) -> bool) -> Vec<TopicSummary> {
         self.parts.status.topics(is_wanted)
     }
 
-    /// Notes how far each group is behind that this node coordinates, for the last hour's history. It blocks
-    /// while it waits for other nodes, so don't call it from an async task.
+    /// Samples the lag of each group that this node coordinates, for the one-hour history. It blocks while waiting for
+    /// other nodes, so do not call it from an async task.
     pub fn note_group_lags(&self) {
         self.parts.groups.note_lags();
     }
 
-    /// What a group's coordinator has noted in the last hour: the seconds since, and the records that the
-    /// group was behind.
+    /// Returns a group's lag history of the last hour from its coordinator, as pairs of age in seconds and lag in
+    /// records.
     pub async fn group_lags(&self, coordinator: NodeId, group: &str) -> Vec<(u32, u64)> {
         self.parts.groups.lags_of(coordinator, group).await
     }
 
-    /// How far the followers of the partitions that this node leads are behind: of one topic, or of all.
-    /// Listed are partitions that have a follower behind or out of sync (with `all`, every one that has
-    /// followers), `limit` of them at the most.
+    /// Returns the follower lag of the partitions that this node leads, for one topic or all. Lists at most `limit`
+    /// partitions: those with a lagging or out-of-sync follower or, with `all`, every one that has followers.
     pub fn lag_report(&self, topic: Option<&str>, all: bool, limit: usize) -> LagReport {
         self.parts.status.lag(topic, all, limit)
     }
 
-    /// The state and the plan of the background balancer.
+    /// Returns the state and the plan of the background balancer.
     pub fn balance_report(&self) -> BalanceReport {
         self.parts.balancer.report()
     }
 
-    /// Notes why the node at `address`, which is to follow this one (`replication.followers`), does not;
-    /// `None` if it does.
+    /// Records why the configured follower at `address` (`replication.followers`) is not following. `None` clears the
+    /// problem.
     pub fn set_follower_problem(&self, address: &str, problem: Option<String>) {
         self.parts.status.set_follower_problem(address, problem);
     }
 
-    /// Makes this node the only voter, or says what would become of the partitions.
+    /// Makes this node the only voter or, in a dry run, reports the effect on the partitions.
     ///
     /// # Errors
-    /// Why not, and what to do.
+    /// The cause and the remedy.
     pub async fn promote(&self, request: PromoteRequest) -> Result<PromoteAnswer, Refusal> {
         self.parts.administration.promote(request).await
     }
 
-    /// From now on, one of `every` produce requests is traced. The first call counts.
+    /// Starts tracing one in `every` produce requests. Only the first call has an effect.
     pub fn set_traces(&self, sink: Arc<dyn TraceSink>, every: u64) {
         self.parts.requests.set_traces(sink, every);
     }
 
-    /// From now on topics may ask that records have schemas that these know. The first call counts.
+    /// Sets the schema source for topics with schema validation. Only the first call has an effect.
     pub fn set_schemas(&self, schemas: Arc<dyn Schemas>) {
         self.parts.schemas.set(schemas);
     }
 
-    /// Hands leaderships to other nodes before this one stops, where there are any.
+    /// Transfers leadership to other nodes, if there are any, before shutdown.
     pub async fn leave(&self) {
         if self.parts.settings.fixed.controlled_shutdown_enable {
             self.parts.metadata.quorum().begin_shutdown().await;
         }
     }
 
-    /// Ends the waits of fetches, so that everything in flight can be answered. New requests are still
-    /// handled.
+    /// Wakes waiting fetches, so that all in-flight requests can complete. New requests are still handled.
     pub fn begin_shutdown(&self) {
         self.parts.node.close();
         self.parts.transactions.close();
         self.parts.groups.close();
     }
 
-    /// Flushes and checkpoints the log. No request may be handled any more.
+    /// Syncs and checkpoints the log. No request may be handled afterwards.
     pub async fn shutdown(&self) {
         self.begin_shutdown();
         self.audit_writer.stop(&self.parts.audit, &self.parts.node).await;
@@ -474,15 +470,15 @@ impl Broker {
         match tokio::task::spawn_blocking(move || replicas.close()).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
-                tracing::error!("the log was not closed cleanly, the next start recovers it: {error}")
+                tracing::error!(%error, "failed to close the log cleanly; the next start will recover it")
             }
-            Err(error) => tracing::error!("the log was not closed cleanly: {error}"),
+            Err(error) => tracing::error!(%error, "failed to close the log cleanly"),
         }
     }
 }
 
 impl Parts {
-    /// The parts follow the metadata from now on; when this returns they have.
+    /// Subscribes the components to the metadata. They have applied the current image when this returns.
     fn follow_metadata(self: &Arc<Self>) {
         let parts = Arc::downgrade(self);
         self.metadata.follow(Box::new(move |before, after| {
@@ -492,7 +488,7 @@ impl Parts {
         }));
     }
 
-    /// Brings the parts from one image of the metadata to the next.
+    /// Applies the change from one metadata image to the next to all components.
     fn follow(&self, before: &Image, after: &Image) {
         let own = |image: &Image| image.broker_configs(self.node.id).cloned();
         if **before.default_broker_configs() != **after.default_broker_configs() || own(before) != own(after)
@@ -513,7 +509,7 @@ impl Parts {
     }
 }
 
-/// How the node takes part in the metadata, by its settings.
+/// Derives the node's metadata options from its settings.
 fn metadata_options(
     config: &NodeConfig,
     node: &Node,

@@ -1,23 +1,22 @@
-//! What a connection was allowed to do, so that to ask again costs next to nothing.
+//! A per-connection cache of granted authorizations, so that repeated checks are cheap.
 
 use std::sync::Arc;
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_meta::Security;
 
-/// Answers that are kept for one connection. A client that uses more has its access control lists looked at
-/// more often.
+/// Cache entries per connection. A client that uses more resources has its ACLs evaluated more often.
 const KEPT: usize = 32;
 /// Longer names are not cached, because the client chooses their size. Every valid topic name fits.
 const NAME_BYTES_MAX: usize = 255;
 
-/// See the module's documentation. Refusals are not kept: they are logged each time.
+/// The cached authorizations of one connection. Denials are not cached, because each one is logged.
 #[derive(Debug, Default)]
 pub(super) struct Allowed {
-    /// What it was decided by. When that changes, nothing of this counts any more.
+    /// The security state that the entries were decided under. A change invalidates all of them.
     by: Option<Arc<Security>>,
     resources: Vec<(Operation, ResourceKind, Box<str>)>,
-    /// The place of the next one when all are taken.
+    /// The slot to evict next when the cache is full.
     next: usize,
 }
 

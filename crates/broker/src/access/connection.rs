@@ -1,4 +1,4 @@
-//! What the broker knows of a connection.
+//! Per-connection state of the broker.
 
 use std::any::Any;
 use std::net::SocketAddr;
@@ -18,53 +18,53 @@ use crate::util::sync::Hold;
 pub struct ConnectionContext {
     /// Unique in this process.
     pub id: u64,
-    /// Where the client is.
+    /// The client's address.
     pub peer: SocketAddr,
-    /// The address by which the client reached this node: what Metadata names where nothing is advertised.
+    /// The address that the client connected to. Metadata responses use it if no address is advertised.
     pub local: SocketAddr,
-    /// The listener by which it came, where it has a name.
+    /// The named listener that accepted the connection, if any.
     listener: Option<Arc<Listener>>,
-    /// Whether nobody on the way can read what is sent.
+    /// Whether the connection is encrypted.
     is_over_tls: bool,
-    /// Whom the client's certificate names.
+    /// The principal of the client certificate.
     certified: Option<Arc<Principal>>,
-    /// It was let in by another gate, which says whether access control lists hold for it.
+    /// Set if another layer admitted the client. The value says whether ACLs apply.
     let_in: Option<bool>,
-    /// Who signed in; nobody, if it is not set.
+    /// The SASL session, once the client has authenticated.
     signed_in: OnceLock<SignedIn>,
-    /// Signing in, between two messages of the client.
+    /// The SASL exchange in progress, between two client messages.
     exchange: Mutex<Option<Box<Exchange>>>,
     is_bare: AtomicBool,
     was_without_user: AtomicBool,
-    /// What it was allowed to do.
+    /// Cached authorizations.
     pub(super) allowed: Mutex<Allowed>,
     software: OnceLock<ClientSoftware>,
     was_refused: AtomicBool,
-    /// What later answers of this connection need of the node. Only who keeps it knows what it is.
+    /// Type-erased node handles that deferred responses on this connection need.
     kept: OnceLock<Box<dyn Any + Send + Sync>>,
 }
 
-/// Who signed in by a connection.
+/// The SASL session of an authenticated connection.
 #[derive(Debug)]
 pub(crate) struct SignedIn {
     pub(crate) principal: Arc<Principal>,
     pub(crate) mechanism: Mechanism,
-    /// When the client must have done so again; [`Timestamp::MAX`] for never.
+    /// The deadline for re-authentication, or [`Timestamp::MAX`] if there is none.
     expires_ms: AtomicI64,
-    /// With a delegation token, the last time.
+    /// Whether the latest authentication used a delegation token.
     by_token: AtomicBool,
 }
 
-/// A client that is signing in.
+/// A SASL exchange in progress.
 #[derive(Debug)]
 pub(crate) struct Exchange {
     pub(crate) server: SaslServer,
     pub(crate) mechanism: Mechanism,
-    /// Its messages come without a request around them.
+    /// Whether SASL messages arrive without Kafka request framing.
     pub(crate) is_bare: bool,
 }
 
-/// What a client says of itself in ApiVersions (KIP-511).
+/// The client software name and version reported in ApiVersions (KIP-511).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientSoftware {
     /// For example `librdkafka`.
@@ -76,7 +76,7 @@ pub struct ClientSoftware {
 static NEXT_ID: AtomicU64 = AtomicU64::new(1);
 
 impl ConnectionContext {
-    /// A new connection from `peer`, which reached this node at `local`.
+    /// Creates the context of a connection from `peer` to `local`.
     pub fn new(peer: SocketAddr, local: SocketAddr) -> Self {
         Self {
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
@@ -97,47 +97,47 @@ impl ConnectionContext {
         }
     }
 
-    /// The same connection, by one of several listeners.
+    /// Sets the listener that accepted the connection.
     #[must_use]
     pub fn by(self, listener: Option<Arc<Listener>>) -> Self {
         Self { listener, ..self }
     }
 
-    /// The listener by which it came, where it has a name.
+    /// Returns the named listener that accepted the connection, if any.
     pub(crate) fn listener(&self) -> Option<&Listener> {
         self.listener.as_deref()
     }
 
-    /// The same connection, if it speaks TLS.
+    /// Marks the connection as using TLS.
     #[must_use]
     pub fn over_tls(self) -> Self {
         Self { is_over_tls: true, ..self }
     }
 
-    /// Whether it speaks TLS.
+    /// Returns whether the connection uses TLS.
     pub fn is_over_tls(&self) -> bool {
         self.is_over_tls
     }
 
-    /// The same connection, of somebody whose certificate says who they are.
+    /// Sets the principal of the client certificate.
     #[must_use]
     pub fn of(self, principal: Principal) -> Self {
         Self { certified: Some(Arc::new(principal)), ..self }
     }
 
-    /// The same for requests that come without a connection of Kafka's protocol, once another gate has let
-    /// them in. `is_checked` says whether access control lists hold for them.
+    /// Marks the context as admitted by another layer, for requests that arrive without a Kafka connection.
+    /// `is_checked` says whether ACLs apply.
     #[must_use]
     pub(crate) fn let_in(self, is_checked: bool) -> Self {
         Self { let_in: Some(is_checked), ..self }
     }
 
-    /// What [`ConnectionContext::let_in`] was told.
+    /// Returns the value passed to [`ConnectionContext::let_in`].
     pub(crate) fn was_let_in(&self) -> Option<bool> {
         self.let_in
     }
 
-    /// Who asks: who signed in, else whom the certificate names, else nobody in particular.
+    /// Returns the SASL principal, else the certificate's principal, else the anonymous one.
     pub fn principal(&self) -> Arc<Principal> {
         static ANONYMOUS: OnceLock<Arc<Principal>> = OnceLock::new();
         let anonymous = || ANONYMOUS.get_or_init(|| Arc::new(Principal::anonymous()));
@@ -145,13 +145,13 @@ impl ConnectionContext {
         signed_in.or(self.by_certificate()).unwrap_or_else(anonymous).clone()
     }
 
-    /// Whom the client's certificate names, where a certificate is enough.
+    /// Returns the certificate's principal, if a certificate suffices for authentication.
     pub fn certified(&self) -> Option<Arc<Principal>> {
         self.by_certificate().cloned()
     }
 
-    /// Whether a certificate says who its client is. A listener with the protocol `SASL_SSL` asks for both, as
-    /// Kafka's: there a certificate only lets its client speak.
+    /// Returns whether the client certificate determines the principal. As in Kafka, a `SASL_SSL` listener also
+    /// requires SASL, and there a certificate only permits the connection.
     pub fn is_named_by_certificate(&self) -> bool {
         self.listener().and_then(|listener| listener.signs_in) != Some(true)
     }
@@ -160,23 +160,23 @@ impl ConnectionContext {
         self.certified.as_ref().filter(|_| self.is_named_by_certificate())
     }
 
-    /// Whether it is known who asks.
+    /// Returns whether the client is authenticated.
     pub(crate) fn is_known(&self) -> bool {
         self.by_certificate().is_some() || self.signed_in.get().is_some()
     }
 
-    /// True once, if it is not known who asks.
+    /// Returns true on the first call for an unauthenticated client.
     pub(crate) fn is_first_without_user(&self) -> bool {
         !self.is_known() && !self.was_without_user.swap(true, Ordering::Relaxed)
     }
 
-    /// Who signed in, if somebody did.
+    /// Returns the SASL session, if any.
     pub(crate) fn signed_in(&self) -> Option<&SignedIn> {
         self.signed_in.get()
     }
 
-    /// Somebody signed in. A connection never changes hands: a second time only the end of the session
-    /// changes (KIP-368), and whether it was with a token.
+    /// Records a successful authentication. A connection's principal never changes: re-authentication (KIP-368) only
+    /// updates the session expiry and whether a token was used.
     pub(crate) fn sign_in(&self, mechanism: Mechanism, done: Done) {
         let expires_ms = done.expires_ms.unwrap_or(Timestamp::MAX);
         let signed_in = self.signed_in.get_or_init(|| SignedIn {
@@ -187,66 +187,66 @@ impl ConnectionContext {
         });
         signed_in.expires_ms.store(expires_ms, Ordering::Relaxed);
         signed_in.by_token.store(done.by_token, Ordering::Relaxed);
-        // Before the first time it was asked by whom the certificate names, or by nobody in particular.
+        // Earlier entries were cached for the certificate's principal or the anonymous one.
         *self.allowed.hold() = Allowed::default();
     }
 
-    /// Whether who signed in did so with a delegation token.
+    /// Returns whether the client authenticated with a delegation token.
     pub(crate) fn is_by_token(&self) -> bool {
         self.signed_in.get().is_some_and(|signed_in| signed_in.by_token.load(Ordering::Relaxed))
     }
 
-    /// The client is signing in: its next message goes on with this.
+    /// Stores the SASL exchange for the client's next message.
     pub(crate) fn begin(&self, exchange: Exchange) {
         self.is_bare.store(exchange.is_bare, Ordering::Release);
         *self.exchange.hold() = Some(Box::new(exchange));
     }
 
-    /// What the client's message goes on with, if it is signing in.
+    /// Takes the SASL exchange in progress, if any.
     pub(crate) fn take_exchange(&self) -> Option<Exchange> {
         self.is_bare.store(false, Ordering::Release);
         self.exchange.hold().take().map(|exchange| *exchange)
     }
 
-    /// Whether the next frame is a message of SASL without a request around it.
+    /// Returns whether the next frame is a SASL message without Kafka request framing.
     pub(crate) fn expects_bare_message(&self) -> bool {
         self.is_bare.load(Ordering::Acquire)
     }
 
-    /// A request of the client was refused because this node may not lead the partition any more.
+    /// Records that a request was rejected because this node may have lost leadership of the partition.
     pub(crate) fn note_refused(&self) {
         self.was_refused.store(true, Ordering::Relaxed);
     }
 
-    /// Whether that has happened.
+    /// Returns whether a request was rejected for possibly stale leadership.
     pub(crate) fn was_refused(&self) -> bool {
         self.was_refused.load(Ordering::Relaxed)
     }
 
-    /// Keeps what `make` gives for as long as the connection is there, the first time. Answers that find it here
-    /// need no handles of their own, whose references all connections would count in the same places.
+    /// Stores the result of `make` for the lifetime of the connection, on the first call only. Responses that use it
+    /// need not clone shared handles, whose reference counts all connections would contend on.
     pub(crate) fn keep<T: Any + Send + Sync>(&self, make: impl FnOnce() -> T) {
         self.kept.get_or_init(|| Box::new(make()));
     }
 
-    /// What is kept.
+    /// Returns the stored value.
     pub(crate) fn kept<T: Any>(&self) -> Option<&T> {
         self.kept.get()?.downcast_ref()
     }
 
-    /// What the client said of itself, once it did.
+    /// Returns the client software, once the client has reported it.
     pub fn software(&self) -> Option<&ClientSoftware> {
         self.software.get()
     }
 
-    /// Remembers what the client says of itself; the first word counts.
+    /// Records the client software. The first report wins.
     pub(crate) fn set_software(&self, software: ClientSoftware) {
         let _ = self.software.set(software);
     }
 }
 
 impl SignedIn {
-    /// Whether the client should have signed in again by now.
+    /// Returns whether the re-authentication deadline has passed.
     pub(crate) fn is_over(&self, now_ms: impl FnOnce() -> Timestamp) -> bool {
         let expires_ms = self.expires_ms.load(Ordering::Relaxed);
         expires_ms != Timestamp::MAX && expires_ms <= now_ms()

@@ -1,4 +1,4 @@
-//! Requests over HTTP pass the same gate as Kafka's: the same users, the same access control lists.
+//! Authentication and authorization of HTTP requests, with the same users and ACLs as for Kafka clients.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -10,67 +10,67 @@ use chronik_config::Security;
 use super::{Access, Listener, Passwords};
 use crate::audit::By;
 
-/// Somebody who asks over HTTP.
+/// The origin and credentials of an HTTP request.
 pub struct HttpAsker {
-    /// The route that was asked for.
+    /// The requested route.
     pub path: &'static str,
-    /// Where the request comes from.
+    /// The client's address.
     pub peer: IpAddr,
-    /// The listener by which it came, where it has a name.
+    /// The named listener that accepted the request, if any.
     pub listener: Option<Arc<Listener>>,
-    /// Whom the client's certificate names.
+    /// The principal of the client certificate.
     pub certified: Option<Arc<Principal>>,
-    /// What came with the request to prove who asks.
+    /// The credentials sent with the request.
     pub proof: Option<HttpProof>,
 }
 
-/// What proves over HTTP who asks.
+/// The credentials of an HTTP request.
 pub enum HttpProof {
-    /// A user and a password.
+    /// A user name and password.
     Password(String, Secret),
-    /// A token of an identity provider.
+    /// A bearer token from an identity provider.
     Token(Secret),
 }
 
-/// Somebody whose request over HTTP was let in.
+/// The client of an admitted HTTP request.
 #[derive(Clone, Debug)]
 pub struct Admitted {
-    /// Who it is.
+    /// The client's principal.
     pub principal: Arc<Principal>,
-    /// Where the request comes from.
+    /// The client's address.
     pub peer: IpAddr,
-    /// The route that was asked for.
+    /// The requested route.
     pub path: &'static str,
-    /// Whether access control lists say what they may do.
+    /// Whether ACLs apply to the client.
     pub is_checked: bool,
 }
 
-/// Why a request over HTTP is not served.
+/// The reason for rejecting an HTTP request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Unwelcome {
-    /// It is not known who asks.
+    /// The client is not authenticated.
     Unknown(String),
-    /// They may not do this.
+    /// The client is not authorized.
     Forbidden(String),
 }
 
 impl Access {
-    /// What the passwords of a user are checked with, for those who keep for long that somebody had one.
+    /// Returns a user's stored credentials, so that long-lived sessions can detect a password change.
     pub(crate) fn passwords_of(&self, user: &str) -> Passwords {
         self.sign_in.passwords_of(user)
     }
 
-    /// Whether a token of an identity provider is still valid.
+    /// Returns whether a bearer token is still valid.
     pub(crate) fn is_valid(&self, token: &Secret) -> bool {
         self.sign_in.is_valid(token)
     }
 
-    /// Waits for a node that has just started to know the user.
+    /// Waits until a node that has just started has loaded the user.
     pub(crate) async fn wait_for_user(&self, user: &str) {
         self.sign_in.wait_for_user(user).await;
     }
 
-    /// Lets a request over HTTP in, and says who asks.
+    /// Authenticates and authorizes an HTTP request.
     pub(crate) async fn admit_http(&self, asker: HttpAsker, wanted: Wanted) -> Result<Admitted, Unwelcome> {
         let anonymous = || Arc::new(Principal::anonymous());
         let HttpAsker { path, peer, listener, certified, proof } = asker;
@@ -91,8 +91,8 @@ impl Access {
         let principal = proven.map(Arc::new).or(certified);
         if principal.is_none() && must_sign_in {
             let reason = match listener.filter(|listener| listener.signs_in.is_some()) {
-                Some(listener) => format!("the listener {} serves only who signs in", listener.name),
-                None => "this node serves only who signs in (security = required)".to_owned(),
+                Some(listener) => format!("listener {} requires authentication", listener.name),
+                None => "this node requires authentication (security = required)".to_owned(),
             };
             return Err(Unwelcome::Unknown(reason));
         }
@@ -109,9 +109,9 @@ impl Access {
                 return Ok(());
             }
             self.audit.deny(&By::new(&principal, peer, None, path), operation, kind, name);
-            // A name from the request, and the principal's: as literals.
+            // Quote the resource name and the principal: the client controls both.
             Err(Unwelcome::Forbidden(format!(
-                "{:?} may not do this: it takes {operation} for the {kind} {name:?}",
+                "{:?} is not authorized: this requires {operation} on {kind} {name:?}",
                 principal.to_string()
             )))
         };
@@ -125,9 +125,13 @@ impl Access {
             Wanted::ReadAllTopics => {
                 let mut topics = image.topics();
                 let all = topics.try_for_each(|topic| may(Operation::Read, ResourceKind::Topic, &topic.name));
-                // They did not name the topic that is in the way, and may not know of it.
-                let reason =
-                    || format!("{:?} may not do this: it takes Read for every topic", principal.to_string());
+                // The client did not name the denied topic and may not be allowed to know that it exists.
+                let reason = || {
+                    format!(
+                        "{:?} is not authorized: this requires Read on every topic",
+                        principal.to_string()
+                    )
+                };
                 all.map_err(|_| Unwelcome::Forbidden(reason()))
             }
         }

@@ -1,4 +1,4 @@
-//! A listener of several, from the side of its clients: how they sign in, and which addresses they are told.
+//! A named listener as clients see it: its authentication settings and advertised addresses.
 
 use chronik_auth::Mechanism;
 use chronik_config::{Listener as ListenerSettings, NodeConfig, Protocol};
@@ -6,25 +6,25 @@ use chronik_meta::{Broker as RegisteredBroker, Endpoint};
 
 use crate::metadata::{KAFKA_LISTENER, NAMED_LISTENER, endpoint_name};
 
-/// What the connections of a listener with a name have in common. Those of `listen` have none of it: they
-/// follow the node's settings.
+/// The settings shared by the connections of a named listener. Connections to `listen` have no such state and use the
+/// node's settings.
 #[derive(Debug)]
 pub struct Listener {
     pub(super) name: String,
-    /// What registrations call it.
+    /// The endpoint name in broker registrations.
     endpoint: String,
     is_main: bool,
-    /// The host and port that clients are told of this node, if not the address by which they came.
+    /// The advertised host and port, if different from the address that the client connected to.
     pub(crate) advertised: Option<(String, u16)>,
-    /// Whether clients sign in, if the listener has a rule of its own.
+    /// Whether clients must authenticate, if the listener overrides the node's setting.
     pub(super) signs_in: Option<bool>,
     pub(super) mechanisms: Vec<Mechanism>,
     pub(super) session_max_ms: u64,
 }
 
 impl Listener {
-    /// The listener with these settings; `config` are the node's as they are for it. Clients that came by the
-    /// main one are sent to the main ones of nodes that have no names for theirs.
+    /// Creates a listener. `config` is the node's configuration with the listener's overrides applied. Clients of the
+    /// main listener are directed to the main endpoint of nodes without named listeners.
     pub fn new(
         listener: &ListenerSettings,
         config: &NodeConfig,
@@ -43,7 +43,7 @@ impl Listener {
         }
     }
 
-    /// Where clients of this listener reach a broker, if it has the listener as well.
+    /// Returns a broker's endpoint for this listener, if it has one.
     fn endpoint_of<'a>(&self, broker: &'a RegisteredBroker) -> Option<&'a Endpoint> {
         let has_names = || broker.endpoints.iter().any(|one| one.listener.starts_with(NAMED_LISTENER));
         let named = broker.endpoint(&self.endpoint);
@@ -51,12 +51,12 @@ impl Listener {
     }
 }
 
-/// Where clients reach a broker of whose listeners they know nothing.
+/// Returns a broker's endpoint for clients without a named listener.
 fn main_endpoint(broker: &RegisteredBroker) -> Option<&Endpoint> {
     broker.endpoint(KAFKA_LISTENER).or(broker.endpoints.first())
 }
 
-/// Where clients that came by `listener` reach a broker.
+/// Returns a broker's endpoint for clients of `listener`.
 pub(crate) fn endpoint_by<'a>(
     listener: Option<&Listener>,
     broker: &'a RegisteredBroker,
@@ -67,8 +67,7 @@ pub(crate) fn endpoint_by<'a>(
     }
 }
 
-/// Whether clients that came by `listener` can be sent to a broker. One that has no such listener is not
-/// shown to them.
+/// Returns whether clients of `listener` can reach a broker. Brokers without that listener are hidden from them.
 pub(crate) fn is_reached_by(listener: Option<&Listener>, broker: &RegisteredBroker) -> bool {
     listener.is_none_or(|listener| listener.endpoint_of(broker).is_some())
 }

@@ -1,6 +1,7 @@
-//! Who is asking, and what they may do. This is the gate of Kafka's clients: no request reaches its handler
-//! without passing it. Requests over HTTP pass it as well (`http.rs`). Other nodes have their own, in
-//! `chronik_peer`.
+//! Authentication and authorization of clients.
+//!
+//! Every Kafka request passes through here before it reaches its handler, and so does every HTTP request (`http.rs`).
+//! Inter-broker authentication is in `chronik_peer`.
 
 mod allowed;
 mod connection;
@@ -31,19 +32,19 @@ pub(crate) use listener::{endpoint_by, is_reached_by};
 pub use sign_in::{Administrator, Passwords, strangers};
 pub(crate) use sign_in::{Proofs, SignIn};
 
-/// Log lines of clients without a user that may come at a time.
+/// Burst limit for log lines about unauthenticated clients.
 const UNKNOWN_LINES: u64 = 20;
-/// The operations of a client that did not ask for them (KIP-430).
+/// The authorized operations value for a client that did not request them (KIP-430).
 const NOT_ASKED: i32 = i32::MIN;
 
-/// Decides what a principal may do, by the access control lists in the metadata.
+/// Authorizes principals against the ACLs in the metadata.
 pub(crate) struct Access {
     node: Arc<Node>,
     metadata: Arc<Metadata>,
     security: Security,
-    /// Whether clients of any listener may sign in, so that there are users and access control lists.
+    /// Whether any listener supports authentication, which enables users and ACLs.
     has_users: bool,
-    /// Whether access control lists are for everybody, also for those who did not sign in.
+    /// Whether ACLs also apply to unauthenticated clients.
     is_for_all: bool,
     rules: Rules,
     sign_in: SignIn,
@@ -51,17 +52,17 @@ pub(crate) struct Access {
     unknown: BurstLimit,
 }
 
-/// Who sent a request, and what they may do.
+/// The principal of a request, with methods to authorize it.
 #[derive(Clone, Copy)]
 pub(crate) struct RequestContext<'a> {
     access: &'a Arc<Access>,
     connection: &'a Arc<ConnectionContext>,
     key: ApiKey,
-    /// The answer says what is recorded of the request, and so of what is refused.
+    /// Whether the audit records, including denials, are derived from the response.
     is_recorded_by_answer: bool,
 }
 
-/// An [`RequestContext`] that outlives the call.
+/// A [`RequestContext`] that outlives the call.
 pub(crate) struct OwnedRequestContext {
     access: Arc<Access>,
     connection: Arc<ConnectionContext>,
@@ -99,17 +100,17 @@ impl Access {
         })
     }
 
-    /// Whether any client is subject to ACLs.
+    /// Returns whether any client is subject to ACLs.
     pub(crate) fn enforces_acls(&self) -> bool {
         self.is_for_all || self.has_users
     }
 
-    /// How clients sign in.
+    /// Returns the authenticator.
     pub(crate) fn sign_in(&self) -> &SignIn {
         &self.sign_in
     }
 
-    /// Lets a request of `connection` in, or says why the connection ends.
+    /// Admits a request on `connection`, or returns the reason for closing the connection.
     pub(crate) fn admit<'a>(
         self: &'a Arc<Self>,
         connection: &'a Arc<ConnectionContext>,
@@ -121,62 +122,64 @@ impl Access {
             let session = connection.signed_in();
             if session.is_some_and(|session| session.is_over(|| self.node.wall_ms())) {
                 let detail =
-                    "the client did not sign in again in time (connections.max.reauth.ms)".to_owned();
-                return Err(CloseReason { kind: "the session is over", detail });
+                    "the client did not re-authenticate in time (connections.max.reauth.ms)".to_owned();
+                return Err(CloseReason { kind: "SASL session expired", detail });
             }
             if self.security == Security::Mixed && connection.is_first_without_user() {
                 let software = connection.software().map(|software| software.name.as_str());
-                self.tell_of_unknown(connection.peer.ip(), software.unwrap_or("Kafka's protocol"));
+                self.tell_of_unknown(connection.peer.ip(), software.unwrap_or("Kafka protocol"));
             }
             if !self.serves(connection) {
                 let asks = match connection.listener().filter(|listener| listener.signs_in.is_some()) {
-                    Some(listener) => format!("the listener {} is for clients that sign in", listener.name),
+                    Some(listener) => format!("listener {} requires authentication", listener.name),
                     None => "the setting `security` is `required`".to_owned(),
                 };
                 let detail = format!(
-                    "it sent {} first, and {asks}: let the client sign in (security.protocol=SASL_SSL)",
+                    "the client sent {} before authenticating, and {asks}: configure it to authenticate \
+                     (security.protocol=SASL_SSL)",
                     key.name()
                 );
-                return Err(CloseReason { kind: "the client did not sign in", detail });
+                return Err(CloseReason { kind: "authentication required", detail });
             }
         }
         Ok(RequestContext { access: self, connection, key, is_recorded_by_answer: false })
     }
 
-    /// Whether a client is served without signing in first.
+    /// Returns whether a client is served without authenticating first.
     pub(crate) fn serves(&self, connection: &ConnectionContext) -> bool {
         connection.was_let_in().is_some()
             || !self.must_sign_in(connection.listener())
             || connection.is_known()
     }
 
-    /// Whether clients that came by `listener` must sign in.
+    /// Returns whether clients of `listener` must authenticate.
     fn must_sign_in(&self, listener: Option<&Listener>) -> bool {
         let own = listener.and_then(|listener| listener.signs_in);
         own.unwrap_or(self.security == Security::Required)
     }
 
-    /// Whether access control lists say what a client that came by `listener` may do.
+    /// Returns whether ACLs apply to a client of `listener`.
     fn checks(&self, listener: Option<&Listener>, is_known: bool) -> bool {
         self.is_for_all || is_known && (self.security == Security::Mixed || self.must_sign_in(listener))
     }
 
-    /// Says who is served without a user while a cluster is moved over, so that they can be found.
+    /// Logs an unauthenticated client, so that operators can find those that remain during a migration to
+    /// authentication.
     fn tell_of_unknown(&self, peer: IpAddr, software: &str) {
         if let Some(suppressed) = self.unknown.allow(self.node.now_ms()) {
-            // The name is the client's own text: as a literal, so that it can't look like a line of the log.
-            tracing::info!(suppressed, ?software, "{peer} is served without a user (security = mixed)");
+            // The client controls the name. Quote it to prevent log injection.
+            tracing::info!(suppressed, ?software, %peer, "serving unauthenticated client (security = mixed)");
         }
     }
 
-    /// Writes what is counted of clients that sign in.
+    /// Writes the authentication metrics.
     pub(crate) fn write_metrics(&self, page: &mut Page) {
         self.sign_in.write_metrics(page);
     }
 }
 
 impl OwnedRequestContext {
-    /// The same, as the handlers of requests have it.
+    /// Borrows the context in the form that handlers use.
     pub(crate) fn now(&self) -> RequestContext<'_> {
         RequestContext {
             access: &self.access,
@@ -188,7 +191,7 @@ impl OwnedRequestContext {
 }
 
 impl<'a> RequestContext<'a> {
-    /// Keeps it for later.
+    /// Converts to an owned context.
     pub(crate) fn later(self) -> OwnedRequestContext {
         OwnedRequestContext {
             access: self.access.clone(),
@@ -198,12 +201,12 @@ impl<'a> RequestContext<'a> {
         }
     }
 
-    /// The same for a request of which the answer says what is recorded.
+    /// Marks the request as one whose audit records are derived from its response.
     pub(crate) fn recorded_by_answer(self) -> Self {
         Self { is_recorded_by_answer: true, ..self }
     }
 
-    /// Who asks, for the record of changes.
+    /// Returns the requester, for the audit log.
     pub(crate) fn by(self) -> By {
         By::new(
             &self.connection.principal(),
@@ -213,36 +216,36 @@ impl<'a> RequestContext<'a> {
         )
     }
 
-    /// Records what the request changed on its way to something else.
+    /// Audits changes that the request made as a side effect.
     pub(crate) fn record(self, changes: Vec<Change>) {
         if !changes.is_empty() {
             self.access.audit.record(&self.by(), changes);
         }
     }
 
-    /// The connection that the request came by.
+    /// Returns the request's connection.
     pub(crate) fn connection(self) -> &'a Arc<ConnectionContext> {
         self.connection
     }
 
-    /// Whether they may ask for anything about delegation tokens: who signed in, and not with a token itself.
+    /// Returns whether the client may use the delegation token APIs: it must have authenticated, and not with a token.
     pub(crate) fn may_use_tokens(self) -> bool {
         self.connection.is_known() && !self.connection.is_by_token()
     }
 
-    /// Whether this cluster has access control lists at all.
+    /// Returns whether ACLs are enabled in this cluster.
     pub(crate) fn has_acls(self) -> bool {
         self.access.enforces_acls()
     }
 
-    /// Whether they say what this client may do.
+    /// Returns whether ACLs apply to this client.
     pub(crate) fn is_checked(self) -> bool {
         let connection = self.connection;
         let by_itself = || self.access.checks(connection.listener(), connection.is_known());
         connection.was_let_in().unwrap_or_else(by_itself)
     }
 
-    /// Whether they may do `operation` with a resource that they named. A refusal is recorded.
+    /// Authorizes `operation` on a resource that the client named. A denial is audited.
     pub(crate) fn may(self, operation: Operation, kind: ResourceKind, name: &str) -> bool {
         let is_allowed = self.sees(operation, kind, name);
         if !is_allowed && !self.is_recorded_by_answer {
@@ -251,7 +254,8 @@ impl<'a> RequestContext<'a> {
         is_allowed
     }
 
-    /// The same for a resource that they did not name, such as one of a list.
+    /// Authorizes `operation` on a resource that the client did not name, such as an entry of a listing. A denial is
+    /// not audited.
     pub(crate) fn sees(self, operation: Operation, kind: ResourceKind, name: &str) -> bool {
         if !self.is_checked() {
             return true;
@@ -269,12 +273,12 @@ impl<'a> RequestContext<'a> {
         decision.is_allowed()
     }
 
-    /// Whether they may do `operation` with the cluster.
+    /// Authorizes `operation` on the cluster.
     pub(crate) fn may_with_cluster(self, operation: Operation) -> bool {
         self.may(operation, ResourceKind::Cluster, CLUSTER_NAME)
     }
 
-    /// Whether they may do `operation` with any resource of a kind at all.
+    /// Returns whether `operation` is allowed on at least one resource of a type.
     pub(crate) fn may_with_any(self, operation: Operation, kind: ResourceKind) -> bool {
         if !self.is_checked() {
             return true;
@@ -284,8 +288,8 @@ impl<'a> RequestContext<'a> {
         acls.decide_for_any(&self.access.rules, &self.connection.principal(), self.host(), operation, kind)
     }
 
-    /// Everything that they may do with a resource, as bits of Kafka's codes (KIP-430). Where the client has
-    /// not `asked`, it is told nothing.
+    /// Returns the authorized operations on a resource as a bit set of Kafka's codes (KIP-430), if the client requested
+    /// them.
     pub(crate) fn operations(self, kind: ResourceKind, name: &str, asked: bool) -> i32 {
         if !asked {
             return NOT_ASKED;
@@ -294,7 +298,7 @@ impl<'a> RequestContext<'a> {
         allowed.fold(0, |bits, operation| bits | 1 << operation.code())
     }
 
-    /// The same for the cluster. Nothing may be done by who may not even see it.
+    /// Returns the authorized operations on the cluster. The set is empty for a client that may not describe it.
     pub(crate) fn cluster_operations(self, asked: bool) -> i32 {
         match asked && !self.sees(Operation::Describe, ResourceKind::Cluster, CLUSTER_NAME) {
             true => 0,
@@ -302,12 +306,12 @@ impl<'a> RequestContext<'a> {
         }
     }
 
-    /// Whether `principal` is the built-in administrator, whose name nobody else may use.
+    /// Returns whether `principal` is the built-in administrator, whose name is reserved.
     pub(crate) fn is_reserved(self, principal: &Principal) -> bool {
         self.access.sign_in.is_reserved(principal)
     }
 
-    /// Whether this node takes the password of `user` from `admin.password.file`.
+    /// Returns whether this node reads the password of `user` from `admin.password.file`.
     pub(crate) fn has_password_file(self, user: &str) -> bool {
         self.access.sign_in.administrator().is_some_and(|administrator| administrator.name() == user)
     }

@@ -1,4 +1,4 @@
-//! How clients sign in: one SASL exchange at a time for each connection, and again when the session ends
+//! SASL authentication: one exchange at a time per connection, with re-authentication when the session expires
 //! (KIP-368).
 
 use std::net::IpAddr;
@@ -28,21 +28,22 @@ use crate::settings::NodeSettings;
 use crate::tokens::Tokens;
 use crate::util::rate_limit::BurstLimit;
 
-/// The answer of a node that is ending.
-const UNCHECKED: &str = "Authentication failed: it could not be checked. Try again";
+/// The error from a node that is shutting down.
+const UNCHECKED: &str = "Authentication failed: the credentials could not be verified. Retry";
 
-/// How long after its start a node has clients wait while it has not heard of the cluster's users.
+/// How long after startup a node delays authentication while it has not loaded the cluster's users.
 const USERS_WAIT: Duration = Duration::from_secs(10);
 
-/// How long a client waits for the first keys of the identity provider, and how often it looks for them.
+/// How long a client waits for the identity provider's first keys, and the polling interval.
 const KEYS_WAIT: Duration = Duration::from_secs(10);
 const KEYS_LOOK: Duration = Duration::from_millis(20);
 
-/// Log lines of clients that were not let in that may come at a time.
+/// Burst limit for log lines about failed authentications.
 const REFUSED_LINES: u64 = 20;
 
-/// How users are answered who don't exist. Nodes must do it alike, or comparing two of them would tell who
-/// exists. So it follows from a secret that they share: the cluster's, else that of delegation tokens.
+/// Returns the mock credentials for users that do not exist. All nodes must produce the same ones, or comparing two
+/// nodes would reveal which users exist. They are therefore derived from a shared secret: the cluster secret, else the
+/// delegation token secret.
 pub fn strangers(secret: &ClusterSecret, config: &NodeConfig) -> Strangers {
     let purpose = "users who do not exist";
     let of_tokens =
@@ -51,7 +52,7 @@ pub fn strangers(secret: &ClusterSecret, config: &NodeConfig) -> Strangers {
     key.map_or_else(Strangers::default, |key| Strangers::new(&key, DEFAULT_ITERATIONS))
 }
 
-/// The user who exists as long as the node's settings say so, and may do everything.
+/// The built-in super user, which exists as long as the node's settings define it.
 #[derive(Debug)]
 pub struct Administrator {
     credentials: [(ScramMechanism, ScramCredential); 2],
@@ -61,11 +62,11 @@ impl Administrator {
     /// The user's name.
     pub const NAME: &'static str = "admin";
 
-    /// The administrator with this password, whose salts are those of a stranger: nobody can tell whether
-    /// there is one. Takes milliseconds.
+    /// Creates the administrator. Its salts equal those of the mock credentials, so clients cannot detect whether it
+    /// exists. Takes milliseconds.
     ///
     /// # Errors
-    /// The password can't be used.
+    /// The password is invalid.
     pub fn with_password(password: &Secret, strangers: &Strangers) -> Result<Self, PasswordProblem> {
         let of = |mechanism| {
             let salt = strangers.salt(Self::NAME, mechanism);
@@ -75,9 +76,9 @@ impl Administrator {
         Ok(Self { credentials: [of(ScramMechanism::Sha256)?, of(ScramMechanism::Sha512)?] })
     }
 
-    /// The principal that only the administrator's password authenticates, on a node that has an administrator.
-    /// Identity providers and certificate authorities choose their own names, and their `admin` is somebody
-    /// else. `None` if `super.users` lists the name: that applies to every authentication method, as in Kafka.
+    /// Returns the principal that only the administrator's password authenticates, on a node that has an administrator.
+    /// Identity providers and certificate authorities choose their own names, so their `admin` is a different user.
+    /// Returns `None` if `super.users` lists the name: that applies to every authentication method, as in Kafka.
     pub fn reserved_principal(config: &NodeConfig) -> Option<Principal> {
         Some(Principal::user(Self::NAME)).filter(|principal| !config.super_users.0.contains(principal))
     }
@@ -88,7 +89,7 @@ impl Administrator {
     }
 }
 
-/// Lets clients prove who they are.
+/// Authenticates clients.
 pub(crate) struct SignIn {
     node: Arc<Node>,
     metadata: Arc<Metadata>,
@@ -104,33 +105,33 @@ pub(crate) struct SignIn {
     tokens: Arc<Tokens>,
     settings: Arc<NodeSettings>,
     peers: Peers,
-    /// To check a password takes milliseconds of computing. This leaves processors for everybody else.
+    /// Limits concurrent password checks, which take milliseconds of CPU each, so that other work is not starved.
     checks: Arc<Semaphore>,
     refused_line: BurstLimit,
     accepted: Counter,
     refused: Counter,
 }
 
-/// What the client is told next.
+/// The server's next SASL message.
 pub(crate) struct Answer {
     pub(crate) bytes: Vec<u8>,
-    /// How long the session lasts, in milliseconds; 0 for ever.
+    /// The session lifetime in milliseconds, or 0 for unlimited.
     pub(crate) session_ms: i64,
 }
 
-/// What clients can prove who they are with, beside the passwords in the metadata.
+/// Credential sources other than the passwords in the metadata.
 pub(crate) struct Proofs {
     pub(crate) administrator: Option<Administrator>,
     pub(crate) bearers: Option<Arc<Bearers>>,
     pub(crate) tokens: Arc<Tokens>,
-    /// They know the cluster's secret, by which all nodes answer strangers alike.
+    /// Holds the cluster secret, from which all nodes derive the same mock credentials.
     pub(crate) peers: Peers,
 }
 
-/// What is kept of a user's password, for each mechanism that it was set for.
+/// A user's stored credentials, one per SCRAM mechanism that has a password.
 pub type Passwords = [Option<ScramCredential>; ScramMechanism::ALL.len()];
 
-/// What this node knows of passwords.
+/// This node's view of the credentials.
 struct Users {
     image: Arc<Image>,
     reserved: Option<Principal>,
@@ -215,7 +216,7 @@ impl SignIn {
         }
     }
 
-    /// The ways to sign in that are offered to a client.
+    /// Returns the SASL mechanisms offered to a client.
     pub(crate) fn mechanisms<'a>(&'a self, connection: &'a ConnectionContext) -> &'a [Mechanism] {
         let listener = connection.listener();
         match listener.and_then(|listener| listener.signs_in).unwrap_or(self.is_offered) {
@@ -224,13 +225,13 @@ impl SignIn {
         }
     }
 
-    /// A listener's `sasl.enabled.mechanisms`.
+    /// Returns a listener's `sasl.enabled.mechanisms`.
     pub(crate) fn enabled<'a>(&'a self, listener: Option<&'a Listener>) -> &'a [Mechanism] {
         listener.map_or(&self.mechanisms, |listener| &listener.mechanisms)
     }
 
-    /// A client has chosen how to sign in. Its next messages are SASL's own: without a request around them if
-    /// they are `bare`, which is what SaslHandshake version 0 means.
+    /// Starts an exchange with the mechanism that the client chose. If `bare` is set (SaslHandshake version 0), the
+    /// following SASL messages have no Kafka request framing.
     pub(crate) fn begin(
         &self,
         connection: &ConnectionContext,
@@ -252,8 +253,8 @@ impl SignIn {
         Ok(())
     }
 
-    /// Takes the client's next message. The error is for the client, after which its connection ends; it
-    /// comes late, so that passwords can't be tried fast.
+    /// Processes the client's next message. An error is sent to the client, and the connection is then closed. Errors
+    /// are delayed to slow down password guessing.
     pub(crate) async fn step(
         &self,
         connection: &ConnectionContext,
@@ -281,7 +282,7 @@ impl SignIn {
                 }
                 self.accepted.inc();
                 let session_ms = done.lifetime_ms(now_ms);
-                tracing::debug!(principal = ?done.principal.to_string(), %mechanism, "{} signed in", connection.peer);
+                tracing::debug!(principal = ?done.principal.to_string(), %mechanism, peer = %connection.peer, "client authenticated");
                 let bytes = done.answer.clone();
                 connection.sign_in(mechanism, done);
                 Ok(Answer { bytes, session_ms })
@@ -293,7 +294,7 @@ impl SignIn {
         }
     }
 
-    /// Checks one message of an exchange. The outer error is for the client.
+    /// Verifies one message of an exchange. The outer error is sent to the client.
     async fn check(
         &self,
         mut server: SaslServer,
@@ -312,13 +313,13 @@ impl SignIn {
                 let users = self.users();
                 tokio::task::spawn_blocking(move || step(&users)).await.ok()
             }
-            // Quick to check: nobody waits behind those who try passwords.
+            // Cheap to verify, so these do not queue behind password guessing.
             Mechanism::Scram(_) | Mechanism::OauthBearer => Some(step(&self.users())),
         };
         checked.ok_or_else(|| UNCHECKED.to_owned())
     }
 
-    /// [`SignIn::step`] for SCRAM over HTTP, where the caller keeps the exchange.
+    /// [`SignIn::step`] for SCRAM over HTTP, where the caller holds the exchange.
     pub(crate) async fn scram_step(
         &self,
         peer: IpAddr,
@@ -338,7 +339,7 @@ impl SignIn {
         }
     }
 
-    /// Whose password this is, for requests over HTTP. The error is for the client.
+    /// Authenticates an HTTP request by password. The error is sent to the client.
     pub(super) async fn check_password(
         &self,
         peer: IpAddr,
@@ -365,31 +366,31 @@ impl SignIn {
         }
     }
 
-    /// A node that has just started may know no users yet, or old passwords. Java's clients give up for good
-    /// when they hear that theirs is wrong.
+    /// Waits for current metadata. A node that has just started may have no users or stale passwords, and Java clients
+    /// treat an authentication failure as fatal.
     async fn wait_for_users(&self) {
         if self.metadata.broker_epoch().is_none() {
             let left = USERS_WAIT.saturating_sub(self.started.elapsed());
-            // After that, it answers by what it has.
+            // After the timeout, use the metadata that the node has.
             let _ = self.metadata.quorum().wait_ready(left).await;
         }
     }
 
-    /// The same for one user over HTTP. The administrator is known from the start, and may want to see why a
-    /// node can't join its cluster.
+    /// Waits for current metadata on behalf of one HTTP user. The administrator does not wait: it is known from
+    /// startup, and may need to diagnose why a node cannot join its cluster.
     pub(super) async fn wait_for_user(&self, user: &str) {
         if self.administrator.is_none() || user != Administrator::NAME {
             self.wait_for_users().await;
         }
     }
 
-    /// What the user's passwords are checked with. It changes with the password, and is empty without the user.
+    /// Returns the user's stored credentials. They change with the password, and are empty for an unknown user.
     pub(super) fn passwords_of(&self, user: &str) -> Passwords {
         let users = self.users();
         ScramMechanism::ALL.map(|mechanism| users.credential(user, mechanism))
     }
 
-    /// Whose token this is, for requests over HTTP. The error is for the client.
+    /// Authenticates an HTTP request by bearer token. The error is sent to the client.
     pub(super) async fn check_token(&self, peer: IpAddr, token: &Secret) -> Result<Principal, String> {
         self.wait_for_keys().await;
         let checked = self.bearers.as_ref().map(|bearers| bearers.check(token.expose(), self.node.wall_ms()));
@@ -403,7 +404,7 @@ impl SignIn {
                 return Ok(bearer.principal);
             }
             Some(Err(problem)) => problem.to_string(),
-            None => "no keys are set to check tokens with".to_owned(),
+            None => "no token verification keys are configured".to_owned(),
         };
         self.refuse(peer, Mechanism::OauthBearer, &reason).await;
         Err("the token is not valid".to_owned())
@@ -431,30 +432,29 @@ impl SignIn {
         Ok(())
     }
 
-    /// Whether a token is still valid, for those who keep for long that somebody had it.
+    /// Returns whether a token is still valid, for long-lived sessions.
     pub(super) fn is_valid(&self, token: &Secret) -> bool {
         let bearers = self.bearers.as_ref();
         bearers.is_some_and(|bearers| bearers.check(token.expose(), self.node.wall_ms()).is_ok())
     }
 
-    /// A node that has just started fetches the keys that tokens are checked with, and clients come back meanwhile.
-    /// Java's give up for good when they hear that theirs is not valid.
+    /// Waits for the token verification keys. Clients reconnect while a node that has just started is still fetching
+    /// them, and Java clients treat an invalid token as fatal.
     async fn wait_for_keys(&self) {
         let Some(bearers) = &self.bearers else { return };
         let began = Instant::now();
-        // After that, it answers by what it has.
+        // After the timeout, use the keys that the node has.
         while !bearers.has_keys() && began.elapsed() < KEYS_WAIT {
             tokio::time::sleep(KEYS_LOOK).await;
         }
     }
 
-    /// Counts and logs that somebody was not let in. Ends after a while.
+    /// Counts and logs a failed authentication, and returns after a delay.
     async fn refuse(&self, peer: IpAddr, mechanism: Mechanism, reason: &str) {
         self.refused.inc();
         if let Some(suppressed) = self.refused_line.allow(self.node.now_ms()) {
-            // The reason may have texts of the client: as a literal, so that they can't look like a line of
-            // the log.
-            tracing::warn!(suppressed, ?reason, %mechanism, "{peer} could not sign in");
+            // The reason may contain text from the client. Quote it to prevent log injection.
+            tracing::warn!(suppressed, ?reason, %mechanism, %peer, "authentication failed");
         }
         tokio::time::sleep(self.refusal_delay).await;
     }
@@ -470,13 +470,13 @@ impl SignIn {
         }
     }
 
-    /// Computes on a thread that may do so for a while. `None` if the node is ending.
+    /// Runs `work` on a blocking thread. Returns `None` if the node is shutting down.
     async fn compute<T: Send + 'static>(&self, work: impl FnOnce(&Users) -> T + Send + 'static) -> Option<T> {
         let users = self.users();
         in_place(&self.checks, move || work(&users)).await
     }
 
-    /// The administrator that the settings name, if they do.
+    /// Returns the administrator's principal, if one is configured.
     pub(super) fn administrator(&self) -> Option<Principal> {
         self.administrator.as_ref().map(|_| Principal::user(Administrator::NAME))
     }
@@ -488,8 +488,8 @@ impl SignIn {
     }
 }
 
-/// Does work on a thread that may compute for a while, as soon as there is a place for it. It keeps the place until it
-/// is done: who leaves before that must not make room for more.
+/// Runs work on a blocking thread once a permit is available. The work holds the permit until it finishes, so that a
+/// client cannot free it early by disconnecting.
 async fn in_place<T: Send + 'static>(
     places: &Arc<Semaphore>,
     work: impl FnOnce() -> T + Send + 'static,

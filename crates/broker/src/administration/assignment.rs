@@ -1,4 +1,4 @@
-//! Which brokers hold new partitions: as the client says, or as the broker chooses.
+//! Replica assignment for new partitions, manual or automatic.
 
 use chronik_base::{ErrorCode, NodeId};
 use chronik_meta::{Assignments, Image, TooFewBrokers, place};
@@ -7,15 +7,15 @@ use chronik_quorum::is_cordoned;
 use crate::refusal::Refusal;
 use crate::util::random;
 
-/// The most partitions that one request may ask for. The node's own limit is usually lower; this one keeps a
-/// request for two thousand million partitions from being planned in memory.
+/// The maximum number of partitions that one request may create. The node's own limit is usually lower. This one
+/// prevents planning two billion partitions in memory.
 const MAX_PARTITIONS: usize = 1_000_000;
 
-/// How many partitions a request may name beside those that there are.
+/// How many partitions a request may name beyond the number that exist.
 const NAMED_BESIDE: usize = 10_000;
 
-/// Places the partitions of an internal topic. Groups and transactions depend on those, so cordoned brokers are used
-/// if there are too few others.
+/// Assigns the partitions of an internal topic. Groups and transactions depend on those topics, so cordoned brokers are
+/// used if there are too few others.
 pub(crate) fn automatic(
     image: &Image,
     first: usize,
@@ -26,7 +26,8 @@ pub(crate) fn automatic(
         .or_else(|_| place_without(image, &[], first, count, replicas))
 }
 
-/// `count` partitions from index `first` on, with `replicas` replicas each, on brokers that are not cordoned.
+/// Assigns `count` partitions starting at index `first`, with `replicas` replicas each, to brokers that are not
+/// cordoned.
 pub(crate) fn automatic_uncordoned(
     image: &Image,
     first: usize,
@@ -40,7 +41,7 @@ pub(crate) fn automatic_uncordoned(
             return refusal;
         }
         let message = format!(
-            "{} Brokers {cordoned:?} are cordoned and don't count: see `chronik cluster uncordon`.",
+            "{} Brokers {cordoned:?} are cordoned and are not counted: see `chronik cluster uncordon`.",
             refusal.message
         );
         Refusal::new(refusal.code, message)
@@ -55,15 +56,13 @@ fn place_without(
     replicas: usize,
 ) -> Result<Assignments, Refusal> {
     if count > MAX_PARTITIONS {
-        let message =
-            format!("{count} partitions are over {MAX_PARTITIONS}, the most that one request may make");
+        let message = format!("{count} partitions exceed the limit of {MAX_PARTITIONS} per request");
         return Err(Refusal::new(ErrorCode::InvalidPartitions, message));
     }
     let refused = |error: TooFewBrokers| Refusal::new(ErrorCode::InvalidReplicationFactor, error.to_string());
     let mut there = image.candidates();
     there.retain(|candidate| !excluded.contains(&candidate.id));
-    // Brokers that are down hold replicas, too, where there are too few others; they catch up when they are
-    // back.
+    // If there are too few live brokers, offline ones get replicas too. They catch up when they return.
     let down = image.brokers().filter(|broker| !broker.may_lead() && !excluded.contains(&broker.id));
     let down: Vec<NodeId> = down.map(|broker| broker.id).collect();
     if replicas > there.len() + down.len() || there.is_empty() {
@@ -77,8 +76,8 @@ fn place_without(
     Ok(assignments)
 }
 
-/// Checks an assignment that a client made. Each list must name registered brokers, each once, and be as long
-/// as `replicas` (or, without it, as the first list). The messages are Kafka's.
+/// Validates a manual assignment. Each list must name registered brokers without duplicates, and have length `replicas`
+/// (by default, that of the first list). The messages are Kafka's.
 pub(crate) fn check_manual(
     image: &Image,
     assignments: &[Vec<NodeId>],
@@ -125,7 +124,7 @@ pub(crate) fn check_cordons<'a>(
     Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message))
 }
 
-/// Whether the cluster may have `more` partitions. The limit is `max.partitions.per.node`.
+/// Checks that `more` partitions fit within `max.partitions.per.node`.
 pub(crate) fn check_room(image: &Image, promised: usize, more: usize, limit: usize) -> Result<(), Refusal> {
     let total = image.partition_count().saturating_add(promised).saturating_add(more);
     if total <= limit {
@@ -134,20 +133,23 @@ pub(crate) fn check_room(image: &Image, promised: usize, more: usize, limit: usi
     Err(Refusal::new(
         ErrorCode::PolicyViolation,
         format!(
-            "{total} partitions would be over max.partitions.per.node, which is {limit}: raise it, or delete topics"
+            "{total} partitions would exceed max.partitions.per.node ({limit}): raise the limit or \
+             delete topics"
         ),
     ))
 }
 
-/// Refuses a request that names far more partitions than there are. A name takes four bytes of the request, and
-/// some hundred while it is looked at and answered.
+/// Rejects a request that names far more partitions than exist. Each takes four bytes in the request, but hundreds
+/// during processing and in the response.
 pub(crate) fn check_named(image: &Image, named: usize) -> Result<(), Refusal> {
     let there = image.partition_count();
     if named <= there.saturating_add(NAMED_BESIDE) {
         return Ok(());
     }
-    let message =
-        format!("The request names {named} partitions, and the cluster has {there}: name each of them once.");
+    let message = format!(
+        "The request names {named} partitions, but the cluster has {there}: name each partition \
+             only once."
+    );
     Err(Refusal::new(ErrorCode::InvalidRequest, message))
 }
 

@@ -1,4 +1,4 @@
-//! What has settings that can be asked for and altered, and how a change of them becomes a command.
+//! Config resources, and the translation of config changes into metadata commands.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,23 +16,23 @@ pub(crate) const BROKER: i8 = 4;
 const CLIENT_METRICS: i8 = 16;
 pub(crate) const GROUP: i8 = 32;
 
-/// Whose settings are meant.
+/// A resource that has configs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Resource {
-    /// A topic's.
+    /// A topic.
     Topic(TopicId),
-    /// One node's.
+    /// One node.
     Node(NodeId),
-    /// Those altered for all nodes.
+    /// The cluster-wide default for all nodes.
     AllNodes,
-    /// A consumer group's: there are none here.
+    /// A consumer group. No group configs are supported.
     Group,
-    /// Those of clients' metrics: there are none here.
+    /// A client metrics subscription. No such configs are supported.
     ClientMetrics,
 }
 
 impl Resource {
-    /// The resource of a request's type and name.
+    /// Resolves a request's resource type and name.
     pub(crate) fn find(
         administration: &Administration,
         image: &Image,
@@ -52,7 +52,7 @@ impl Resource {
                     Ok(Resource::Node(id))
                 }
                 Ok(id) => bad(format!(
-                    "broker {id} is not registered: the registered ones are listed by DescribeCluster"
+                    "broker {id} is not registered: DescribeCluster lists the registered brokers"
                 )),
                 Err(_) => bad(format!("Broker id must be an integer, but it is: {name}")),
             },
@@ -61,7 +61,8 @@ impl Resource {
             CLIENT_METRICS if name.is_empty() => bad("Subscription name can't be empty".to_owned()),
             CLIENT_METRICS => Ok(Resource::ClientMetrics),
             _ => bad(format!(
-                "Resource type {kind} has no settings here: only topics ({TOPIC}) and brokers ({BROKER}) have"
+                "Unsupported resource type {kind}: only topics ({TOPIC}) and brokers ({BROKER}) have \
+                 configs"
             )),
         }
     }
@@ -74,7 +75,7 @@ impl Resource {
         }
     }
 
-    /// What is set for it now.
+    /// Returns the resource's current overrides.
     pub(crate) fn current(self, image: &Image) -> Arc<Configs> {
         match self {
             Resource::Topic(id) => {
@@ -86,7 +87,7 @@ impl Resource {
         }
     }
 
-    /// The error code and message that Kafka's clients expect for this kind of resource.
+    /// Returns the error code and message that Kafka clients expect for this resource type.
     fn refusal(self, error: &ConfigError) -> Refusal {
         let code = match self {
             Resource::Topic(_) | Resource::Group => ErrorCode::InvalidConfig,
@@ -128,8 +129,8 @@ impl Resource {
                     let mut others = image.brokers().map(|broker| broker.id).filter(|other| *other != id);
                     if let Some(other) = others.find(|other| is_in_maintenance(image, *other)) {
                         return Err(format!(
-                            "Broker {other} is in maintenance, and only one broker can be: run \
-                             `chronik cluster maintenance disable {other}` first."
+                            "Broker {other} is in maintenance mode, and only one broker can be at a \
+                             time: run `chronik cluster maintenance disable {other}` first."
                         ));
                     }
                 }
@@ -139,8 +140,8 @@ impl Resource {
         Ok(())
     }
 
-    /// Checks the settings as they would be, and gives the command that makes the changes; none if there is
-    /// nothing to change. It is refused if somebody else changes the same settings first.
+    /// Validates the resulting configs and returns the command that applies the changes, or `None` if nothing changes.
+    /// The command is rejected if a concurrent change to the same configs commits first.
     pub(crate) fn command(
         self,
         administration: &Administration,
@@ -164,13 +165,15 @@ impl Resource {
                 None => Ok(None),
                 Some(name) if self == Resource::Group => {
                     let message = format!(
-                        "Unknown group config name: {name} (groups that have settings, KIP-848, are not served yet)"
+                        "Unknown group config name: {name} (group configs, KIP-848, are not supported \
+                         yet)"
                     );
                     Err(Refusal::new(ErrorCode::InvalidConfig, message))
                 }
                 Some(name) => {
                     let message = format!(
-                        "Unknown client metrics configuration: {name} (metrics of clients are not taken yet)"
+                        "Unknown client metrics configuration: {name} (client metrics are not supported \
+                         yet)"
                     );
                     Err(Refusal::new(ErrorCode::InvalidRequest, message))
                 }
@@ -186,8 +189,8 @@ impl Resource {
                         (Arc::new(next), own, None)
                     }
                 };
-                // Topics without settings of their own take the node's, so these must fit together too.
-                // Another node's settings file isn't known here; this node's stands in for it.
+                // Topics without overrides inherit the node's settings, so those must be consistent too. Another node's
+                // config file is not known here, so this node's is used in its place.
                 let settings = settings.with_dynamic(&cluster, &own);
                 validate_topic(&BTreeMap::new(), &settings).map_err(refuse)?;
                 Ok(Some(image.bind(Command::AlterBrokerConfigs { broker: node, changes })))

@@ -1,4 +1,4 @@
-//! Plans changes of features as Apache Kafka's controller decides on them.
+//! Plans feature level updates by the rules of Apache Kafka's controller.
 
 use std::collections::BTreeMap;
 
@@ -7,27 +7,27 @@ use chronik_meta::{Command, Feature, Image, Level, METADATA_LEVEL};
 
 use crate::refusal::Refusal;
 
-/// Which way a level may go.
+/// The permitted direction of a feature level update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Direction {
-    /// Up.
+    /// Upgrade.
     Up,
-    /// Down, if nothing is lost.
+    /// Downgrade, if no metadata is lost.
     SafelyDown,
-    /// Down in any case.
+    /// Downgrade unconditionally.
     Down,
 }
 
-/// A feature that somebody wants to have another level.
+/// A requested feature level update.
 #[derive(Clone, Debug)]
 pub(crate) struct Wish {
     pub(crate) feature: String,
     pub(crate) level: i16,
-    /// `None` for one that this version does not know.
+    /// `None` for an upgrade type that this version does not know.
     pub(crate) direction: Option<Direction>,
 }
 
-/// The command that fulfils all wishes; `None` if everything is so already.
+/// Returns the command that applies all updates, or `None` if nothing changes.
 pub(crate) fn plan(wishes: &[Wish], image: &Image) -> Result<Option<Command>, Refusal> {
     let mut wanted = BTreeMap::new();
     for wish in wishes {
@@ -56,7 +56,7 @@ pub(crate) fn plan(wishes: &[Wish], image: &Image) -> Result<Option<Command>, Re
 fn checked(wish: &Wish, image: &Image) -> Result<(&'static Feature, Level), String> {
     let direction = wish.direction.ok_or("The controller does not support the given upgrade type.")?;
     let level = Level::try_from(wish.level).map_err(|_| "A feature version cannot be less than 0.")?;
-    let feature = Feature::find(&wish.feature).ok_or("This cluster does not know this feature.")?;
+    let feature = Feature::find(&wish.feature).ok_or("This cluster does not support this feature.")?;
     if !feature.levels.contains(&level) {
         let (lowest, highest) = (feature.levels.start(), feature.levels.end());
         return Err(format!("This node only supports versions {lowest}-{highest}"));
@@ -77,8 +77,8 @@ fn checked(wish: &Wish, image: &Image) -> Result<(&'static Feature, Level), Stri
     Ok((feature, level))
 }
 
-/// What was written at a level stays in the metadata, so there is no way back. And the command that raises the
-/// level has one itself.
+/// Validates a metadata level update. Records written at a level stay in the metadata, so downgrades are impossible.
+/// The command that raises the level also requires a minimum level itself.
 fn check_metadata_level(level: Level, current: Level, direction: Direction) -> Result<(), String> {
     if level < current {
         return Err(match direction {

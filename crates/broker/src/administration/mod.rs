@@ -1,5 +1,5 @@
-//! Administration: changes of the metadata that people and their tools ask for. What is asked is checked and
-//! planned here; the metadata quorum decides.
+//! Administrative changes to the metadata. Requests are validated and planned here, and committed by the metadata
+//! quorum.
 
 mod assignment;
 mod config_resource;
@@ -30,7 +30,7 @@ pub(crate) use assignment::{
 pub(crate) use config_resource::{BROKER, GROUP, Resource, TOPIC};
 pub(crate) use features::{Direction, Wish, plan as plan_features};
 
-/// See the module's documentation.
+/// Validates, plans and commits administrative requests.
 pub(crate) struct Administration {
     node: Arc<Node>,
     settings: Arc<NodeSettings>,
@@ -38,7 +38,7 @@ pub(crate) struct Administration {
     peers: Peers,
 }
 
-/// The wait of requests that say none: as long as the quorum takes.
+/// The timeout of requests that specify none: wait as long as the quorum takes.
 pub(crate) const NO_TIMEOUT: i32 = 0;
 
 impl Administration {
@@ -51,34 +51,34 @@ impl Administration {
         Self { node, settings, metadata, peers }
     }
 
-    /// This node's id: its settings can be asked for only here.
+    /// Returns this node's id. A node's configs can be described only on that node.
     pub(crate) fn node_id(&self) -> NodeId {
         self.node.id
     }
 
-    /// The wall clock: when a topic is created.
+    /// Returns the wall-clock time, for topic creation timestamps.
     pub(crate) fn wall_ms(&self) -> Timestamp {
         self.node.wall_ms()
     }
 
-    /// The metadata as they are now.
+    /// Returns the current metadata image.
     pub(crate) fn image(&self) -> Arc<Image> {
         self.metadata.image()
     }
 
-    /// Waits until this node has heard of everything that was decided before, on whichever node. One that is cut
-    /// off from the others goes on with what it has: its changes are refused anyway.
+    /// Waits until this node has applied all earlier commits, made through any node. An isolated node continues with
+    /// its current image, since its changes are rejected anyway.
     pub(crate) async fn catch_up(&self) {
         self.metadata.is_up_to_date(|| self.node.now_ms()).await;
     }
 
-    /// The node's settings as they are now.
+    /// Returns the node's current settings.
     pub(crate) fn settings(&self) -> Arc<Dynamic> {
         self.settings.now()
     }
 
-    /// Commits commands. With `timeout_ms` above 0, a command that is not decided by then is answered as
-    /// timed out, and may still be carried out. The quorum has a limit of its own as well.
+    /// Commits commands. If `timeout_ms` is positive, a command that is not committed by then is reported as timed out,
+    /// but may still take effect. The quorum also has its own timeout.
     pub(crate) async fn commit_within(&self, commands: Vec<Command>, timeout_ms: i32) -> Results {
         if commands.is_empty() {
             return Vec::new();
@@ -92,7 +92,7 @@ impl Administration {
         }
     }
 
-    /// Commits the plans that were not refused. Each plan has its outcome, in order.
+    /// Commits the plans that were not rejected. Returns one outcome per plan, in order.
     pub(crate) async fn commit_planned(
         &self,
         planned: Vec<Result<Command, Refusal>>,
@@ -117,14 +117,14 @@ impl Administration {
     ) -> Vec<Result<(), Refusal>> {
         const CHANGES_MAX: usize = 10_000;
         if planned.iter().flatten().count() > CHANGES_MAX {
-            let message = format!("A request can make at most {CHANGES_MAX} changes: split it.");
+            let message = format!("A request can make at most {CHANGES_MAX} changes: split it into several.");
             return vec![Err(Refusal::new(chronik_base::ErrorCode::PolicyViolation, message)); planned.len()];
         }
         self.commit_planned(planned, NO_TIMEOUT).await
     }
 
-    /// Creates topics with the node's defaults, and says which, for the record of changes. A topic that can't
-    /// be created stays missing, and is answered so.
+    /// Auto-creates topics with the node's defaults, and returns the changes for the audit log. A topic that cannot be
+    /// created is reported to the client as missing.
     #[must_use]
     pub(crate) async fn create_missing_topics(&self, names: Vec<Str>) -> Vec<Change> {
         let (image, limit) = (self.metadata.image(), self.settings.now().config.max_partitions_per_node);
@@ -132,8 +132,8 @@ impl Administration {
         for name in names {
             let Some((command, count)) = self.default_topic(&name) else { continue };
             if let Err(refusal) = check_room(&image, promised, count, limit) {
-                tracing::warn!(topic = &*name, "not created: {}", refusal.message);
-                // The others would take as much.
+                tracing::warn!(topic = &*name, error = %refusal.message, "failed to auto-create topic");
+                // The remaining topics need as many partitions.
                 break;
             }
             promised += count;
@@ -142,11 +142,11 @@ impl Administration {
         }
         let done =
             planned.iter().zip(self.metadata.commit(commands).await).filter(|(_, result)| result.is_ok());
-        let what = "with the defaults, because a client asked for it";
+        let what = "auto-created with the defaults";
         done.map(|(name, _)| Change::new(Operation::Create, ResourceKind::Topic, name, 0, what)).collect()
     }
 
-    /// The command that creates a topic with the node's defaults, and how many partitions that makes.
+    /// Returns the command that creates a topic with the node's defaults, and its partition count.
     fn default_topic(&self, name: &str) -> Option<(Command, usize)> {
         let image = self.metadata.image();
         if is_reserved(name) {
@@ -159,11 +159,7 @@ impl Administration {
         let replicas = dynamic.settings.default_replication_factor(image.brokers().count());
         let assignments = automatic_uncordoned(&image, 0, count, replicas)
             .inspect_err(|refusal| {
-                tracing::warn!(
-                    topic = name,
-                    "not created with default.replication.factor: {}",
-                    refusal.message
-                );
+                tracing::warn!(topic = name, error = %refusal.message, "failed to auto-create topic with default.replication.factor");
             })
             .ok()?;
         let command = Command::CreateTopic {

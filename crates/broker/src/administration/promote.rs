@@ -1,5 +1,4 @@
-//! `POST /v1/cluster/promote`: a follower goes on as the only voter when the one that there was is gone for
-//! good.
+//! `POST /v1/cluster/promote`: makes a follower the only voter after the previous voter is permanently lost.
 
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use super::Administration;
 /// How long the node may take to become ready once it is the voter.
 const READY_WAIT: Duration = Duration::from_secs(10);
 
-/// How partitions stand once the earlier voters are taken for dead.
+/// The state of the partitions once the former voters are fenced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Outlook {
     leads: u64,
@@ -22,7 +21,7 @@ struct Outlook {
 }
 
 impl Outlook {
-    /// The outlook for `node` in `after`. `before` tells how many unclean elections there had been.
+    /// Computes the outcome for `node` in `after`. `before` provides the previous count of unclean elections.
     fn of(before: &Image, after: &Image, node: NodeId) -> Self {
         let partitions = || after.topics().flat_map(|topic| topic.partitions.iter());
         let count = |leader: NodeId| partitions().filter(|(_, p)| p.leader == leader).count() as u64;
@@ -32,10 +31,10 @@ impl Outlook {
 }
 
 impl Administration {
-    /// Makes this node the only voter, or says what would become of the partitions.
+    /// Makes this node the only voter or, in a dry run, reports the effect on the partitions.
     ///
     /// # Errors
-    /// Why not, and what to do.
+    /// The cause and the remedy.
     pub(crate) async fn promote(&self, request: PromoteRequest) -> Result<PromoteAnswer, Refusal> {
         let former = self.former_voters()?;
         let before = self.metadata.image();
@@ -55,19 +54,19 @@ impl Administration {
         })
     }
 
-    /// The voters that this node would go on without.
+    /// Returns the voters that this node would replace.
     fn former_voters(&self) -> Result<Vec<NodeId>, Refusal> {
         let refuse = |error: String, see: &str| Err(Refusal { error, see: see.to_owned() });
         let status = self.metadata.quorum().status();
         match status.role {
             QuorumRole::Observer => {}
             QuorumRole::Voter => {
-                return refuse("this node is the voter already".to_owned(), "GET /v1/cluster/status");
+                return refuse("this node is already the voter".to_owned(), "GET /v1/cluster/status");
             }
             QuorumRole::Raft => {
                 return refuse(
-                    "this node is a voter of a Raft quorum, which elects its leader by itself".to_owned(),
-                    "start the other voters: a majority of them decides again",
+                    "this node is a voter in a Raft quorum, which elects its leader automatically".to_owned(),
+                    "start the other voters to restore a majority",
                 );
             }
         }
@@ -75,9 +74,10 @@ impl Administration {
             let voters: Vec<NodeId> = status.voters.iter().map(|voter| voter.node).collect();
             return refuse(
                 format!(
-                    "the voters are {voters:?}: they elect a leader by themselves as long as a majority of them lives"
+                    "the voters are {voters:?}: they elect a leader automatically while a majority is \
+                     alive"
                 ),
-                "start them again",
+                "restart the voters",
             );
         }
         let former: Vec<NodeId> = match status.voters.first() {
@@ -86,21 +86,21 @@ impl Administration {
         };
         match former.iter().find(|id| self.peers.is_connected(**id)) {
             Some(id) => refuse(
-                format!("voter {id} answers: it isn't gone"),
-                "stop it first; it must not run on beside this node",
+                format!("voter {id} is still responding"),
+                "stop it first; it must not keep running alongside this node",
             ),
             None => Ok(former),
         }
     }
 
     async fn take_over(&self, former: &[NodeId], unclean: bool) -> Result<(), Refusal> {
-        let refuse = |error: String| Refusal { error, see: "the log of this node".to_owned() };
+        let refuse = |error: String| Refusal { error, see: "this node's log".to_owned() };
         let quorum = self.metadata.quorum();
         quorum.promote().await.map_err(refuse)?;
         quorum
             .wait_ready(READY_WAIT)
             .await
-            .map_err(|why| refuse(format!("this node is the voter now, and does not serve yet: {why}")))?;
+            .map_err(|why| refuse(format!("this node is now the voter, but is not ready yet: {why}")))?;
         let fences = fences(&self.metadata.image(), former);
         self.carry_out(fences).await.map_err(|error| refuse(error.to_string()))?;
         if unclean {
@@ -110,7 +110,7 @@ impl Administration {
         Ok(())
     }
 
-    /// Commits commands. It is no error if one is not needed any more.
+    /// Commits commands. A command that has become unnecessary is not an error.
     async fn carry_out(&self, commands: Vec<Command>) -> Result<(), MetaError> {
         if commands.is_empty() {
             return Ok(());
@@ -130,13 +130,13 @@ impl Administration {
     }
 }
 
-/// The commands that take these brokers for dead.
+/// Returns the commands that fence these brokers.
 fn fences(image: &Image, brokers: &[NodeId]) -> Vec<Command> {
     let known = brokers.iter().filter_map(|id| image.broker(*id)).filter(|broker| !broker.fenced);
     known.map(|broker| Command::FenceBroker { id: broker.id, epoch: broker.epoch }).collect()
 }
 
-/// Elections that make `node` the leader of every partition that has no leader and a replica here.
+/// Returns the elections that make `node` the leader of every leaderless partition that it has a replica of.
 fn unclean_elections(image: &Image, node: NodeId) -> Vec<Command> {
     let mut elections = Vec::new();
     for topic in image.topics() {
@@ -149,7 +149,7 @@ fn unclean_elections(image: &Image, node: NodeId) -> Vec<Command> {
     elections
 }
 
-/// What a promotion of `node` would do.
+/// Simulates a promotion of `node`.
 fn foresee(image: &Image, node: NodeId, former: &[NodeId], unclean: bool) -> Outlook {
     let mut next = image.clone();
     let apply = |next: &mut Image, commands: Vec<Command>| {

@@ -1,4 +1,4 @@
-//! Access control lists between the protocol and `chronik_access`.
+//! Converts ACLs between the wire format and `chronik_access`.
 
 use std::str::FromStr;
 
@@ -10,13 +10,13 @@ use chronik_protocol::Str;
 
 use crate::refusal::Refusal;
 
-/// Kafka's words for it, which tools look for.
+/// Kafka's message, which tools match on.
 pub(super) const NO_AUTHORIZER: &str = "No Authorizer is configured.";
 
-/// The code that stands for any value in a filter.
+/// The code that matches any value in a filter.
 const ANY: i8 = 1;
 
-/// One ACL in the numbers and texts of the protocol.
+/// An ACL in its wire representation.
 pub(super) struct WireAcl<'a> {
     pub(super) kind: i8,
     pub(super) name: &'a str,
@@ -27,7 +27,7 @@ pub(super) struct WireAcl<'a> {
     pub(super) permission: i8,
 }
 
-/// One filter in the numbers and texts of the protocol.
+/// An ACL filter in its wire representation.
 pub(super) struct WireFilter<'a> {
     pub(super) kind: i8,
     pub(super) name: Option<&'a Str>,
@@ -43,7 +43,7 @@ fn invalid(what: &str, code: i8) -> Refusal {
 }
 
 impl WireAcl<'_> {
-    /// The ACL, if it can be created.
+    /// Parses and validates the ACL.
     pub(super) fn read(&self) -> Result<Acl, Refusal> {
         let name = self.name.to_owned();
         let acl = Acl {
@@ -67,7 +67,7 @@ impl WireAcl<'_> {
 }
 
 impl WireAcl<'_> {
-    /// The ACL for the record of changes, also one that can't be created.
+    /// Describes the ACL for the audit log, even if it is invalid.
     pub(super) fn in_words(&self) -> String {
         fn name(known: Option<&'static str>) -> &'static str {
             known.unwrap_or("(any)")
@@ -86,7 +86,7 @@ impl WireAcl<'_> {
 }
 
 impl WireFilter<'_> {
-    /// The filter. A principal that none can have finds nothing, as in Kafka.
+    /// Parses the filter. As in Kafka, a malformed principal matches nothing.
     pub(super) fn read(&self) -> Result<Option<AclFilter>, Refusal> {
         let principal = match self.principal.map(|text| Principal::from_str(text)) {
             None => None,
@@ -106,7 +106,7 @@ impl WireFilter<'_> {
     }
 }
 
-/// A part of a filter; `None` for any.
+/// Parses one field of a filter. `None` matches any value.
 fn part<T>(what: &str, code: i8, from_code: impl FnOnce(i8) -> Option<T>) -> Result<Option<T>, Refusal> {
     match from_code(code) {
         None if code == ANY => Ok(None),

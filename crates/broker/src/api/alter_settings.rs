@@ -1,5 +1,4 @@
-//! What AlterConfigs and IncrementalAlterConfigs have in common: from the resources of a request to their
-//! outcomes.
+//! Logic shared by AlterConfigs and IncrementalAlterConfigs: from a request's resources to their outcomes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,18 +16,18 @@ use crate::call::Call;
 use crate::outcome::Outcome;
 use crate::refusal::{Refusal, outcome_of};
 
-/// A resource of a request, with what is to be altered of it.
+/// A resource in a request, with its config changes.
 pub(super) trait Wanted: Send + Sync + 'static {
-    /// Its type and its name.
+    /// Returns the resource type and name.
     fn resource(&self) -> (i8, &Str);
 
-    /// The names of the settings that are to be altered, and whether one lacks the value that it needs.
+    /// Returns the name of each config to alter, and whether it lacks a required value.
     fn settings(&self) -> Vec<(&str, bool)>;
 
-    /// What is to be altered, for the record of changes.
+    /// Describes the changes for the audit log.
     fn in_words(&self) -> String;
 
-    /// The command that makes the changes; none where there is nothing to change.
+    /// Returns the command that applies the changes, or `None` if nothing changes.
     fn plan(
         &self,
         administration: &Administration,
@@ -37,11 +36,11 @@ pub(super) trait Wanted: Send + Sync + 'static {
     ) -> Result<Option<Command>, Refusal>;
 }
 
-/// How often changes are computed, because somebody else may be faster: enough for so many clients that change the
-/// same settings at once.
+/// The maximum number of attempts when concurrent changes conflict. It suffices for this many clients altering the same
+/// configs at once.
 const ROUNDS: usize = 1000;
 
-/// What became of one resource.
+/// The outcome for one resource.
 pub(super) struct Altered {
     pub(super) error_code: i16,
     pub(super) error_message: Option<Str>,
@@ -49,11 +48,10 @@ pub(super) struct Altered {
     pub(super) resource_name: Str,
 }
 
-/// Alters the settings of all resources with one submission; with `validate_only`, says what would become of
-/// them.
+/// Alters the configs of all resources in one submission. With `validate_only`, only reports the outcomes.
 ///
-/// Clients send it to whichever node they like, also for a topic that another one has just made, or for a list that
-/// another one has just changed. So this node first hears of what was decided.
+/// Clients may send the request to any node, even for a topic or a list value that was just changed through another
+/// one. This node therefore catches up with the metadata first.
 pub(super) fn alter<B: Encode + Send + 'static>(
     call: &Call<'_>,
     administration: &Arc<Administration>,
@@ -90,12 +88,12 @@ pub(super) fn alter<B: Encode + Send + 'static>(
     })
 }
 
-/// Whether a change has to be computed (anew), because somebody else may have changed the same settings.
+/// Returns whether a change must be planned again because of a possible concurrent change to the same configs.
 fn is_overtaken(outcome: &Result<(), Refusal>) -> bool {
     matches!(outcome, Err(refusal) if refusal.code == ErrorCode::InvalidUpdateVersion)
 }
 
-/// The command for each resource, or why there is none.
+/// Returns the command or the error for each resource.
 fn plan_all(
     asker: RequestContext<'_>,
     administration: &Administration,
@@ -118,7 +116,7 @@ fn plan_all(
             return Err(Refusal::new(ErrorCode::InvalidRequest, message));
         }
         match Resource::find(administration, &image, kind, name) {
-            // What else is wrong is told first, as in Kafka.
+            // Other errors take precedence, as in Kafka.
             Err(missing) if missing.code == ErrorCode::UnknownTopicOrPartition => {
                 one.plan(administration, &image, Resource::Topic(TopicId::ZERO)).and(Err(missing))
             }
@@ -128,7 +126,7 @@ fn plan_all(
     plans.collect()
 }
 
-/// Refuses settings that are named twice or lack a value.
+/// Rejects duplicate configs and missing values.
 fn check_settings(settings: &[(&str, bool)]) -> Result<(), Refusal> {
     let mut met = BTreeSet::new();
     let message = match settings.iter().find(|(name, _)| !met.insert(*name)) {
@@ -145,7 +143,7 @@ fn check_settings(settings: &[(&str, bool)]) -> Result<(), Refusal> {
     Err(Refusal::new(ErrorCode::InvalidRequest, message))
 }
 
-/// What is recorded of the resources, with the error of each.
+/// Returns the audit entries for the resources, each with its error.
 pub(super) fn changes(wanted: &[impl Wanted], errors: impl Iterator<Item = i16>) -> Vec<Change> {
     let change = |(one, error): (_, i16)| {
         let (kind, name) = Wanted::resource(one);
@@ -162,7 +160,8 @@ pub(super) fn changes(wanted: &[impl Wanted], errors: impl Iterator<Item = i16>)
     wanted.iter().zip(errors).map(change).collect()
 }
 
-/// A setting with its value, if it is known that this is no secret; none goes back to the default.
+/// Formats a config for the audit log. The value is included only if it is known not to be secret. A missing value
+/// means a reset to the default.
 pub(super) fn setting_in_words(name: &str, sign: &str, value: Option<&str>) -> String {
     let is_public = topic_setting(name).is_some()
         || chronik_config::setting(name).is_some_and(|setting| setting.kind != Kind::Secret);
@@ -173,7 +172,7 @@ pub(super) fn setting_in_words(name: &str, sign: &str, value: Option<&str>) -> S
     }
 }
 
-/// Refuses those who may not see or alter (`operation`) the settings of a resource.
+/// Authorizes describing or altering (`operation`) the configs of a resource.
 pub(super) fn may_configure(
     asker: RequestContext<'_>,
     operation: Operation,
@@ -188,8 +187,7 @@ pub(super) fn may_configure(
     if asker.may(operation, resource, name) { Ok(()) } else { Err(Refusal::new(error, error.name())) }
 }
 
-/// Commits what was planned; each plan has its outcome, in order. One without a command has nothing to
-/// change.
+/// Commits the plans and returns one outcome per plan, in order. A plan without a command changes nothing.
 async fn commit(
     administration: &Administration,
     planned: Vec<Result<Option<Command>, Refusal>>,

@@ -1,4 +1,4 @@
-//! From handlers to coordinators and back.
+//! Forwards requests from handlers to group coordinators, and builds the responses.
 
 use std::sync::Arc;
 
@@ -13,8 +13,7 @@ use crate::groups::Groups;
 use crate::outcome::{self, Outcome};
 use crate::util::text::arc;
 
-/// Asks the coordinators of groups; `into` makes the answer of theirs, which come in the order of the
-/// requests.
+/// Sends requests to the group coordinators. `into` builds the response from their replies, which are in request order.
 pub(super) fn ask<B: Encode + Send + 'static>(
     call: &Call<'_>,
     groups: &Arc<Groups>,
@@ -24,7 +23,7 @@ pub(super) fn ask<B: Encode + Send + 'static>(
     answer(call, groups.ask(requests), into)
 }
 
-/// Answers with what the coordinators say.
+/// Responds with the coordinators' replies.
 pub(super) fn answer<K: Kind, B: Encode + Send + 'static>(
     call: &Call<'_>,
     answers: Answers<K>,
@@ -43,8 +42,7 @@ pub(super) fn answer<K: Kind, B: Encode + Send + 'static>(
     }))
 }
 
-/// What a client says in its own words, to be kept and written to the log: its beginning, as Kafka's clients
-/// cut it themselves (KIP-800).
+/// Truncates free text from a client for storing and logging, as Kafka clients do themselves (KIP-800).
 pub(super) fn shortened(text: &str) -> Arc<str> {
     const MOST: usize = 255;
     match text.char_indices().nth(MOST) {
@@ -53,12 +51,12 @@ pub(super) fn shortened(text: &str) -> Arc<str> {
     }
 }
 
-/// A client's address as Kafka shows it in a group: that of a Java `InetAddress` without a name.
+/// Formats a client's address as Kafka does for group members: like a Java `InetAddress` without a host name.
 pub(super) fn client_host(connection: &ConnectionContext) -> Arc<str> {
     format!("/{}", connection.peer.ip().to_canonical()).into()
 }
 
-/// The message that Kafka sends with the error of a group that is described or deleted.
+/// Returns Kafka's error message for a group that is described or deleted.
 pub(super) fn group_error_message(error: ErrorCode, group: &str) -> Option<Str> {
     (error == ErrorCode::GroupIdNotFound).then(|| Str::from(format!("Group {group} not found.")))
 }

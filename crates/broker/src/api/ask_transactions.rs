@@ -1,4 +1,4 @@
-//! From the handlers of transactions to their coordinators and back.
+//! Forwards requests from handlers to transaction coordinators, and builds the responses.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::outcome::Outcome;
 use crate::transactions::Transactions;
 use crate::util::text::arc;
 
-/// Asks the coordinator of one transactional id, which has to be on this node.
+/// Sends a request to the coordinator of a transactional id, which must be on this node.
 pub(super) fn ask<B: Encode + Send + 'static>(
     call: &Call<'_>,
     transactions: &Arc<Transactions>,
@@ -28,7 +28,7 @@ pub(super) fn ask<B: Encode + Send + 'static>(
     })
 }
 
-/// Whether the asker may use a transactional id.
+/// Authorizes the use of a transactional id.
 pub(super) fn may_write(asker: RequestContext<'_>, transactional_id: &str) -> Result<(), ErrorCode> {
     match asker.may(Operation::Write, ResourceKind::TransactionalId, transactional_id) {
         true => Ok(()),
@@ -36,7 +36,7 @@ pub(super) fn may_write(asker: RequestContext<'_>, transactional_id: &str) -> Re
     }
 }
 
-/// The producer of a request.
+/// Returns the producer id and epoch of a request.
 pub(super) fn producer(id: i64, epoch: i16) -> ProducerIdAndEpoch {
     ProducerIdAndEpoch { id, epoch }
 }

@@ -1,5 +1,5 @@
-//! What OffsetCommit and TxnOffsetCommit have in common: which of the partitions go to the group's coordinator,
-//! and what each is answered.
+//! Logic shared by OffsetCommit and TxnOffsetCommit: selects the partitions that go to the group coordinator, and
+//! builds the result for each.
 
 use chronik_access::{Operation, ResourceKind};
 use chronik_base::{ErrorCode, TopicId};
@@ -12,28 +12,28 @@ use crate::util::text::arc;
 
 /// A topic of the request.
 pub(super) struct Asked {
-    /// Empty where it comes by id.
+    /// Empty if the topic is identified by id.
     pub(super) name: Str,
     pub(super) topic_id: TopicId,
     pub(super) partitions: Vec<OffsetCommitPartition>,
 }
 
-/// A topic of the answer; partitions without an error wait for the coordinator's.
+/// A topic of the response in progress. Partitions without an error await the coordinator's result.
 pub(super) struct Answered {
     name: Str,
     topic_id: TopicId,
     partitions: Vec<(i32, Option<ErrorCode>)>,
 }
 
-/// A topic of the answer, with an error for each partition.
+/// A topic of the response, with an error code for each partition.
 pub(super) struct Answer {
     pub(super) name: Str,
     pub(super) topic_id: TopicId,
     pub(super) partitions: Vec<(i32, ErrorCode)>,
 }
 
-/// What of a topic goes to the coordinator, and what is known of its answer. `refused` is why nothing may be
-/// committed at all.
+/// Splits a topic into the commits for the coordinator and the results that are already known. `refused` is an error
+/// that rejects all commits.
 pub(super) fn sort(
     asker: RequestContext<'_>,
     replicas: &Replicas,
@@ -77,8 +77,8 @@ pub(super) fn sort(
     (for_coordinator, Answered { name: topic.name, topic_id: topic.topic_id, partitions: answered })
 }
 
-/// The coordinator's answers, in the order it was asked, put where the client asked. `missing` is for those
-/// that it did not answer.
+/// Merges the coordinator's results, which are in submission order, into request order. Partitions without a result get
+/// `missing`.
 pub(super) fn answer(
     answered: Vec<Answered>,
     coordinators: Vec<TopicErrors>,

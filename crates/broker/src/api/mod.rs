@@ -1,9 +1,13 @@
-//! Every API that is served: one table, and one file for each handler, named by its key.
+//! The supported APIs: one table, and one handler file per API, named by its key.
 //!
-//! To add an API: write its message table in `crates/protocol/schemas/` and run `cargo xtask codegen`; write
-//! its handler in a file here, beginning with the versions, what it does, and what it leaves out; declare the
-//! file and give it a row in the table. ApiVersions, dispatch, metrics and `docs/reference/compatibility.md` follow
-//! from the row, and it says whether the API belongs into the record of changes.
+//! To add an API:
+//!
+//! 1. Write its message table in `crates/protocol/schemas/` and run `cargo xtask codegen`.
+//! 2. Write its handler in a file here. Start with a header that gives the versions, the behaviour and the gaps.
+//! 3. Declare the module and add a row to the table.
+//!
+//! ApiVersions, dispatch, metrics and `docs/reference/compatibility.md` are derived from the row, which also says
+//! whether the API is audited.
 
 mod acls;
 mod alter_settings;
@@ -86,8 +90,8 @@ use crate::parts::Parts;
 
 pub(crate) use p36_sasl_authenticate::bare_message;
 
-/// Reads the request's body and hands it to its handler, with the parts that this uses. What fixes the order
-/// of requests happens before it returns.
+/// Decodes the request body and calls its handler with the components that it uses. Everything that determines request
+/// order happens before this returns.
 pub(crate) type Handler = fn(&Parts, &mut Call<'_>, &mut Reader) -> Result<Outcome, DecodeError>;
 
 /// One row of the table.
@@ -97,9 +101,11 @@ pub(crate) struct Served {
     pub(crate) handler: Handler,
 }
 
-/// What a row says of access control lists: `anyone` may ask; `cluster` names the operation that the asker
-/// must be allowed to do with the cluster, else the file's `refused` answers; `each` leaves it to the handler
-/// to look at each resource.
+/// Expands a row's authorization rule:
+///
+/// - `anyone`: no authorization.
+/// - `cluster`: requires the given operation on the cluster. Otherwise the file's `refused` builds the response.
+/// - `each`: the handler authorizes each resource.
 macro_rules! check_access {
     (anyone, $file:ident, $call:ident, $request:ident, $answer:expr) => {
         $answer
@@ -116,9 +122,10 @@ macro_rules! check_access {
     };
 }
 
-/// What a row says of the record of changes: `recorded` where administrators change something, and then the
-/// file's `changes` tells what; `unrecorded` where nothing is changed, or what clients change all the time:
-/// records, their groups.
+/// Expands a row's audit rule:
+///
+/// - `recorded`: an administrative change, described by the file's `changes`.
+/// - `unrecorded`: a read, or a routine client write such as records or group membership.
 macro_rules! record_changes {
     (unrecorded, $file:ident, $parts:ident, $call:ident, $request:ident, $answer:expr) => {
         $answer
@@ -133,12 +140,12 @@ macro_rules! record_changes {
     }};
 }
 
-/// Makes the table. A row is: the API, the versions that are served, the file of its handler with the parts
-/// of the broker that this is given, who may ask, and whether it belongs into the record of changes.
+/// Builds the table. A row has the API, the supported versions, the handler's file and the components passed to it, the
+/// authorization rule and the audit rule.
 macro_rules! serve {
     ($($key:ident $versions:expr, $file:ident($($part:ident),*), $need:ident $($operation:ident)?, $record:ident;)+) => {
-        /// What this broker serves. ApiVersions answers from it and dispatch goes through it, so that nothing
-        /// is claimed that is not done. In the order of the keys.
+        /// The supported APIs in key order. Both ApiVersions and dispatch use this table, so only implemented APIs are
+        /// advertised.
         pub(crate) static TABLE: &[Served] = &[$(Served {
             key: ApiKey::$key,
             versions: $versions,
@@ -216,10 +223,9 @@ serve! {
     RemoveRaftVoter 0..=0, p81_remove_raft_voter(metadata), cluster Alter, recorded;
 }
 
-/// The table as the wire wants it, with the one exception that Kafka 4 makes as well (KAFKA-18659): Produce
-/// is announced from version 0 on, because librdkafka takes compression for granted only then. It produces
-/// with newer versions all the same; versions below the table's are refused like any other that is not
-/// served.
+/// Returns the table in wire format. Like Kafka 4 (KAFKA-18659), it advertises Produce from version 0, because
+/// librdkafka enables compression only then. librdkafka still produces with newer versions, and versions below the
+/// table's are rejected like any other unsupported version.
 pub(crate) fn served_versions() -> Vec<ApiVersion> {
     TABLE
         .iter()
@@ -231,12 +237,12 @@ pub(crate) fn served_versions() -> Vec<ApiVersion> {
         .collect()
 }
 
-/// Every API that is served, with its versions, in the order of the keys.
+/// Returns every supported API with its versions, in key order.
 pub fn served_apis() -> impl Iterator<Item = (ApiKey, RangeInclusive<i16>)> {
     TABLE.iter().map(|row| (row.key, row.versions.clone()))
 }
 
-/// The row of a key.
+/// Returns the row for an API key.
 pub(crate) fn find(key: ApiKey) -> Option<&'static Served> {
     TABLE.binary_search_by_key(&(key as i16), |row| row.key as i16).ok().and_then(|at| TABLE.get(at))
 }

@@ -1,22 +1,27 @@
-//! Produce (0), versions 3 to 13: appends record batches and answers when they are acknowledged.
+//! Produce (0), versions 3 to 13: appends record batches and responds once they are acknowledged.
 //!
-//! Topics come by name up to version 12 and by id from version 13 on (KIP-516). One v2 batch for each
-//! partition; what is checked of it is in `chronik_records::validate_produce`. `acks=0` is never answered; an
-//! error then closes the connection, as Kafka does. With `NOT_LEADER_OR_FOLLOWER` go the leader and its
-//! address from version 10 on (KIP-951). Fewer replicas in sync than `min.insync.replicas` refuse `acks=all`
-//! at once with `NOT_ENOUGH_REPLICAS`; where they become fewer while it waits it is
-//! `NOT_ENOUGH_REPLICAS_AFTER_APPEND`. A leader that may have been replaced responds with
-//! `NOT_LEADER_OR_FOLLOWER` instead. Sequences of idempotent producers are checked as Kafka does, with two
-//! departures that keep clients from sending twice what is in the log: what follows a batch that was refused
-//! for a reason that passes is refused with the same error, not as out of order; and in the first two minutes
-//! of a leadership that came from another node, what that node may still hold is waited for
-//! (`NOT_LEADER_OR_FOLLOWER`, up to 30 s, for a producer that the log does not know), and known duplicates
-//! beyond the last five batches are answered as such (`DUPLICATE_SEQUENCE_NUMBER` once they are committed).
-//! A batch that opens a transaction in its partition waits until the transaction's coordinator has said that it
-//! may (KIP-890); from version 12 on the partition joins the transaction by this. One with the sequence of a
-//! batch that was aborted is no repetition, and gets `UNKNOWN_PRODUCER_ID`. An answer names at most 1000
-//! records that were refused (KIP-467). Once decompression has added 256 MiB to the batches of a request, the
-//! remaining ones get the retriable `NOT_ENOUGH_REPLICAS`.
+//! - Topics are identified by name up to version 12, and by id from version 13 (KIP-516).
+//! - Each partition takes one v2 batch, validated by `chronik_records::validate_produce`. A response lists at most 1000
+//!   rejected records (KIP-467).
+//! - `acks=0` gets no response. An error closes the connection, as in Kafka.
+//! - From version 10, `NOT_LEADER_OR_FOLLOWER` includes the current leader and its address (KIP-951).
+//! - With an ISR below `min.insync.replicas`, `acks=all` fails at once with `NOT_ENOUGH_REPLICAS`, or with
+//!   `NOT_ENOUGH_REPLICAS_AFTER_APPEND` if the ISR shrinks during the wait. A leader that may have been replaced
+//!   responds with `NOT_LEADER_OR_FOLLOWER` instead.
+//! - Once decompression has added 256 MiB to a request, its remaining batches get the retriable `NOT_ENOUGH_REPLICAS`.
+//!
+//! # Idempotence
+//! Sequences are checked as in Kafka, with two differences that prevent duplicates:
+//!
+//! - After a batch fails with a transient error, its successors get the same error instead of an out-of-order error.
+//! - For two minutes after leadership moves here, the previous leader may still hold batches. An unknown producer gets
+//!   `NOT_LEADER_OR_FOLLOWER` for up to 30 s, and known duplicates older than the last five batches get
+//!   `DUPLICATE_SEQUENCE_NUMBER` once they are committed.
+//!
+//! # Transactions
+//! - A transaction's first batch in a partition waits for verification by the coordinator (KIP-890). From version 12,
+//!   this also adds the partition to the transaction.
+//! - A batch with the sequence of an aborted batch is not a duplicate, and gets `UNKNOWN_PRODUCER_ID`.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -47,11 +52,11 @@ use crate::transactions::{Opened, Opening, Transactions};
 use crate::util::sync::Hold;
 use crate::util::text::arc;
 
-/// From this version on topics come by id.
+/// The first version that identifies topics by id.
 const BY_ID_FROM: i16 = 13;
-/// From this version on the answer says who leads instead.
+/// The first version whose response names the current leader.
 const LEADERS_FROM: i16 = 10;
-/// From this version on a partition joins a transaction by being written to.
+/// The first version in which a write adds the partition to the transaction.
 const JOINS_FROM: i16 = 12;
 
 pub(crate) fn handle(
@@ -113,10 +118,10 @@ pub(crate) fn handle(
     }
 }
 
-/// The topics of a request, in its order.
+/// The topics of a request, in request order.
 type Topics = Vec<Result<Arc<Topic>, ErrorCode>>;
 
-/// The schemas that the records of a request name, where its topics want that, by the batches' places.
+/// Returns the schemas referenced by each batch, by batch index, for topics with schema validation.
 fn named_schemas(request: &ProduceRequest, topics: &Topics) -> Vec<(usize, Named)> {
     let mut named = Vec::new();
     let batches = request.topic_data.iter().zip(topics).flat_map(|(of_topic, topic)| {
@@ -133,7 +138,7 @@ fn named_schemas(request: &ProduceRequest, topics: &Topics) -> Vec<(usize, Named
     named
 }
 
-/// What is needed to append the batches of a request and to answer it.
+/// The context for appending a request's batches and responding.
 struct Producing<'a> {
     responder: Responder,
     began: Instant,
@@ -144,7 +149,7 @@ struct Producing<'a> {
     transactions: &'a Arc<Transactions>,
 }
 
-/// What an answer that comes later needs of the node: kept by the connection.
+/// The node handles that a deferred response needs. The connection stores them.
 struct Handles {
     requests: Arc<Requests>,
     replicas: Arc<Replicas>,
@@ -170,7 +175,7 @@ impl Producing<'_> {
         let partitions = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
         let wait = ProduceWait::timed(partitions, self.requests.stages(self.began));
         let mut slot = 0;
-        // Each batch may have that many, and a request any number of batches.
+        // The limit applies per batch, and a request can have any number of batches.
         let mut record_errors_left = RECORD_ISSUES_MAX;
         let mut expansion = Expansion::default();
         let mut response = ProduceResponse {
@@ -204,7 +209,7 @@ impl Producing<'_> {
                         &mut expansion,
                     ),
                     Err(error) => {
-                        // It may lead a moment later, when what the producer sent after this arrives.
+                        // This node may be the leader by the time the producer's next batch arrives.
                         if let Some(replica) = found.as_ref().ok().and_then(|topic| topic.hosted(data.index))
                         {
                             replica.log.note_refused(&records, error, time.wall_ms);
@@ -231,7 +236,7 @@ impl Producing<'_> {
         if acks == Acks::None { unanswered(&response) } else { self.answer(response, wait, acks, opened) }
     }
 
-    /// Answers when all batches are acknowledged.
+    /// Responds once all batches are acknowledged.
     fn answer(
         &self,
         mut response: ProduceResponse,
@@ -252,7 +257,7 @@ impl Producing<'_> {
             replicas: self.replicas.clone(),
             cluster: self.cluster.clone(),
         });
-        // For `acks=all` only: the wait for the leader's own log is not one for an acknowledgement.
+        // Only `acks=all` is timed: waiting for the leader's own write is not an acknowledgement wait.
         let began = (acks == Acks::All).then(Instant::now);
         Outcome::Pending(Box::pin(async move {
             Settled(wait.clone()).await;
@@ -271,8 +276,8 @@ impl Producing<'_> {
     }
 }
 
-/// The outcome of a request with `acks=0`. Nobody reads an answer: a closed connection is the only way to say
-/// that something is wrong.
+/// Returns the outcome of an `acks=0` request. There is no response, so closing the connection is the only way to
+/// signal an error.
 fn unanswered(response: &ProduceResponse) -> Outcome {
     let mut partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
     match partitions.find(|partition| partition.error_code != 0) {
@@ -305,23 +310,22 @@ fn find_topic(
     } else {
         return Err(ErrorCode::TopicAuthorizationFailed);
     };
-    // The offsets topic is written by the group coordinator only: a client's record there would be read as a
-    // commit.
+    // Only the group coordinator writes to the offsets topic. A client's record there would be read as a commit.
     if found.is_internal() { Err(ErrorCode::InvalidTopicException) } else { Ok(found) }
 }
 
-/// What a request with a transactional id has beside others.
+/// The additional state of a request with a transactional id.
 struct InTransaction<'a> {
     id: Arc<str>,
-    /// Whether partitions join the transaction by this request.
+    /// Whether this request adds partitions to the transaction.
     joins: bool,
     transactions: &'a Arc<Transactions>,
-    /// What becomes of its batches, by their place in the request.
+    /// The outcomes of batches that await verification, by index in the request.
     opened: Vec<(usize, Opened)>,
 }
 
-/// What decompression has added to the batches of one request. `max.decompressed.bytes` bounds a single batch,
-/// but 2 KiB on the wire can reach it, and a request can have thousands of those.
+/// The bytes that decompression has added to the batches of one request. `max.decompressed.bytes` bounds a single
+/// batch, but 2 KiB on the wire can reach it, and a request can have thousands of those.
 #[derive(Default)]
 struct Expansion {
     bytes: u64,
@@ -373,7 +377,7 @@ fn append(
     let batch = match checked {
         Ok(batch) => batch,
         Err(error) => {
-            // Nobody can tell now whether it is right, and the producer tries again.
+            // The batch cannot be validated now, and the producer will retry.
             if error.code == ErrorCode::NotEnoughReplicas {
                 partition.log.note_refused(&records, error.code, time.wall_ms);
             } else {
@@ -399,12 +403,12 @@ fn append(
     let bytes = if batch.rewritten { batch.to_bytes(0, 0) } else { records };
     if batch.header.attributes.is_transactional() {
         let Some(transaction) = transaction else {
-            // Nobody has checked whether the client may use a transactional id. Where the producer that the batch
-            // names has a transaction open, it would become a part of that.
+            // No transactional id was authorized. If the batch's producer has an open transaction, the batch would
+            // become part of it.
             let error = ErrorCode::TransactionalIdAuthorizationFailed;
             share.settle(error);
             replicas.counters.refused_batches.inc();
-            let message = "A batch of a transaction needs a transactional id in its request.";
+            let message = "A transactional batch requires a transactional id in the request.";
             return refused(index, error, Some(message.to_owned()));
         };
         let opened = Opened::default();
@@ -443,8 +447,8 @@ fn answer(index: i32, appended: Result<Appended, PartitionAppendError>) -> Parti
     }
 }
 
-/// Says what became of the batches that had to wait for their transaction's coordinator. Those that were not
-/// appended at all are told of by their share.
+/// Fills in the results of batches that waited for transaction verification. Batches that were never appended are
+/// reported through their share of the wait.
 fn tell_opened(response: &mut ProduceResponse, opened: Vec<(usize, Opened)>) {
     if opened.is_empty() {
         return;
@@ -484,8 +488,8 @@ fn refuse_all(request: ProduceRequest, error: ErrorCode) -> ProduceResponse {
     ProduceResponse { responses: topics.collect(), ..ProduceResponse::default() }
 }
 
-/// An append that was taken may still have failed later on. Errors are told as clients know them that ask in
-/// `version`.
+/// Fills in the errors of appends that were accepted but failed later, mapped to the codes that clients of `version`
+/// know.
 fn settle_errors(response: &mut ProduceResponse, wait: &ProduceWait, version: i16) {
     let partitions = response.responses.iter_mut().flat_map(|topic| &mut topic.partition_responses);
     for (slot, partition) in partitions.enumerate() {
@@ -497,7 +501,7 @@ fn settle_errors(response: &mut ProduceResponse, wait: &ProduceWait, version: i1
     }
 }
 
-/// Points the producer to other leaders, for the partitions that failed here.
+/// Redirects the producer to the current leaders of the partitions that failed here.
 #[inline]
 fn redirect(
     cluster: &Cluster,
@@ -513,8 +517,8 @@ fn redirect(
     }
 }
 
-/// Clients don't refresh their metadata on `NOT_ENOUGH_REPLICAS`, so only a leader that is sure of its leadership
-/// may respond with it. Followers become unreachable up to a session before this node counts as cut off.
+/// Clients do not refresh their metadata on `NOT_ENOUGH_REPLICAS`, so only a leader that is sure of its leadership may
+/// respond with it. Followers become unreachable up to a session timeout before this node counts as isolated.
 #[cold]
 fn disclaim_leadership(cluster: &Cluster, replicas: &Replicas, response: &mut ProduceResponse, version: i16) {
     const SHORTAGES: [ErrorCode; 2] = [ErrorCode::NotEnoughReplicas, ErrorCode::NotEnoughReplicasAfterAppend];
@@ -538,7 +542,7 @@ fn disclaim_leadership(cluster: &Cluster, replicas: &Replicas, response: &mut Pr
     }
 }
 
-/// Says who leads the partitions that this node does not, if it can know that.
+/// Adds the current leader, if known, for partitions that this node does not lead.
 fn name_leaders(
     cluster: &Cluster,
     connection: &ConnectionContext,

@@ -1,16 +1,20 @@
-//! Fetch (1), versions 4 to 18: record batches for consumers, waiting for `min_bytes` up to `max_wait_ms`,
-//! unless there is already more than fits. With `min_bytes` 0 nothing is waited for.
+//! Fetch (1), versions 4 to 18: returns record batches to consumers.
 //!
-//! Incremental sessions (KIP-227) from version 7 on, topics by id from version 13 on (KIP-516), leader epochs
-//! are checked (KIP-320) and a diverging `last_fetched_epoch` is answered with the end of the epoch
-//! (KIP-595). The first batch of the answer is always whole. From version 11 on any replica may be read up to
-//! the high watermark that it knows; an offset that it does not have yet is `OFFSET_NOT_AVAILABLE`, and so is
-//! what comes next once its leader goes on without it. A leader sends readers that name their rack to an
-//! in-sync replica there (KIP-392, `replica.selector.class=rack`). A leader makes sure that it was not
-//! replaced before it says that it lacks an offset (`OFFSET_OUT_OF_RANGE`). Below version 11 only the leader
-//! answers. With `NOT_LEADER_OR_FOLLOWER` and `FENCED_LEADER_EPOCH` go the leader and its address from
-//! version 16 on (KIP-951). Batches are given as they are stored, those in zstd to every version, as in
-//! Kafka 4. Gaps: Kafka's own followers can't replicate through it (a `replica_id` is ignored).
+//! - Waits up to `max_wait_ms` for `min_bytes`, unless `min_bytes` is 0 or the response is already full. The first
+//!   batch of a response is always complete.
+//! - Supports incremental sessions from version 7 (KIP-227) and topic ids from version 13 (KIP-516).
+//! - Validates leader epochs (KIP-320). A diverging `last_fetched_epoch` gets the end offset of the epoch (KIP-595).
+//! - Below version 11, only the leader serves fetches. From version 11, any replica serves up to its own high
+//!   watermark. It returns `OFFSET_NOT_AVAILABLE` for an offset that it does not have yet, and for its next offset once
+//!   the leader continues without it.
+//! - The leader redirects a consumer that names its rack to an in-sync replica there (KIP-392,
+//!   `replica.selector.class=rack`).
+//! - A leader confirms that it has not been replaced before it returns `OFFSET_OUT_OF_RANGE`.
+//! - From version 16, `NOT_LEADER_OR_FOLLOWER` and `FENCED_LEADER_EPOCH` include the current leader and its address
+//!   (KIP-951).
+//! - Batches are returned as stored. As in Kafka 4, that includes zstd in every version.
+//!
+//! Gaps: Kafka followers cannot replicate through this API, since `replica_id` is ignored.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,13 +61,13 @@ pub(crate) fn handle(
     Outcome::Pending(Box::pin(wait(fetches.node.clone(), fetch, responder, max_wait)))
 }
 
-/// Waits until there is enough, or for as long as the client wants to.
+/// Waits until enough bytes are available or the client's maximum wait expires.
 async fn wait(node: Arc<Node>, fetch: Fetch, responder: Responder, max_wait: Duration) -> Response {
     let wait = Arc::new(FetchWait::default());
     let timeout = tokio::time::sleep(max_wait);
     tokio::pin!(timeout);
     loop {
-        // First watch, then look: what comes in between is seen either way.
+        // Register the watcher before reading, so that no append in between is missed.
         fetch.watch(&wait);
         if let Some(response) = fetch.attempt(false) {
             return responder.frame(&response);
@@ -88,7 +92,7 @@ async fn wait(node: Arc<Node>, fetch: Fetch, responder: Responder, max_wait: Dur
     }
 }
 
-/// Finds or opens the session that the request is part of, and applies the request to it.
+/// Finds or creates the request's fetch session, and applies the request to it.
 fn open(
     fetches: &Arc<Fetches>,
     request: FetchRequest,

@@ -1,21 +1,20 @@
-//! ListOffsets (2), versions 1 to 11: offsets by timestamp, the earliest, the latest, and that of the largest
-//! timestamp.
+//! ListOffsets (2), versions 1 to 11: looks up offsets by timestamp or by a special value.
 //!
-//! "Latest" is the high watermark (the last stable offset with `read_committed`). Records that only wait for
-//! their flush are flushed first, so that what was acknowledged with `acks=1` a moment ago is counted.
+//! "Latest" is the high watermark, or the last stable offset with `read_committed`. Records that only await an fsync
+//! are synced first, so that a recent `acks=1` write is included.
 //!
-//! | timestamp | answer |
+//! | timestamp | result |
 //! |---|---|
 //! | -1 | latest |
 //! | -2 | earliest |
-//! | -3 | that of the largest timestamp (KIP-734) |
-//! | -4 | earliest local: the earliest, since nothing is tiered |
-//! | -5, -6 | latest tiered, and earliest still to be tiered (KIP-1023): none |
+//! | -3 | the offset of the largest timestamp (KIP-734) |
+//! | -4 | earliest local: same as earliest, since nothing is tiered |
+//! | -5, -6 | latest tiered, and earliest pending upload (KIP-1023): none |
 //!
-//! Each has its first version; before that, and for every other one below 0, the answer is
-//! `UNSUPPORTED_VERSION`. A partition that is named twice is `INVALID_REQUEST`, and told of once, as in Kafka.
-//! Only the leader answers. While a new one has not heard yet how far its followers are, "latest" and times
-//! after what it knows are `OFFSET_NOT_AVAILABLE`, and `LEADER_NOT_AVAILABLE` below version 5 (KIP-207).
+//! - A special value below its first version, or any other negative value, gets `UNSUPPORTED_VERSION`.
+//! - A duplicate partition gets `INVALID_REQUEST` and is listed once, as in Kafka.
+//! - Only the leader responds. Until a new leader knows its followers' positions, "latest" and timestamps beyond its
+//!   high watermark get `OFFSET_NOT_AVAILABLE`, or `LEADER_NOT_AVAILABLE` below version 5 (KIP-207).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -45,7 +44,7 @@ const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
-/// Whether a timestamp means something in this version.
+/// Returns whether this version supports the timestamp value.
 fn is_known(timestamp: i64, version: i16) -> bool {
     let first = match timestamp {
         0.. | LATEST | EARLIEST => 1,
@@ -58,20 +57,19 @@ fn is_known(timestamp: i64, version: i16) -> bool {
     version >= first
 }
 
-/// Whether it takes a look at the records.
+/// Returns whether the lookup must read records.
 fn is_by_time(timestamp: i64) -> bool {
     timestamp >= 0 || timestamp == MAX_TIMESTAMP
 }
 
-/// How long flushes, here and on the followers, may hold up the answer. What takes longer leaves the offset
-/// where it is.
+/// How long fsyncs, here and on followers, may delay the response. After that, the current offset is returned.
 const FLUSH_WAIT: Duration = Duration::from_secs(2);
 
 pub(crate) fn handle(call: &Call<'_>, request: ListOffsetsRequest, replicas: &Arc<Replicas>) -> Outcome {
     let replicas = replicas.clone();
     let version = call.version;
     let hidden = hidden(call.asker, &request);
-    // Look-ups by time may read the disk: not on the connection's way.
+    // Lookups by timestamp may read from disk, so they run off the connection's task.
     let by_time =
         request.topics.iter().flat_map(|topic| &topic.partitions).any(|wanted| is_by_time(wanted.timestamp));
     let unflushed = unflushed(&replicas, &request);
@@ -85,7 +83,7 @@ pub(crate) fn handle(call: &Call<'_>, request: ListOffsetsRequest, replicas: &Ar
     })
 }
 
-/// Partitions in which acknowledged records are not readable yet, with the offset that has to be.
+/// Returns the partitions with acknowledged records that are not readable yet, each with the offset to wait for.
 fn unflushed(replicas: &Replicas, request: &ListOffsetsRequest) -> Vec<(Arc<Partition>, i64)> {
     let mut waiting = Vec::new();
     for topic in &request.topics {
@@ -102,20 +100,20 @@ fn unflushed(replicas: &Replicas, request: &ListOffsetsRequest) -> Vec<(Arc<Part
     waiting
 }
 
-/// Answers another node's [`ASK_ENDS`](crate::node_calls::ASK_ENDS).
+/// Handles another node's [`ASK_ENDS`](crate::node_calls::ASK_ENDS) call.
 ///
 /// # Errors
-/// The bytes are no such request.
+/// The payload is malformed.
 pub(crate) fn answer_node(replicas: &Replicas, payload: Bytes) -> Result<Bytes, String> {
     let (version, request) =
         decode_payload::<ListOffsetsRequest>(payload).map_err(|error| error.to_string())?;
     if request.topics.iter().flat_map(|topic| &topic.partitions).any(|wanted| is_by_time(wanted.timestamp)) {
-        return Err("nodes don't ask each other for offsets by time".to_owned());
+        return Err("offset lookup by timestamp is not supported between nodes".to_owned());
     }
     Ok(encode_payload(&answer(replicas, &request, version, &BTreeSet::new()), version))
 }
 
-/// The topics that the client may not see.
+/// Returns the topics that the client is not authorized to describe.
 fn hidden(asker: RequestContext<'_>, request: &ListOffsetsRequest) -> BTreeSet<Str> {
     let names = request.topics.iter().map(|topic| &topic.name);
     names.filter(|name| !asker.may(Operation::Describe, ResourceKind::Topic, name)).cloned().collect()
@@ -128,7 +126,7 @@ fn answer(
     hidden: &BTreeSet<Str>,
 ) -> ListOffsetsResponse {
     let read_committed = request.isolation_level == 1;
-    // How often each is named; 0 for those that were told of.
+    // How often each partition is named, or 0 once it has been reported.
     let mut named: BTreeMap<(&str, i32), usize> = BTreeMap::new();
     for (topic, wanted) in
         request.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |p| (topic, p)))
@@ -166,7 +164,7 @@ fn answer(
         });
         ListOffsetsTopicResponse { name: topic.name.clone(), partitions: partitions.collect() }
     });
-    // All that is said of a topic may stand where it was named before.
+    // All partitions of a topic may have been reported under an earlier entry.
     let topics = topics.filter(|topic| !topic.partitions.is_empty());
     ListOffsetsResponse { topics: topics.collect(), ..ListOffsetsResponse::default() }
 }
@@ -184,13 +182,13 @@ fn look_up(
     let end = if read_committed { partition.last_stable_offset() } else { partition.high_watermark() };
     let at = |offset, leader_epoch| TimestampAndOffset { timestamp: -1, offset, leader_epoch };
     let nothing = TimestampAndOffset { timestamp: -1, offset: -1, leader_epoch: -1 };
-    // What is not found below the end may lie between that and where the last leader had it.
+    // A timestamp that is not found below the end may lie between it and the previous leader's high watermark.
     let below_end = |place: Option<TimestampAndOffset>| match place.filter(|place| place.offset < end) {
         Some(place) => Ok(place),
         None => latest.map(|_| nothing),
     };
     let failed = |error: chronik_log::LogError| {
-        tracing::warn!(topic = %partition.topic, partition = partition.index, "a look-up by time failed: {error}");
+        tracing::warn!(topic = %partition.topic, partition = partition.index, %error, "offset lookup by timestamp failed");
         ErrorCode::KafkaStorageError
     };
     match wanted.timestamp {

@@ -1,26 +1,29 @@
-//! Metadata (3), versions 0 to 13: brokers, topics and their partitions; creates topics that are asked for
-//! and missing.
+//! Metadata (3), versions 0 to 13: describes brokers, topics and partitions, and auto-creates missing topics.
 //!
-//! All topics with a null list (an empty one in version 0), by name, or by id from version 10 on. A missing
-//! topic is created where both the request and `auto.create.topics.enable` allow it, and is answered as it
-//! then is: clients need not ask twice. Only where it was deleted a moment ago the first answer has no
-//! partitions and `LEADER_NOT_AVAILABLE`, as in Kafka. Brokers are those that are not fenced, or were not
-//! until five seconds ago. A partition without a leader that clients can be sent to (fenced, or this node has
-//! seen its process end a moment ago) has leader -1 and `LEADER_NOT_AVAILABLE`; replicas on fenced brokers
-//! are offline. Version 0, which has no place for these, leaves them out and says `REPLICA_NOT_AVAILABLE`.
-//! Where the client came by one of several listeners, brokers have the addresses of that one. Those without
-//! it are left out, and what they lead has `LISTENER_NOT_FOUND` (before version 6, `LEADER_NOT_AVAILABLE`).
-//! The controller is the metadata leader where it is known; in fact every node takes every request.
-//! Authorized operations are told of topics that are missing as well, as in Kafka. A topic that is named more
-//! than once is told of once.
+//! # Topics
+//! - A null list (an empty one in version 0) selects all topics. Otherwise topics are selected by name, or by id from
+//!   version 10. Duplicates are listed once.
+//! - A missing topic is created if both the request and `auto.create.topics.enable` allow it, and the same response
+//!   describes it. If it was just deleted, the first response has no partitions and `LEADER_NOT_AVAILABLE`, as in
+//!   Kafka.
+//! - Authorized operations are also reported for missing topics, as in Kafka.
 //!
-//! A node that hears of no other one may have been replaced as a leader without knowing. A producer whose
-//! records it refused for that reason is told that there is no leader, and its connection ends: a client that
-//! has no other one would ask this node for ever. Others are answered as always, so that what is here can be
-//! read.
+//! # Brokers and leaders
+//! - The response lists unfenced brokers, and those fenced within the last five seconds.
+//! - A partition whose leader is fenced, or whose leader's process this node just saw exit, has leader -1 and
+//!   `LEADER_NOT_AVAILABLE`.
+//! - Replicas on fenced brokers are offline. Version 0 has no field for those, so it omits them and returns
+//!   `REPLICA_NOT_AVAILABLE`.
+//! - Addresses are those of the client's listener. Brokers without that listener are omitted, and the partitions that
+//!   they lead get `LISTENER_NOT_FOUND` (`LEADER_NOT_AVAILABLE` before version 6).
+//! - The controller is the metadata leader, if known. In fact, every node accepts every request.
 //!
-//! A node that waits to join a cluster can't know which topics exist. It responds with `LEADER_NOT_AVAILABLE`
-//! and closes the connection, so that the client tries another bootstrap server.
+//! # Isolated and joining nodes
+//! - An isolated node may have lost leadership without knowing. A producer whose records it rejected for that reason
+//!   sees no leader and is disconnected, since a client with no other connection would keep polling this node. Other
+//!   clients get normal responses, so that local data stays readable.
+//! - A node that is waiting to join a cluster cannot know which topics exist. It responds with `LEADER_NOT_AVAILABLE`
+//!   and closes the connection, so that the client tries another bootstrap server.
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
@@ -49,7 +52,7 @@ use crate::transactions::Transactions;
 /// The first version whose clients know `LISTENER_NOT_FOUND`.
 const LISTENER_NOT_FOUND_FROM: i16 = 6;
 
-/// How long the first clients of a node wait until the cluster has admitted it.
+/// How long a node's first clients wait for the cluster to admit it.
 const FORMATION_WAIT: Duration = Duration::from_secs(3);
 
 pub(crate) fn handle(
@@ -72,7 +75,7 @@ pub(crate) fn handle(
     if call.is_limited {
         let count = usize::try_from(administration.settings().config.num_partitions).unwrap_or(0);
         let image = administration.image();
-        // Clients ask again and again for a topic that can't be made: that must not use up their quota.
+        // Clients keep requesting a topic that cannot be created. That must not consume their quota.
         let is_made = |name: &Str| !is_reserved(name) && image.check_name(name).is_ok();
         let is_free = |name: &Str| is_internal(name) || !is_made(name);
         creation.allowed.retain(|name| is_free(name) || quotas.change_partitions(call, count).is_ok());
@@ -106,13 +109,13 @@ pub(crate) fn handle(
     let (internal, missing): (Vec<Str>, Vec<Str>) =
         asked.creation.allowed.iter().cloned().partition(|name| is_internal(name));
     if internal.is_empty() && missing.is_empty() {
-        // Said when it is sent: behind produces that wait for a replica which is gone, what was true when it
-        // was asked is not any more.
+        // Build the response when it is sent. It may queue behind produces that wait for a failed replica, and would be
+        // stale by then.
         return call.in_turn(move || answer(&cluster, &request, &asked));
     }
     call.spawn_response(async move {
         for name in internal {
-            // What goes wrong is in the log, and the topic is answered as missing.
+            // A failure is logged, and the topic is reported as missing.
             let _ = match &*name {
                 OFFSETS_TOPIC => groups.create_topic().await,
                 _ => transactions.create_topic().await,
@@ -133,20 +136,20 @@ pub(crate) fn handle(
     })
 }
 
-/// Leaves each topic in the list once. The answer is many times as long as a name: a few megabytes of the
-/// same one would be answered with more than the node has memory for.
+/// Removes duplicate topics. A topic's entry is many times longer than its name, so a few megabytes of one repeated
+/// name would exhaust the node's memory.
 fn keep_each_once(topics: &mut Vec<MetadataRequestTopic>) {
     if topics.len() > 1 {
         let mut known = HashSet::new();
         topics.retain(|topic| {
-            // Where there is an id, the name says nothing.
+            // The name is ignored if there is an id.
             let name = topic.name.as_ref().filter(|_| topic.topic_id.is_zero());
             known.insert((topic.topic_id, name.cloned()))
         });
     }
 }
 
-/// Who asks, and for what.
+/// The requester and the context needed to build the response.
 struct Asked {
     asker: OwnedRequestContext,
     version: i16,
@@ -155,11 +158,11 @@ struct Asked {
     creation: Creation,
 }
 
-/// The topics that are missing and would be created on the way.
+/// The missing topics that the request would auto-create.
 struct Creation {
-    /// Those that the client may see and create.
+    /// Topics that the client may describe and create.
     allowed: Vec<Str>,
-    /// Those that it may see and not create.
+    /// Topics that the client may describe but not create.
     denied: BTreeSet<Str>,
 }
 
@@ -178,7 +181,7 @@ impl Creation {
     }
 }
 
-/// The names that are to be created before the answer.
+/// Returns the topics to auto-create before responding.
 fn missing(administration: &Administration, request: &MetadataRequest, version: i16) -> Vec<Str> {
     let wanted = version < 4 || request.allow_auto_topic_creation;
     if !wanted || !administration.settings().config.auto_create_topics_enable {
@@ -189,15 +192,15 @@ fn missing(administration: &Administration, request: &MetadataRequest, version: 
     topics.filter(|name| image.topic(name).is_none()).cloned().collect()
 }
 
-/// What the entries of topics depend on.
+/// The inputs for building topic entries.
 struct View<'a> {
     image: &'a Image,
-    /// Nodes that lead by the image, and can't be leaders any more for all that this node knows.
+    /// Nodes that the image names as leaders, but that this node knows to be unavailable.
     gone: &'a [NodeId],
     version: i16,
-    /// The listener by which the client came, where it has a name.
+    /// The client's named listener, if any.
     listener: Option<&'a Listener>,
-    /// Without it, everybody may do everything.
+    /// `None` skips authorization.
     asked: Option<&'a Asked>,
 }
 
@@ -259,7 +262,7 @@ impl View<'_> {
         let is_told = !by_id && error != ErrorCode::TopicAuthorizationFailed;
         MetadataResponseTopic {
             error_code: error.code(),
-            // By id, the name stays null; by name, versions before 12 can't carry a null.
+            // The name stays null for a lookup by id. Versions before 12 cannot carry a null name.
             name: if by_id { None } else { Some(wanted.name.clone().unwrap_or_default()) },
             topic_id: if by_id { wanted.topic_id } else { Uuid::ZERO },
             topic_authorized_operations: name
@@ -269,7 +272,7 @@ impl View<'_> {
         }
     }
 
-    /// Whether the client may see a topic; one that is missing, also whether it may create it.
+    /// Returns whether the client may describe a topic and, if it is missing, create it.
     fn may_see(&self, name: &str) -> bool {
         self.asked.is_none_or(|asked| {
             asked.asker.now().may(Operation::Describe, ResourceKind::Topic, name)
@@ -292,7 +295,7 @@ impl View<'_> {
         }
     }
 
-    /// What the client may do with a topic.
+    /// Returns the client's authorized operations on a topic.
     fn operations(&self, name: &str) -> i32 {
         self.asked.map_or(i32::MIN, |asked| {
             asked.asker.now().operations(ResourceKind::Topic, name, asked.topic_operations)

@@ -1,11 +1,13 @@
-//! OffsetCommit (8), versions 2 to 10: a group's offsets, answered once they are in the offsets topic,
-//! flushed.
+//! OffsetCommit (8), versions 2 to 10: commits a group's offsets, and responds once they are durable in the offsets
+//! topic.
 //!
-//! Topics come by name up to version 9 and by id from version 10 on. Partitions that don't exist are refused
-//! with `UNKNOWN_TOPIC_OR_PARTITION` (by id: `UNKNOWN_TOPIC_ID`), all others go to the group's coordinator;
-//! what it checks is in `chronik_coordinator`. The retention time of versions 2 to 4 is kept with the offset.
-//! Versions 0 and 1, which wrote to ZooKeeper or gave a timestamp of their own, are not served. Gap: groups
-//! of the new protocol (KIP-848) don't exist yet.
+//! - Topics are identified by name up to version 9, and by id from version 10.
+//! - Unknown partitions get `UNKNOWN_TOPIC_OR_PARTITION` (by id: `UNKNOWN_TOPIC_ID`). The others go to the group
+//!   coordinator, whose checks are in `chronik_coordinator`.
+//! - The retention time of versions 2 to 4 is stored with the offset.
+//! - Versions 0 and 1, which wrote to ZooKeeper or carried their own timestamp, are not supported.
+//!
+//! Gap: the new consumer group protocol (KIP-848) is not implemented yet.
 
 use std::sync::Arc;
 
@@ -29,8 +31,8 @@ use crate::util::text::arc;
 
 const BY_ID_FROM: i16 = 10;
 
-/// What is recorded: offsets that are set from outside of the group, as administrators do. Members commit all
-/// the time.
+/// Returns the audit entries for commits from outside the group, as administrators make them. Members' commits are not
+/// audited.
 pub(crate) fn changes(request: &OffsetCommitRequest) -> Option<Changes<OffsetCommitResponse>> {
     if !request.member_id.is_empty() || request.generation_id_or_member_epoch >= 0 {
         return None;
@@ -46,7 +48,7 @@ pub(crate) fn changes(request: &OffsetCommitRequest) -> Option<Changes<OffsetCom
             })
         });
         let changes = by_error((Operation::Read, ResourceKind::Group, &group), parts);
-        // Consumers that assign their partitions themselves look the same.
+        // Consumers with manual partition assignment look the same.
         changes.into_iter().map(Change::routine).collect()
     }))
 }

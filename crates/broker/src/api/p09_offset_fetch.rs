@@ -1,14 +1,18 @@
-//! OffsetFetch (9), versions 1 to 10: what groups have committed, for partitions that are named or for all.
+//! OffsetFetch (9), versions 1 to 10: returns the committed offsets of groups, for the named partitions or for all.
 //!
-//! One group up to version 7, any number from version 8 on; topics by id from version 10 on (unknown ones get
-//! `UNKNOWN_TOPIC_ID`, and of all offsets those of deleted topics are left out). What a group committed
-//! before this request arrived is in the answer, even if it was sent a moment ago on the same connection.
-//! With `require_stable` (KIP-447), a partition whose offset an open transaction may still change is answered
-//! with `UNSTABLE_OFFSET_COMMIT`, so that the client asks again. A coordinator that may have been replaced
-//! without knowing sends such clients away (`NOT_COORDINATOR`): its successor may have later offsets. One
-//! that does not know yet makes sure first, and ends the connection instead of an answer if it was replaced.
-//! A partition is answered as often as it is named, up to a limit. Gap: member ids and epochs of the new group
-//! protocol (KIP-848) are not looked at.
+//! - A request has one group up to version 7, and any number from version 8.
+//! - From version 10, topics are identified by id. Unknown ids get `UNKNOWN_TOPIC_ID`, and a fetch of all offsets omits
+//!   deleted topics.
+//! - The response includes every commit that arrived before this request, even one just pipelined on the same
+//!   connection.
+//! - With `require_stable` (KIP-447), an offset that an open transaction may still change gets
+//!   `UNSTABLE_OFFSET_COMMIT`, and the client retries.
+//! - A coordinator that may have been replaced responds to such clients with `NOT_COORDINATOR`, because its successor
+//!   may have later offsets. If it cannot know yet, it checks first, and closes the connection without a response if it
+//!   was replaced.
+//! - Duplicate partitions are listed again, up to a limit.
+//!
+//! Gap: the member id and epoch of the new consumer group protocol (KIP-848) are ignored.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
@@ -35,7 +39,7 @@ use crate::util::text::{arc, text};
 
 const GROUPS_FROM: i16 = 8;
 const BY_ID_FROM: i16 = 10;
-/// From this version on there is a place for an error of the whole group.
+/// The first version with a group-level error code.
 const GROUP_ERROR_FROM: i16 = 2;
 
 pub(crate) fn handle(
@@ -48,7 +52,7 @@ pub(crate) fn handle(
     let require_stable = request.require_stable;
     let mut wanted_groups = if version >= GROUPS_FROM { request.groups } else { vec![single(request)] };
     leave_out_repeats(&mut wanted_groups);
-    // Groups that are not asked for: the client may not see them, or must not go on from an old offset.
+    // Groups that are not fetched: the client is not authorized, or must not resume from a stale offset.
     let refusal = |group: &Str| match call.asker.may(Operation::Describe, ResourceKind::Group, group) {
         false => Some(ErrorCode::GroupAuthorizationFailed),
         true => (require_stable && groups.may_be_elsewhere(group)).then_some(ErrorCode::NotCoordinator),
@@ -103,7 +107,7 @@ pub(crate) fn handle(
     })
 }
 
-/// Leaves out partitions, and groups of which all offsets are wanted, that are named too often.
+/// Drops excess duplicates of partitions, and of groups whose offsets are all requested.
 fn leave_out_repeats(groups: &mut Vec<OffsetFetchRequestGroup>) {
     let (mut met, mut repeats) = (BTreeSet::new(), Repeats::new());
     groups.retain(|group| group.topics.is_some() || repeats.allow(met.insert(group.group_id.clone())));
@@ -116,7 +120,7 @@ fn leave_out_repeats(groups: &mut Vec<OffsetFetchRequestGroup>) {
     }
 }
 
-/// An answer, unless it turns out, once it is made, that there has to be another one.
+/// Wraps an outcome so that `instead` can replace the response once it is built.
 fn made_sure(outcome: Outcome, instead: impl Future<Output = Option<Response>> + Send + 'static) -> Outcome {
     let answer: Pin<Box<dyn Future<Output = Response> + Send>> = match outcome {
         Outcome::Ready(answer) => Box::pin(std::future::ready(answer)),
@@ -144,7 +148,7 @@ fn refuse(error: ErrorCode) -> coordinator::Response {
     coordinator::Response::OffsetFetch(coordinator::OffsetFetchResponse { error, topics: Vec::new() })
 }
 
-/// The one group of an old request.
+/// Returns the single group of a request before version 8.
 fn single(request: OffsetFetchRequest) -> OffsetFetchRequestGroup {
     let topics = request.topics.map(|topics| {
         let topics = topics.into_iter().map(|topic| OffsetFetchRequestTopics {
@@ -157,8 +161,8 @@ fn single(request: OffsetFetchRequest) -> OffsetFetchRequestGroup {
     OffsetFetchRequestGroup { group_id: request.group_id, topics, ..OffsetFetchRequestGroup::default() }
 }
 
-/// What the coordinator is asked of a topic. One whose id is not known has no name and no partitions: so each
-/// topic has its place in the answer, even if some come or go before that is there.
+/// Builds the coordinator's query for a topic. An unknown id gives an entry without a name or partitions, so that every
+/// topic keeps its position in the response even if topics are created or deleted meanwhile.
 fn wanted(
     replicas: &Replicas,
     topic: &OffsetFetchRequestTopics,
@@ -221,8 +225,8 @@ fn answer(
     OffsetFetchResponseGroup { group_id: group.group_id, topics, error_code: error.code() }
 }
 
-/// A topic of all that a group has; by id there is no place for one that was deleted. Offsets that were
-/// committed for an earlier topic of the same name are omitted.
+/// Builds one topic of a fetch of all offsets. A deleted topic cannot be identified by id. Offsets that were committed
+/// for an earlier topic of the same name are omitted.
 fn one_of_all(
     replicas: &Replicas,
     topic: coordinator::OffsetFetchTopic,
@@ -245,7 +249,7 @@ fn one_of_all(
     })
 }
 
-/// A topic that was asked for.
+/// Builds the entry for a topic that the request named.
 fn named(
     wanted: OffsetFetchRequestTopics,
     found: Option<coordinator::OffsetFetchTopic>,
@@ -262,7 +266,7 @@ fn named(
     OffsetFetchResponseTopics { name: wanted.name, topic_id: wanted.topic_id, partitions }
 }
 
-/// The offset, unless it is among the unstable ones.
+/// Returns the offset, unless it is unstable.
 fn stable(
     unstable: &BTreeSet<i32>,
     index: i32,
@@ -301,7 +305,7 @@ fn partition(
     }
 }
 
-/// The answer to an old request.
+/// Builds the response for versions before 8.
 fn flat(answers: Vec<OffsetFetchResponseGroup>, version: i16) -> OffsetFetchResponse {
     let Some(group) = answers.into_iter().next() else {
         return OffsetFetchResponse {

@@ -1,13 +1,16 @@
-//! FindCoordinator (10), versions 0 to 6: which node coordinates a group or a transactional id; any number of
-//! them from version 4 on (KIP-699).
+//! FindCoordinator (10), versions 0 to 6: returns the coordinator of a group or transactional id, or of several from
+//! version 4 (KIP-699).
 //!
-//! It is the leader of the partition of the internal topic that the name belongs to, as any node knows it.
-//! Without a leader that clients can be sent to, or that has their listener: `COORDINATOR_NOT_AVAILABLE`. So
-//! it is at a coordinator that hears of no other node and may have been replaced. It also ends the
-//! connection: a client that has no other one would ask it for ever. The first request of a kind creates its
-//! topic. While a cluster is upgraded from a version without transactions, their coordinator is refused with
-//! `TRANSACTIONAL_ID_AUTHORIZATION_FAILED`, the one code that every client takes as final (others make
-//! librdkafka ask for ever). Gap: share groups are not served yet, and refused with `INVALID_REQUEST`.
+//! - The coordinator is the leader of the key's partition of the internal topic, which every node knows. The first
+//!   request of each key type creates that topic.
+//! - If there is no available leader with the client's listener, the error is `COORDINATOR_NOT_AVAILABLE`.
+//! - An isolated coordinator that may have been replaced returns the same error and closes the connection, since a
+//!   client with no other connection would keep polling it.
+//! - During an upgrade from a version without transactions, transactional ids get
+//!   `TRANSACTIONAL_ID_AUTHORIZATION_FAILED`. That is the only code that every client treats as fatal: librdkafka
+//!   retries the others forever.
+//!
+//! Gap: share groups are not supported yet, and get `INVALID_REQUEST`.
 
 use std::sync::Arc;
 
@@ -26,15 +29,15 @@ use crate::outcome::Outcome;
 use crate::topic_names::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::transactions::Transactions;
 
-/// The type of key that names a group.
+/// The key type of a group id.
 const GROUP: i8 = 0;
-/// The type of key that is a transactional id.
+/// The key type of a transactional id.
 const TRANSACTION: i8 = 1;
 const KEYS_FROM: i16 = 4;
 
 const MAY_BE_ELSEWHERE: (ErrorCode, &str) = (
     ErrorCode::CoordinatorNotAvailable,
-    "this node hears of no other one, and may have been replaced as the coordinator: ask another node",
+    "this node is isolated and may have been replaced as the coordinator: retry on another node",
 );
 
 pub(crate) fn handle(
@@ -66,7 +69,7 @@ pub(crate) fn handle(
     })
 }
 
-/// Where coordinators are looked for.
+/// The state used to look up coordinators.
 struct Places {
     cluster: Arc<Cluster>,
     groups: Arc<Groups>,
@@ -121,14 +124,14 @@ fn find(
         }
         (TRANSACTION, _) if !places.transactions.are_served() => Err((
             ErrorCode::TransactionalIdAuthorizationFailed,
-            "a node of this cluster does not know transactions: upgrade every node first",
+            "a node in this cluster does not support transactions: upgrade every node first",
         )),
-        (GROUP | TRANSACTION, Err(error)) => Err((error, "the coordinators' topic can't be created")),
+        (GROUP | TRANSACTION, Err(error)) => Err((error, "cannot create the coordinator's internal topic")),
         (GROUP, Ok(())) if places.groups.may_be_elsewhere(&key) => Err(MAY_BE_ELSEWHERE),
         (TRANSACTION, Ok(())) if places.transactions.may_be_elsewhere(&key) => Err(MAY_BE_ELSEWHERE),
         (GROUP | TRANSACTION, Ok(())) => leader(places, asker, key_type, &key)
             .ok_or((ErrorCode::CoordinatorNotAvailable, "the coordinator's partition has no leader")),
-        _ => Err((ErrorCode::InvalidRequest, "share groups are not served yet")),
+        _ => Err((ErrorCode::InvalidRequest, "share groups are not supported yet")),
     };
     match found {
         Ok(Address { id, host, port, .. }) => {
@@ -145,7 +148,7 @@ fn find(
     }
 }
 
-/// Where the leader of the partition is that a name belongs to.
+/// Returns the address of the leader of the key's partition.
 fn leader(places: &Places, asker: RequestContext<'_>, key_type: i8, name: &str) -> Option<Address> {
     let (topic, partition) = match key_type {
         GROUP => (OFFSETS_TOPIC, places.groups.partition_of(name)?),

@@ -1,9 +1,12 @@
-//! JoinGroup (11), versions 0 to 9: a member wants to be in the group's next generation; answered when the
-//! rebalance ends.
+//! JoinGroup (11), versions 0 to 9: adds a member to the group's next generation, and responds when the join phase of
+//! the rebalance completes.
 //!
-//! A new dynamic member is told its id first from version 4 on (KIP-394), static members from version 5 on
-//! (KIP-345), a static leader that comes back skips the assignment from version 9 on (KIP-814). The reason of
-//! version 8 is not kept. How a group works is in `chronik_coordinator`.
+//! - From version 4, a new dynamic member first receives its id (KIP-394).
+//! - From version 5, static members are supported (KIP-345).
+//! - From version 9, a returning static leader skips the assignment (KIP-814).
+//! - The reason field of version 8 is not stored.
+//!
+//! The group logic is in `chronik_coordinator`.
 
 use std::sync::Arc;
 

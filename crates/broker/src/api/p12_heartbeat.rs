@@ -1,5 +1,5 @@
-//! Heartbeat (12), versions 0 to 4: a member is alive, and learns of rebalances. Static members from version
-//! 3 on (KIP-345).
+//! Heartbeat (12), versions 0 to 4: keeps a member's session alive and signals rebalances. Supports static members from
+//! version 3 (KIP-345).
 
 use std::sync::Arc;
 

@@ -1,6 +1,7 @@
-//! LeaveGroup (13), versions 0 to 5: a member leaves; from version 3 on several, also static ones by their
-//! instance id alone, as administrators remove them (KIP-345). The reasons of version 5 go to the log
-//! (KIP-800).
+//! LeaveGroup (13), versions 0 to 5: removes a member from its group.
+//!
+//! From version 3, a request can remove several members, and static members by instance id alone, as administrators do
+//! (KIP-345). The reasons of version 5 are logged (KIP-800).
 
 use std::sync::Arc;
 

@@ -1,6 +1,7 @@
-//! SyncGroup (14), versions 0 to 5: the leader brings the assignment, every member fetches its own; answered
-//! once the assignment is in the offsets topic. Static members from version 3 on (KIP-345); version 5 names
-//! the protocol (KIP-559).
+//! SyncGroup (14), versions 0 to 5: the group leader submits the assignment, and each member receives its share once
+//! the assignment is in the offsets topic.
+//!
+//! Supports static members from version 3 (KIP-345). Version 5 names the protocol (KIP-559).
 
 use std::sync::Arc;
 

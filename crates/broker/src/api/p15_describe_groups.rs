@@ -1,6 +1,7 @@
-//! DescribeGroups (15), versions 0 to 6: state, protocol and members of groups. An unknown group is a dead
-//! one, and from version 6 on also an error (KIP-1043). A group is described as often as it is named, up to a
-//! limit.
+//! DescribeGroups (15), versions 0 to 6: returns the state, protocol and members of groups.
+//!
+//! An unknown group is reported as dead, and from version 6 also as an error (KIP-1043). Duplicate groups are listed
+//! again, up to a limit.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -50,7 +51,7 @@ pub(crate) fn handle(call: &Call<'_>, request: DescribeGroupsRequest, groups: &A
     })
 }
 
-/// A group that the client may not see.
+/// Builds the entry for a group that the client may not describe.
 fn denial(group: Str) -> DescribedGroup {
     let error_code = ErrorCode::GroupAuthorizationFailed.code();
     DescribedGroup { group_id: group, error_code, ..DescribedGroup::default() }

@@ -1,6 +1,8 @@
-//! ListGroups (16), versions 0 to 5: the groups of this node, all or by state (KIP-518) and type (KIP-848).
-//! Every group is a `classic` one. While a coordinator loads, the answer is `COORDINATOR_LOAD_IN_PROGRESS`
-//! with what the others have.
+//! ListGroups (16), versions 0 to 5: lists this node's groups, optionally filtered by state (KIP-518) and type
+//! (KIP-848).
+//!
+//! Every group has type `classic`. While a coordinator is loading, the response has `COORDINATOR_LOAD_IN_PROGRESS` and
+//! the groups of the other coordinators.
 
 use std::sync::Arc;
 
@@ -18,10 +20,10 @@ use crate::util::text::{arc, text};
 
 const GROUP_TYPE: &str = "classic";
 
-/// A short filter that matches the same of the `known` names, because every coordinator gets a copy of it.
+/// Returns a short filter that matches the same `known` names, because every coordinator gets a copy.
 fn reduced(filter: &[Str], known: &[&str]) -> Vec<Arc<str>> {
     let is_wanted = |name: &&str| filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(name));
-    // The first stays in any case: an empty filter matches everything.
+    // Always keep the first entry: an empty filter matches everything.
     filter
         .first()
         .map(Str::as_str)
@@ -56,7 +58,7 @@ fn answer(responses: Vec<coordinator::Response>) -> ListGroupsResponse {
     let mut answer = ListGroupsResponse::default();
     for response in responses {
         let coordinator::Response::ListGroups(response) = response else { continue };
-        // What another node coordinates is no error: it lists that itself.
+        // A partition that another node coordinates is not an error. That node lists its groups.
         if !matches!(response.error, ErrorCode::None | ErrorCode::NotCoordinator) {
             answer.error_code = response.error.code();
         }

@@ -1,9 +1,9 @@
-//! SaslHandshake (17), versions 0 and 1: the client chooses how to sign in. After version 1 it goes on with
-//! SaslAuthenticate, after version 0 with bare messages of SASL.
+//! SaslHandshake (17), versions 0 and 1: selects the SASL mechanism.
 //!
-//! A mechanism that is not offered (`sasl.enabled.mechanisms`) is `UNSUPPORTED_SASL_MECHANISM`, and ends the
-//! connection. Where nobody signs in (`security=open`, or a listener without SASL) the answer is
-//! `ILLEGAL_SASL_STATE`.
+//! - After version 1 the client continues with SaslAuthenticate, and after version 0 with unframed SASL messages.
+//! - A mechanism that is not in `sasl.enabled.mechanisms` gets `UNSUPPORTED_SASL_MECHANISM`, and the connection is
+//!   closed.
+//! - Without authentication (`security=open`, or a listener without SASL), the error is `ILLEGAL_SASL_STATE`.
 
 use std::sync::Arc;
 

@@ -1,10 +1,11 @@
-//! ApiVersions (18), versions 0 to 5: what this broker serves, from the table that dispatch uses.
+//! ApiVersions (18), versions 0 to 5: lists the supported APIs, from the dispatch table.
 //!
-//! Any other version is answered in version 0 with `UNSUPPORTED_VERSION` and the served range (KIP-511). The
-//! client's name and version are remembered for its connection. From version 5 on a client may say which node
-//! of which cluster it means (both or neither, else `INVALID_REQUEST`); where this is another one, it is told
-//! to begin anew with `REBOOTSTRAP_REQUIRED` (KIP-1242). Features (KIP-584) are those of `chronik_meta::FEATURES`;
-//! one that may have level 0 is left out before version 4, because clients of that time can't read it.
+//! - Any other version gets a version 0 response with `UNSUPPORTED_VERSION` and the supported range (KIP-511).
+//! - The client's software name and version are stored with its connection.
+//! - From version 5, a client may name the cluster and node that it expects: both or neither, else `INVALID_REQUEST`. A
+//!   mismatch gets `REBOOTSTRAP_REQUIRED` (KIP-1242).
+//! - The features (KIP-584) are those of `chronik_meta::FEATURES`. A feature with minimum level 0 is omitted before
+//!   version 4, because older clients cannot parse it.
 
 use std::sync::Arc;
 
@@ -39,13 +40,7 @@ pub(crate) fn handle(
     if let Some(named) = &request.cluster_id
         && (**named != *image.cluster_id().to_string() || request.node_id != node.id)
     {
-        tracing::debug!(
-            client = %call.asker.connection().peer,
-            "it looks for node {} of cluster {named}, this is node {} of {}: it is sent back to its bootstrap servers",
-            request.node_id,
-            node.id,
-            image.cluster_id()
-        );
+        tracing::debug!(client = %call.asker.connection().peer, expected_node = request.node_id, expected_cluster = %named, node = node.id, cluster = %image.cluster_id(), "client expects a different node or cluster; requesting rebootstrap");
         return call.ready(&refused(ErrorCode::RebootstrapRequired));
     }
     if call.version >= 3 {
@@ -86,7 +81,7 @@ fn refused(error: ErrorCode) -> ApiVersionsResponse {
     ApiVersionsResponse { error_code: error.code(), ..ApiVersionsResponse::default() }
 }
 
-/// KIP-511: letters and digits at both ends, `-` and `.` between them.
+/// KIP-511: letters and digits at both ends, with `-` and `.` also allowed in between.
 fn is_plain(text: &str) -> bool {
     let inner = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
     let ends = |c: Option<char>| c.is_some_and(|c| c.is_ascii_alphanumeric());

@@ -1,15 +1,16 @@
-//! CreateTopics (19), versions 2 to 7: makes topics, with settings, and with the brokers of each partition
-//! where the client says.
+//! CreateTopics (19), versions 2 to 7: creates topics with optional configs and manual replica assignments.
 //!
-//! Partitions or replicas of -1 stand for `num.partitions` and `default.replication.factor` (KIP-464). All
-//! topics of a request share a flush, and each has its own outcome. Checks, their order and their messages are
-//! Kafka's: first the name, then the settings, then the replicas and the partitions. `validate_only` stops
-//! after them. The answer has the settings in force (KIP-525), the topic's own as the client wrote them, and
-//! the topic's id. What the metadata quorum has not decided by the request's timeout is `REQUEST_TIMED_OUT`,
-//! and may still be carried out; a timeout of 0 is none. Names that Kafka keeps its transactions and share
-//! groups under are refused. When it is answered, this node knows the topic, and leads what it is to lead of
-//! it; others learn of it. A client that is over its `controller_mutation_rate` is refused with
-//! `THROTTLING_QUOTA_EXCEEDED` (KIP-599); older ones, which don't know the error, are held back.
+//! - A partition count or replication factor of -1 means `num.partitions` or `default.replication.factor` (KIP-464).
+//! - All topics of a request share one fsync, and each has its own outcome.
+//! - The checks, their order and their messages are Kafka's: name, configs, replicas, partitions. `validate_only` stops
+//!   after them. The names of Kafka's transaction and share group topics are rejected.
+//! - The response has the topic id and the effective configs (KIP-525), with overrides as the client wrote them.
+//! - When the response is sent, this node knows the topic and leads its share of the partitions. Other nodes may learn
+//!   of it later.
+//! - A change that is not committed within the request's timeout gets `REQUEST_TIMED_OUT`, but may still take effect. A
+//!   timeout of 0 means none.
+//! - A client over its `controller_mutation_rate` gets `THROTTLING_QUOTA_EXCEEDED` (KIP-599). Older clients, which do
+//!   not know that error, are throttled.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -43,7 +44,7 @@ use crate::util::random;
 /// rejects a request with more partitions than this.
 const TOPICS_MAX: usize = 10_000;
 
-/// What is recorded.
+/// Returns the audit entries.
 pub(crate) fn changes(request: &CreateTopicsRequest) -> Option<Changes<CreateTopicsResponse>> {
     let (topics, is_checked_only) = (request.topics.clone(), request.validate_only);
     Some(Box::new(move |answer| {
@@ -57,7 +58,7 @@ pub(crate) fn changes(request: &CreateTopicsRequest) -> Option<Changes<CreateTop
     }))
 }
 
-/// Partitions, replicas and settings as they were asked for, or as they are where the answer says it.
+/// Describes the partition count, replication factor and configs: as in the response if it has them, else as requested.
 fn in_words(topic: &CreatableTopic, made: &CreatableTopicResult) -> String {
     let mut parts = Vec::new();
     for (asked, done, what) in [
@@ -88,7 +89,7 @@ pub(crate) fn handle(
     if request.validate_only || planned.iter().all(|(_, plan)| plan.is_err()) {
         let image = administration.image();
         let topics = planned.into_iter().map(|(name, plan)| {
-            // The id that it would have, as in Kafka.
+            // The id that the topic would get, as in Kafka.
             let id = random::uuid();
             let checked = plan.and_then(|plan| {
                 image.check(&plan.command(&name, id, administration.wall_ms()))?;
@@ -105,11 +106,11 @@ pub(crate) fn handle(
     })
 }
 
-/// What is to be made.
+/// A validated topic to create.
 struct Plan {
     assignments: Assignments,
     configs: Configs,
-    /// The settings as the client wrote them, for the answer.
+    /// The configs as the client wrote them, for the response.
     written: BTreeMap<Str, Str>,
 }
 
@@ -129,7 +130,7 @@ fn plan_all(
     request: &CreateTopicsRequest,
 ) -> Planned {
     if request.topics.len() > TOPICS_MAX {
-        let message = format!("A request can create at most {TOPICS_MAX} topics: split it.");
+        let message = format!("A request can create at most {TOPICS_MAX} topics: split it into several.");
         let refusal = Refusal::new(ErrorCode::PolicyViolation, message);
         return request.topics.iter().map(|topic| (topic.name.clone(), Err(refusal.clone()))).collect();
     }
@@ -204,7 +205,7 @@ fn plan(image: &Image, dynamic: &Dynamic, topic: &CreatableTopic, promised: usiz
     Ok(Plan { assignments, configs, written })
 }
 
-/// The topic's settings as they are kept, and as the client wrote them.
+/// Returns the topic's configs in stored form, and as the client wrote them.
 fn settings(dynamic: &Dynamic, topic: &CreatableTopic) -> Result<(Configs, BTreeMap<Str, Str>), Refusal> {
     let missing = topic.configs.iter().filter(|config| config.value.is_none());
     let missing: Vec<&str> = missing.map(|config| &*config.name).collect();
@@ -218,7 +219,7 @@ fn settings(dynamic: &Dynamic, topic: &CreatableTopic) -> Result<(Configs, BTree
     let mut configs: Configs =
         written.iter().map(|(name, value)| (name.to_string(), kept(name, value))).collect();
     if is_internal(&topic.name) {
-        // Made by hand, for its replicas or partitions: it holds the last offsets all the same.
+        // Created manually to choose its replicas or partitions, but it must still retain the latest offsets.
         configs.entry("cleanup.policy".to_owned()).or_insert_with(|| "compact".to_owned());
     }
     validate_topic(&configs, &dynamic.settings)
@@ -230,7 +231,7 @@ fn positive(number: i64) -> Option<usize> {
     usize::try_from(number).ok().filter(|number| *number > 0)
 }
 
-/// The client's own assignment, ordered by partition.
+/// Returns the manual assignment, ordered by partition.
 fn manual(topic: &CreatableTopic) -> Result<Assignments, Refusal> {
     let refuse = |what: &str| {
         let message = format!("A manual partition assignment was specified, but {what} was not set to -1.");
@@ -283,7 +284,8 @@ async fn create(
             }
             Some((_, Err(error))) => answer(asker.now(), administration, name, Err(error.into()), Uuid::ZERO),
             _ => {
-                let message = "the topic exists, but this node cannot open its partitions: see its log";
+                let message =
+                    "the topic exists, but this node cannot open its partitions: see the node's log";
                 answer(
                     asker.now(),
                     administration,

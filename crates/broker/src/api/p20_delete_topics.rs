@@ -1,13 +1,16 @@
-//! DeleteTopics (20), versions 1 to 6: by name, or by id from version 6 on (KIP-516).
+//! DeleteTopics (20), versions 1 to 6: deletes topics by name, or by id from version 6 (KIP-516).
 //!
-//! All topics of a request share a flush, and each has its own outcome. When it is answered, the topic is
-//! gone from the metadata and its logs are gone from the node. `delete.topic.enable=false` refuses all. Who
-//! may delete the cluster may delete every topic, as in Kafka. Unlike there, the topic of committed offsets
-//! can't be deleted. What the metadata quorum has not decided by the request's timeout is
-//! `REQUEST_TIMED_OUT`, and may still be carried out; a timeout of 0 is none. A client that is over its
-//! `controller_mutation_rate` is refused with `THROTTLING_QUOTA_EXCEEDED` (KIP-599); older ones, which don't
-//! know the error, are held back. A topic that is named twice, also by its name and by its id, is answered
-//! once, with `INVALID_REQUEST`, and stays, as in Kafka.
+//! - All topics of a request share one fsync, and each has its own outcome.
+//! - When the response is sent, the topic is gone from the metadata and its logs are gone from this node.
+//! - `delete.topic.enable=false` rejects all deletions.
+//! - `Delete` on the cluster authorizes deleting any topic, as in Kafka. Unlike in Kafka, the offsets topic cannot be
+//!   deleted.
+//! - A topic that is named twice, even once by name and once by id, is listed once with `INVALID_REQUEST` and is not
+//!   deleted, as in Kafka.
+//! - A change that is not committed within the request's timeout gets `REQUEST_TIMED_OUT`, but may still take effect. A
+//!   timeout of 0 means none.
+//! - A client over its `controller_mutation_rate` gets `THROTTLING_QUOTA_EXCEEDED` (KIP-599). Older clients, which do
+//!   not know that error, are throttled.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,7 +33,7 @@ use crate::quotas::Quotas;
 use crate::refusal::{Refusal, outcome_of};
 use crate::topic_names::is_internal;
 
-/// What is recorded.
+/// Returns the audit entries.
 pub(crate) fn changes(_request: &DeleteTopicsRequest) -> Option<Changes<DeleteTopicsResponse>> {
     Some(Box::new(|answer| {
         let change = |deleted: &DeletableTopicResult| {
@@ -123,12 +126,12 @@ fn find_all(
         if let Some(name) = name
             && !may_delete_all
             && let is_seen = asker.sees(Operation::Describe, ResourceKind::Topic, name)
-            // Who may see topics may hear that one is missing.
+            // A client that may describe a topic may learn that it does not exist.
             && !(is_seen && topic.is_err())
             && !(is_seen && asker.may(Operation::Delete, ResourceKind::Topic, name))
         {
             return Some(Found {
-                // A name that was not in the request is told to those who may see it.
+                // A name that was not in the request is revealed only to clients that may describe the topic.
                 name: wanted.name.clone().or_else(|| is_seen.then(|| Str::from(name))),
                 topic_id: wanted.topic_id,
                 outcome: Err(Refusal::new(
@@ -140,11 +143,11 @@ fn find_all(
         let outcome = match &topic {
             Err(refusal) => Err(refusal.clone()),
             Ok(topic) if is_internal(&topic.name) => {
-                let message = format!("{} is kept by the broker itself and can't be deleted.", topic.name);
+                let message = format!("{} is an internal topic and cannot be deleted.", topic.name);
                 Err(Refusal::new(ErrorCode::InvalidRequest, message))
             }
             Ok(topic) if named_both_ways.contains(&topic.id) => {
-                // Its name is answered.
+                // The entry with the topic's name carries the error.
                 wanted.name.as_ref()?;
                 let message = "The provided topic name maps to an ID that was already supplied.";
                 Err(Refusal::new(ErrorCode::InvalidRequest, message))
@@ -174,7 +177,7 @@ fn find_all(
     found.collect()
 }
 
-/// The topic that is named, by its name or by its id.
+/// Looks up a topic by name or id.
 fn find<'a>(image: &'a Image, wanted: &DeleteTopicState) -> Result<&'a Topic, Refusal> {
     let found = match &wanted.name {
         Some(name) => image.topic(name).ok_or_else(Refusal::unknown_topic),

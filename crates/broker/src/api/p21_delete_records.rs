@@ -1,12 +1,15 @@
-//! DeleteRecords (21), versions 0 to 2: moves the start of partitions up (KIP-107).
+//! DeleteRecords (21), versions 0 to 2: advances the log start offset of partitions (KIP-107).
 //!
-//! Offset -1 stands for the high watermark. Records that only wait for their flush are flushed first, so that
-//! what was acknowledged with `acks=1` a moment ago can be deleted. Above the high watermark:
-//! `OFFSET_OUT_OF_RANGE`. Topics that are only compacted refuse with `POLICY_VIOLATION`, internal ones with
-//! `INVALID_TOPIC_EXCEPTION`. Where a partition is named more than once, the last offset counts. All that is as
-//! in Kafka. Only the leader answers; followers hear of it right after, and are not waited for.
+//! As in Kafka:
 //!
-//! Success means that the new log start offset is durable on the leader. If the disk can't store it, the answer is
+//! - Offset -1 means the high watermark. An offset above it gets `OFFSET_OUT_OF_RANGE`.
+//! - Topics that are only compacted get `POLICY_VIOLATION`, and internal topics `INVALID_TOPIC_EXCEPTION`.
+//! - If a partition is named more than once, the last offset applies.
+//!
+//! Records that only await an fsync are synced first, so that a recent `acks=1` write can be deleted. Only the leader
+//! responds. It notifies the followers right afterwards, and does not wait for them.
+//!
+//! Success means that the new log start offset is durable on the leader. If it cannot be persisted, the error is
 //! `KAFKA_STORAGE_ERROR`: the records are no longer served, but a restart may bring them back.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
@@ -29,17 +32,17 @@ use crate::replicas::Partition;
 use crate::replicas::Replicas;
 use crate::topic_names::is_internal;
 
-/// The offset that stands for the high watermark.
+/// The offset that means the high watermark.
 const HIGH_WATERMARK: i64 = -1;
 
-/// A wait for a flush ends at the request's timeout, and after this long at the latest.
+/// The maximum wait for an fsync, if the request's timeout is longer.
 const FLUSH_WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// How Kafka Streams ends the names of topics between the parts of an application. It deletes their records once
-/// they are processed, up to several times a second.
+/// The suffix of Kafka Streams repartition topics. Streams deletes their records once they are processed, up to several
+/// times per second.
 const REPARTITION: &str = "-repartition";
 
-/// What is recorded: of topics that Kafka Streams purges only the first few times.
+/// Returns the audit entries. Only the first few purges by Kafka Streams are audited.
 pub(crate) fn changes(request: &DeleteRecordsRequest) -> Option<Changes<DeleteRecordsResponse>> {
     let topics = each_once(request.topics.clone());
     Some(Box::new(move |answer| {
@@ -105,7 +108,7 @@ async fn once_durable(
     response
 }
 
-/// Each partition once, with its last offset.
+/// Deduplicates partitions, keeping the last offset of each.
 fn each_once(topics: Vec<DeleteRecordsTopic>) -> Vec<DeleteRecordsTopic> {
     let mut named: BTreeMap<Str, BTreeMap<i32, i64>> = BTreeMap::new();
     for topic in topics {
@@ -119,7 +122,7 @@ fn each_once(topics: Vec<DeleteRecordsTopic>) -> Vec<DeleteRecordsTopic> {
     once.collect()
 }
 
-/// Partitions whose high watermark has yet to reach what is to be deleted, with the offset it has to reach.
+/// Returns the partitions whose high watermark is still below the deletion offset, each with the offset to wait for.
 fn unflushed(replicas: &Replicas, request: &DeleteRecordsRequest) -> Vec<(Arc<Partition>, i64)> {
     let mut waiting = Vec::new();
     for topic in &request.topics {
@@ -187,7 +190,7 @@ fn delete(
     }
     replicas.delete_records(partition, before).map_err(|error: AppendError| {
         let (topic, index) = (&partition.topic, partition.index);
-        tracing::warn!(%topic, partition = index, "records were not deleted: {error}");
+        tracing::warn!(%topic, partition = index, %error, "failed to delete records");
         error.error_code()
     })
 }

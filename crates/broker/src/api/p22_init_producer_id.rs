@@ -1,11 +1,13 @@
-//! InitProducerId (22), versions 0 to 5: an id for an idempotent producer (KIP-98), or the next epoch of a
-//! transactional one, which fences whoever had its transactional id before.
+//! InitProducerId (22), versions 0 to 5: allocates an id for an idempotent producer (KIP-98), or bumps the epoch of a
+//! transactional id, which fences its previous producer.
 //!
-//! Without a transactional id it is always a new id with epoch 0, also for a producer that names one that it
-//! has (KIP-360): as in Kafka, only transactional ids keep theirs. Ids come from the metadata in blocks; while
-//! no new block can be had, the answer is `COORDINATOR_LOAD_IN_PROGRESS`, as in Kafka: clients ask again. What
-//! happens with a transactional id is in `chronik_coordinator::transactions`. Version 6 (two-phase commit,
-//! KIP-939) is not served: it is no stable part of Kafka 4.4 either.
+//! - Without a transactional id, the result is always a new id with epoch 0, even if the producer names its current one
+//!   (KIP-360). As in Kafka, only transactional ids keep theirs.
+//! - Ids are allocated from the metadata in blocks. While no block is available, the error is
+//!   `COORDINATOR_LOAD_IN_PROGRESS`, as in Kafka, and clients retry.
+//! - The logic for transactional ids is in `chronik_coordinator::transactions`.
+//!
+//! Version 6 (two-phase commit, KIP-939) is not supported. It is not stable in Kafka 4.4 either.
 
 use std::sync::Arc;
 
@@ -34,7 +36,7 @@ pub(crate) fn handle(
         if let Err(error) = may_write(call.asker, id) {
             return call.ready(&refused(error, version));
         }
-        // Both or none.
+        // The id and the epoch must both be set, or neither.
         if (request.producer_id < 0) != (request.producer_epoch < 0) || id.is_empty() {
             return call.ready(&refused(ErrorCode::InvalidRequest, version));
         }
@@ -51,7 +53,7 @@ pub(crate) fn handle(
             response => refused(response.error().unwrap_or(ErrorCode::UnknownServerError), version),
         });
     }
-    // In this order, as only the second one records a refusal.
+    // The order matters: only the second check audits a denial.
     if !call.asker.may_with_any(Operation::Write, ResourceKind::Topic)
         && !call.asker.may_with_cluster(Operation::IdempotentWrite)
     {

@@ -1,10 +1,11 @@
-//! OffsetForLeaderEpoch (23), versions 2 to 4: where an epoch of leadership ended, so that consumers see
-//! whether what they read was taken back (KIP-320).
+//! OffsetForLeaderEpoch (23), versions 2 to 4: returns the end offset of a leader epoch, so that consumers can detect
+//! log truncation (KIP-320).
 //!
-//! The answer is the largest epoch of the log that is not above the one asked for, and the offset after its
-//! last record; -1 for an epoch that the leader has not reached. Consumers then begin anew, so it makes sure
-//! first that it was not replaced. Who may act for the cluster may ask for every topic, as in Kafka, whose
-//! followers do.
+//! - The response has the log's largest epoch that is not above the requested one, and the offset after its last
+//!   record.
+//! - An epoch that the leader has not reached gets -1. Consumers then reset, so the leader first confirms that it has
+//!   not been replaced.
+//! - `ClusterAction` authorizes every topic, as in Kafka, whose followers use this API.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -43,7 +44,7 @@ pub(crate) fn handle(
     })
 }
 
-/// Partitions that are led here and have not reached the epoch that is asked for, each with its own.
+/// Returns the locally led partitions that have not reached the requested epoch, each with its current epoch.
 fn not_reached(request: &OffsetForLeaderEpochRequest, replicas: &Replicas) -> Vec<(PartitionKey, i32)> {
     let mut found = Vec::new();
     for topic in &request.topics {
@@ -97,7 +98,7 @@ fn end_of_epoch(partition: &Partition, wanted: &OffsetForLeaderPartition) -> Res
     Ok(if epoch < 0 || epoch > partition.leader_epoch() {
         (-1, -1)
     } else if epoch == partition.leader_epoch() {
-        // The log learns of an epoch with its first record; the leader is in it all the same.
+        // The log records an epoch only with its first record, but the leader is already in it.
         (epoch, partition.log.log_end_offset())
     } else {
         let found = partition.log.end_offset_for_epoch(epoch);

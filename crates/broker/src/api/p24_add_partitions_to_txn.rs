@@ -1,8 +1,9 @@
-//! AddPartitionsToTxn (24), versions 0 to 5: partitions join a transaction, or a broker asks whether they did.
+//! AddPartitionsToTxn (24), versions 0 to 5: adds partitions to a transaction, or lets a broker verify that they were
+//! added.
 //!
-//! Up to version 3 a producer names its partitions before it writes there: all of them join or none. From
-//! version 4 on it is for brokers, and has any number of transactions (KIP-890). Producers that speak version 2
-//! of the transaction protocol don't ask: their partitions join by being written to.
+//! - Up to version 3, a producer names its partitions before writing to them. All are added or none.
+//! - From version 4, the API is for brokers and takes any number of transactions (KIP-890).
+//! - Producers on version 2 of the transaction protocol do not use it: writing to a partition adds it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,7 +30,7 @@ use crate::topic_names::is_internal;
 use crate::transactions::Transactions;
 use crate::util::text::{arc, text};
 
-/// From this version on it is for brokers.
+/// The first version that is for brokers only.
 const FOR_BROKERS_FROM: i16 = 4;
 
 pub(crate) fn handle(
@@ -90,7 +91,7 @@ pub(crate) fn handle(
     })
 }
 
-/// Answers another node, which has a partition that a transaction is about to open.
+/// Handles a verification call from another node, before a transaction's first write to one of its partitions.
 pub(crate) fn answer_node(
     transactions: &Arc<Transactions>,
     payload: Bytes,
@@ -106,15 +107,15 @@ pub(crate) fn answer_node(
     Box::pin(async move {
         let responses = match answers {
             Answers::Ready(responses) => responses,
-            Answers::Later(responses) => responses.await.ok_or("the node is ending")?,
+            Answers::Later(responses) => responses.await.ok_or("the node is shutting down")?,
         };
         Ok(encode_payload(&results(&request.transactions, responses), version))
     })
 }
 
-/// The answer to brokers if a partition is to join that this node does not know. The broker that asks may have
-/// heard of a new topic before. When the transaction ends, a partition that is unknown here counts as deleted,
-/// and would never get its marker.
+/// Rejects a broker's request to add a partition that this node does not know. The caller may have learned of a new
+/// topic earlier. When the transaction ends, a partition that is unknown here counts as deleted and would never get its
+/// marker.
 fn refuse_unknown(
     transactions: &Transactions,
     asked: &[AddPartitionsToTxnTransaction],
@@ -140,7 +141,7 @@ fn refuse_unknown(
     Some(results(asked, refusals.collect()))
 }
 
-/// Each partition once: so Kafka answers where it refuses some of them.
+/// Deduplicates partitions, as Kafka does when it rejects some of them.
 fn each_once(topics: &[AddPartitionsToTxnTopic]) -> Vec<AddPartitionsToTxnTopic> {
     let mut named: BTreeMap<&Str, BTreeSet<i32>> = BTreeMap::new();
     for topic in topics {
@@ -179,7 +180,7 @@ fn to_coordinator(transaction: &AddPartitionsToTxnTransaction) -> (Arc<str>, Tra
     (id, request)
 }
 
-/// The coordinators' answers for each transaction, in the order of the request.
+/// Returns the coordinators' results for each transaction, in request order.
 fn results(
     asked: &[AddPartitionsToTxnTransaction],
     responses: Vec<TransactionResponse>,

@@ -1,5 +1,5 @@
-//! AddOffsetsToTxn (25), versions 0 to 4: the partition with a group's offsets joins a transaction, before
-//! offsets are committed with it. Producers that speak version 2 of the transaction protocol leave it out.
+//! AddOffsetsToTxn (25), versions 0 to 4: adds a group's offsets partition to a transaction, before offsets are
+//! committed in it. Producers on version 2 of the transaction protocol skip this request.
 
 use std::sync::Arc;
 
@@ -44,7 +44,8 @@ pub(crate) fn handle(
     call.spawn(async move { answer(join_offsets(&groups, &transactions, &request.group_id, join).await) })
 }
 
-/// Not everybody has asked for the group's coordinator by now, so there may be no topic yet.
+/// Adds the offsets partition. The topic may not exist yet, because not every client looks up the group coordinator
+/// first.
 async fn join_offsets(
     groups: &Groups,
     transactions: &Arc<Transactions>,

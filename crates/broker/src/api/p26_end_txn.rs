@@ -1,8 +1,8 @@
-//! EndTxn (26), versions 0 to 5: commits or aborts a transaction. Answered when the decision is safe; markers
-//! go to the partitions after that.
+//! EndTxn (26), versions 0 to 5: commits or aborts a transaction. Responds once the decision is durable, and writes the
+//! markers afterwards.
 //!
-//! From version 5 on the producer gets its epoch for the next transaction (KIP-890), so that nothing of this
-//! one can come late. What each answer depends on is in `chronik_coordinator::transactions`.
+//! From version 5, the producer gets a new epoch for its next transaction (KIP-890), which fences late writes of this
+//! one. The coordinator logic is in `chronik_coordinator::transactions`.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::outcome::Outcome;
 use crate::transactions::Transactions;
 use crate::util::text::arc;
 
-/// From this version on producers take a new epoch with each transaction.
+/// The first version that bumps the producer epoch with each transaction.
 const BUMPS_FROM: i16 = 5;
 
 pub(crate) fn handle(call: &Call<'_>, request: EndTxnRequest, transactions: &Arc<Transactions>) -> Outcome {

@@ -1,8 +1,9 @@
-//! WriteTxnMarkers (27), versions 1 and 2: ends transactions in partitions that this node leads. Chronik's
-//! nodes ask each other the same over their own protocol; over Kafka's it is for operators who abort a
-//! transaction that hangs (`kafka-transactions.sh abort`, KIP-664).
+//! WriteTxnMarkers (27), versions 1 and 2: writes transaction markers to partitions that this node leads.
 //!
-//! A marker that has nothing to end is written as well; one that is known to be there already is not.
+//! Chronik nodes send the same request over the peer protocol. Over the Kafka protocol, it lets operators abort a
+//! hanging transaction (`kafka-transactions.sh abort`, KIP-664).
+//!
+//! A marker is written even if no transaction is open, but not if it is a known duplicate.
 
 use std::sync::Arc;
 
@@ -23,7 +24,7 @@ use crate::replicas::{Replicas, TransactionMarker};
 use crate::transactions::write_markers;
 use crate::util::text::arc;
 
-/// What is recorded.
+/// Returns the audit entries.
 pub(crate) fn changes(request: &WriteTxnMarkersRequest) -> Option<Changes<WriteTxnMarkersResponse>> {
     let ends: Vec<_> = request
         .markers
@@ -61,7 +62,7 @@ pub(crate) fn handle(
     call.spawn(async move { write(&replicas, &groups, request).await })
 }
 
-/// Answers another node, which coordinates transactions that end.
+/// Handles a call from a transaction coordinator on another node.
 pub(crate) fn answer_node(
     replicas: &Arc<Replicas>,
     groups: &Arc<Groups>,
@@ -103,7 +104,7 @@ fn partitions(marker: &WritableTxnMarker) -> impl Iterator<Item = TopicPartition
     })
 }
 
-/// The answer for one marker; `code` is asked for each partition in turn.
+/// Builds the result for one marker, calling `code` for each partition in order.
 fn result(marker: &WritableTxnMarker, mut code: impl FnMut(i32) -> ErrorCode) -> WritableTxnMarkerResult {
     let topics = marker.topics.iter().map(|topic| {
         let partitions = topic.partition_indexes.iter().map(|index| WritableTxnMarkerPartitionResult {

@@ -1,10 +1,11 @@
-//! TxnOffsetCommit (28), versions 0 to 6: a group's offsets, committed with a transaction or not at all.
+//! TxnOffsetCommit (28), versions 0 to 6: commits a group's offsets as part of a transaction.
 //!
-//! Answered once they are in the offsets topic, flushed; they count when the transaction is committed. Topics
-//! come by id from version 6 on. Up to version 4 the partition with the group's offsets has to be in the
-//! transaction already (AddOffsetsToTxn); from version 5 on it joins by this (KIP-890). Members and generations
-//! are checked from version 3 on (KIP-447); a member of a group that there is not is told so from version 6 on
-//! (`GROUP_ID_NOT_FOUND`, KIP-1319), and `ILLEGAL_GENERATION` before.
+//! - Responds once the offsets are durable in the offsets topic. They take effect when the transaction commits.
+//! - From version 3, the member and generation are validated (KIP-447).
+//! - Up to version 4, the offsets partition must already be in the transaction (AddOffsetsToTxn). From version 5, this
+//!   request adds it (KIP-890).
+//! - From version 6, topics are identified by id, and a member of an unknown group gets `GROUP_ID_NOT_FOUND` (KIP-1319)
+//!   instead of `ILLEGAL_GENERATION`.
 
 use std::sync::Arc;
 
@@ -30,7 +31,7 @@ use crate::transactions::Transactions;
 use crate::util::text::arc;
 
 const BY_ID_FROM: i16 = 6;
-/// From this version on the offsets' partition joins the transaction by the commit.
+/// The first version in which the commit adds the offsets partition to the transaction.
 const JOINS_FROM: i16 = 5;
 
 pub(crate) fn handle(
@@ -80,7 +81,7 @@ pub(crate) fn handle(
     })
 }
 
-/// Has the offsets' partition join the transaction, and then the group's coordinator write them.
+/// Adds the offsets partition to the transaction, then has the group coordinator write the offsets.
 async fn commit_offsets(
     groups: &Arc<Groups>,
     transactions: &Arc<Transactions>,
@@ -92,7 +93,7 @@ async fn commit_offsets(
     let partition = groups.partition_of(&group).ok_or(ErrorCode::CoordinatorNotAvailable)?;
     let shard = groups.shard_at(partition).ok_or(ErrorCode::NotCoordinator)?;
     let producer = join.producer;
-    // Its records have no sequence.
+    // Offset records have no sequence number.
     let version = if joins { 2 } else { 0 };
     let guard = shard.partition.log.begin_verification(producer.id, producer.epoch, -1, version);
     if let Some(guard) = guard {
@@ -102,7 +103,7 @@ async fn commit_offsets(
             shard.partition.log.cancel_verification(producer.id, producer.epoch, guard);
         }
         joined.map_err(|error| match error {
-            // What Produce has its own codes for.
+            // Translate the codes that are specific to Produce.
             ErrorCode::NotEnoughReplicas => ErrorCode::CoordinatorLoadInProgress,
             error => error,
         })?;

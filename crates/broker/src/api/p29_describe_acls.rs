@@ -1,5 +1,6 @@
-//! DescribeAcls (29), versions 1 to 3: the access control lists that a filter finds (KIP-140, KIP-290).
-//! Without an authorizer (`authorizer.class.name`) it is refused with `SECURITY_DISABLED`, as in Kafka.
+//! DescribeAcls (29), versions 1 to 3: returns the ACLs that match a filter (KIP-140, KIP-290).
+//!
+//! Without an authorizer (`authorizer.class.name`), the error is `SECURITY_DISABLED`, as in Kafka.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use crate::call::Call;
 use crate::outcome::Outcome;
 use crate::refusal::Refusal;
 
-/// The answer to a client that may not ask.
+/// Builds the response for an unauthorized client.
 pub(crate) fn refused(_request: &DescribeAclsRequest, error: ErrorCode) -> DescribeAclsResponse {
     DescribeAclsResponse { error_code: error.code(), ..DescribeAclsResponse::default() }
 }

@@ -1,7 +1,8 @@
-//! CreateAcls (30), versions 1 to 3: adds access control lists (KIP-140, KIP-290). All of a request share a
-//! submission, and each has its own outcome. Without an authorizer (`authorizer.class.name`) each is refused
-//! with `SECURITY_DISABLED`, as in Kafka. While a node of an earlier version is in the cluster, each is
-//! `UNSUPPORTED_VERSION`.
+//! CreateAcls (30), versions 1 to 3: creates ACLs (KIP-140, KIP-290).
+//!
+//! - All ACLs of a request share one submission, and each has its own outcome.
+//! - Without an authorizer (`authorizer.class.name`), each gets `SECURITY_DISABLED`, as in Kafka.
+//! - While the cluster has a node of an earlier version, each gets `UNSUPPORTED_VERSION`.
 
 use std::sync::Arc;
 
@@ -20,12 +21,12 @@ use crate::call::Call;
 use crate::outcome::Outcome;
 use crate::refusal::{Refusal, outcome_of};
 
-/// The answer to a client that may not ask.
+/// Builds the response for an unauthorized client.
 pub(crate) fn refused(request: &CreateAclsRequest, error: ErrorCode) -> CreateAclsResponse {
     answer(vec![Err(Refusal::new(error, error.name())); request.creations.len()])
 }
 
-/// What is recorded.
+/// Returns the audit entries.
 pub(crate) fn changes(request: &CreateAclsRequest) -> Option<Changes<CreateAclsResponse>> {
     let creations = request.creations.clone();
     Some(Box::new(move |answer| {

@@ -1,7 +1,9 @@
-//! DeleteAcls (31), versions 1 to 3: removes the access control lists that filters find, and names them
-//! (KIP-140, KIP-290). Without an authorizer (`authorizer.class.name`) each filter is refused with
-//! `SECURITY_DISABLED`, as in Kafka. An ACL is listed for every filter that matches it. A request whose filters
-//! would take too many comparisons, or match the same ACLs too often, gets `INVALID_REQUEST` and deletes nothing.
+//! DeleteAcls (31), versions 1 to 3: deletes and lists the ACLs that match the filters (KIP-140, KIP-290).
+//!
+//! - An ACL is listed for every filter that matches it.
+//! - Without an authorizer (`authorizer.class.name`), each filter gets `SECURITY_DISABLED`, as in Kafka.
+//! - A request whose filters would take too many comparisons, or match the same ACLs too often, gets `INVALID_REQUEST`
+//!   and deletes nothing.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -28,12 +30,12 @@ const COMPARISONS_MAX: usize = 20_000_000;
 /// The most bytes of ACLs that a response lists again because several filters match them.
 const REPEATED_BYTES_MAX: usize = 4 << 20;
 
-/// The answer to a client that may not ask.
+/// Builds the response for an unauthorized client.
 pub(crate) fn refused(request: &DeleteAclsRequest, error: ErrorCode) -> DeleteAclsResponse {
     answer(vec![Err(Refusal::new(error, error.name())); request.filters.len()])
 }
 
-/// What is recorded: each list that is gone, and each filter that was refused.
+/// Returns the audit entries: one per deleted ACL, and one per rejected filter.
 pub(crate) fn changes(request: &DeleteAclsRequest) -> Option<Changes<DeleteAclsResponse>> {
     let filters = request.filters.clone();
     Some(Box::new(move |answer| {
@@ -60,7 +62,7 @@ fn wire(acl: &DeleteAclsMatchingAcl) -> WireAcl<'_> {
     }
 }
 
-/// A filter in the same words. What may be any is said so.
+/// Represents a filter as an ACL, with a placeholder for wildcard fields.
 fn wire_of_filter(filter: &DeleteAclsFilter) -> WireAcl<'_> {
     const ANY: &str = "(any)";
     WireAcl {
@@ -85,7 +87,7 @@ pub(crate) fn handle(
     }
     let administration = administration.clone();
     call.spawn(async move {
-        // Another node may have taken in a moment ago what is to go.
+        // A matching ACL may have just been created through another node.
         administration.catch_up().await;
         let image = administration.image();
         let found = match find_all(image.security().acls().iter().collect(), &request.filters) {
@@ -102,7 +104,7 @@ pub(crate) fn handle(
     })
 }
 
-/// What each filter matches of `all`, or why the whole request is rejected.
+/// Returns the ACLs of `all` that each filter matches, or the error that rejects the whole request.
 fn find_all(all: Vec<&Acl>, filters: &[DeleteAclsFilter]) -> Result<Vec<Result<Vec<Acl>, Refusal>>, Refusal> {
     let mut by_name: HashMap<&str, Vec<&Acl>> = HashMap::new();
     all.iter().for_each(|acl| by_name.entry(acl.pattern.name()).or_default().push(acl));
@@ -115,7 +117,8 @@ fn find_all(all: Vec<&Acl>, filters: &[DeleteAclsFilter]) -> Result<Vec<Result<V
     let filters: Vec<_> = filters.iter().map(read).collect();
     let comparisons: usize = filters.iter().flatten().flatten().map(|filter| candidates(filter).len()).sum();
     if comparisons > COMPARISONS_MAX {
-        let message = format!("The filters take over {COMPARISONS_MAX} comparisons with ACLs: send fewer.");
+        let message =
+            format!("The filters require over {COMPARISONS_MAX} comparisons with ACLs: send fewer filters.");
         return Err(Refusal::new(ErrorCode::InvalidRequest, message));
     }
     let (mut found, mut matched, mut repeated_bytes) = (Vec::new(), HashSet::new(), 0);
@@ -139,7 +142,7 @@ fn find_all(all: Vec<&Acl>, filters: &[DeleteAclsFilter]) -> Result<Vec<Result<V
     Ok(found)
 }
 
-/// `None` for a filter that can match nothing.
+/// Parses a filter. Returns `None` if it cannot match anything.
 fn read(filter: &DeleteAclsFilter) -> Result<Option<AclFilter>, Refusal> {
     let filter = WireFilter {
         kind: filter.resource_type_filter,

@@ -1,12 +1,14 @@
-//! DescribeConfigs (32), versions 1 to 4: the settings of topics and of this node, with their sources and
-//! synonyms (KIP-226, KIP-569).
+//! DescribeConfigs (32), versions 1 to 4: returns the configs of topics and of this node, with sources and synonyms
+//! (KIP-226, KIP-569).
 //!
-//! A broker resource without a name has what was altered for all nodes; another node's has to be asked of
-//! that node, as in Kafka, because only it knows its file. A list of names, if it is not empty, picks
-//! settings. Settings of Kafka that have no effect here are answered with what they are set to.
-//! `default.replication.factor` is what new topics get, also where it is left to the cluster (-1). A resource
-//! is described as often as it is named, up to a limit. Gaps: client metrics and groups have no settings here,
-//! and broker loggers are refused with `INVALID_REQUEST`.
+//! - A broker resource with an empty name has the cluster-wide dynamic defaults.
+//! - As in Kafka, another node's configs must be requested from that node, because only it knows its config file.
+//! - A non-empty list of names selects configs.
+//! - Kafka configs that have no effect here are reported with their configured values.
+//! - `default.replication.factor` is the value that new topics get, even if it is set to automatic (-1).
+//! - Duplicate resources are listed again, up to a limit.
+//!
+//! Gaps: client metrics and groups have no configs, and broker loggers get `INVALID_REQUEST`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -36,7 +38,7 @@ pub(crate) fn handle(
     administration: &Arc<Administration>,
 ) -> Outcome {
     let image = administration.image();
-    // `1`, `01` and `+1` are one broker.
+    // `1`, `01` and `+1` name the same broker.
     let (mut met, mut repeats) = (BTreeSet::new(), Repeats::new());
     let answered = request.resources.iter().filter(|resource| {
         let (kind, name) = (resource.resource_type, &*resource.resource_name);
@@ -95,7 +97,7 @@ fn describe(
         Resource::Topic(_) => describe_topic(&current, settings),
         Resource::Node(id) if id == administration.node_id() => {
             let mut described = describe_node(settings);
-            // ksqlDB looks up there how many replicas a topic will have that it has not made yet.
+            // ksqlDB reads this to learn the replication factor of topics that it has yet to create.
             for replicas in described.iter_mut().filter(|one| one.name == "default.replication.factor") {
                 let nodes = image.brokers().count();
                 replicas.value = Some(settings.default_replication_factor(nodes).to_string());

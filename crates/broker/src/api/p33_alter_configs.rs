@@ -1,8 +1,10 @@
-//! AlterConfigs (33), versions 0 to 2: replaces all settings of a topic, or all that were altered of a node.
+//! AlterConfigs (33), versions 0 to 2: replaces all configs of a topic, or all dynamic configs of a node.
 //!
-//! What the request does not name goes back to its default; IncrementalAlterConfigs is what clients should
-//! use. All resources share a flush, and each has its own outcome. Settings of any broker can be altered at
-//! any node. Gaps: as for DescribeConfigs.
+//! - Configs that the request omits are reset to their defaults. Clients should prefer IncrementalAlterConfigs.
+//! - All resources share one fsync, and each has its own outcome.
+//! - Any node can alter the configs of any broker.
+//!
+//! Gaps: as for DescribeConfigs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +23,7 @@ use crate::call::Call;
 use crate::outcome::Outcome;
 use crate::refusal::Refusal;
 
-/// What is recorded.
+/// Returns the audit entries.
 pub(crate) fn changes(request: &AlterConfigsRequest) -> Option<Changes<AlterConfigsResponse>> {
     let (resources, is_checked_only) = (request.resources.clone(), request.validate_only);
     Some(Box::new(move |answer| {

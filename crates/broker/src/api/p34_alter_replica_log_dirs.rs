@@ -1,7 +1,6 @@
-//! AlterReplicaLogDirs (34), versions 1 and 2: moves replicas between the directories of a node (KIP-113).
+//! AlterReplicaLogDirs (34), versions 1 and 2: moves replicas between a node's log directories (KIP-113).
 //!
-//! A node has one directory: a replica is where it is asked for already, or the directory isn't there
-//! (`LOG_DIR_NOT_FOUND`).
+//! A node has one directory, so a replica is either already in the requested one, or the error is `LOG_DIR_NOT_FOUND`.
 
 use std::sync::Arc;
 
@@ -17,7 +16,7 @@ use crate::node::Node;
 use crate::outcome::Outcome;
 use crate::replicas::Replicas;
 
-/// The answer to a client that may not ask.
+/// Builds the response for an unauthorized client.
 pub(crate) fn refused(request: &AlterReplicaLogDirsRequest, error: ErrorCode) -> AlterReplicaLogDirsResponse {
     let topics = request.dirs.iter().flat_map(|dir| &dir.topics).map(|topic| {
         let result = |&partition_index| AlterReplicaLogDirPartitionResult {

@@ -1,9 +1,9 @@
-//! DescribeLogDirs (35), versions 1 to 5: how large the partitions are, and the disk they are on (KIP-113,
-//! KIP-827).
+//! DescribeLogDirs (35), versions 1 to 5: returns partition sizes and disk capacity (KIP-113, KIP-827).
 //!
-//! A node has one directory, and tells of the replicas that it holds, whether it leads them or not; others
-//! are left out, as in Kafka. A replica's lag is how far its log ends before the high watermark that it
-//! knows. The directory is cordoned if the node is (KIP-1066). There are no future replicas.
+//! - A node has one directory. It lists its own replicas, leaders and followers alike, and omits others, as in Kafka.
+//! - A replica's lag is the distance from its log end offset to the high watermark that it knows.
+//! - The directory is cordoned if the node is (KIP-1066).
+//! - There are no future replicas.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::outcome::Outcome;
 use crate::replicas::Partition;
 use crate::replicas::Replicas;
 
-/// The answer to a client that may not ask.
+/// Builds the response for an unauthorized client.
 pub(crate) fn refused(_request: &DescribeLogDirsRequest, error: ErrorCode) -> DescribeLogDirsResponse {
     DescribeLogDirsResponse { error_code: error.code(), ..DescribeLogDirsResponse::default() }
 }
@@ -47,7 +47,7 @@ pub(crate) fn handle(
     call.ready(&DescribeLogDirsResponse { results: vec![directory], ..DescribeLogDirsResponse::default() })
 }
 
-/// The name of a node's only directory.
+/// Returns the path of the node's only log directory.
 pub(crate) fn log_dir(node: &Node) -> String {
     let path = std::path::absolute(&node.data_path).unwrap_or_else(|_| node.data_path.clone());
     path.to_string_lossy().into_owned()
@@ -82,7 +82,7 @@ fn entry(partition: &Partition) -> DescribeLogDirsPartition {
     }
 }
 
-/// Bytes of the disk, and bytes that are free on it; -1 where the system does not say.
+/// Returns the disk's total and free bytes, or -1 if the OS does not report them.
 fn space(node: &Node) -> (i64, i64) {
     match rustix::fs::statvfs(&node.data_path) {
         Ok(disk) => {
@@ -90,7 +90,7 @@ fn space(node: &Node) -> (i64, i64) {
             (bytes(disk.f_blocks), bytes(disk.f_bavail))
         }
         Err(error) => {
-            tracing::debug!(path = %node.data_path.display(), "the space on the disk is not known: {error}");
+            tracing::debug!(path = %node.data_path.display(), %error, "failed to read disk space");
             (-1, -1)
         }
     }

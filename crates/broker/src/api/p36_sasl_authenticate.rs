@@ -1,9 +1,10 @@
-//! SaslAuthenticate (36), versions 0 to 2: one message of the client on its way to signing in.
+//! SaslAuthenticate (36), versions 0 to 2: carries one SASL message of the client.
 //!
-//! Who is not let in hears `SASL_AUTHENTICATION_FAILED` after `connection.failed.authentication.delay.ms`, and
-//! is disconnected. Without a SaslHandshake before it the answer is `ILLEGAL_SASL_STATE`. The connection's next
-//! request is taken when the message is answered: else one client could have thousands of passwords checked at
-//! once, and sign in twice at the same time.
+//! - A failed authentication gets `SASL_AUTHENTICATION_FAILED` after `connection.failed.authentication.delay.ms`, and
+//!   the connection is closed.
+//! - Without a preceding SaslHandshake, the error is `ILLEGAL_SASL_STATE`.
+//! - The connection's next request is processed only after this one completes. Otherwise one client could have
+//!   thousands of passwords checked at once, or run two exchanges concurrently.
 
 use std::sync::Arc;
 
@@ -22,7 +23,8 @@ pub(crate) fn handle(call: &Call<'_>, request: SaslAuthenticateRequest, access: 
     let Some(exchange) = connection.take_exchange() else {
         return call.ready(&refused(
             ErrorCode::IllegalSaslState,
-            "SaslAuthenticate needs a SaslHandshake before it; where nobody signs in, connect without SASL",
+            "SaslAuthenticate requires a preceding SaslHandshake; if authentication is disabled, \
+             connect without SASL",
         ));
     };
     Outcome::Later(Box::pin(async move {
@@ -46,11 +48,11 @@ fn refused(error: ErrorCode, message: &str) -> SaslAuthenticateResponse {
     }
 }
 
-/// The same for a message that comes without a request around it, after SaslHandshake version 0. It can't be
-/// answered with an error: the connection ends.
+/// Handles an unframed SASL message, after SaslHandshake version 0. There is no way to send an error, so a failure
+/// closes the connection.
 pub(crate) fn bare_message(parts: &Parts, connection: &Arc<ConnectionContext>, message: Bytes) -> Outcome {
     let Some(exchange) = connection.take_exchange() else {
-        let detail = "a message of SASL without a SaslHandshake before it".to_owned();
+        let detail = "SASL message without a preceding SaslHandshake".to_owned();
         return Outcome::Close(CloseReason { kind: "unreadable request", detail });
     };
     let (access, connection) = (parts.access.clone(), connection.clone());

@@ -1,12 +1,14 @@
 //! CreatePartitions (37), versions 0 to 3: adds partitions to topics (KIP-195).
 //!
-//! `count` is the number that there are to be. With assignments there must be one for each new partition,
-//! with as many replicas as the topic's first partition has; where that one moves, as it has after the move.
-//! Checks and messages are Kafka's; `validate_only` stops after them. The topic of committed offsets keeps
-//! its number: a group's partition follows from it. What the metadata quorum has not decided by the request's
-//! timeout is `REQUEST_TIMED_OUT`, and may still be carried out; a timeout of 0 is none. A client that is
-//! over its `controller_mutation_rate` is refused with `THROTTLING_QUOTA_EXCEEDED` (KIP-599); older ones,
-//! which don't know the error, are held back.
+//! - `count` is the new total.
+//! - A manual assignment needs one entry per new partition, with the replication factor of the topic's first partition
+//!   (its target, during a reassignment).
+//! - The checks and messages are Kafka's. `validate_only` stops after them.
+//! - The offsets topic cannot grow, because its partition count maps groups to partitions.
+//! - A change that is not committed within the request's timeout gets `REQUEST_TIMED_OUT`, but may still take effect. A
+//!   timeout of 0 means none.
+//! - A client over its `controller_mutation_rate` gets `THROTTLING_QUOTA_EXCEEDED` (KIP-599). Older clients, which do
+//!   not know that error, are throttled.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +31,7 @@ use crate::quotas::Quotas;
 use crate::refusal::{Refusal, outcome_of};
 use crate::topic_names::is_internal;
 
-/// What is recorded.
+/// Returns the audit entries.
 pub(crate) fn changes(request: &CreatePartitionsRequest) -> Option<Changes<CreatePartitionsResponse>> {
     let (topics, is_checked_only) = (request.topics.clone(), request.validate_only);
     Some(Box::new(move |answer| {
@@ -111,7 +113,8 @@ fn plan(
 ) -> Result<(Command, usize), Refusal> {
     let topic = image.topic(&wanted.name).ok_or_else(Refusal::unknown_topic)?;
     if is_internal(&topic.name) {
-        let message = format!("{} keeps its number of partitions: groups are assigned by it.", topic.name);
+        let message =
+            format!("Cannot change the partition count of {}: it maps groups to coordinators.", topic.name);
         return Err(Refusal::new(ErrorCode::InvalidRequest, message));
     }
     let current = topic.partitions.len();
@@ -128,7 +131,7 @@ fn plan(
     };
     let additional = count - current;
     check_room(image, promised, additional, limit)?;
-    // A partition that moves has replicas on the brokers that it leaves as well.
+    // During a reassignment, the replica list also includes the brokers being removed.
     let replicas = topic.partitions.get(0).map_or(1, |partition| partition.target().count());
     let assignments = match &wanted.assignments {
         None => automatic_uncordoned(image, current, additional, replicas)?,

@@ -1,8 +1,9 @@
-//! CreateDelegationToken (38), versions 0 to 3: lets many processes work in the name of one user (KIP-48).
+//! CreateDelegationToken (38), versions 0 to 3: creates a token with which many processes can act as one user (KIP-48).
 //!
-//! Who asks must have signed in, and not with a token. From version 3 on the token can be for somebody else,
-//! which takes `CreateTokens` of that user (KIP-373). Unlike in Kafka, there is a limit to the tokens that
-//! one user can have made, and nobody else can create a token for the administrator of `admin.password.file`.
+//! - The client must have authenticated, and not with a token.
+//! - From version 3, the token can have another owner, which requires `CreateTokens` on that user (KIP-373).
+//! - Unlike in Kafka, the number of tokens per requester is limited, and no other principal can create a token for the
+//!   administrator of `admin.password.file`.
 
 use std::sync::Arc;
 
@@ -19,7 +20,7 @@ use crate::call::Call;
 use crate::outcome::Outcome;
 use crate::tokens::{Tokens, Wanted};
 
-/// What is recorded: for whom a token was made, and its identifier.
+/// Returns the audit entry: the token's owner and id.
 pub(crate) fn changes(
     _request: &CreateDelegationTokenRequest,
 ) -> Option<Changes<CreateDelegationTokenResponse>> {

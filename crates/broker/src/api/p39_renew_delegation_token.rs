@@ -1,5 +1,5 @@
-//! RenewDelegationToken (39), versions 0 to 2: lets a token last longer, up to its greatest age. Its owner
-//! may do so, and those who were named when it was made.
+//! RenewDelegationToken (39), versions 0 to 2: extends a token's expiry, up to its maximum lifetime. The owner and the
+//! renewers may do so.
 
 use std::sync::Arc;
 
@@ -15,13 +15,12 @@ use crate::call::Call;
 use crate::outcome::Outcome;
 use crate::tokens::Tokens;
 
-/// What is recorded. The request names the token by its secret, so that is left out.
+/// Returns the audit entry. It omits the token, which the request identifies by its secret.
 pub(crate) fn changes(
     _request: &RenewDelegationTokenRequest,
 ) -> Option<Changes<RenewDelegationTokenResponse>> {
     Some(Box::new(|answer| {
-        let what =
-            format!("a delegation token is renewed until {} ms since 1970", answer.expiry_timestamp_ms);
+        let what = format!("delegation token renewed until {} ms since 1970", answer.expiry_timestamp_ms);
         vec![Change::of_cluster(Operation::Alter, answer.error_code, what)]
     }))
 }

@@ -1,5 +1,5 @@
-//! ExpireDelegationToken (40), versions 0 to 2: lets a token end, at once or after a while. Its owner may do
-//! so, and those who may renew it. Connections that have signed in with it stay until their session ends.
+//! ExpireDelegationToken (40), versions 0 to 2: expires a token immediately or after a period. The owner and the
+//! renewers may do so. Connections that authenticated with the token stay open until their session expires.
 
 use std::sync::Arc;
 
@@ -15,12 +15,12 @@ use crate::call::Call;
 use crate::outcome::Outcome;
 use crate::tokens::Tokens;
 
-/// What is recorded. The request names the token by its secret, so that is left out.
+/// Returns the audit entry. It omits the token, which the request identifies by its secret.
 pub(crate) fn changes(
     _request: &ExpireDelegationTokenRequest,
 ) -> Option<Changes<ExpireDelegationTokenResponse>> {
     Some(Box::new(|answer| {
-        let what = format!("a delegation token ends at {} ms since 1970", answer.expiry_timestamp_ms);
+        let what = format!("delegation token expires at {} ms since 1970", answer.expiry_timestamp_ms);
         vec![Change::of_cluster(Operation::Alter, answer.error_code, what)]
     }))
 }

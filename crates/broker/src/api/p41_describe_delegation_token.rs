@@ -1,9 +1,9 @@
-//! DescribeDelegationToken (41), versions 0 to 3: lists tokens, each with the HMAC that signs in with it.
+//! DescribeDelegationToken (41), versions 0 to 3: lists tokens, each with the HMAC that authenticates it.
 //!
-//! Everybody who signed in, and not with a token, sees those that they own, asked for or may renew. Others
-//! take `Describe` of the token, or `DescribeTokens` of its owner (KIP-373). Owners that the request names stand
-//! for all tokens that they own, asked for or may renew. Unlike in Kafka, those that have expired are left out at
-//! once.
+//! - The client must have authenticated, and not with a token. It sees the tokens that it owns, requested or may renew.
+//! - Other tokens require `Describe` on the token, or `DescribeTokens` on its owner (KIP-373).
+//! - An owner in the request selects all tokens that this principal owns, requested or may renew.
+//! - Unlike in Kafka, expired tokens are omitted immediately.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -52,7 +52,7 @@ pub(crate) fn handle(
     }
 }
 
-/// Who owns a token, asked for it or may renew it: their kinds and names.
+/// Returns the type and name of a token's owner, requester and renewers.
 fn principals(token: &DelegationToken) -> impl Iterator<Item = (&str, &str)> {
     let all = [&token.owner, &token.requester].into_iter().chain(&token.renewers);
     all.map(|one| (one.kind(), one.name()))

@@ -1,6 +1,7 @@
-//! DeleteGroups (42), versions 0 to 3: removes groups without members, with their offsets; answered once that
-//! is in the offsets topic. `NON_EMPTY_GROUP` for a group with members, `GROUP_ID_NOT_FOUND` for one that
-//! there is not. Each is answered once, however often it is named.
+//! DeleteGroups (42), versions 0 to 3: deletes empty groups and their offsets, and responds once the deletion is in the
+//! offsets topic.
+//!
+//! A group with members gets `NON_EMPTY_GROUP`, and an unknown one `GROUP_ID_NOT_FOUND`. Duplicates are listed once.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,7 +22,7 @@ use crate::groups::Groups;
 use crate::outcome::Outcome;
 use crate::util::text::{arc, text};
 
-/// What is recorded.
+/// Returns the audit entries.
 pub(crate) fn changes(_request: &DeleteGroupsRequest) -> Option<Changes<DeleteGroupsResponse>> {
     Some(Box::new(|answer| {
         let change = |deleted: &DeletableGroupResult| {

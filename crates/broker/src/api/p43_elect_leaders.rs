@@ -1,11 +1,14 @@
-//! ElectLeaders (43), versions 0 to 2: asks that leaders be elected anew (KIP-183, KIP-460).
+//! ElectLeaders (43), versions 0 to 2: triggers preferred or unclean leader elections (KIP-183, KIP-460). Any node
+//! accepts it.
 //!
-//! The preferred leader is a partition's first replica; it must be in sync and not in maintenance
-//! (`PREFERRED_LEADER_NOT_AVAILABLE`). An unclean election is for partitions without a leader, and takes any
-//! replica that lives (`ELIGIBLE_LEADERS_NOT_AVAILABLE` if none does). Without a list all partitions are
-//! meant, and, as in Kafka, those that need no election are left out. Any node takes it. What the metadata
-//! quorum has not decided by the request's timeout is `REQUEST_TIMED_OUT`, and may still be carried out. A
-//! request that names far more partitions than there are is refused with `INVALID_REQUEST`.
+//! - The preferred leader is a partition's first replica. It must be in sync and not in maintenance mode, else
+//!   `PREFERRED_LEADER_NOT_AVAILABLE`.
+//! - An unclean election applies to leaderless partitions and picks any live replica. If there is none, the error is
+//!   `ELIGIBLE_LEADERS_NOT_AVAILABLE`.
+//! - A null list selects all partitions. As in Kafka, those that need no election are then omitted.
+//! - An election that is not committed within the request's timeout gets `REQUEST_TIMED_OUT`, but may still take
+//!   effect.
+//! - A request that names far more partitions than exist gets `INVALID_REQUEST`.
 
 use std::sync::Arc;
 
@@ -28,7 +31,7 @@ use crate::refusal::{Refusal, outcome_of};
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
 
-/// The answer to a client that may not ask.
+/// Builds the response for an unauthorized client.
 pub(crate) fn refused(request: &ElectLeadersRequest, error: ErrorCode) -> ElectLeadersResponse {
     let result = |&partition_id| PartitionResult {
         partition_id,
@@ -46,7 +49,7 @@ pub(crate) fn refused(request: &ElectLeadersRequest, error: ErrorCode) -> ElectL
     }
 }
 
-/// What is recorded.
+/// Returns the audit entries.
 pub(crate) fn changes(request: &ElectLeadersRequest) -> Option<Changes<ElectLeadersResponse>> {
     let kind = if request.election_type == UNCLEAN { "unclean" } else { "preferred" };
     Some(Box::new(move |answer| {
@@ -97,7 +100,7 @@ pub(crate) fn handle(
     })
 }
 
-/// A partition of the request, and what is to be done.
+/// The partitions of the request, each with its command or error.
 type Planned = Vec<((Str, i32), Result<Command, Refusal>)>;
 
 fn named(image: &Image, wanted: &[TopicPartitions], unclean: bool) -> Planned {
@@ -118,13 +121,13 @@ fn plan(image: &Image, name: &str, index: i32, unclean: bool) -> Result<Command,
         && ![preferred, -1].contains(&partition.leader)
         && is_in_maintenance(image, preferred)
     {
-        let message = format!("The preferred leader, broker {preferred}, is in maintenance.");
+        let message = format!("The preferred leader, broker {preferred}, is in maintenance mode.");
         return Err(Refusal::new(ErrorCode::PreferredLeaderNotAvailable, message));
     }
     Ok(Command::ElectLeader { topic: topic.id, partition: index, unclean })
 }
 
-/// Every partition that needs an election, as far as this node knows.
+/// Plans every partition that needs an election according to this node's image.
 fn all(image: &Image, unclean: bool) -> Planned {
     let mut planned = Planned::new();
     for topic in image.topics() {

@@ -1,10 +1,12 @@
-//! IncrementalAlterConfigs (44), versions 0 to 1: sets, removes, or changes settings of topics and nodes one
-//! by one (KIP-339).
+//! IncrementalAlterConfigs (44), versions 0 to 1: alters individual configs of topics and nodes (KIP-339).
 //!
-//! SET, DELETE, and for lists APPEND and SUBTRACT, which begin with what is in force, also where several
-//! clients change a list at the same moment. DELETE takes every name, as in Kafka: MirrorMaker sends one for each
-//! setting that has its default at the source. A resource or one of its settings that is named twice is refused.
-//! All resources share a flush, and each has its own outcome. Settings of any broker can be altered at any node.
+//! - Supports SET and DELETE, and APPEND and SUBTRACT for lists. List operations start from the effective value, even
+//!   if several clients change it concurrently.
+//! - DELETE accepts any name, as in Kafka: MirrorMaker sends one for each config that has its default at the source.
+//! - A duplicate resource or config is rejected.
+//! - All resources share one fsync, and each has its own outcome.
+//! - Any node can alter the configs of any broker.
+//!
 //! Gaps: as for DescribeConfigs.
 
 use std::sync::Arc;
@@ -25,7 +27,7 @@ use crate::call::Call;
 use crate::outcome::Outcome;
 use crate::refusal::Refusal;
 
-/// What is recorded.
+/// Returns the audit entries.
 pub(crate) fn changes(
     request: &IncrementalAlterConfigsRequest,
 ) -> Option<Changes<IncrementalAlterConfigsResponse>> {
@@ -95,7 +97,8 @@ impl Wanted for AlterConfigsResource {
             let length = change.1.as_ref().map_or(0, String::len);
             if op == AlterOp::Append && length > CONFIG_VALUE_MAX {
                 let message = format!(
-                    "{name} would have {length} bytes, and a value can have {CONFIG_VALUE_MAX}: remove entries first."
+                    "{name} would be {length} bytes long, which exceeds the limit of \
+                     {CONFIG_VALUE_MAX}: remove entries first."
                 );
                 return Err(Refusal::new(ErrorCode::InvalidConfig, message));
             }

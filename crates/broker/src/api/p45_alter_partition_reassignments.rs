@@ -1,12 +1,12 @@
-//! AlterPartitionReassignments (45), versions 0 to 1: asks that partitions move to other brokers, or stop
-//! moving (KIP-455).
+//! AlterPartitionReassignments (45), versions 0 to 1: starts or cancels partition reassignments (KIP-455). Any node
+//! accepts it.
 //!
-//! A move is done when all brokers of the new list are in sync; until then ListPartitionReassignments shows
-//! it. A new list replaces one that is under way, `null` takes it back (`NO_REASSIGNMENT_IN_PROGRESS` if
-//! there is none). From version 1 on the client can insist that the number of replicas stays (KIP-860). Any
-//! node takes it; the timeout is for the decision, not for the move. A request that names far more partitions
-//! than there are is refused with `INVALID_REQUEST`. A cordoned broker may keep a replica, but gets no new one
-//! (`INVALID_REPLICA_ASSIGNMENT`).
+//! - A reassignment completes when all target replicas are in sync. Until then, ListPartitionReassignments shows it.
+//!   The timeout covers only committing the request.
+//! - A new target replaces one in progress. `null` cancels it, or gets `NO_REASSIGNMENT_IN_PROGRESS`.
+//! - From version 1, the client can forbid changing the replication factor (KIP-860).
+//! - A cordoned broker may keep a replica, but gets no new one (`INVALID_REPLICA_ASSIGNMENT`).
+//! - A request that names far more partitions than exist gets `INVALID_REQUEST`.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ use crate::call::Call;
 use crate::outcome::Outcome;
 use crate::refusal::{Refusal, outcome_of};
 
-/// The answer to a client that may not ask.
+/// Builds the response for an unauthorized client.
 pub(crate) fn refused(
     request: &AlterPartitionReassignmentsRequest,
     error: ErrorCode,
@@ -47,7 +47,7 @@ pub(crate) fn refused(
     }
 }
 
-/// What is recorded.
+/// Returns the audit entries.
 pub(crate) fn changes(
     request: &AlterPartitionReassignmentsRequest,
 ) -> Option<Changes<AlterPartitionReassignmentsResponse>> {
@@ -61,7 +61,7 @@ pub(crate) fn changes(
                 let place = format!("{}-{}", topic.name, wanted.partition_index);
                 let what = match &wanted.replicas {
                     Some(replicas) => format!("{place} to {replicas:?}"),
-                    None => format!("{place} stays"),
+                    None => format!("{place} reassignment cancelled"),
                 };
                 (answered.error_code, what)
             });
@@ -120,11 +120,11 @@ fn plan(
             return Err(Refusal::new(ErrorCode::InvalidReplicationFactor, message));
         }
     }
-    // Whether there is a move to take back is for the quorum to say: this node may not have heard of it yet.
+    // The quorum decides whether there is a reassignment to cancel, since this node's image may be behind.
     Ok(Command::Reassign { topic: topic.id, partition: index, target: wanted.replicas.clone() })
 }
 
-/// How many replicas the partition is to have: with a move under way, after it.
+/// Returns the replication factor, or the target's during a reassignment.
 fn size(partition: &Partition) -> usize {
     partition.target().count()
 }

@@ -1,8 +1,7 @@
-//! ListPartitionReassignments (46), version 0: the partitions that are on their way to other brokers
-//! (KIP-455).
+//! ListPartitionReassignments (46), version 0: lists the reassignments in progress (KIP-455).
 //!
-//! As the metadata of this node has it; any node answers. Topics and partitions that there are not, or that
-//! do not move, are left out, as in Kafka. The replicas are those before and after the move.
+//! Any node responds, from its own metadata. As in Kafka, partitions that are unknown or not being reassigned are
+//! omitted. The replica list is the union of the old and new replicas.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,7 +18,7 @@ use crate::call::Call;
 use crate::cluster::Cluster;
 use crate::outcome::Outcome;
 
-/// The answer to a client that may not ask.
+/// Builds the response for an unauthorized client.
 pub(crate) fn refused(
     _request: &ListPartitionReassignmentsRequest,
     error: ErrorCode,

@@ -1,6 +1,7 @@
-//! OffsetDelete (47), version 0: removes committed offsets of topics that the group does not consume
-//! (KIP-496); answered once that is in the offsets topic. Partitions that don't exist are
-//! `UNKNOWN_TOPIC_OR_PARTITION`, consumed ones `GROUP_SUBSCRIBED_TO_TOPIC`.
+//! OffsetDelete (47), version 0: deletes committed offsets of topics that the group does not consume (KIP-496), and
+//! responds once the deletion is in the offsets topic.
+//!
+//! Unknown partitions get `UNKNOWN_TOPIC_OR_PARTITION`, and consumed ones `GROUP_SUBSCRIBED_TO_TOPIC`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ use crate::outcome::Outcome;
 use crate::replicas::Replicas;
 use crate::util::text::arc;
 
-/// What is recorded.
+/// Returns the audit entries.
 pub(crate) fn changes(request: &OffsetDeleteRequest) -> Option<Changes<OffsetDeleteResponse>> {
     let group = request.group_id.clone();
     Some(Box::new(move |answer| {
@@ -93,7 +94,7 @@ fn answer(
         let is_denied = denied.contains(&wanted.name);
         let partitions = wanted.partitions.into_iter().map(|partition| {
             let index = partition.partition_index;
-            // The coordinator was asked for those that exist, in this order.
+            // The coordinator received only the partitions that exist, in this order.
             let answer = answered.next_if(|(answered, _)| *answered == index);
             let error = match answer {
                 _ if is_denied => ErrorCode::TopicAuthorizationFailed,

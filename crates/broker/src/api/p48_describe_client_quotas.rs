@@ -1,5 +1,6 @@
-//! DescribeClientQuotas (48), versions 0 and 1: the limits of users, client ids and addresses (KIP-546),
-//! those that fit every component of the request; with `strict` only where these name the whole entity.
+//! DescribeClientQuotas (48), versions 0 and 1: returns the quotas of users, client ids and IP addresses (KIP-546).
+//!
+//! An entity must match every component of the filter. With `strict`, it must also have no other components.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use crate::metadata::Metadata;
 use crate::outcome::Outcome;
 use crate::refusal::Refusal;
 
-/// The answer to a client that may not ask.
+/// Builds the response for an unauthorized client.
 pub(crate) fn refused(
     _request: &DescribeClientQuotasRequest,
     error: ErrorCode,
@@ -25,7 +26,7 @@ pub(crate) fn refused(
     failed(&Refusal::new(error, error.name()))
 }
 
-/// An error comes with null instead of a list, as in Kafka.
+/// Builds an error response. Its list is null, as in Kafka.
 fn failed(refusal: &Refusal) -> DescribeClientQuotasResponse {
     DescribeClientQuotasResponse {
         error_code: refusal.code.code(),
@@ -53,7 +54,7 @@ pub(crate) fn handle(
     })
 }
 
-/// What one kind of entity must be.
+/// The match condition for one entity type.
 enum Wanted<'a> {
     This(Option<&'a str>),
     Any,

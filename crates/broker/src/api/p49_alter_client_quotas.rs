@@ -1,7 +1,9 @@
-//! AlterClientQuotas (49), versions 0 and 1: sets and removes the limits of users, client ids and addresses
-//! (KIP-546). Each entity has an outcome of its own, and may be named once. Checks and messages are Kafka's;
-//! `validate_only` stops after them. Unlike in Kafka, an address must be written as one: names of hosts are
-//! not looked up.
+//! AlterClientQuotas (49), versions 0 and 1: sets and removes the quotas of users, client ids and IP addresses
+//! (KIP-546).
+//!
+//! - Each entity has its own outcome, and may be named only once.
+//! - The checks and messages are Kafka's. `validate_only` stops after them.
+//! - Unlike in Kafka, an address must be an IP literal. Host names are not resolved.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -23,20 +25,20 @@ use crate::call::Call;
 use crate::outcome::Outcome;
 use crate::refusal::{Refusal, outcome_of};
 
-/// Kafka's limits of whole numbers.
+/// Kafka's limits for integer quotas.
 const LONG_MAX: f64 = i64::MAX as f64;
 const INT_MAX: f64 = i32::MAX as f64;
 
-/// An entity as the request names it, in a fixed order.
+/// An entity as the request names it, in canonical order.
 type Named = BTreeMap<Str, Option<Str>>;
 
-/// The answer to a client that may not ask.
+/// Builds the response for an unauthorized client.
 pub(crate) fn refused(request: &AlterClientQuotasRequest, error: ErrorCode) -> AlterClientQuotasResponse {
     let refusal = || Err(Refusal::new(error, error.name()));
     answer(request.entries.iter().map(|entry| (named(&entry.entity), refusal())))
 }
 
-/// What is recorded.
+/// Returns the audit entries.
 pub(crate) fn changes(request: &AlterClientQuotasRequest) -> Option<Changes<AlterClientQuotasResponse>> {
     let (entries, is_checked_only) = (request.entries.clone(), request.validate_only);
     Some(Box::new(move |answer| {
@@ -94,7 +96,7 @@ fn has_duplicates(changes: &[QuotaChange]) -> bool {
     !changes.iter().all(|change| keys.insert(&change.key))
 }
 
-/// As Kafka's messages name an entity.
+/// Formats an entity as Kafka's messages do.
 fn in_words(named: &Named) -> String {
     let part = |(kind, name): (&Str, &Option<Str>)| format!("{kind}={}", name.as_deref().unwrap_or("null"));
     format!("ClientQuotaEntity(entries={{{}}})", named.iter().map(part).collect::<Vec<_>>().join(", "))

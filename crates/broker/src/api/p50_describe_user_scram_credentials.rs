@@ -1,6 +1,7 @@
-//! DescribeUserScramCredentials (50), version 0: which users have passwords, for which mechanisms, and how
-//! often these are hashed (KIP-554). Never what is kept of them. The administrator of `admin.password.file`
-//! is not among them.
+//! DescribeUserScramCredentials (50), version 0: lists users with their SCRAM mechanisms and iteration counts
+//! (KIP-554).
+//!
+//! The stored credentials are never returned. The administrator of `admin.password.file` is not listed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use crate::call::Call;
 use crate::metadata::Metadata;
 use crate::outcome::Outcome;
 
-/// The answer to a client that may not ask.
+/// Builds the response for an unauthorized client.
 pub(crate) fn refused(
     _request: &DescribeUserScramCredentialsRequest,
     error: ErrorCode,
@@ -50,7 +51,7 @@ pub(crate) fn handle(
             (1, Some(credential_infos)) => {
                 return ScramUser { user: Str::from(user), credential_infos, ..ScramUser::default() };
             }
-            (1, None) => (ErrorCode::ResourceNotFound, "this user has no password"),
+            (1, None) => (ErrorCode::ResourceNotFound, "this user has no SCRAM credential"),
             _ => (ErrorCode::DuplicateResource, "the user is named twice in this request"),
         };
         ScramUser {

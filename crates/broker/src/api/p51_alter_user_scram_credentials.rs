@@ -1,6 +1,8 @@
-//! AlterUserScramCredentials (51), version 0: sets and removes passwords (KIP-554). The client has hashed
-//! them already. Each user has an outcome of its own, and may be named once. The password of `admin` can't
-//! be set while `admin.password.file` overrides it; a credential that was stored earlier can be deleted.
+//! AlterUserScramCredentials (51), version 0: sets and deletes SCRAM credentials, which the client has already hashed
+//! (KIP-554).
+//!
+//! Each user has its own outcome, and may be named only once. The password of `admin` cannot be set while
+//! `admin.password.file` overrides it, but a credential that was stored earlier can be deleted.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +25,7 @@ use crate::metadata::Metadata;
 use crate::outcome::Outcome;
 use crate::refusal::{Refusal, outcome_of};
 
-/// The answer to a client that may not ask.
+/// Builds the response for an unauthorized client.
 pub(crate) fn refused(
     request: &AlterUserScramCredentialsRequest,
     error: ErrorCode,
@@ -35,7 +37,7 @@ pub(crate) fn refused(
     answer(outcomes.into_iter())
 }
 
-/// What is recorded: whose password, and never anything of the password itself.
+/// Returns the audit entries. They name the user, and contain no part of the credential.
 pub(crate) fn changes(
     request: &AlterUserScramCredentialsRequest,
 ) -> Option<Changes<AlterUserScramCredentialsResponse>> {
@@ -70,7 +72,7 @@ pub(crate) fn handle(
         let plan = match planned.get(user) {
             None => plan,
             Some(Ok(_)) => Err(Refusal::new(ErrorCode::DuplicateResource, twice)),
-            // The first error is told, as in Kafka.
+            // The first error wins, as in Kafka.
             Some(Err(_)) => continue,
         };
         planned.insert(user.clone(), plan);
@@ -94,10 +96,13 @@ fn deletion(deletion: &ScramCredentialDeletion, image: &Image) -> Result<Command
 
 fn upsertion(call: &Call<'_>, upsertion: &ScramCredentialUpsertion) -> Result<Command, Refusal> {
     let mechanism = checked(&upsertion.name, upsertion.mechanism)?;
-    // The salt is stored, and sent to anybody who starts to authenticate as this user.
+    // The salt is stored, and sent to any client that starts to authenticate as this user.
     const SALT_MAX: usize = 1024;
     if upsertion.salt.len() > SALT_MAX {
-        let message = format!("The salt has {} bytes: use one of at most {SALT_MAX}.", upsertion.salt.len());
+        let message = format!(
+            "The salt is {} bytes long, which exceeds the limit of {SALT_MAX}.",
+            upsertion.salt.len()
+        );
         return Err(Refusal::new(ErrorCode::UnacceptableCredential, message));
     }
     if call.asker.has_password_file(&upsertion.name) {

@@ -1,13 +1,14 @@
-//! DescribeQuorum (55), versions 0 to 2: who decides on the metadata, and how far everyone has it (KIP-595,
-//! KIP-836, KIP-853).
+//! DescribeQuorum (55), versions 0 to 2: describes the metadata quorum and each member's progress (KIP-595, KIP-836,
+//! KIP-853).
 //!
-//! The one partition is `__cluster_metadata-0`; others are `UNKNOWN_TOPIC_OR_PARTITION`. Any node takes it
-//! and asks the metadata leader, who alone knows how far the others are; where there is none, a node answers
-//! with what it knows itself: offsets and times of others are then -1. Offsets count the entries of the
-//! quorum's log; with one voter, the commands. Observers fetch commands, so their end is the leader's less
-//! what they lack. Directory ids are those that the brokers registered; the listener that nodes talk to each
-//! other on is named `INTERNAL` (Kafka's admin client takes names in capitals only). A request that names far
-//! more partitions than there are is refused with `INVALID_REQUEST`.
+//! - The only partition is `__cluster_metadata-0`. Others get `UNKNOWN_TOPIC_OR_PARTITION`.
+//! - Any node accepts the request and forwards it to the metadata leader, which alone knows the others' progress.
+//!   Without a leader, the node responds from its own state, with -1 for the others' offsets and times.
+//! - Offsets count entries of the quorum's log or, with one voter, commands. Observers fetch commands, so their end
+//!   offset is the leader's minus their lag.
+//! - Directory ids are those that the brokers registered.
+//! - The inter-broker listener is named `INTERNAL`, because Kafka's admin client accepts only uppercase names.
+//! - A request that names far more partitions than exist gets `INVALID_REQUEST`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,13 +32,13 @@ use crate::node_calls::ASK_QUORUM;
 use crate::outcome::Outcome;
 use crate::refusal::Refusal;
 
-/// The name under which Kafka keeps its metadata.
+/// The name of Kafka's metadata topic.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
-/// How long the metadata leader is waited for.
+/// The timeout for the call to the metadata leader.
 const LEADER_WAIT: Duration = Duration::from_secs(2);
 
-/// The answer to a client that may not ask.
+/// Builds the response for an unauthorized client.
 pub(crate) fn refused(_request: &DescribeQuorumRequest, error: ErrorCode) -> DescribeQuorumResponse {
     DescribeQuorumResponse { error_code: error.code(), ..DescribeQuorumResponse::default() }
 }
@@ -68,11 +69,11 @@ pub(crate) fn handle(
         let response = match asked.map(decode_payload::<DescribeQuorumResponse>) {
             Ok(Ok((_, response))) => response,
             Ok(Err(error)) => {
-                tracing::warn!(leader, "its answer about the quorum can't be read: {error}");
+                tracing::warn!(leader, %error, "failed to decode the metadata leader's DescribeQuorum response");
                 answer(&node, &metadata, &request)
             }
             Err(error) => {
-                tracing::debug!(leader, "not asked about the quorum: {error}");
+                tracing::debug!(leader, %error, "failed to forward DescribeQuorum to the metadata leader");
                 answer(&node, &metadata, &request)
             }
         };
@@ -94,10 +95,10 @@ fn without_former(mut response: DescribeQuorumResponse, peers: &Peers) -> Descri
     response
 }
 
-/// Answers another node's [`ASK_QUORUM`].
+/// Handles another node's [`ASK_QUORUM`] call.
 ///
 /// # Errors
-/// The bytes are no such request.
+/// The payload is malformed.
 pub(crate) fn answer_node(node: &Node, metadata: &Metadata, payload: Bytes) -> Result<Bytes, String> {
     let (version, request) =
         decode_payload::<DescribeQuorumRequest>(payload).map_err(|error| error.to_string())?;
@@ -174,7 +175,7 @@ fn number(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
 
-/// Where a voter is reached: as it is registered, else as the quorum knows it.
+/// Returns a voter's endpoint: the registered one, else the one known to the quorum.
 fn voter_node(id: NodeId, address: &str, image: &Image) -> VoterNode {
     let registered = image.broker(id).and_then(|broker| broker.endpoint(INTERNAL_LISTENER));
     let (host, port) = match registered {

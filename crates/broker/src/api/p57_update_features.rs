@@ -1,8 +1,6 @@
-//! UpdateFeatures (57), versions 0 to 2: changes what the cluster has agreed to use (KIP-584). All changes
-//! are made, or none.
+//! UpdateFeatures (57), versions 0 to 2: atomically updates the cluster's finalized feature levels (KIP-584).
 //!
-//! Any node takes it. `chronik_meta::FEATURES` says which features there are. The level of the metadata never
-//! becomes lower.
+//! Any node accepts it. `chronik_meta::FEATURES` lists the features. The metadata level can never be downgraded.
 
 use std::sync::Arc;
 
@@ -20,12 +18,12 @@ use crate::call::Call;
 use crate::outcome::Outcome;
 use crate::refusal::{Refusal, outcome_of};
 
-/// The answer to a client that may not ask.
+/// Builds the response for an unauthorized client.
 pub(crate) fn refused(_request: &UpdateFeaturesRequest, error: ErrorCode) -> UpdateFeaturesResponse {
     UpdateFeaturesResponse { error_code: error.code(), ..UpdateFeaturesResponse::default() }
 }
 
-/// What is recorded.
+/// Returns the audit entries.
 pub(crate) fn changes(request: &UpdateFeaturesRequest) -> Option<Changes<UpdateFeaturesResponse>> {
     let level = |update: &FeatureUpdate| format!("{} to level {}", update.feature, update.max_version_level);
     let what = request.feature_updates.iter().map(level).collect::<Vec<_>>().join(", ");

@@ -1,9 +1,8 @@
-//! DescribeCluster (60), versions 0 to 2: the cluster's id and its brokers (KIP-700).
+//! DescribeCluster (60), versions 0 to 2: returns the cluster id and the brokers (KIP-700).
 //!
-//! Brokers are named by the addresses that Metadata names; from version 2 on the fenced ones, too, if the
-//! client wants to see them (KIP-1073). Asking for controller endpoints (KIP-919) is refused with
-//! `MISMATCHED_ENDPOINT_TYPE`, as Kafka's brokers do. The controller is the metadata leader where it is
-//! known; in fact every node takes every request.
+//! - Brokers have the same addresses as in Metadata. From version 2, fenced brokers are included on request (KIP-1073).
+//! - A request for controller endpoints (KIP-919) gets `MISMATCHED_ENDPOINT_TYPE`, as from Kafka's brokers.
+//! - The controller is the metadata leader, if known. In fact, every node accepts every request.
 
 use std::sync::Arc;
 

@@ -1,8 +1,9 @@
-//! DescribeProducers (61), version 0: the idempotent producers that a partition remembers (KIP-664).
+//! DescribeProducers (61), version 0: lists the idempotent producers that a partition tracks (KIP-664).
 //!
-//! Any replica answers with what its own log says, as in Kafka: `kafka-transactions.sh` asks a broker about all
-//! partitions that it has (`--broker-id`). Those that sent nothing for `producer.id.expiration.ms` are left out,
-//! unless they have a transaction open. A partition is told of as often as it is named, up to a limit.
+//! - Any replica responds from its own log, as in Kafka: `kafka-transactions.sh --broker-id` queries all of a broker's
+//!   partitions.
+//! - Producers that were idle for `producer.id.expiration.ms` are omitted, unless they have an open transaction.
+//! - Duplicate partitions are listed again, up to a limit.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -43,7 +44,7 @@ pub(crate) fn handle(
     call.ready(&DescribeProducersResponse { topics, ..DescribeProducersResponse::default() })
 }
 
-/// Why none of a topic's partitions is described.
+/// Returns the error that applies to all partitions of a topic, if any.
 fn refusal(asker: RequestContext<'_>, topic: &str) -> Option<ErrorCode> {
     if topic_name_problem(topic).is_some() {
         return Some(ErrorCode::InvalidTopicException);
@@ -52,8 +53,8 @@ fn refusal(asker: RequestContext<'_>, topic: &str) -> Option<ErrorCode> {
     (!may_read).then_some(ErrorCode::TopicAuthorizationFailed)
 }
 
-/// Has no message. That would name the topic, whose name can be a hundred times as long as the number of a
-/// partition, and come with each of them.
+/// Builds an error entry without a message. A message would repeat the topic name, which can be a hundred times as long
+/// as a partition index, for every partition.
 fn refused(partition_index: i32, error: ErrorCode) -> PartitionResponse {
     PartitionResponse { partition_index, error_code: error.code(), ..PartitionResponse::default() }
 }

@@ -1,8 +1,9 @@
-//! UnregisterBroker (64), version 0: the cluster forgets a broker that is gone for good.
+//! UnregisterBroker (64), version 0: removes the registration of a permanently stopped broker. Any node accepts it.
 //!
-//! An unknown broker is `BROKER_ID_NOT_REGISTERED`. Unlike in Kafka, one that still holds partitions is
-//! refused with `INVALID_REQUEST`: they are moved away first (AlterPartitionReassignments). A broker that
-//! runs registers itself again. Any node takes it.
+//! - An unknown broker gets `BROKER_ID_NOT_REGISTERED`.
+//! - Unlike in Kafka, a broker that still has replicas gets `INVALID_REQUEST`. Reassign them first
+//!   (AlterPartitionReassignments).
+//! - A running broker registers again.
 
 use std::sync::Arc;
 
@@ -18,12 +19,12 @@ use crate::call::Call;
 use crate::outcome::Outcome;
 use crate::refusal::{Refusal, outcome_of};
 
-/// The answer to a client that may not ask.
+/// Builds the response for an unauthorized client.
 pub(crate) fn refused(_request: &UnregisterBrokerRequest, error: ErrorCode) -> UnregisterBrokerResponse {
     UnregisterBrokerResponse { error_code: error.code(), ..UnregisterBrokerResponse::default() }
 }
 
-/// What is recorded.
+/// Returns the audit entries.
 pub(crate) fn changes(request: &UnregisterBrokerRequest) -> Option<Changes<UnregisterBrokerResponse>> {
     let what = format!("broker {}", request.broker_id);
     Some(Box::new(|answer| vec![Change::of_cluster(Operation::Alter, answer.error_code, what)]))

@@ -1,6 +1,8 @@
-//! DescribeTransactions (65), version 0: how transactional ids stand, for `kafka-transactions.sh describe`
-//! (KIP-664). Each is known to the node that coordinates it. It is described as often as it is named, up to a
-//! limit, without the topics that the client may not see.
+//! DescribeTransactions (65), version 0: returns the state of transactional ids, for `kafka-transactions.sh describe`
+//! (KIP-664).
+//!
+//! Only an id's coordinator knows it. Topics that the client may not describe are omitted. Duplicate ids are listed
+//! again, up to a limit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

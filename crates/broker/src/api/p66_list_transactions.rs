@@ -1,6 +1,8 @@
-//! ListTransactions (66), versions 0 to 2: the transactional ids that this node coordinates, for
-//! `kafka-transactions.sh list` (KIP-664): all, or by state, producer, age (KIP-994) and, from version 2 on, a
-//! regular expression that the whole id has to match (KIP-1152). Ids that the client may not see are left out.
+//! ListTransactions (66), versions 0 to 2: lists the transactional ids that this node coordinates, for
+//! `kafka-transactions.sh list` (KIP-664).
+//!
+//! The filters are state, producer id, duration (KIP-994) and, from version 2, a regular expression that must match the
+//! whole id (KIP-1152). Ids that the client may not describe are omitted.
 
 use std::sync::Arc;
 
@@ -21,7 +23,7 @@ use crate::outcome::Outcome;
 use crate::transactions::Transactions;
 use crate::util::text::text;
 
-/// States of Kafka that no transaction is ever seen in here.
+/// Kafka transaction states that never occur here.
 const NEVER_SEEN: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
 /// The longest pattern, in bytes. A Unicode class of 3 bytes takes tens of kilobytes to compile.
@@ -29,7 +31,7 @@ const PATTERN_MAX: usize = 4096;
 /// The longest pattern with the flag `i`, in bytes. Folding the case of one large class takes milliseconds.
 const CASE_INSENSITIVE_PATTERN_MAX: usize = 128;
 
-/// `None` if the pattern is invalid or too long.
+/// Compiles the pattern. Returns `None` if it is invalid or too long.
 fn compile(pattern: &str) -> Option<Regex> {
     // As in `(?i)` and `(?si:...)`.
     let sets_flag = |rest: &str| {
@@ -67,7 +69,7 @@ pub(crate) fn handle(
         longer_than_ms: (request.duration_filter >= 0).then_some(request.duration_filter),
     };
     if !request.state_filters.is_empty() && filter.states.is_empty() {
-        // Nothing is in a state that there is not.
+        // An unknown state matches nothing.
         return call.ready(&ListTransactionsResponse {
             unknown_state_filters,
             ..ListTransactionsResponse::default()
@@ -79,7 +81,7 @@ pub(crate) fn handle(
         for response in responses {
             let listed = match response {
                 TransactionResponse::List(Ok(listed)) => listed,
-                // As in Kafka: one that is still loading makes the client ask again.
+                // As in Kafka, a coordinator that is still loading makes the client retry.
                 response => {
                     answer.error_code = response.error().unwrap_or(ErrorCode::UnknownServerError).code();
                     continue;

@@ -1,7 +1,8 @@
-//! ListConfigResources (74), versions 0 and 1: what has settings here: topics and brokers (KIP-1142).
+//! ListConfigResources (74), versions 0 and 1: lists the resources that have configs, namely topics and brokers
+//! (KIP-1142).
 //!
-//! Version 0 asks for client metrics alone, of which there are none. A kind of resource that Kafka does
-//! not list either is refused, for an empty list would say that there are none of it.
+//! Version 0 lists only client metrics, of which there are none. A resource type that Kafka does not list either is
+//! rejected, because an empty list would imply that none exist.
 
 use std::sync::Arc;
 
@@ -16,10 +17,10 @@ use crate::call::Call;
 use crate::cluster::Cluster;
 use crate::outcome::Outcome;
 
-/// The kinds that can be asked for: topics, brokers, their loggers, client metrics and groups.
+/// The supported resource types: topics, brokers, broker loggers, client metrics and groups.
 const KINDS: [i8; 5] = [TOPIC, BROKER, 8, 16, GROUP];
 
-/// The answer to a client that may not ask.
+/// Builds the response for an unauthorized client.
 pub(crate) fn refused(
     _request: &ListConfigResourcesRequest,
     error: ErrorCode,

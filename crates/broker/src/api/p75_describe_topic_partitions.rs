@@ -1,10 +1,11 @@
-//! DescribeTopicPartitions (75), version 0: topics and their partitions, a piece at a time (KIP-966).
+//! DescribeTopicPartitions (75), version 0: describes topics and their partitions with pagination (KIP-966).
 //!
-//! Topics in the order of their names, all of them if none is named. A piece has as many partitions as the
-//! client allows, 2000 at the most; where it ends, a cursor says where the next one begins. A named topic
-//! that is missing is answered with an error and counts as one partition. Leaders and offline replicas are as
-//! in Metadata. Eligible leaders are those outside of the ISR; the last known ones are always empty: an ISR
-//! that loses its last member keeps it.
+//! - Topics are sorted by name. An empty list selects all of them.
+//! - A page has as many partitions as the client allows, at most 2000. A cursor marks the start of the next page.
+//! - An unknown topic gets an error and counts as one partition.
+//! - Leaders and offline replicas are as in Metadata.
+//! - Eligible leader replicas are those outside the ISR. The last known ELR is always empty, because an ISR retains its
+//!   last member.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,7 +26,7 @@ use crate::cluster::{is_shown, offline_replicas};
 use crate::outcome::Outcome;
 use crate::topic_names::is_internal;
 
-/// Partitions in one answer at the most, whatever the client asks for; Kafka's default of
+/// The maximum number of partitions per response, regardless of the client's limit. This is Kafka's default for
 /// `max.request.partition.size.limit`.
 const PIECE_MAX: i32 = 2000;
 
@@ -36,7 +37,7 @@ pub(crate) fn handle(
     cluster: &Arc<Cluster>,
 ) -> Outcome {
     if request.cursor.as_ref().is_some_and(|cursor| cursor.partition_index < 0) {
-        // The answer has no place for an error of the whole request but that of a topic.
+        // The response has no top-level error code, so use a topic entry.
         let topic = DescribeTopicPartitionsResponseTopic {
             error_code: ErrorCode::InvalidRequest.code(),
             name: request.cursor.map(|cursor| cursor.topic_name),
@@ -70,37 +71,37 @@ fn answer(
         image.topics_from(from).find_map(|topic| piece.add(&topic.name, Some(topic)))
     } else {
         let mut names: BTreeSet<&str> = request.topics.iter().map(|topic| &*topic.name).collect();
-        // The topic that the last piece ended in may have been left out by the client; it is still owed.
+        // Continue the cursor's topic even if the client omitted it from the list.
         names.extend(request.cursor.as_ref().map(|cursor| &*cursor.topic_name));
         names.range(from..).find_map(|name| piece.add(name, image.topic(name).map(|topic| &**topic)))
     };
     DescribeTopicPartitionsResponse { topics: piece.topics, next_cursor, ..Default::default() }
 }
 
-/// The answer as it grows.
+/// A response page under construction.
 struct Piece<'a> {
     image: &'a Image,
     from: &'a str,
     from_partition: i32,
-    /// The client named the topics that it wants.
+    /// Whether the request named specific topics.
     is_named: bool,
     left: i32,
     topics: Vec<DescribeTopicPartitionsResponseTopic>,
-    /// Without it, everybody may do everything.
+    /// `None` skips authorization.
     asker: Option<RequestContext<'a>>,
 }
 
 impl Piece<'_> {
-    /// Adds what there is room for of a topic. Gives where the next piece begins, if the topic did not fit.
+    /// Adds as much of a topic as fits. Returns the next page's cursor if the topic did not fit.
     fn add(&mut self, name: &str, topic: Option<&Topic>) -> Option<Cursor> {
         let cursor = |partition_index| Some(Cursor { topic_name: Str::from(name), partition_index });
         let first = if name == self.from { self.from_partition } else { 0 };
-        // Only a refusal of what was named is recorded.
+        // Denials are audited only for topics that the request named.
         let is_hidden = self.asker.is_some_and(|asker| match self.is_named {
             true => !asker.may(Operation::Describe, ResourceKind::Topic, name),
             false => !asker.sees(Operation::Describe, ResourceKind::Topic, name),
         });
-        // A list of all topics leaves it out, and so does the cursor.
+        // A listing of all topics omits it, and so does the cursor.
         if is_hidden && !self.is_named {
             return None;
         }
@@ -153,7 +154,7 @@ impl Piece<'_> {
         }
     }
 
-    /// What the client may do with a topic.
+    /// Returns the client's authorized operations on a topic.
     fn operations(&self, name: &str) -> i32 {
         self.asker.map_or(0, |asker| asker.operations(ResourceKind::Topic, name, true))
     }

@@ -1,10 +1,12 @@
-//! AddRaftVoter (80), versions 0 to 1: lets a node vote on the metadata (KIP-853). Answered when it votes.
+//! AddRaftVoter (80), versions 0 to 1: adds a voter to the metadata quorum (KIP-853), and responds once the node is a
+//! voter. Any node accepts it.
 //!
-//! It is reached at the one listener that is named (a node has one port; of several, the one named
-//! `internal`). The directory id must be that of the broker with this id where it is registered
-//! (`INVALID_VOTER_KEY`); zero stands for whatever it has. A voter is `DUPLICATE_VOTER`. A cluster of one
-//! voter that is no Raft quorum (`chronik standalone`) refuses with `INVALID_REQUEST` and says what to do.
-//! Any node takes it. Gap: `ack_when_committed=false` is answered like `true`.
+//! - The voter's address is the only listener in the request or, of several, the one named `internal`.
+//! - If the broker is registered, the directory id must match (`INVALID_VOTER_KEY`). Zero matches any.
+//! - An existing voter gets `DUPLICATE_VOTER`.
+//! - A single-voter cluster without Raft (`chronik standalone`) responds with `INVALID_REQUEST` and a remedy.
+//!
+//! Gap: `ack_when_committed=false` is treated as `true`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,12 +24,12 @@ use crate::metadata::Metadata;
 use crate::outcome::Outcome;
 use crate::refusal::{Refusal, outcome_of};
 
-/// The answer to a client that may not ask.
+/// Builds the response for an unauthorized client.
 pub(crate) fn refused(_request: &AddRaftVoterRequest, error: ErrorCode) -> AddRaftVoterResponse {
     AddRaftVoterResponse { error_code: error.code(), ..AddRaftVoterResponse::default() }
 }
 
-/// What is recorded.
+/// Returns the audit entries.
 pub(crate) fn changes(request: &AddRaftVoterRequest) -> Option<Changes<AddRaftVoterResponse>> {
     let what = format!("voter {}", request.voter_id);
     Some(Box::new(|answer| vec![Change::of_cluster(Operation::Alter, answer.error_code, what)]))
@@ -45,11 +47,11 @@ async fn add(metadata: &Metadata, request: &AddRaftVoterRequest) -> Result<(), R
     let id = request.voter_id;
     voters::check_cluster(metadata, request.cluster_id.as_deref())?;
     if id < 0 {
-        let message = format!("{id} is no node id: it must be 0 or more");
+        let message = format!("invalid node id {id}: it must be 0 or greater");
         return Err(Refusal::new(ErrorCode::InvalidRequest, message));
     }
     if voters::all(metadata).iter().any(|voter| voter.node == id) {
-        let message = format!("node {id} is a voter already");
+        let message = format!("node {id} is already a voter");
         return Err(Refusal::new(ErrorCode::DuplicateVoter, message));
     }
     voters::check_directory(metadata, id, request.voter_directory_id)?;
@@ -62,8 +64,10 @@ async fn add(metadata: &Metadata, request: &AddRaftVoterRequest) -> Result<(), R
     match tokio::time::timeout(limit, change).await {
         Ok(done) => done.map_err(|problem| voters::refusal(metadata, problem)),
         Err(_) => {
-            let message =
-                format!("node {id} does not vote after {} ms; it may be on its way", request.timeout_ms);
+            let message = format!(
+                "node {id} is not a voter after {} ms; the change may still complete",
+                request.timeout_ms
+            );
             Err(Refusal::new(ErrorCode::RequestTimedOut, message))
         }
     }
@@ -80,7 +84,8 @@ fn address(listeners: &[Listener]) -> Result<String, Refusal> {
             Ok(format!("{host}:{port}"))
         }
         _ => {
-            let message = "name the host and port of the node's listener: one listener, or one that is named \"INTERNAL\"";
+            let message = "specify the host and port of the node's listener: either a single listener, or one \
+                 named \"INTERNAL\"";
             Err(Refusal::new(ErrorCode::InvalidRequest, message))
         }
     }

@@ -1,7 +1,8 @@
-//! RemoveRaftVoter (81), version 0: takes a node's vote on the metadata; it follows from then on (KIP-853).
+//! RemoveRaftVoter (81), version 0: removes a voter from the metadata quorum, making it an observer (KIP-853). Any node
+//! accepts it.
 //!
-//! A node that is no voter, or has another directory id than the one named (zero stands for whatever it has),
-//! is `VOTER_NOT_FOUND`. The last voter can't be removed: `INVALID_REQUEST`. Any node takes it.
+//! A node that is not a voter, or whose directory id differs (zero matches any), gets `VOTER_NOT_FOUND`. Removing the
+//! last voter gets `INVALID_REQUEST`.
 
 use std::sync::Arc;
 
@@ -17,12 +18,12 @@ use crate::metadata::Metadata;
 use crate::outcome::Outcome;
 use crate::refusal::{Refusal, outcome_of};
 
-/// The answer to a client that may not ask.
+/// Builds the response for an unauthorized client.
 pub(crate) fn refused(_request: &RemoveRaftVoterRequest, error: ErrorCode) -> RemoveRaftVoterResponse {
     RemoveRaftVoterResponse { error_code: error.code(), ..RemoveRaftVoterResponse::default() }
 }
 
-/// What is recorded.
+/// Returns the audit entries.
 pub(crate) fn changes(request: &RemoveRaftVoterRequest) -> Option<Changes<RemoveRaftVoterResponse>> {
     let what = format!("voter {}", request.voter_id);
     Some(Box::new(|answer| vec![Change::of_cluster(Operation::Alter, answer.error_code, what)]))
@@ -43,11 +44,11 @@ async fn remove(metadata: &Metadata, request: &RemoveRaftVoterRequest) -> Result
     let is_voter = voters.iter().any(|voter| voter.node == id);
     if !is_voter || voters::check_directory(metadata, id, request.voter_directory_id).is_err() {
         let known: Vec<_> = voters.iter().map(|voter| voter.node).collect();
-        let message = format!("node {id} is no voter with that directory: the voters are {known:?}");
+        let message = format!("node {id} is not a voter with that directory id: the voters are {known:?}");
         return Err(Refusal::new(ErrorCode::VoterNotFound, message));
     }
     if voters.len() == 1 {
-        let message = format!("node {id} is the only voter: add another one first");
+        let message = format!("node {id} is the only voter: add another voter first");
         return Err(Refusal::new(ErrorCode::InvalidRequest, message));
     }
     let removed = metadata.quorum().remove_voter(id).await;

@@ -1,6 +1,7 @@
-//! From the answer of a request that changes something to the record of changes. A row of the table says
-//! `recorded`, and then its file has a function `changes`: it takes from the request what has to be kept, and
-//! reads the rest in the answer. So whatever is refused on the way is recorded as well.
+//! Derives audit entries from the responses of mutating requests.
+//!
+//! An API whose table row says `recorded` has a function `changes`, which captures what it needs from the request and
+//! reads the rest from the response. Every rejection is therefore audited too.
 
 use std::sync::Arc;
 
@@ -13,10 +14,10 @@ use crate::audit::{Audit, Change};
 use crate::call::Call;
 use crate::outcome::{Outcome, Response};
 
-/// Says what was changed, and what was refused, once there is the answer.
+/// Derives the applied and rejected changes from the response.
 pub(super) type Changes<A> = Box<dyn FnOnce(&A) -> Vec<Change> + Send>;
 
-/// Records the changes of a request once it is answered, also when its client is gone by then.
+/// Audits a request's changes once its response is ready, even if the client has disconnected.
 pub(super) fn record<A: Decode + 'static>(
     audit: &Arc<Audit>,
     call: &Call<'_>,
@@ -38,7 +39,7 @@ pub(super) fn record<A: Decode + 'static>(
                 response
             })
         }
-        // Only Produce and SaslAuthenticate keep later requests waiting, and they are not recorded.
+        // Only Produce and SaslAuthenticate block later requests, and they are not audited.
         Outcome::NoAnswer | Outcome::Later(_) | Outcome::Close(_) => outcome,
     }
 }
@@ -47,13 +48,13 @@ fn read<A: Decode>(response: &Response, key: ApiKey, version: i16, changes: Chan
     match answer(response, key, version) {
         Some(answer) => changes(&answer),
         None => {
-            let (error, what) = (ErrorCode::UnknownServerError, "it is not known what was done: see the log");
+            let (error, what) = (ErrorCode::UnknownServerError, "outcome unknown: see the log");
             vec![Change::of_cluster(Operation::Alter, error.code(), what)]
         }
     }
 }
 
-/// What an answer says.
+/// Decodes a response.
 fn answer<A: Decode>(response: &Response, key: ApiKey, version: i16) -> Option<A> {
     let mut bytes = BytesMut::with_capacity(response.len());
     for chunk in &response.chunks {
@@ -66,13 +67,13 @@ fn answer<A: Decode>(response: &Response, key: ApiKey, version: i16) -> Option<A
     A::decode(&mut reader, version).ok()
 }
 
-/// The same for requests that may only check what they ask for: then only what is denied is recorded.
+/// Keeps only the denials if the request is validate-only.
 pub(super) fn unless_checked_only(is_checked_only: bool, mut changes: Vec<Change>) -> Vec<Change> {
     changes.retain(|change| !is_checked_only || change.is_denied());
     changes
 }
 
-/// One change of a resource for each error among its parts, with the parts that have it.
+/// Groups the parts of a resource by error code, and returns one change per group.
 pub(super) fn by_error(
     (operation, kind, name): (Operation, ResourceKind, &str),
     parts: impl Iterator<Item = (i16, String)>,
@@ -80,7 +81,7 @@ pub(super) fn by_error(
     let mut groups: Vec<(i16, String)> = Vec::new();
     for (error, part) in parts {
         match groups.iter_mut().find(|(other, _)| *other == error) {
-            // Longer texts are cut, so there is no need for more.
+            // Longer text would be truncated anyway.
             Some((_, parts)) if parts.len() < Change::TEXT_MAX => {
                 parts.push_str(", ");
                 parts.push_str(&part);
@@ -92,6 +93,6 @@ pub(super) fn by_error(
     groups.into_iter().map(|(error, parts)| Change::new(operation, kind, name, error, parts)).collect()
 }
 
-/// What changes the cluster itself.
+/// The operation and resource of changes to the cluster itself.
 pub(super) const CLUSTER: (Operation, ResourceKind, &str) =
     (Operation::Alter, ResourceKind::Cluster, CLUSTER_NAME);

@@ -1,10 +1,10 @@
-//! Things that a request names again and again.
+//! Limits duplicate entries in a request.
 
-/// So often in all, a request may name something again.
+/// The total number of duplicates allowed per request.
 const REPEATS_MAX: usize = 10;
 
-/// What is left of the repeats that a request may have. Kafka answers for a thing as often as it is named. So
-/// does this node, up to a limit: an answer can be a thousand times as long as the name that asks for it.
+/// A request's remaining budget of duplicates. Kafka responds once for each occurrence of an entry. So does this node,
+/// but only up to a limit, because a response entry can be a thousand times as long as its name.
 #[derive(Debug)]
 pub(super) struct Repeats {
     left: usize,
@@ -15,7 +15,7 @@ impl Repeats {
         Self { left: REPEATS_MAX }
     }
 
-    /// Whether something is answered. It always is where it `is_new`: the request has not named it before.
+    /// Returns whether to respond to an entry. A first occurrence (`is_new`) is always allowed.
     pub(super) fn allow(&mut self, is_new: bool) -> bool {
         let is_answered = is_new || self.left > 0;
         if !is_new {

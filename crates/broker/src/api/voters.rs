@@ -1,4 +1,4 @@
-//! What the APIs of the metadata's voters have in common.
+//! Logic shared by the Raft voter APIs.
 
 use chronik_base::{ErrorCode, NodeId, Uuid};
 use chronik_quorum::VoterStatus;
@@ -6,37 +6,37 @@ use chronik_quorum::VoterStatus;
 use crate::metadata::Metadata;
 use crate::refusal::Refusal;
 
-/// The voters, as this node knows them.
+/// Returns the voters known to this node.
 pub(crate) fn all(metadata: &Metadata) -> Vec<VoterStatus> {
     metadata.quorum().status().voters
 }
 
-/// A request that names a cluster must mean this one.
+/// Checks that the request's cluster id, if any, is this cluster's.
 pub(crate) fn check_cluster(metadata: &Metadata, named: Option<&str>) -> Result<(), Refusal> {
     let own = metadata.image().cluster_id().to_string();
     match named {
         Some(named) if named != own => {
-            let message = format!("this is cluster {own}, and the request is for {named}");
+            let message = format!("this is cluster {own}, but the request is for cluster {named}");
             Err(Refusal::new(ErrorCode::InconsistentClusterId, message))
         }
         _ => Ok(()),
     }
 }
 
-/// A directory id that is not zero must be the one that the broker registered.
+/// Checks that a non-zero directory id matches the broker's registration.
 pub(crate) fn check_directory(metadata: &Metadata, id: NodeId, directory: Uuid) -> Result<(), Refusal> {
     let image = metadata.image();
     match image.broker(id) {
         Some(other) if !directory.is_zero() && other.directory != directory => {
             let registered = other.directory;
-            let message = format!("node {id} has the data directory {registered}, not {directory}");
+            let message = format!("node {id} has directory id {registered}, not {directory}");
             Err(Refusal::new(ErrorCode::InvalidVoterKey, message))
         }
         _ => Ok(()),
     }
 }
 
-/// What the quorum says against a change, in its own words. Without a leader it may do better later.
+/// Wraps the quorum's error message. The error is retriable if there is no leader.
 pub(crate) fn refusal(metadata: &Metadata, problem: String) -> Refusal {
     let code = match metadata.quorum().leader() {
         Some(_) => ErrorCode::InvalidRequest,

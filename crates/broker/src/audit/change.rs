@@ -1,29 +1,29 @@
-//! One change that somebody asked for.
+//! A single audited change.
 
 use chronik_access::{CLUSTER_NAME, Operation, ResourceKind};
 use chronik_base::ErrorCode;
 
-/// See the module's documentation.
+/// A requested change and its outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Change {
-    /// What somebody must be allowed to do for it.
+    /// The ACL operation that the change requires.
     pub(crate) operation: Operation,
-    /// With what.
+    /// The resource type.
     pub(crate) kind: ResourceKind,
     pub(crate) resource: String,
-    /// How it ended.
+    /// The outcome.
     pub(crate) error: ErrorCode,
-    /// What it changes, in a few words. Never a secret.
+    /// A short description. Never contains a secret.
     what: String,
-    /// Clients may do this without end, and only the first few times are news.
+    /// Whether clients may repeat this indefinitely, so that only the first few occurrences are audited.
     pub(super) is_routine: bool,
 }
 
 impl Change {
-    /// The longest text that is kept of a client's, in characters. Names that are valid are shorter.
+    /// The maximum length of client-supplied text, in characters. Valid names are shorter.
     pub(crate) const TEXT_MAX: usize = 1_000;
 
-    /// `what` must not hold a secret, nor the words of an error: these may repeat one.
+    /// Creates a change. `what` must not contain a secret, or an error message, which may echo one.
     pub(crate) fn new(
         operation: Operation,
         kind: ResourceKind,
@@ -36,17 +36,17 @@ impl Change {
         Self { operation, kind, resource, error, what, is_routine: false }
     }
 
-    /// A change of what has no resource of its own.
+    /// Creates a change that has no resource other than the cluster.
     pub(crate) fn of_cluster(operation: Operation, error_code: i16, what: impl Into<String>) -> Self {
         Self::new(operation, ResourceKind::Cluster, CLUSTER_NAME, error_code, what)
     }
 
-    /// The same for something that clients may do without end.
+    /// Marks the change as one that clients may repeat indefinitely.
     pub(crate) fn routine(self) -> Self {
         Self { is_routine: true, ..self }
     }
 
-    /// Whether access control lists refused it.
+    /// Returns whether ACLs denied the change.
     pub(crate) fn is_denied(&self) -> bool {
         matches!(
             self.error,
@@ -58,23 +58,23 @@ impl Change {
         )
     }
 
-    /// How it ended, in a word.
+    /// Returns the value of the `outcome` field.
     pub(super) fn outcome(&self) -> &'static str {
         match self.error {
             ErrorCode::None => "done",
-            // It may still be carried out.
+            // The change may still take effect.
             ErrorCode::RequestTimedOut => "undecided",
             _ if self.is_denied() => "denied",
             _ => "failed",
         }
     }
 
-    /// The name of the error, if there was one.
+    /// Returns the error name, if any.
     pub(super) fn error_name(&self) -> Option<&'static str> {
         (!self.error.is_ok()).then(|| self.error.name())
     }
 
-    /// What it changes, if there is something to say.
+    /// Returns the description, if any.
     pub(super) fn what(&self) -> Option<&str> {
         (!self.what.is_empty()).then_some(&*self.what)
     }

@@ -1,9 +1,8 @@
-//! A record of changes: who asked for them, from where, and what became of them. Refused requests are among
-//! them.
+//! The audit log: each change or denied request, with its principal, origin and outcome.
 //!
-//! Whatever changes the cluster hands its [`Change`]s to [`Audit::record`]: requests of Kafka's protocol
-//! through their row in the table of APIs, requests over HTTP through their door. Each becomes a line of the
-//! log, and with `audit.topic` a record of that topic (`audit_topic`). Nobody waits for either.
+//! Every mutation passes its [`Change`]s to [`Audit::record`]: Kafka requests through their row in the API table, and
+//! HTTP requests through the middleware. Each becomes a log line and, with `audit.topic`, a record in that topic
+//! (`audit_topic`). Requests wait for neither.
 
 mod change;
 mod outbox;
@@ -26,14 +25,14 @@ pub(crate) use outbox::{Outbox, Packed};
 use record::Record;
 use routine::Routine;
 
-/// What the log's filter knows the lines by.
+/// The log target of audit lines.
 const TARGET: &str = "chronik_broker::audit";
-/// Log lines of refused requests that may come at a time. The topic gets the others, too.
+/// Burst limit for log lines about rejected requests. The topic also gets the suppressed ones.
 const REFUSED_LINES: u64 = 100;
 /// Burst limit for log lines about unauthenticated requests. It is separate, so that they can't displace denials.
 const UNAUTHENTICATED_LINES: u64 = 20;
 
-/// See the module's documentation.
+/// The audit log.
 pub(crate) struct Audit {
     node: Arc<Node>,
     refused: BurstLimit,
@@ -42,30 +41,30 @@ pub(crate) struct Audit {
     outbox: Option<Outbox>,
 }
 
-/// A change that was asked for over HTTP.
+/// A change requested over HTTP.
 pub struct HttpChange {
     /// The route.
     pub path: &'static str,
-    /// Where the request came from.
+    /// The client's address.
     pub peer: IpAddr,
     /// The principal; `None` if the request failed to authenticate.
     pub principal: Option<Arc<Principal>>,
-    /// How it ended.
+    /// The outcome.
     pub error: ErrorCode,
-    /// What was changed, in a few words without secrets.
+    /// A short description without secrets.
     pub what: String,
 }
 
-/// Who asked.
+/// The origin of an audited request.
 #[derive(Clone, Debug)]
 pub(crate) struct By {
-    /// As in `User:alice`.
+    /// For example `User:alice`.
     principal: String,
-    /// The address, as access control lists name it.
+    /// The address, in the form that ACLs use.
     host: String,
     /// The id of the Kafka connection. Only its repeated requests are deduplicated: an HTTP request has none.
     connection: Option<u64>,
-    /// What was asked: the name of an API, or the path of a route.
+    /// The API name or route path.
     api: &'static str,
 }
 
@@ -82,7 +81,7 @@ impl By {
 }
 
 impl Audit {
-    /// With `has_topic`, somebody takes the records out of the [`Outbox`].
+    /// Creates the audit log. If `has_topic` is set, a task must drain the [`Outbox`].
     pub(crate) fn new(node: Arc<Node>, has_topic: bool) -> Arc<Self> {
         Arc::new(Self {
             node,
@@ -93,18 +92,18 @@ impl Audit {
         })
     }
 
-    /// The node itself, for what it changes on its own.
+    /// Returns this node as the origin, for changes that it makes itself.
     pub(crate) fn by_node(&self) -> By {
         let host = self.node.address.ip().to_canonical().to_string();
         By { principal: format!("Node:{}", self.node.id), host, connection: None, api: "node" }
     }
 
-    /// Records what one request changed, or was refused.
+    /// Records the applied and rejected changes of one request.
     pub(crate) fn record(&self, by: &By, changes: impl IntoIterator<Item = Change>) {
         for change in changes {
             let now_ms = self.node.now_ms();
             let is_news = !change.is_routine || self.routine.hold().is_news(by, &change, now_ms);
-            // Lines of what is refused have a limit of their own.
+            // Log lines for rejections have their own rate limit.
             if is_news || !change.error.is_ok() {
                 self.log(by, &change, now_ms);
             }
@@ -115,7 +114,7 @@ impl Audit {
         }
     }
 
-    /// Records that somebody may not do `operation` with a resource.
+    /// Records that `operation` on a resource was denied.
     pub(crate) fn deny(&self, by: &By, operation: Operation, kind: ResourceKind, name: &str) {
         let error = match kind {
             ResourceKind::Topic => ErrorCode::TopicAuthorizationFailed,
@@ -126,11 +125,11 @@ impl Audit {
         self.record(by, [Change::new(operation, kind, name, error.code(), "").routine()]);
     }
 
-    /// Records a change that was asked for over HTTP.
+    /// Records a change requested over HTTP.
     pub(crate) fn record_http(&self, change: HttpChange) {
         let HttpChange { path, peer, principal, error, what } = change;
         let Some(principal) = principal else {
-            // Anybody who reaches the port can send these, so they must not fill the audit topic.
+            // Any client that reaches the port can send these, so they must not fill the audit topic.
             if let Some(suppressed) = self.unauthenticated.allow(self.node.now_ms()) {
                 let (suppressed, host) = ((suppressed > 0).then_some(suppressed), peer.to_canonical());
                 tracing::info!(target: TARGET, suppressed, %host, api = path, "rejected an unauthenticated request");
@@ -141,12 +140,12 @@ impl Audit {
         self.record(&by, [Change::of_cluster(Operation::Alter, error.code(), what)]);
     }
 
-    /// The records that wait to be written to the topic, if there is one.
+    /// Returns the queue of records for the audit topic, if there is one.
     pub(crate) fn outbox(&self) -> Option<&Outbox> {
         self.outbox.as_ref()
     }
 
-    /// Writes how many records went to the topic, and how many did not.
+    /// Writes the counts of written and dropped audit records.
     pub(crate) fn write_metrics(&self, page: &mut Page) {
         let (written, dropped) = self.outbox.as_ref().map_or((0, 0), Outbox::counts);
         let outcomes = [("written", written), ("dropped", dropped)];
@@ -158,8 +157,7 @@ impl Audit {
         let Some(suppressed) = suppressed else { return };
         let Change { operation, kind, .. } = change;
         let api = by.api;
-        // Names are the clients' own texts. As values they are quoted, so that they can't look like a line of
-        // the log.
+        // Clients control the names. As field values they are quoted, which prevents log injection.
         macro_rules! line {
             ($($message:tt)+) => {
                 tracing::info!(

@@ -1,4 +1,4 @@
-//! Records on their way to the topic. Whoever records something only puts it here, and one task takes it out.
+//! The queue of records for the audit topic. Requests only enqueue, and one task dequeues.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
@@ -12,32 +12,32 @@ use super::record::Record;
 use crate::util::rate_limit::RateLimit;
 use crate::util::sync::Hold;
 
-/// The most bytes that wait: 8 MiB.
+/// The queue's capacity: 8 MiB.
 const BYTES_MAX: usize = 8 << 20;
-/// Of these, what refused requests may take. Whoever may do nothing can't keep changes from being recorded.
+/// The share of the capacity for rejected requests, so that an unauthorized client cannot crowd out real changes.
 const REFUSED_BYTES_MAX: usize = BYTES_MAX / 2;
-/// A record that can't be written for this long is dropped: 10 min.
+/// A record that cannot be written for this long is dropped: 10 min.
 const WAIT_MAX_MS: u64 = 600_000;
-/// About what is written at a time.
+/// The approximate size of one write.
 const BATCH_BYTES: usize = 256 << 10;
 
-/// A record as it is written.
+/// A serialized audit record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Packed {
     pub(crate) time: Timestamp,
     pub(crate) json: Bytes,
-    /// When it came, on the monotonic clock.
+    /// When the record was enqueued, on the monotonic clock.
     since_ms: u64,
 }
 
 impl Packed {
-    /// How long it has waited to be written.
+    /// Returns how long the record has been queued.
     pub(crate) fn waited_ms(&self, now_ms: u64) -> u64 {
         now_ms.saturating_sub(self.since_ms)
     }
 }
 
-/// See the module's documentation.
+/// The queue of records for the audit topic.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     queue: Mutex<Queue>,
@@ -48,7 +48,7 @@ pub(crate) struct Outbox {
     drop_line: RateLimit,
 }
 
-/// The records that wait, the oldest first.
+/// The queued records, oldest first.
 #[derive(Debug, Default)]
 struct Queue {
     waiting: VecDeque<Packed>,
@@ -56,7 +56,7 @@ struct Queue {
 }
 
 impl Queue {
-    /// Whether there was room for it.
+    /// Enqueues a record. Returns whether there was room.
     fn put(&mut self, record: Packed, is_refused: bool) -> bool {
         let limit = if is_refused { REFUSED_BYTES_MAX } else { BYTES_MAX };
         let bytes = self.bytes + record.json.len();
@@ -68,13 +68,13 @@ impl Queue {
         true
     }
 
-    /// Takes out the oldest ones.
+    /// Removes the oldest records.
     fn remove(&mut self, count: usize) {
         let removed = self.waiting.drain(..count.min(self.waiting.len()));
         self.bytes -= removed.map(|record| record.json.len()).sum::<usize>();
     }
 
-    /// Takes out those that waited for too long, and says how many.
+    /// Removes expired records and returns their count.
     fn expire(&mut self, now_ms: u64) -> usize {
         let is_old = |record: &&Packed| record.waited_ms(now_ms) >= WAIT_MAX_MS;
         let count = self.waiting.iter().take_while(is_old).count();
@@ -82,7 +82,7 @@ impl Queue {
         count
     }
 
-    /// The oldest ones, as many as are written at a time. They stay.
+    /// Returns the oldest records, up to one batch, without removing them.
     fn next(&self) -> Vec<Packed> {
         let mut bytes = 0;
         let fits = |record: &&Packed| {
@@ -101,11 +101,11 @@ impl Outbox {
         if self.queue.hold().put(record, !is_done) {
             self.changed.notify_one();
         } else {
-            self.drop_records(1, now_ms, "too many wait to be written");
+            self.drop_records(1, now_ms, "the queue is full");
         }
     }
 
-    /// Records to write, as soon as there are any. They stay until [`Outbox::on_written`]. `None` once it is
+    /// Waits for records to write. They stay queued until [`Outbox::on_written`]. Returns `None` once the outbox is
     /// closed and empty.
     pub(crate) async fn next(&self, now_ms: impl Fn() -> u64) -> Option<Vec<Packed>> {
         loop {
@@ -125,25 +125,25 @@ impl Outbox {
         }
     }
 
-    /// The first `count` are in the topic.
+    /// Removes the first `count` records, which are now in the topic.
     pub(crate) fn on_written(&self, count: usize) {
         self.queue.hold().remove(count);
         self.written.fetch_add(count as u64, Ordering::Relaxed);
     }
 
-    /// Nothing more comes.
+    /// Closes the outbox to new records.
     pub(crate) fn close(&self) {
         self.is_closed.store(true, Ordering::Release);
         self.changed.notify_one();
     }
 
-    /// Drops what is left when the node ends.
+    /// Drops the remaining records at shutdown.
     pub(crate) fn give_up(&self, now_ms: u64) {
         let left = std::mem::take(&mut *self.queue.hold()).waiting.len();
-        self.drop_records(left, now_ms, "the node ended before they could be written");
+        self.drop_records(left, now_ms, "the node shut down before they could be written");
     }
 
-    /// How many records were written, and how many dropped.
+    /// Returns the numbers of written and dropped records.
     pub(super) fn counts(&self) -> (u64, u64) {
         (self.written.load(Ordering::Relaxed), self.dropped.load(Ordering::Relaxed))
     }
@@ -156,7 +156,8 @@ impl Outbox {
         if self.drop_line.allow(now_ms).is_some() {
             tracing::warn!(
                 dropped,
-                "changes are missing in the topic of audit.topic: {why}; the log has them all the same"
+                reason = why,
+                "dropped records for audit.topic; the changes are still in the log"
             );
         }
     }

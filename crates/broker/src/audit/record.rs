@@ -1,4 +1,4 @@
-//! A change as JSON, as it stands in the topic. `docs/security.md` explains the fields.
+//! The JSON form of a change in the audit topic. `docs/guides/audit-log.md` explains the fields.
 
 use chronik_base::{NodeId, Timestamp};
 use serde::Serialize;
@@ -10,7 +10,7 @@ use crate::util::random;
 
 #[derive(Debug, Serialize)]
 pub(crate) struct Record<'a> {
-    /// A record that was written twice has the same one.
+    /// Identical in both copies of a record that was written twice.
     id: String,
     time: String,
     node: NodeId,

@@ -1,31 +1,32 @@
-//! What clients may do without end. A consumer that assigns its partitions itself commits offsets as a tool
-//! sets them, and a client that may not read a topic asks again and again. The first few are recorded, and
-//! again after a pause.
+//! Deduplicates audit entries that clients may repeat indefinitely.
+//!
+//! A consumer with manual assignment commits offsets exactly as an admin tool does, and a client that may not read a
+//! topic keeps retrying. The first few occurrences are audited, and again after a pause.
 
 use std::collections::HashMap;
 
 use super::{By, Change};
 
-/// How many are recorded one after the other.
+/// How many consecutive occurrences are audited.
 const FIRST: u32 = 5;
-/// After a pause of this long they are news again: 10 min.
+/// The count resets after a pause of this length: 10 min.
 const PAUSE_MS: u64 = 600_000;
-/// How many clients and resources are remembered. With more, some are recorded more often.
+/// How many client and resource combinations are tracked. Beyond that, some are audited more often.
 const KEPT: usize = 1_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Routine {
-    /// By client, API, operation, outcome and resource: how many there were, and when the last was.
+    /// The count and the latest time, by client, API, operation, outcome and resource.
     seen: HashMap<String, (u32, u64)>,
 }
 
 impl Routine {
-    /// Whether it is to be recorded that somebody did something with a resource.
+    /// Returns whether this occurrence should be audited.
     pub(super) fn is_news(&mut self, by: &By, change: &Change, now_ms: u64) -> bool {
         let By { principal, host, connection: Some(connection), api } = by else { return true };
         let Change { operation, kind, resource, .. } = change;
         let outcome = change.outcome();
-        // Groups are often named like the topic that they read.
+        // Groups often have the same name as the topic that they consume.
         let who_and_what =
             format!("{connection} {host} {principal} {api} {operation} {outcome} {kind} {resource}");
         if self.seen.len() >= KEPT {

@@ -39,7 +39,7 @@ use usage::{Meters, NodeUsage};
 /// unless `balancer.interval.ms` is shorter.
 const TICK: Duration = Duration::from_secs(1);
 
-/// The parts of the broker that the balancer uses.
+/// The broker components that the balancer uses.
 pub(crate) struct BalancerParts {
     pub(crate) node: Arc<Node>,
     pub(crate) settings: Arc<NodeSettings>,
@@ -51,7 +51,7 @@ pub(crate) struct BalancerParts {
     pub(crate) is_standalone: bool,
 }
 
-/// See the module's documentation.
+/// The background balancer.
 pub(crate) struct Balancer {
     parts: BalancerParts,
     settings_changed: Notify,
@@ -163,12 +163,12 @@ impl Balancer {
         *last = report.map(|report| (report, self.parts.node.now_ms()));
     }
 
-    /// The dynamic settings have changed.
+    /// Handles a change of the dynamic settings.
     pub(crate) fn on_settings(&self) {
         self.settings_changed.notify_one();
     }
 
-    /// The metadata have changed to `image`.
+    /// Handles a new metadata image.
     pub(crate) fn follow(&self, image: &Image) {
         {
             let mut down_since = self.down_since.hold();
@@ -206,7 +206,7 @@ impl Balancer {
         Response { moves, usage: usage.unwrap_or_default() }
     }
 
-    /// The outcome of the last round, if this node runs the balancer.
+    /// Returns the outcome of the last round, if this node runs the balancer.
     pub(crate) fn report(&self) -> BalanceReport {
         let BalancerParts { node, metadata, settings, .. } = &self.parts;
         let mode = settings.now().config.balancer_mode.word();

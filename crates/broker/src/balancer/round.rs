@@ -54,7 +54,7 @@ impl Balancer {
             return Err(vec![reason.to_owned()]);
         }
         let caught_up = metadata.quorum().catch_up().await;
-        caught_up.map_err(|error| vec![format!("the metadata can't be confirmed as current: {error}")])?;
+        caught_up.map_err(|error| vec![format!("cannot confirm that the metadata is current: {error}")])?;
         let image = metadata.image();
         let request =
             Request { moves: self.adopt(&image, Vec::new()), interval_ms: Some(config.balancer_interval_ms) };
@@ -98,7 +98,8 @@ impl Balancer {
             return Ok(false);
         }
 
-        // The nodes learn of the moves first, so that they throttle the first byte, and remember whose they are.
+        // Announce the moves first, so that the nodes throttle from the first byte and know that the balancer owns
+        // them.
         let moves = own_moves.into_iter().chain(starts.iter().map(|(_, one)| one.clone())).collect();
         self.call_all(&image, Request { moves, interval_ms: None }).await?;
         let latest = metadata.image();

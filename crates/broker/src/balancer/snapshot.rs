@@ -11,7 +11,7 @@ use chronik_quorum::{is_cordoned, is_in_maintenance};
 
 use super::usage::NodeUsage;
 
-/// What the metadata leader knows beside the metadata.
+/// The metadata leader's observations in addition to the metadata.
 #[derive(Default)]
 pub(super) struct Observed {
     pub(super) usages: BTreeMap<NodeId, NodeUsage>,

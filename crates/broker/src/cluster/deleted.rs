@@ -1,4 +1,4 @@
-//! Topics that were deleted a moment ago.
+//! Recently deleted topics.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
@@ -7,17 +7,17 @@ use chronik_protocol::Str;
 
 use crate::util::sync::Hold;
 
-/// For so long a deletion is remembered, in milliseconds.
+/// How long a deletion is remembered, in milliseconds.
 const REMEMBERED_FOR_MS: u64 = 2_000;
-/// So many at most: who deletes more at once does not look at each.
+/// The maximum number of entries. A client that deletes more at once does not check each one.
 const MOST: usize = 1_000;
 
-/// Clients that delete a topic often ask for its metadata right after, and would create it again
-/// (`auto.create.topics.enable`). Apache Kafka names no partitions in that first answer, which clients take
-/// for "deleted". This broker does the same for the topics that are listed here.
+/// Clients often request a topic's metadata right after deleting it, which would recreate it
+/// (`auto.create.topics.enable`). Apache Kafka lists no partitions in that first response, which clients interpret as
+/// "deleted". This broker does the same for the topics listed here.
 #[derive(Default)]
 pub(crate) struct Deleted {
-    /// By name, when.
+    /// The deletion time by topic name.
     topics: Mutex<HashMap<Str, u64>>,
 }
 
@@ -30,7 +30,7 @@ impl Deleted {
         }
     }
 
-    /// Those of the names that were deleted a moment ago. Each is told once.
+    /// Returns the names that were recently deleted. Each deletion is reported once.
     pub(crate) fn take(&self, names: &[Str], now_ms: u64) -> Vec<Str> {
         let mut topics = self.topics.hold();
         let mut is_new = |name: &&Str| {

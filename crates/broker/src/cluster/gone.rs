@@ -1,5 +1,4 @@
-//! Nodes whose process is gone, as far as this node has seen itself, and of which the quorum has not decided
-//! yet.
+//! Nodes whose process this node has seen exit, but that the quorum has not fenced yet.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
@@ -9,27 +8,27 @@ use chronik_meta::Image;
 
 use crate::util::sync::Hold;
 
-/// How long clients are still told of a fenced broker, in milliseconds. librdkafka (2.12) drops a broker that
-/// is not in the answer any more, together with the partitions that it is just moving to another one. These
-/// would have no leader for a second.
+/// How long a fenced broker stays in Metadata responses, in milliseconds. librdkafka (2.12) drops a broker that is
+/// missing from the response, along with the partitions that it is migrating to another broker. Those would be
+/// leaderless for a second.
 const SHOWN_FOR_MS: u64 = 5_000;
-/// How long this node's own view counts, in milliseconds. After that the quorum has had the time to fence a
-/// node that is really gone.
+/// How long this node trusts its own observation, in milliseconds. By then the quorum has had time to fence a node that
+/// is really down.
 const BELIEVED_FOR_MS: u64 = 2_000;
 
-/// Nodes whose process ended, before the quorum has decided so. Clients are told that their partitions have
-/// no leader, and ask again soon. If librdkafka is told the old leader's name, it takes the partition for led
-/// and asks only once a second.
+/// Nodes whose process has exited, until the quorum fences them. Their partitions are reported as leaderless, so that
+/// clients retry soon. Given the old leader, librdkafka would consider the partition healthy and refresh only once per
+/// second.
 #[derive(Default)]
 pub(crate) struct Gone {
-    /// Each with the broker epoch that it had, and when nobody listened at its address any more.
+    /// Each node's broker epoch, and when a connection to it was refused.
     nodes: Mutex<HashMap<NodeId, (i64, u64)>>,
     /// When brokers were fenced.
     fenced: Mutex<HashMap<NodeId, u64>>,
 }
 
 impl Gone {
-    /// Nobody listens at the node's address.
+    /// Records that a connection to the node was refused.
     pub(crate) fn note(&self, node: NodeId, image: &Image, now_ms: u64) {
         let Some(registered) = image.broker(node) else { return };
         let mut nodes = self.nodes.hold();
@@ -38,12 +37,12 @@ impl Gone {
         }
     }
 
-    /// It answers again.
+    /// Records that the node is reachable again.
     pub(crate) fn forget(&self, node: NodeId) {
         self.nodes.hold().remove(&node);
     }
 
-    /// The metadata changed: notes who is fenced now and was not.
+    /// Records the brokers that a metadata change fenced.
     pub(crate) fn on_image(&self, before: &Image, after: &Image, now_ms: u64) {
         let fenced = |image: &Image, id| image.broker(id).is_some_and(|broker| broker.fenced);
         let newly = after.brokers().filter(|broker| broker.fenced);
@@ -55,12 +54,12 @@ impl Gone {
         }
     }
 
-    /// Whether a fenced broker was not until a moment ago.
+    /// Returns whether a broker was fenced recently.
     pub(crate) fn is_newly_fenced(&self, node: NodeId, now_ms: u64) -> bool {
         self.fenced.hold().get(&node).is_some_and(|at_ms| now_ms.saturating_sub(*at_ms) < SHOWN_FOR_MS)
     }
 
-    /// The nodes that are gone; none but within moments of a failure.
+    /// Returns the exited nodes. The list is empty except right after a failure.
     pub(crate) fn nodes(&self, image: &Image, now_ms: u64) -> Vec<NodeId> {
         let nodes = self.nodes.hold();
         let gone = nodes.iter().filter(|(node, (epoch, at_ms))| {

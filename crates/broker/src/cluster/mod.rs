@@ -1,4 +1,4 @@
-//! The cluster around this node: how its nodes are reached, and what clients are told of them.
+//! This node's view of the cluster: how to reach the other nodes, and how to present them to clients.
 
 mod deleted;
 mod gone;
@@ -22,27 +22,27 @@ use deleted::Deleted;
 use gone::Gone;
 pub(crate) use view::{Address, LeaderHints, is_alive, is_shown, offline_replicas};
 
-/// See the module's documentation.
+/// This node's view of the cluster.
 pub(crate) struct Cluster {
     node: Arc<Node>,
     metadata: Arc<Metadata>,
     peers: Peers,
-    /// What clients are told instead of the address by which they came.
+    /// The advertised address, which overrides the one that clients connected to.
     advertised: Option<(String, u16)>,
-    /// Nodes whose addresses the settings name.
+    /// Nodes whose addresses are in the settings.
     first_peers: Vec<(NodeId, String)>,
-    /// The node has others, or is to have: it stays with its cluster.
+    /// Whether the node has or expects peers, which binds it to its cluster.
     is_bound: bool,
-    /// Other nodes are told which cluster that is.
+    /// Whether the cluster id has been announced to other nodes.
     is_told: AtomicBool,
-    /// Nodes whose process has ended a moment ago.
+    /// Nodes whose process has just exited.
     gone: Gone,
-    /// Topics that were deleted a moment ago.
+    /// Recently deleted topics.
     deleted: Deleted,
     started_ms: u64,
 }
 
-/// What the cluster depends on beside the metadata.
+/// The inputs of the cluster view other than the metadata.
 pub(crate) struct ClusterOptions {
     pub(crate) advertised: Option<(String, u16)>,
     pub(crate) first_peers: Vec<(NodeId, String)>,
@@ -75,7 +75,7 @@ impl Cluster {
         cluster
     }
 
-    /// The metadata changed.
+    /// Applies a metadata change.
     pub(crate) fn follow(&self, before: &Image, after: &Image, changes: &[TopicChange]) {
         self.tell_id(after);
         if !before.brokers().eq(after.brokers()) {
@@ -88,8 +88,8 @@ impl Cluster {
         }
     }
 
-    /// Tells other nodes which cluster this one belongs to. A node that is alone and holds nothing keeps
-    /// silent, because it may be invited to another cluster.
+    /// Announces this node's cluster id to its peers. An empty node without peers does not, because it may still be
+    /// invited into another cluster.
     fn tell_id(&self, image: &Image) {
         let is_bound = self.is_bound || image.topic_count() > 0;
         if is_bound && !image.cluster_id().is_zero() && !self.is_told.swap(true, Ordering::AcqRel) {
@@ -120,7 +120,7 @@ impl Cluster {
         nodes
     }
 
-    /// The metadata as they are now.
+    /// Returns the current metadata image.
     pub(crate) fn image(&self) -> Arc<Image> {
         self.metadata.image()
     }
@@ -131,14 +131,14 @@ impl Cluster {
             && self.metadata.quorum().not_ready().is_some()
     }
 
-    /// Waits until the cluster is formed and has let this node in, for `most` at the longest.
+    /// Waits up to `most` for the cluster to form and admit this node.
     pub(crate) async fn formed(&self, most: Duration) {
-        // If it is not formed in time, the caller sees that in the metadata.
+        // After a timeout, the caller sees the state in the metadata.
         let _ = self.metadata.quorum().wait_ready(most).await;
     }
 
-    /// The brokers that clients are told of: those that are not fenced, and those that were fenced a moment
-    /// ago. Brokers that have not the clients' listener have no address for them, see [`Self::address_of`].
+    /// Returns the brokers to list for clients: the unfenced and the recently fenced ones. Brokers without the client's
+    /// listener have no address, see [`Self::address_of`].
     pub(crate) fn shown_brokers<'a>(
         &self,
         image: &'a Image,
@@ -147,7 +147,7 @@ impl Cluster {
         image.brokers().filter(move |other| !other.fenced || self.gone.is_newly_fenced(other.id, now_ms))
     }
 
-    /// Nodes that must not be named as leaders: their process has ended a moment ago, or they are registered at a
+    /// Returns the nodes that must not be named as leaders: their process has just exited, or they are registered at a
     /// former address.
     pub(crate) fn gone_nodes(&self, image: &Image) -> Vec<NodeId> {
         let mut nodes = self.gone.nodes(image, self.node.now_ms());
@@ -155,14 +155,14 @@ impl Cluster {
         nodes
     }
 
-    /// Whether a client learns only from other nodes who leads a partition. This one still has itself for the
-    /// leader, and refused the client's records because it may have been replaced.
+    /// Returns whether the client must learn the leader from another node. That is so if this node still considers
+    /// itself the leader, but rejected the client's records because it may have been replaced.
     pub(crate) fn sends_away(&self, connection: &ConnectionContext) -> bool {
         connection.was_refused() && self.is_cut_off()
     }
 
-    /// Which of these partitions this node leads in these epochs by the latest metadata. They are asked for where
-    /// another node could lead one without this one knowing.
+    /// Returns the partitions that this node still leads in the given epochs. Fetches the latest metadata first if
+    /// another node could have taken over unnoticed.
     pub(crate) async fn still_led(&self, led: &[(PartitionKey, i32)]) -> BTreeSet<(PartitionKey, i32)> {
         let has_others = |image: &Image, key: PartitionKey| {
             let topic = image.topic_by_id(&key.topic_id);
@@ -183,46 +183,46 @@ impl Cluster {
         led.iter().filter(still).copied().collect()
     }
 
-    /// The monotonic clock, in milliseconds.
+    /// Returns the monotonic time in milliseconds.
     pub(crate) fn now_ms(&self) -> u64 {
         self.node.now_ms()
     }
 
-    /// This node.
+    /// Returns this node's id.
     pub(crate) fn own_id(&self) -> NodeId {
         self.node.id
     }
 
-    /// Those of the topics that were deleted a moment ago. Each is told once.
+    /// Returns the topics that were recently deleted. Each deletion is reported once.
     pub(crate) fn take_newly_deleted(&self, names: &[Str]) -> Vec<Str> {
         self.deleted.take(names, self.node.now_ms())
     }
 
-    /// The connection to a node is up: its process lives.
+    /// Records that a connection to a node is up, so its process is alive.
     pub(crate) fn on_connected(&self, node: NodeId) {
         self.gone.forget(node);
     }
 
-    /// Nobody listens at a node's address.
+    /// Records that a connection to a node was refused.
     pub(crate) fn on_refused(&self, node: NodeId) {
         self.gone.note(node, &self.metadata.image(), self.node.now_ms());
     }
 
-    /// Whether this node has heard of no other voter for so long that the others may have gone on without it.
+    /// Returns whether this node has had no contact with another voter for so long that the others may have continued
+    /// without it.
     pub(crate) fn is_cut_off(&self) -> bool {
         self.metadata.quorum().is_cut_off(self.node.now_ms())
     }
 
-    /// Whether the other voters could elect partition leaders without this node: silence of any length would
-    /// leave it cut off.
+    /// Returns whether the other voters could elect partition leaders without this node, so that losing contact with
+    /// them isolates it.
     pub(crate) fn can_be_outvoted(&self) -> bool {
         self.metadata.quorum().is_cut_off(u64::MAX)
     }
 
-    /// The broker that clients of `listener` take for the controller: the metadata leader if it is known,
-    /// alive and has the listener, else this node, else any such broker; -1 if there is none. Every node
-    /// forwards requests to the metadata leader, so any of them will do. Only one that is cut off can't, and
-    /// names another one.
+    /// Returns the controller id for clients of `listener`: the metadata leader if it is known, alive and has the
+    /// listener, else this node, else any such broker, else -1. Every node forwards requests to the metadata leader, so
+    /// any will do. An isolated node cannot forward, and names another one.
     pub(crate) fn controller_id(&self, image: &Image, listener: Option<&Listener>) -> NodeId {
         let (own, leader) = (self.node.id, self.metadata.controller());
         let first = if self.is_cut_off() { leader } else { own };
@@ -236,9 +236,9 @@ impl Cluster {
             .unwrap_or(-1)
     }
 
-    /// Where clients of `connection` reach `other`. For this node, that is what it advertises or else the
-    /// address that they used; for others, what they registered for the same listener. `None` if `other` has
-    /// no such listener, or is registered at a former address.
+    /// Returns the address of `other` for the client of `connection`. For this node, that is the advertised address,
+    /// else the one that the client used. For other nodes, it is their registered address for the same listener.
+    /// Returns `None` if `other` lacks the listener or is registered at a former address.
     pub(crate) fn address_of(
         &self,
         other: &RegisteredBroker,

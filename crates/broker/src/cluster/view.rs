@@ -1,5 +1,4 @@
-//! What several APIs tell of the cluster: which brokers clients may ask, which replicas are away, and who
-//! leads.
+//! Cluster information shared by several APIs: available brokers, offline replicas and leaders.
 
 use std::collections::BTreeSet;
 
@@ -9,17 +8,17 @@ use chronik_meta::{Image, Partition, Topic};
 use super::Cluster;
 use crate::access::{ConnectionContext, Listener, is_reached_by};
 
-/// Whether clients can be sent to a broker: it is registered and not fenced.
+/// Returns whether a broker is registered and not fenced.
 pub(crate) fn is_alive(image: &Image, id: NodeId) -> bool {
     image.broker(id).is_some_and(|broker| !broker.fenced)
 }
 
-/// The same for clients that came by `listener`: the broker must have it, too.
+/// Returns whether a broker is alive and has `listener`.
 pub(crate) fn is_shown(image: &Image, id: NodeId, listener: Option<&Listener>) -> bool {
     image.broker(id).is_some_and(|broker| !broker.fenced && is_reached_by(listener, broker))
 }
 
-/// Replicas on brokers that clients of `listener` can't be sent to.
+/// Returns the replicas on brokers that are unavailable to clients of `listener`.
 pub(crate) fn offline_replicas(
     image: &Image,
     partition: &Partition,
@@ -28,7 +27,7 @@ pub(crate) fn offline_replicas(
     partition.replicas.iter().copied().filter(|id| !is_shown(image, *id, listener)).collect()
 }
 
-/// A broker, with the address that clients of one connection are to use.
+/// A broker and its address for the client of one connection.
 pub(crate) struct Address {
     pub(crate) id: NodeId,
     pub(crate) host: String,
@@ -37,7 +36,7 @@ pub(crate) struct Address {
     pub(crate) fenced: bool,
 }
 
-/// The leaders that an answer names when the client asked the wrong node, with their addresses (KIP-951).
+/// The current leaders and their addresses, for a response to a misdirected request (KIP-951).
 #[derive(Default)]
 pub(crate) struct LeaderHints {
     named: BTreeSet<NodeId>,
@@ -45,13 +44,13 @@ pub(crate) struct LeaderHints {
 }
 
 impl LeaderHints {
-    /// Hints that leave out the nodes in `gone`, whose process has ended ([`Cluster::gone_nodes`]).
+    /// Creates hints that omit the nodes in `gone`, whose process has exited ([`Cluster::gone_nodes`]).
     pub(crate) fn new(gone: Vec<NodeId>) -> Self {
         Self { gone, ..Self::default() }
     }
 
-    /// Leader and leader epoch of a partition, if clients can be sent to the leader. Its address is then part
-    /// of `addresses`.
+    /// Returns a partition's leader and leader epoch, if the leader is available. Its address is then included in
+    /// `addresses`.
     pub(crate) fn leader(
         &mut self,
         image: &Image,
@@ -66,7 +65,7 @@ impl LeaderHints {
         Some((partition.leader, partition.leader_epoch))
     }
 
-    /// Where the named leaders are.
+    /// Returns the addresses of the leaders named so far.
     pub(crate) fn addresses(
         self,
         cluster: &Cluster,

@@ -1,4 +1,4 @@
-//! Questions to coordinators, and their answers.
+//! Submits requests to coordinators and collects their responses.
 
 use std::sync::Arc;
 
@@ -7,16 +7,16 @@ use tokio::sync::oneshot;
 
 use super::{Coordinators, Kind};
 
-/// What coordinators answer, in the order of the questions.
+/// The coordinators' responses, in request order.
 pub(crate) enum Answers<K: Kind> {
-    /// Everything is answered.
+    /// All responses are ready.
     Ready(Vec<K::Response>),
-    /// The answers come when the future ends. `None` if the node shuts down before. The future only waits:
-    /// the coordinators work without being polled.
+    /// The future yields the responses, or `None` if the node shuts down first. It only waits: the coordinators make
+    /// progress without it being polled.
     Later(BoxFuture<Option<Vec<K::Response>>>),
 }
 
-/// An answer, or where it will come.
+/// A response, or the channel that will deliver it.
 enum Asked<R> {
     Answered(R),
     Waiting(oneshot::Receiver<R>),
@@ -32,8 +32,8 @@ impl<R> Asked<R> {
 }
 
 impl<K: Kind> Coordinators<K> {
-    /// Asks the coordinators of these names. If all of them are on this node, they take requests in the order
-    /// of calls, so the order of requests on a connection is kept.
+    /// Submits requests to the coordinators of these keys. If all are on this node, they process requests in call
+    /// order, which preserves the request order of a connection.
     pub(crate) fn ask(self: &Arc<Self>, requests: Vec<(Arc<str>, K::Request)>) -> Answers<K> {
         self.kind.apply_settings(&self.settings.now().config);
         let shards: Option<Vec<_>> = requests.iter().map(|(name, _)| self.shard_of(name).ok()).collect();
@@ -63,7 +63,7 @@ impl<K: Kind> Coordinators<K> {
         Answers::Later(Box::pin(async move { task.await.ok().flatten() }))
     }
 
-    /// Asks the coordinator of one name. `None` if the node shuts down before there is an answer.
+    /// Submits a request to the coordinator of one key. Returns `None` if the node shuts down first.
     pub(crate) async fn ask_one(
         self: &Arc<Self>,
         name: Arc<str>,
@@ -76,7 +76,8 @@ impl<K: Kind> Coordinators<K> {
         answers?.pop()
     }
 
-    /// Asks every coordinator of this node the same. While there is no topic, nobody answers.
+    /// Submits the same request to every coordinator on this node. There are no responses while the topic does not
+    /// exist.
     pub(crate) fn ask_all(self: &Arc<Self>, request: &K::Request) -> Answers<K> {
         let shards = self.shards();
         answers(shards.iter().map(|shard| Asked::new(shard.submit(self, request.clone()))).collect())
