@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-/// Whether this process uses the tiny values. Release builds never look.
+/// Whether this process uses the tiny values. Release builds never check it.
 static IS_TINY: LazyLock<bool> = LazyLock::new(|| std::env::var_os("TINY_CAPACITIES").is_some());
 
 /// An internal size that must not affect correctness.
@@ -16,12 +16,12 @@ pub struct Capacity<T = usize> {
 }
 
 impl<T: Copy> Capacity<T> {
-    /// The value for production, and the one for tests with tiny capacities.
+    /// Creates a capacity from its production value and its value for tests with tiny capacities.
     pub const fn new(normal: T, tiny: T) -> Self {
         Self { normal, tiny }
     }
 
-    /// The value in force.
+    /// Returns the effective value.
     #[inline]
     pub fn get(self) -> T {
         if cfg!(debug_assertions) && *IS_TINY { self.tiny } else { self.normal }

@@ -1,4 +1,4 @@
-//! Pieces of an answer: bytes in memory, or a range of a file that can go to a socket without being copied.
+//! Response chunks: bytes in memory, or a file range that can be sent to a socket with zero-copy I/O.
 
 use std::fmt;
 use std::os::fd::AsFd;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-/// A piece of an answer.
+/// A chunk of a response.
 #[derive(Clone, Debug)]
 pub enum Chunk {
     /// Bytes in memory.
@@ -15,20 +15,20 @@ pub enum Chunk {
     File(FileRange),
 }
 
-/// `length` bytes of `file` from `position` on. The file stays open, and its bytes in place, while this is
-/// held.
+/// `length` bytes of `file`, starting at `position`. While this value is held, the file stays open and its bytes do not
+/// change.
 #[derive(Clone)]
 pub struct FileRange {
     /// The open file.
     pub file: Arc<dyn AsFd + Send + Sync>,
-    /// Where the range begins, in bytes from the file's start.
+    /// Start of the range, in bytes from the start of the file.
     pub position: u64,
     /// Bytes in the range.
     pub length: u64,
 }
 
 impl Chunk {
-    /// Bytes in the piece.
+    /// Returns the size of the chunk in bytes.
     pub fn len(&self) -> usize {
         match self {
             Chunk::Bytes(bytes) => bytes.len(),
@@ -36,7 +36,7 @@ impl Chunk {
         }
     }
 
-    /// True if there are none.
+    /// Returns true if the chunk has no bytes.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }

@@ -1,4 +1,4 @@
-//! Time as a value that the caller passes, so that code which must be right can run in a simulation.
+//! Injectable time, so that correctness-critical code can run in a simulation.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
@@ -10,18 +10,18 @@ pub trait Clock: Send + Sync + 'static {
     /// Wall clock time in milliseconds since the Unix epoch. It may jump in either direction.
     fn wall_ms(&self) -> Timestamp;
 
-    /// Milliseconds on a clock that never goes back, with an arbitrary zero. Use it for every timeout.
+    /// Milliseconds on a monotonic clock with an arbitrary origin. Use it for every timeout.
     fn monotonic_ms(&self) -> u64;
 }
 
-/// A clock that moves only when told to. Both of its times start at the value that it was created with.
+/// A clock that is advanced manually. Its wall and monotonic times both start at the initial value.
 #[derive(Debug, Default)]
 pub struct ManualClock {
     now: AtomicI64,
 }
 
 impl ManualClock {
-    /// A clock that shows `now` milliseconds.
+    /// Creates a clock set to `now` milliseconds.
     pub fn new(now: Timestamp) -> Self {
         Self { now: AtomicI64::new(now) }
     }

@@ -4,7 +4,7 @@ use std::fmt;
 
 macro_rules! error_codes {
     ($($code:literal $variant:ident $name:literal,)*) => {
-        /// An error code of Kafka's protocol. The set has those that this broker sends or understands.
+        /// An error code of the Kafka protocol. Only codes that this broker sends or understands are included.
         #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
         #[repr(i16)]
         #[allow(missing_docs, reason = "the names are Kafka's own, documented in its protocol guide")]
@@ -25,7 +25,7 @@ macro_rules! error_codes {
                 }
             }
 
-            /// The error with this number; `None` if it is not in the table.
+            /// Returns the error with this code, or `None` if the code is unknown.
             pub const fn from_code(code: i16) -> Option<Self> {
                 match code {
                     $($code => Some(ErrorCode::$variant),)*

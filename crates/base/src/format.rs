@@ -1,9 +1,9 @@
-//! The number of the format of a data directory.
+//! The format version of a data directory.
 
-/// The data format that this build writes. It covers everything in a data directory: journal, checkpoint,
-/// metadata, quorum. The directory's file `format` has the number, and a build refuses a directory with a
-/// higher one.
+/// The data format version that this build writes. It covers everything in a data directory: journal, checkpoint,
+/// metadata and quorum. The version is stored in the directory's `format` file, and a build rejects a directory with a
+/// higher version.
 ///
-/// Anything that an earlier build can't read (a new kind of entry, command, or field) needs a new number.
-/// `CONTRIBUTING.md` says how.
+/// Any change that an earlier build cannot read (a new kind of entry, command or field) needs a new version. See
+/// `CONTRIBUTING.md`.
 pub const DATA_FORMAT_VERSION: u32 = 4;

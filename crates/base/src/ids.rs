@@ -7,14 +7,14 @@ use std::sync::Arc;
 /// A broker's identifier, from 0; `-1` stands for "no broker" on the wire.
 pub type NodeId = i32;
 
-/// A topic's identifier (KIP-516). It is never used again after the topic is deleted.
+/// A topic id (KIP-516). It is never reused after the topic is deleted.
 pub type TopicId = Uuid;
 
 /// A 128-bit identifier, written as 22 characters of URL-safe base64 without padding, as Kafka writes it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Uuid(pub [u8; 16]);
 
-/// Why a text is not a [`Uuid`].
+/// The error returned when a string is not a valid [`Uuid`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a UUID: expected 22 characters of URL-safe base64 (as Kafka prints topic ids)")]
 pub struct UuidParseError(pub String);
@@ -28,7 +28,7 @@ impl Uuid {
     /// The identifier that Kafka reserves for the metadata topic (KIP-516). No other topic ever gets it.
     pub const METADATA_TOPIC: Uuid = Uuid([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1]);
 
-    /// Makes a version 4 identifier of 16 random bytes.
+    /// Creates a version 4 UUID from 16 random bytes.
     pub fn from_random(mut bytes: [u8; 16]) -> Self {
         bytes[6] = (bytes[6] & 0x0f) | 0x40;
         bytes[8] = (bytes[8] & 0x3f) | 0x80;
@@ -40,12 +40,12 @@ impl Uuid {
         self.0 == [0; 16]
     }
 
-    /// 32 lower-case hexadecimal digits: the form for names of directories.
+    /// Formats the id as 32 lowercase hexadecimal digits, as used in directory names.
     pub fn to_hex(&self) -> String {
         self.0.iter().map(|b| format!("{b:02x}")).collect()
     }
 
-    /// Reads what [`Uuid::to_hex`] wrote.
+    /// Parses the output of [`Uuid::to_hex`].
     pub fn from_hex(text: &str) -> Option<Self> {
         if text.len() != 32 || !text.is_ascii() {
             return None;
@@ -115,7 +115,7 @@ pub struct TopicPartition {
 }
 
 impl TopicPartition {
-    /// Names partition `partition` of `topic`.
+    /// Identifies partition `partition` of `topic`.
     pub fn new(topic: impl Into<Arc<str>>, partition: i32) -> Self {
         Self { topic: topic.into(), partition }
     }

@@ -1,7 +1,7 @@
-//! What all crates share: identifiers, Kafka's error codes, the traits for time and for calls between nodes,
-//! and parsers for sizes, times and addresses as people write them.
+//! Types shared by all crates: identifiers, Kafka error codes, the clock and inter-broker transport traits, and parsers
+//! for human-readable sizes, durations and addresses.
 //!
-//! Nothing here does I/O, and nothing here depends on the wire format or the files.
+//! This crate does no I/O and does not depend on the wire format or the storage format.
 
 mod capacity;
 mod chunk;

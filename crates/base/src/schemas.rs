@@ -1,42 +1,42 @@
-//! How records name their schemas, and who knows them.
+//! Schema references in records, and the interface for looking them up.
 
 use std::fmt;
 
 use crate::BoxFuture;
 
-/// How a record names its schema.
+/// How a record identifies its schema.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum SchemaName {
-    /// By its number in the registry.
+    /// By its registry id.
     Id(i32),
-    /// By what its content gives.
+    /// By its content-derived GUID.
     Guid(SchemaGuid),
 }
 
-/// A name for a schema that is the same in every registry: a digest of all that it consists of, but its type.
+/// A schema identifier that is the same in every registry: a digest of the whole schema except its type.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SchemaGuid([u8; 16]);
 
-/// The subjects that a record's schema may be in.
+/// The subjects under which a record's schema may be registered.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum SchemaSubjects {
-    /// This one.
+    /// Exactly this subject.
     One(String),
-    /// Those that begin with this.
+    /// Any subject with this prefix.
     StartingWith(String),
-    /// All.
+    /// Any subject.
     Any,
 }
 
-/// What knows schemas.
+/// Looks up registered schemas.
 pub trait Schemas: Send + Sync + 'static {
-    /// Whether a schema is in one of these subjects, as far as that is known at once.
+    /// Returns whether a schema is registered under one of these subjects, according to the local state. Does not wait.
     fn has(&self, schema: SchemaName, subjects: &SchemaSubjects) -> bool;
 
-    /// The same for several, once everything is known that was registered before this was asked.
+    /// Checks several schemas, after catching up with every registration that preceded this call.
     ///
     /// # Errors
-    /// Why that can't be told now.
+    /// The reason why the lookup is currently unavailable.
     fn find(&self, wanted: Vec<(SchemaName, SchemaSubjects)>) -> BoxFuture<Result<Vec<bool>, String>>;
 }
 
@@ -47,7 +47,7 @@ impl From<[u8; 16]> for SchemaGuid {
 }
 
 impl SchemaGuid {
-    /// Reads one with or without dashes.
+    /// Parses a GUID, with or without dashes.
     pub fn parse(text: &str) -> Option<Self> {
         let digits: String = text.chars().filter(|c| *c != '-').collect();
         if digits.len() != 32 || !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
@@ -57,7 +57,7 @@ impl SchemaGuid {
     }
 }
 
-/// In the form of a UUID.
+/// Formats the GUID as a UUID.
 impl fmt::Display for SchemaGuid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (at, byte) in self.0.iter().enumerate() {
@@ -87,7 +87,7 @@ impl fmt::Display for SchemaSubjects {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::One(subject) => write!(f, "subject {subject}"),
-            Self::StartingWith(first) => write!(f, "a subject that begins with {first}"),
+            Self::StartingWith(first) => write!(f, "a subject with the prefix {first}"),
             Self::Any => f.write_str("the registry"),
         }
     }

@@ -1,42 +1,44 @@
-//! Text in the forms that programs save it in: with a byte-order mark, in UTF-16, or with Windows line ends.
+//! Decoding of text files that have a byte-order mark, UTF-16 encoding or Windows line endings.
 
-/// How text is written down.
+/// A text encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encoding {
-    /// UTF-8, or bytes that nothing is known about.
+    /// UTF-8, or an unknown encoding.
     Utf8,
-    /// UTF-16, the low byte first.
+    /// UTF-16, little-endian.
     Utf16Le,
-    /// UTF-16, the high byte first.
+    /// UTF-16, big-endian.
     Utf16Be,
 }
 
 /// UTF-8's byte-order mark.
 pub const UTF8_MARK: &[u8] = &[0xef, 0xbb, 0xbf];
 
-/// Why text can't be read.
+/// A text decoding error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TextError {
-    /// It ends in the middle of a character.
-    #[error("it is UTF-16 by its first bytes, and ends in the middle of a character: was it saved whole?")]
+    /// The text ends in the middle of a character.
+    #[error("the text has a UTF-16 byte-order mark but ends in the middle of a character: is it truncated?")]
     HalfCharacter,
-    /// Half of a pair of surrogates.
-    #[error("it is UTF-16 by its first bytes, and has half a character in it: save it again, as UTF-8")]
-    LoneSurrogate,
-    /// Not UTF-8, and without a mark that names another encoding.
+    /// An unpaired surrogate.
     #[error(
-        "it is not UTF-8, and no byte-order mark says what it is: save it as UTF-8, or convert it, for example with \
-         `iconv -f CP1252 -t UTF-8`"
+        "the text has a UTF-16 byte-order mark but contains an unpaired surrogate: save it again as UTF-8"
+    )]
+    LoneSurrogate,
+    /// Invalid UTF-8, with no byte-order mark for another encoding.
+    #[error(
+        "the text is not valid UTF-8 and has no byte-order mark: save it as UTF-8, or convert it, for \
+         example with `iconv -f CP1252 -t UTF-8`"
     )]
     NotUtf8,
-    /// A zero in every second byte, and no mark.
-    #[error("it is UTF-16 without a byte-order mark: save it as UTF-8, or convert it with `iconv -f {} -t UTF-8`", .0.name())]
+    /// Every second byte is zero, and there is no byte-order mark.
+    #[error("the text is UTF-16 without a byte-order mark: save it as UTF-8, or convert it with `iconv -f \
+         {} -t UTF-8`", .0.name())]
     Unmarked(Encoding),
 }
 
 impl Encoding {
-    /// The encoding that the byte-order mark at the start of text names, and the length of the mark. Without
-    /// a mark it is UTF-8.
+    /// Returns the encoding indicated by a leading byte-order mark, and the length of the mark. Defaults to UTF-8.
     pub fn of(start: &[u8]) -> (Self, usize) {
         match start {
             [0xef, 0xbb, 0xbf, ..] => (Self::Utf8, UTF8_MARK.len()),
@@ -46,7 +48,7 @@ impl Encoding {
         }
     }
 
-    /// Recognises UTF-16 without a mark: every second byte of the first line is zero, as in all Latin text.
+    /// Detects UTF-16 without a byte-order mark: in Latin text, every second byte of the first line is zero.
     pub fn unmarked(first_line: &[u8]) -> Option<Self> {
         let (pairs, _) = first_line.as_chunks::<2>();
         let all = |is: fn(&[u8; 2]) -> bool| pairs.len() >= 2 && pairs.iter().all(is);
@@ -59,7 +61,7 @@ impl Encoding {
         }
     }
 
-    /// Its name, as `iconv` knows it.
+    /// Returns the encoding's name for `iconv`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Utf8 => "UTF-8",
@@ -87,11 +89,11 @@ impl Encoding {
     }
 }
 
-/// A file's bytes as UTF-8 without a mark, if a mark names their encoding. Other bytes are returned
+/// Converts a file's bytes to UTF-8 and strips the byte-order mark, if there is one. Otherwise returns the bytes
 /// unchanged.
 ///
 /// # Errors
-/// The bytes are not valid in that encoding.
+/// The bytes are not valid in the indicated encoding.
 pub fn plain(mut bytes: Vec<u8>) -> Result<Vec<u8>, TextError> {
     let (encoding, mark) = Encoding::of(&bytes);
     if mark == 0
@@ -104,16 +106,16 @@ pub fn plain(mut bytes: Vec<u8>) -> Result<Vec<u8>, TextError> {
     encoding.to_utf8(bytes)
 }
 
-/// A file's bytes as text.
+/// Decodes a file's bytes as text.
 ///
 /// # Errors
-/// The bytes are not text.
+/// The bytes are not valid text.
 pub fn text(bytes: Vec<u8>) -> Result<String, TextError> {
     String::from_utf8(plain(bytes)?).map_err(|_| TextError::NotUtf8)
 }
 
-/// A line without its end (`\n` or `\r\n`), and without a mark at its start. Such marks remain when files are
-/// joined.
+/// Strips the line ending (`\n` or `\r\n`) and a leading byte-order mark. Such marks remain when files are
+/// concatenated.
 pub fn line(bytes: &[u8]) -> &[u8] {
     let bytes = bytes.strip_suffix(b"\n").unwrap_or(bytes);
     let bytes = bytes.strip_suffix(b"\r").unwrap_or(bytes);

@@ -1,4 +1,4 @@
-//! Calls between nodes, as a trait: the sender doesn't depend on how they are transported.
+//! The inter-broker RPC trait, which decouples callers from the transport.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -8,16 +8,16 @@ use bytes::Bytes;
 
 use crate::NodeId;
 
-/// A future that can be kept and sent to another thread.
+/// A boxed future that can be sent to another thread.
 pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
-/// Calls other nodes of the cluster. The caller sets a time limit, and an answer that comes later is dropped.
+/// Calls other nodes of the cluster. The caller sets a timeout, and a late response is dropped.
 pub trait Transport: Send + Sync + 'static {
-    /// Sends a request of kind `kind` to node `to` and returns its answer.
+    /// Sends a request of kind `kind` to node `to` and returns the response.
     ///
     /// # Errors
-    /// See [`CallError`]. After [`CallError::TimedOut`] and [`CallError::Disconnected`] the request may have
-    /// been carried out.
+    /// See [`CallError`]. After [`CallError::TimedOut`] and [`CallError::Disconnected`] the request may have been
+    /// executed.
     fn call(
         &self,
         to: NodeId,
@@ -27,44 +27,44 @@ pub trait Transport: Send + Sync + 'static {
     ) -> BoxFuture<Result<Bytes, CallError>>;
 }
 
-/// Answers requests of Kafka's protocol for one client, without a connection of its own.
+/// Serves Kafka protocol requests for one in-process client, without a connection.
 pub trait KafkaApi: Send + Sync + 'static {
-    /// Has a node of the cluster answer `request`: this node, if none is named. Both are whole frames without
-    /// their lengths.
+    /// Sends `request` to a node of the cluster, by default this node. Request and response are complete frames without
+    /// the length prefix.
     ///
     /// # Errors
-    /// Why there is no answer within the limit, for people.
+    /// A human-readable reason why there was no response within the timeout.
     fn ask(&self, node: Option<NodeId>, request: Bytes, limit: Duration) -> BoxFuture<Result<Bytes, String>>;
 }
 
-/// Why a node gave no answer.
+/// Why a call to another node failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    /// Nothing is known of a node with this id.
-    #[error("node {0} is not known here: no address was given for it")]
+    /// No node with this id is known.
+    #[error("unknown node {0}: no address is known for it")]
     UnknownNode(NodeId),
-    /// There is no connection, or it broke before the answer came. The text says why.
-    #[error("node {node} can't be reached: {problem}")]
+    /// There is no connection, or it was lost before the response arrived.
+    #[error("node {node} is unreachable: {problem}")]
     Disconnected {
-        /// The node that was asked.
+        /// The target node.
         node: NodeId,
-        /// What is wrong with the connection.
+        /// The connection error.
         problem: String,
     },
-    /// No answer in time.
-    #[error("node {node} did not answer within {waited_ms} ms")]
+    /// The request timed out.
+    #[error("node {node} did not respond within {waited_ms} ms")]
     TimedOut {
-        /// The node that was asked.
+        /// The target node.
         node: NodeId,
-        /// The time that was given, in milliseconds.
+        /// The timeout, in milliseconds.
         waited_ms: u64,
     },
-    /// The node answered that it won't or can't.
-    #[error("node {node} refused: {problem}")]
+    /// The node rejected the request.
+    #[error("node {node} rejected the request: {problem}")]
     Refused {
-        /// The node that was asked.
+        /// The target node.
         node: NodeId,
-        /// Its words.
+        /// The node's error message.
         problem: String,
     },
 }

@@ -1,8 +1,8 @@
-//! Lengths of time, sizes and large numbers as people write them.
+//! Parsers for human-readable durations, sizes and counts.
 
 use std::time::Duration;
 
-/// Reads `30s`, `500ms`, `1.5h`, `7 days`; a plain number counts seconds. `None` for anything else.
+/// Parses `30s`, `500ms`, `1.5h` or `7 days`. A plain number is in seconds. Returns `None` for invalid input.
 pub fn duration(text: &str) -> Option<Duration> {
     let (number, unit) = split(text)?;
     let nanos = match unit.as_str() {
@@ -18,8 +18,8 @@ pub fn duration(text: &str) -> Option<Duration> {
     number.times(nanos).map(Duration::from_nanos)
 }
 
-/// Reads `256`, `16KB` (10³), `1KiB` or `1k` (2¹⁰), `1.5 GiB`. `None` for anything else, and for a fraction
-/// of a byte.
+/// Parses `256`, `16KB` (10³), `1KiB` or `1k` (2¹⁰), or `1.5 GiB`. Returns `None` for invalid input, including a
+/// fraction of a byte.
 pub fn bytes(text: &str) -> Option<u64> {
     let (number, unit) = split(text)?;
     let factor = match unit.as_str() {
@@ -37,7 +37,7 @@ pub fn bytes(text: &str) -> Option<u64> {
     number.times(factor)
 }
 
-/// Reads `1000`, `1_000`, `10k`, `1.5M`. `None` if it is no whole number.
+/// Parses `1000`, `1_000`, `10k` or `1.5M`. Returns `None` if the result is not an integer.
 pub fn count(text: &str) -> Option<u64> {
     let (number, unit) = split(text)?;
     let factor = match unit.as_str() {
@@ -57,14 +57,14 @@ struct Decimal {
 }
 
 impl Decimal {
-    /// The number multiplied by `factor`, if the result is a whole number.
+    /// Multiplies the number by `factor`. Returns `None` if the result is not an integer.
     fn times(&self, factor: u64) -> Option<u64> {
         let (whole, divisor) = (self.digits.checked_mul(factor.into())?, 10u128.checked_pow(self.scale)?);
         whole.is_multiple_of(divisor).then(|| u64::try_from(whole / divisor).ok()).flatten()
     }
 }
 
-/// The number and its unit in small letters.
+/// Splits the input into a number and a lowercase unit.
 fn split(text: &str) -> Option<(Decimal, String)> {
     let text = text.trim();
     let end = text.find(|c: char| !c.is_ascii_digit() && c != '.' && c != '_').unwrap_or(text.len());

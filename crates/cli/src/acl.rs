@@ -1,4 +1,4 @@
-//! `chronik acl`: who may do what.
+//! `chronik acl`: manages ACLs.
 
 use std::process::ExitCode;
 
@@ -10,15 +10,14 @@ use serde::Serialize;
 use crate::connect::{self, ConnectArgs, Refusals};
 use crate::output;
 
-const EXAMPLES: &str = "\
-Examples:
+const EXAMPLES: &str = "Examples:
   chronik acl allow User:alice read,write --topic 'orders*' --group billing
   chronik acl allow User:ops all --cluster --topic '*' --group '*'
   chronik acl deny User:mallory all --topic '*'
   chronik acl list --principal User:alice
   chronik acl remove --principal User:alice --topic 'orders*'
 
-A name that ends with * is about all that begin so; * alone is about all there are.";
+A name that ends with * is a prefix pattern; * alone matches every resource.";
 
 /// Arguments of `chronik acl`.
 #[derive(Args)]
@@ -32,22 +31,22 @@ pub struct AclArgs {
 
 #[derive(Subcommand)]
 enum Action {
-    /// Allow somebody to do something
+    /// Add ACLs that allow operations
     Allow(Rule),
-    /// Forbid it; this wins over what is allowed
+    /// Add ACLs that deny operations; deny takes precedence over allow
     Deny(Rule),
-    /// Show the access control lists
+    /// List ACLs
     List {
-        /// Only those about this principal
+        /// Only ACLs for this principal
         #[arg(long, value_name = "User:NAME", value_parser = principal)]
         principal: Option<Principal>,
         #[command(flatten)]
         resources: Resources,
     },
-    /// Remove access control lists
+    /// Remove ACLs
     #[command(arg_required_else_help = true)]
     Remove {
-        /// Those about this principal
+        /// Remove the ACLs for this principal
         #[arg(long, value_name = "User:NAME", value_parser = principal)]
         principal: Option<Principal>,
         #[command(flatten)]
@@ -57,15 +56,15 @@ enum Action {
 
 #[derive(Args)]
 struct Rule {
-    /// Who: User:NAME, or User:* for everybody
+    /// The principal: User:NAME, or User:* for all users
     #[arg(value_name = "User:NAME", value_parser = principal)]
     principal: Principal,
-    /// What: read, write, create, delete, alter, describe, describe-configs, alter-configs, all
+    /// The operations: read, write, create, delete, alter, describe, describe-configs, alter-configs, all
     #[arg(value_delimiter = ',', required = true, value_parser = operation)]
     operations: Vec<Operation>,
     #[command(flatten)]
     resources: Resources,
-    /// Only from this address
+    /// Apply only to clients at this address
     #[arg(long, value_name = "ADDRESS", default_value = "*")]
     host: String,
 }
@@ -87,10 +86,10 @@ struct Resources {
 }
 
 fn principal(text: &str) -> Result<Principal, String> {
-    text.parse().map_err(|_| "write User:NAME".to_owned())
+    text.parse().map_err(|_| "expected User:NAME".to_owned())
 }
 
-/// `describe-configs`, `DescribeConfigs` and `DESCRIBE_CONFIGS` are the same.
+/// Parses an operation. `describe-configs`, `DescribeConfigs` and `DESCRIBE_CONFIGS` are equivalent.
 fn operation(text: &str) -> Result<Operation, String> {
     let plain = |text: &str| text.replace(['-', '_'], "").to_ascii_lowercase();
     let found = Operation::ALL.iter().copied().find(|one| plain(one.name()) == plain(text));
@@ -100,7 +99,7 @@ fn operation(text: &str) -> Result<Operation, String> {
     })
 }
 
-/// What a name on the command line is about.
+/// Converts a name on the command line to a resource pattern.
 fn pattern(name: &str) -> Pattern {
     match name.strip_suffix('*') {
         Some(beginning) if !beginning.is_empty() => Pattern::Prefixed(beginning.to_owned()),
@@ -139,18 +138,21 @@ pub fn run(args: &AclArgs) -> ExitCode {
     })
 }
 
-/// One for each operation and resource where there is such an operation: `read,write` of a topic and a group is
-/// both for the topic, and reading for the group.
+/// Returns one ACL for each operation and each resource that supports it. For example, `read,write` on a topic and a
+/// group gives read and write on the topic, and read on the group.
 fn creations(rule: &Rule, permission: Permission) -> anyhow::Result<Vec<Acl>> {
     let resources = rule.resources.all();
-    anyhow::ensure!(!resources.is_empty(), "say of what: --topic, --group, --transactional-id or --cluster");
+    anyhow::ensure!(
+        !resources.is_empty(),
+        "specify a resource: --topic, --group, --transactional-id or --cluster"
+    );
     let fits = |operation: Operation, kind: ResourceKind| {
         operation == Operation::Everything || kind.operations().contains(&operation)
     };
     for operation in &rule.operations {
         anyhow::ensure!(
             resources.iter().any(|(kind, _)| fits(*operation, *kind)),
-            "{operation} is nothing that can be done with these resources"
+            "operation {operation} does not apply to any of these resources"
         );
     }
     let pairs =
@@ -174,7 +176,7 @@ async fn create(args: &AclArgs, rule: &Rule, permission: Permission) -> anyhow::
     Ok(print(args, created))
 }
 
-/// An access control list as it is shown.
+/// An ACL as printed.
 #[derive(Serialize)]
 struct Shown {
     permission: &'static str,
@@ -196,7 +198,7 @@ impl From<&Acl> for Shown {
     }
 }
 
-/// Prints what was done, and what was refused.
+/// Prints the applied changes and the errors.
 fn print(args: &AclArgs, changed: Changed<Acl>) -> ExitCode {
     let mut refusals = Refusals::default();
     changed.refusals.iter().for_each(|error| refusals.note(error));
@@ -212,7 +214,7 @@ fn print(args: &AclArgs, changed: Changed<Acl>) -> ExitCode {
     refusals.exit_code()
 }
 
-/// What is said of a principal and of resources: all of them, if none is named.
+/// Builds the filters for a principal and resources. An omitted one matches everything.
 fn filters(principal: Option<&Principal>, resources: &Resources) -> Vec<AclFilter> {
     let of = |resource| AclFilter { principal: principal.cloned(), resource, ..AclFilter::default() };
     let named: Vec<AclFilter> = resources.all().into_iter().map(|resource| of(Some(resource))).collect();
@@ -238,11 +240,12 @@ async fn remove(
     Ok(print(args, client.delete_acls(&removals(principal, resources)?).await?))
 }
 
-/// What is to be removed. If nothing says which, that is nothing, and not every list of the cluster.
+/// Builds the filters for a removal. Fails if nothing is specified, instead of matching every ACL in the cluster.
 fn removals(principal: Option<&Principal>, resources: &Resources) -> anyhow::Result<Vec<AclFilter>> {
     anyhow::ensure!(
         principal.is_some() || !resources.all().is_empty(),
-        "say which: --principal, --topic, --group, --transactional-id or --cluster; `chronik acl list` shows all"
+        "specify which ACLs to remove: --principal, --topic, --group, --transactional-id or --cluster; \
+         `chronik acl list` shows all"
     );
     Ok(filters(principal, resources))
 }

@@ -1,4 +1,4 @@
-//! `chronik completions`: the completions of a shell.
+//! `chronik completions`: generates shell completions.
 
 use std::process::ExitCode;
 

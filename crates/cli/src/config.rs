@@ -9,8 +9,8 @@ use serde::Serialize;
 use crate::{SettingArgs, output, setting_flags};
 
 /// Shown after the help.
-pub const EXAMPLES: &str = "\
-Takes the same flags, environment and file as `chronik standalone`; --help shows them all.
+pub const EXAMPLES: &str =
+    "Accepts the same flags, environment variables and file as `chronik standalone`; --help lists them all.
 
 Examples:
   chronik config
@@ -23,7 +23,7 @@ pub struct ConfigArgs {
     /// Print JSON
     #[arg(long)]
     json: bool,
-    /// Only settings that are not at their default
+    /// Only settings that differ from their default
     #[arg(long)]
     changed: bool,
     #[command(flatten)]
@@ -58,7 +58,7 @@ pub fn run(args: &ConfigArgs, matches: &ArgMatches) -> ExitCode {
 fn print(args: &ConfigArgs, settings: &Settings) {
     let rows: Vec<Row> = settings
         .effective()
-        // A setting without effect is only shown if it was set.
+        // A setting that has no effect is shown only if it was set.
         .filter(|(setting, _, source)| !setting.inert || **source != Source::Default)
         .map(|(setting, value, source)| Row {
             name: setting.name.to_owned(),

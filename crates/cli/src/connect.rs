@@ -1,4 +1,4 @@
-//! What the commands that talk to a cluster share.
+//! Connection flags and helpers shared by the commands that contact a cluster.
 
 use std::future::Future;
 use std::process::ExitCode;
@@ -12,7 +12,7 @@ use clap::Args;
 
 use crate::{output, typed};
 
-/// The brokers that are used if neither a flag nor the client properties name any.
+/// The bootstrap servers used if neither a flag nor the client properties specify any.
 const DEFAULT_SERVERS: &str = "localhost:9092";
 
 /// The default of `--timeout`.
@@ -24,28 +24,28 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait for each of several nodes over HTTP, unless `--timeout` is given.
 const NODE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Which cluster, and in which form to answer.
+/// Flags that select the cluster and the output format.
 #[derive(Args)]
 pub struct ConnectArgs {
-    /// Brokers to begin with [default: bootstrap.servers of --command-config, else localhost:9092]
+    /// Bootstrap servers [default: bootstrap.servers in --command-config, otherwise localhost:9092]
     #[arg(long, value_name = "HOST:PORT[,...]", global = true)]
     bootstrap_server: Option<String>,
-    /// A file of client properties, as Kafka's tools take it: brokers, authentication, TLS. Flags override it
+    /// Client properties file, as for Kafka's tools: brokers, authentication, TLS. Flags override it
     #[arg(long, value_name = "FILE", env = chronik_config::COMMAND_CONFIG_VARIABLE, global = true)]
     command_config: Option<String>,
-    /// Authenticate as this user, with the sasl.mechanism of --command-config or else SCRAM-SHA-512
+    /// Authenticate as this user, with sasl.mechanism from --command-config, otherwise SCRAM-SHA-512
     #[arg(long, value_name = "NAME", requires = "user_password_file", global = true)]
     user: Option<String>,
-    /// The file with the user's password, in its first line
+    /// File whose first line is the user's password
     #[arg(long, value_name = "FILE", requires = "user", global = true)]
     user_password_file: Option<String>,
-    /// Use TLS, and trust the nodes that this certificate vouches for
+    /// Use TLS and trust this CA certificate
     #[arg(long, value_name = "FILE", global = true)]
     ca: Option<String>,
     /// Print JSON
     #[arg(long, global = true)]
     pub json: bool,
-    /// How long to wait for an answer: seconds, or a length of time such as 500ms or 2m [default: 30]
+    /// Request timeout: seconds, or a duration such as 500ms or 2m [default: 30]
     #[arg(long, value_name = "SECONDS", value_parser = typed::wait, global = true)]
     timeout: Option<Duration>,
     /// The file is read once: it may be a pipe, and its warnings must not repeat.
@@ -56,7 +56,7 @@ pub struct ConnectArgs {
 /// The flags, combined with the client properties.
 pub struct ClientSettings {
     servers: Vec<String>,
-    /// Where `servers` come from.
+    /// The source of `servers`.
     origin: String,
     client_id: Option<String>,
     timeout: Duration,
@@ -76,7 +76,7 @@ pub struct ClientSettings {
 }
 
 impl ConnectArgs {
-    /// The effective settings. The first call warns about each property that has no effect.
+    /// Returns the effective settings. The first call warns about each property that has no effect.
     pub fn settings(&self) -> anyhow::Result<&ClientSettings> {
         let settings =
             self.settings.get_or_init(|| self.read_settings().map_err(|error| format!("{error:#}")));
@@ -145,7 +145,7 @@ impl ConnectArgs {
         Ok(settings)
     }
 
-    /// Connects.
+    /// Connects to the cluster.
     pub async fn connect(&self) -> anyhow::Result<Client> {
         let settings = self.settings()?;
         let options = Options {
@@ -158,14 +158,15 @@ impl ConnectArgs {
         Ok(Client::connect(options).await?)
     }
 
-    /// Connects for a command that deletes or overwrites something, and names the cluster first.
+    /// Connects for a destructive command, and first prints which cluster it targets.
     pub async fn connect_to_change(&self) -> anyhow::Result<Client> {
         let client = self.connect().await?;
         self.name_cluster(client.metadata(Some(&[]), false).await?.cluster_id.as_deref())?;
         Ok(client)
     }
 
-    /// Prints which cluster is about to be changed, and why that one. Standard output stays as scripts expect it.
+    /// Prints the cluster that is about to be changed and the source of its address. Standard output is unaffected, so
+    /// scripts keep working.
     pub fn name_cluster(&self, id: Option<&str>) -> anyhow::Result<()> {
         let ClientSettings { servers, origin, .. } = self.settings()?;
         let id = id.map(|id| format!(" {id}")).unwrap_or_default();
@@ -173,39 +174,38 @@ impl ConnectArgs {
         Ok(())
     }
 
-    /// How to prove who asks, and to know who answers.
+    /// Returns the SASL and TLS configuration.
     pub fn security(&self) -> anyhow::Result<Security> {
         Ok(self.settings()?.security.load()?)
     }
 
-    /// The servers to begin with.
+    /// Returns the bootstrap servers.
     pub fn servers(&self) -> anyhow::Result<Vec<String>> {
         Ok(self.settings()?.servers.clone())
     }
 
-    /// How long to wait for a response. Invalid settings are reported when connecting.
+    /// Returns the request timeout. Invalid settings are reported when connecting.
     pub fn timeout(&self) -> Duration {
         self.settings().map_or(DEFAULT_TIMEOUT, |settings| settings.timeout)
     }
 
-    /// How long to wait for one of several nodes to answer over HTTP. One that doesn't must not delay the
-    /// others.
+    /// Returns the per-node timeout for HTTP requests to several nodes. An unresponsive node must not delay the others.
     pub fn http_limit(&self) -> Duration {
         self.timeout.unwrap_or_else(|| self.timeout().min(NODE_TIMEOUT))
     }
 
-    /// The timeout as requests carry it.
+    /// Returns the timeout in milliseconds, for use in requests.
     pub fn timeout_ms(&self) -> i32 {
         i32::try_from(self.timeout().as_millis()).unwrap_or(i32::MAX)
     }
 }
 
-/// Runs a command to its end; an error is printed on one line.
+/// Runs a command to completion, and prints any error on one line.
 pub fn run(command: impl Future<Output = anyhow::Result<ExitCode>>) -> ExitCode {
     let outcome = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .context("can't start")
+        .context("failed to start the runtime")
         .and_then(|runtime| runtime.block_on(command));
     outcome.unwrap_or_else(|error| {
         output::error(&format!("{error:#}"));
@@ -213,12 +213,12 @@ pub fn run(command: impl Future<Output = anyhow::Result<ExitCode>>) -> ExitCode 
     })
 }
 
-/// Counts what was refused, one line each on standard error.
+/// Counts rejected operations, and prints one line for each to standard error.
 #[derive(Default)]
 pub struct Refusals(usize);
 
 impl Refusals {
-    /// True if `code` means success. Otherwise prints the refusal of `what`.
+    /// Returns true if `code` means success. Otherwise prints the error for `what`.
     pub fn check(&mut self, code: i16, message: Option<&str>, what: impl FnOnce() -> String) -> bool {
         match ClientError::check(code, message, what) {
             Ok(()) => true,
@@ -229,24 +229,24 @@ impl Refusals {
         }
     }
 
-    /// Prints a refusal.
+    /// Prints and counts a rejection.
     pub fn note(&mut self, error: &ClientError) {
         self.0 += 1;
         output::error(&error.to_string());
     }
 
-    /// True if nothing was refused.
+    /// Returns true if nothing was rejected.
     pub fn is_empty(&self) -> bool {
         self.0 == 0
     }
 
-    /// The exit code: failure if anything was refused.
+    /// Returns a failure exit code if anything was rejected.
     pub fn exit_code(&self) -> ExitCode {
         if self.0 == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
     }
 }
 
-/// The name of an error code, or its number.
+/// Returns the name of an error code, or its number if it is unknown.
 pub fn error_name(code: i16) -> String {
     ErrorCode::from_code(code).map_or_else(|| format!("error {code}"), |error| error.to_string())
 }

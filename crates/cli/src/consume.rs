@@ -15,9 +15,8 @@ use crate::schema::{Meaning, SchemaReader, record_part, registry_url};
 use crate::typed::{self, Separator};
 use crate::{names, output, timestamp};
 
-const EXAMPLES: &str = "\
-Prints what is there and ends; with --follow it goes on until it is interrupted. It does not join a group and
-commits nothing.
+const EXAMPLES: &str = "Prints the existing records and exits; with --follow it runs until interrupted. It does not join a group or
+commit offsets.
 
 Examples:
   chronik consume orders
@@ -25,13 +24,13 @@ Examples:
   chronik consume orders --from -10                              (the last ten of each partition)
   chronik consume orders --partition 3 --from 1200 --max 10 --json
   chronik consume orders --from 2026-01-31T12:00:00Z
-  chronik consume orders --key-separator : > orders.txt          (lines as `chronik produce` takes them)
+  chronik consume orders --key-separator : > orders.txt          (the input format of `chronik produce`)
   chronik consume orders --schema                                (Avro, Protobuf and JSON Schema, as JSON)
 
---schema is for values that were written by a schema of a registry: it is named in front of them or in a header.
-Others are shown as they are.";
+--schema decodes values that reference a registered schema, in a prefix or in a header.
+Other values are printed unchanged.";
 
-/// The wait before a cluster that could not be reached is asked again.
+/// The backoff before retrying an unreachable cluster.
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// Arguments of `chronik consume`.
@@ -46,31 +45,30 @@ pub struct ConsumeArgs {
     /// Only this partition
     #[arg(long, short, value_name = "N", value_parser = typed::number::<i32>)]
     partition: Option<i32>,
-    /// Where to begin: earliest, latest, an offset, -N for the last N, a time such as 2026-01-31T12:00:00Z or
-    /// 1h (ago), or @MILLISECONDS since 1970
+    /// Start position: earliest, latest, an offset, -N for the last N records, a time such as 2026-01-31T12:00:00Z or
+    /// 1h (ago), or @MILLISECONDS since the Unix epoch
     #[arg(long, default_value = "earliest", value_parser = parse_from)]
     from: From,
-    /// Wait for further records at the end
+    /// Wait for new records at the end of the log
     #[arg(long, short)]
     follow: bool,
-    /// End after so many records
+    /// Exit after this many records
     #[arg(long, short = 'n', value_name = "N", value_parser = typed::number::<u64>)]
     max: Option<u64>,
-    /// Also show records that a transaction has not committed, or has aborted
+    /// Include records of open and aborted transactions (read_uncommitted)
     #[arg(long)]
     uncommitted: bool,
-    /// Print each record's key before its value, with a tab between them
+    /// Print each record's key before its value, separated by a tab
     #[arg(long)]
     keys: bool,
-    /// Print each record's key before its value, with this between them; \t, \xNN and \\ as for `chronik
-    /// produce`
+    /// Print each record's key before its value, with this separator; supports \t, \xNN and \\ like `chronik produce`
     #[arg(long, value_name = "TEXT", value_parser = typed::separator, conflicts_with = "keys")]
     key_separator: Option<Separator>,
-    /// Show as JSON what was written by a schema: keys and values, or only one of them
+    /// Decode schema-encoded data and print it as JSON: keys and values, or only one of them
     #[arg(long, value_name = "PARTS", num_args = 0..=1, require_equals = true, value_delimiter = ',')]
     #[arg(value_parser = record_part(), default_missing_values = ["key", "value"])]
     schema: Vec<RecordPart>,
-    /// Where the schemas are, if not at the cluster's own nodes
+    /// Schema registry URL, if not the cluster's built-in registry
     #[arg(long, value_name = "URL[,...]", value_delimiter = ',', value_parser = registry_url)]
     #[arg(requires = "schema")]
     schema_registry: Vec<HttpUrl>,
@@ -82,7 +80,7 @@ impl ConsumeArgs {
         self.cluster.json || self.keys || self.key_separator.is_some()
     }
 
-    /// Whether only committed records are read: unless `--uncommitted` or `isolation.level` says otherwise.
+    /// Returns whether only committed records are read, which `--uncommitted` or `isolation.level` can turn off.
     fn is_read_committed(&self) -> anyhow::Result<bool> {
         match self.cluster.settings()?.isolation_level.as_deref() {
             _ if self.uncommitted => Ok(false),
@@ -98,7 +96,7 @@ impl ConsumeArgs {
 
     fn warn_about_ignored_flags(&self) {
         if self.cluster.json && self.key_separator.is_some() {
-            output::warning("ignoring --key-separator: with --json, the key is a field of its own");
+            output::warning("ignoring --key-separator: with --json, the key is a separate field");
         }
         if self.schema == [RecordPart::Key] && !self.has_keys() {
             output::warning(
@@ -110,10 +108,10 @@ impl ConsumeArgs {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum From {
-    /// A timestamp, or what stands for the first or last offset.
+    /// A timestamp, or the sentinel for the earliest or latest offset.
     Time(i64),
     Offset(i64),
-    /// The last records, this many.
+    /// The last N records.
     Last(i64),
 }
 
@@ -146,7 +144,7 @@ async fn consume(args: &ConsumeArgs, client: &Client) -> anyhow::Result<()> {
         let last = partitions.last().copied().unwrap_or_default();
         anyhow::ensure!(
             partitions.contains(&wanted),
-            "topic {} has no partition {wanted}: it has 0 to {last}",
+            "topic {} has no partition {wanted}: its partitions are 0 to {last}",
             args.topic
         );
         partitions = vec![wanted];
@@ -168,7 +166,7 @@ async fn consume(args: &ConsumeArgs, client: &Client) -> anyhow::Result<()> {
             left > 0 && failure.is_ok()
         });
         let count = match read.await {
-            // A node that restarts is soon back, or replaced. What was shown is not read again.
+            // A restarting node is soon back or replaced. Records that were already printed are not fetched again.
             Err(error) if is_cut_off(&error) && answered_at.elapsed() < args.cluster.timeout() => {
                 tokio::time::sleep(PAUSE).await;
                 continue;
@@ -186,19 +184,19 @@ async fn consume(args: &ConsumeArgs, client: &Client) -> anyhow::Result<()> {
     }
     let is_unread = |error: &io::Error| error.kind() == io::ErrorKind::BrokenPipe;
     match failure {
-        // The program that reads the output has ended.
+        // The reader closed the pipe.
         Err(error) if error.downcast_ref().is_some_and(is_unread) => Ok(()),
         other => other,
     }
 }
 
-/// Whether no node could be reached, or one went away before it answered.
+/// Returns whether no node was reachable, or a node disconnected before responding.
 fn is_cut_off(error: &ClientError) -> bool {
     use ClientError::{BrokerUnreachable, Io, NoBootstrap};
     matches!(error, Io { .. } | NoBootstrap(_) | BrokerUnreachable { .. })
 }
 
-/// Where to begin in each partition.
+/// Returns the start offset for each partition.
 async fn starts(
     args: &ConsumeArgs,
     client: &Client,
@@ -224,7 +222,7 @@ async fn starts(
         let end = offset_at(LATEST).await?.unwrap_or_default().max(first);
         furthest = furthest.max(end);
         let wanted = match args.from {
-            // Nothing is as late as that.
+            // No record is at or after that time.
             From::Time(_) => end,
             From::Offset(offset) => offset,
             From::Last(count) => end.saturating_sub(count),
@@ -235,8 +233,8 @@ async fn starts(
         && offset > furthest
     {
         anyhow::bail!(
-            "--from {offset} is behind the end of {topic}, which is at offset {furthest}; a time in milliseconds is \
-             written --from @{offset}"
+            "--from {offset} is beyond the end offset of {topic}, which is {furthest}; for a time in \
+             milliseconds, use --from @{offset}"
         );
     }
     Ok(positions)
@@ -287,7 +285,7 @@ fn print_part(out: &mut impl Write, bytes: Option<&[u8]>, meaning: Option<Meanin
     }
 }
 
-/// A record as JSON. Where it is known what its key or value means, that is shown.
+/// Converts a record to JSON, using the decoded key and value where available.
 pub fn as_json<'a>(
     topic: &'a str,
     partition: i32,

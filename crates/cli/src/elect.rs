@@ -1,4 +1,4 @@
-//! `chronik topic elect`: leaders elected by hand.
+//! `chronik topic elect`: triggers leader elections.
 
 use std::process::ExitCode;
 
@@ -16,11 +16,10 @@ use crate::{names, output};
 /// Arguments of `chronik topic elect`.
 #[derive(Args)]
 pub struct ElectArgs {
-    /// Topics; all, if none is named
+    /// Topics [default: all]
     #[arg(required_if_eq("unclean", "true"), value_parser = topic_name)]
     names: Vec<String>,
-    /// Make a replica leader that isn't in sync, where there is no leader: records that only others have are
-    /// lost
+    /// Elect an out-of-sync replica for partitions without a leader: records that only other replicas have are lost
     #[arg(long)]
     unclean: bool,
 }
@@ -70,7 +69,7 @@ async fn elect(
     if connect.json {
         output::json(&Elected { elected, not_needed });
     } else {
-        output::line(&format!("{} another leader", count(elected, "partition has", "partitions have")));
+        output::line(&format!("{} a new leader", count(elected, "partition has", "partitions have")));
     }
     Ok(refusals.exit_code())
 }

@@ -14,11 +14,10 @@ use crate::group_describe;
 use crate::group_reset::{self, Reset};
 use crate::{output, typed};
 
-const EXAMPLES: &str = "\
-Examples:
+const EXAMPLES: &str = "Examples:
   chronik group list --state Stable
   chronik group describe billing
-  chronik group reset-offsets billing --topic orders --to-earliest             (shows what it would do)
+  chronik group reset-offsets billing --topic orders --to-earliest             (dry run)
   chronik group reset-offsets billing --topic orders:0,1 --shift-by -100 --execute
   chronik group delete billing";
 
@@ -46,9 +45,9 @@ enum Action {
         #[arg(required = true)]
         groups: Vec<String>,
     },
-    /// Move the committed offsets of a group without members
+    /// Reset the committed offsets of an empty group
     ResetOffsets(Reset),
-    /// Delete groups without members, with their offsets
+    /// Delete empty groups and their offsets
     Delete {
         /// Groups
         #[arg(required = true)]
@@ -72,7 +71,7 @@ pub fn run(args: &GroupArgs) -> ExitCode {
     })
 }
 
-/// A group in a message. An empty name is one, too.
+/// Formats a group name for a message. The empty name is valid too.
 pub fn named(group: &str) -> String {
     if group.is_empty() { "group \"\"".to_owned() } else { format!("group {group}") }
 }
@@ -91,15 +90,15 @@ async fn list(args: &GroupArgs, client: &Client, states: &[String]) -> anyhow::R
     Ok(refusals.exit_code())
 }
 
-/// A hint for a missing group: the nearest name, or how to list all.
+/// Returns a hint for a missing group: the closest name, or how to list all groups.
 pub async fn hint(client: &Client, code: i16, name: &str) -> Option<String> {
     if code != ErrorCode::GroupIdNotFound.code() {
         return None;
     }
     let groups = client.groups(&[]).await.ok()?.groups;
     Some(match nearest(name, groups.iter().map(|listed| listed.group.as_str())) {
-        Some(near) => format!("there is no group of this name; did you mean {near}?"),
-        None => "there is no group of this name; `chronik group list` shows those that are there".to_owned(),
+        Some(near) => format!("the group does not exist; did you mean {near}?"),
+        None => "the group does not exist; `chronik group list` shows all groups".to_owned(),
     })
 }
 

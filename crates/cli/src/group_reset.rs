@@ -1,4 +1,4 @@
-//! `chronik group reset-offsets`: moves the committed offsets of a group.
+//! `chronik group reset-offsets`: resets the committed offsets of a group.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -14,18 +14,18 @@ use crate::{names, output, timestamp, typed};
 /// Arguments of `chronik group reset-offsets`.
 #[derive(Args)]
 pub struct Reset {
-    /// The group; it must not have members
+    /// The group; it must have no active members
     #[arg(value_parser = typed::group)]
     group: String,
     /// A topic, or some of its partitions
     #[arg(long, value_name = "TOPIC[:PARTITION,...]", required_unless_present = "all_topics")]
     topic: Vec<String>,
-    /// Every partition that the group has committed
+    /// Every partition for which the group has committed offsets
     #[arg(long, conflicts_with = "topic")]
     all_topics: bool,
     #[command(flatten)]
     target: Target,
-    /// Commit; without this, what would be committed is shown
+    /// Commit the new offsets; without this flag, only show them
     #[arg(long)]
     execute: bool,
 }
@@ -33,19 +33,20 @@ pub struct Reset {
 #[derive(Args)]
 #[group(required = true, multiple = false)]
 struct Target {
-    /// To the first record that is there
+    /// Reset to the earliest offset
     #[arg(long)]
     to_earliest: bool,
-    /// To the end
+    /// Reset to the latest offset
     #[arg(long)]
     to_latest: bool,
-    /// To an offset
+    /// Reset to this offset
     #[arg(long, value_name = "OFFSET", value_parser = typed::number::<i64>)]
     to_offset: Option<i64>,
-    /// By this many records, back if negative
+    /// Shift by this many records, backwards if negative
     #[arg(long, value_name = "N", allow_hyphen_values = true)]
     shift_by: Option<i64>,
-    /// To the first record from a time on: 2026-01-31T12:00:00Z, 1h (ago), or milliseconds since 1970
+    /// Reset to the first record at or after a time: 2026-01-31T12:00:00Z, 1h (ago), or milliseconds since the Unix
+    /// epoch
     #[arg(long, value_name = "TIME", value_parser = timestamp::parse)]
     to_datetime: Option<i64>,
 }
@@ -57,7 +58,7 @@ impl Target {
             Target { to_offset: Some(offset), .. } => MoveTo::Offset(offset),
             Target { shift_by: Some(by), .. } => MoveTo::Shift(by),
             Target { to_datetime: Some(time), .. } => MoveTo::Time(time),
-            // One of them is always given.
+            // Exactly one target is always given.
             Target { .. } => MoveTo::Latest,
         }
     }
@@ -82,7 +83,7 @@ pub async fn run(is_json: bool, client: &Client, reset: &Reset) -> anyhow::Resul
         });
         output::table(["TOPIC", "PARTITION", "BEFORE", "AFTER"], rows);
         if !reset.execute {
-            output::line("nothing was committed; add --execute to do it");
+            output::line("nothing was committed; add --execute to commit these offsets");
         }
     }
     Ok(refusals.exit_code())
@@ -94,7 +95,7 @@ async fn partitions(
     committed: &BTreeMap<TopicPartition, i64>,
 ) -> anyhow::Result<Vec<TopicPartition>> {
     if reset.all_topics {
-        ensure!(!committed.is_empty(), "group {} has committed nothing; name a --topic", reset.group);
+        ensure!(!committed.is_empty(), "group {} has no committed offsets; specify --topic", reset.group);
         return Ok(committed.keys().cloned().collect());
     }
     let mut partitions = Vec::new();
@@ -107,11 +108,14 @@ async fn partitions(
                 let last = known.keys().last().copied().unwrap_or_default();
                 for index in list.split(',').map(str::trim) {
                     let index = index.parse().map_err(|_| {
-                        anyhow!("--topic {text}: {index:?} is no partition; expected TOPIC:PARTITION,..., for example orders:0,1")
+                        anyhow!(
+                            "--topic {text}: invalid partition {index:?}; expected TOPIC:PARTITION,..., \
+                             for example orders:0,1"
+                        )
                     })?;
                     ensure!(
                         known.contains_key(&index),
-                        "topic {topic} has no partition {index}: it has 0 to {last}"
+                        "topic {topic} has no partition {index}: its partitions are 0 to {last}"
                     );
                     partitions.push((topic.to_owned(), index));
                 }

@@ -1,4 +1,4 @@
-//! Expands `~` in paths that no shell has seen: in files, in variables, and in `--flag=~/path`.
+//! Expands `~` in paths that the shell does not expand: in files, in variables, and in `--flag=~/path`.
 
 use std::path::Path;
 
@@ -9,11 +9,11 @@ use crate::output;
 /// # Errors
 /// `HOME` is not set, or the path starts with `~USER`.
 pub fn expand(path: &str) -> Result<String, String> {
-    // Earlier versions took `~` literally. Data that they stored there must still be found.
+    // Earlier versions treated `~` literally. Data that they stored there must still be found.
     if path.starts_with('~') && Path::new(path).exists() {
         output::warning(&format!(
-            "{path} exists below the working directory, and is used instead of the home directory: move it, or write \
-             ./{path}"
+            "{path} exists under the working directory and is used instead of the home directory: move \
+             it, or use ./{path}"
         ));
         return Ok(path.to_owned());
     }
@@ -23,10 +23,10 @@ pub fn expand(path: &str) -> Result<String, String> {
 fn expand_in(path: &str, home: Option<&str>) -> Result<String, String> {
     let Some(rest) = path.strip_prefix('~') else { return Ok(path.to_owned()) };
     if !rest.is_empty() && !rest.starts_with('/') {
-        return Err(format!("~USER is not expanded: write the full path, or ./{path}"));
+        return Err(format!("~USER is not expanded: use the full path, or ./{path}"));
     }
     let home = home.filter(|home| !home.is_empty());
-    Ok(format!("{}{rest}", home.ok_or("~ can't be expanded because HOME is not set: write the full path")?))
+    Ok(format!("{}{rest}", home.ok_or("cannot expand ~ because HOME is not set: use the full path")?))
 }
 
 #[cfg(test)]

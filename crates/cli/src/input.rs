@@ -1,75 +1,76 @@
-//! The input of commands: lines from standard input, and text files, in the form of any program.
+//! Command input: lines from standard input and text files, in any common encoding and line ending.
 
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
 use chronik_base::text::{self, Encoding, TextError};
 
-/// The longest line, in bytes: 512 MiB, several times what a broker accepts in one request.
+/// The maximum line length in bytes: 512 MiB, several times the largest request that a broker accepts.
 const LINE_BYTES_MAX: usize = 512 << 20;
 
-/// Bytes that are read at once.
+/// The read buffer size.
 const READ_BYTES: usize = 64 << 10;
 
-/// A line without its end.
+/// A line without its line ending.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Line {
-    /// Its number, from 1 on.
+    /// The line number, starting at 1.
     pub number: u64,
-    /// Its text, in UTF-8 if the input says how it is encoded, else its bytes as they are.
+    /// The text, converted to UTF-8 if the input has a byte-order mark, otherwise the raw bytes.
     pub bytes: Vec<u8>,
 }
 
-/// Why there is no further line.
+/// An error reading the next line.
 #[derive(Debug, thiserror::Error)]
 pub enum InputError {
-    /// The operating system says no.
-    #[error("can't read standard input: {0}")]
+    /// An I/O error.
+    #[error("failed to read standard input: {0}")]
     Io(#[from] io::Error),
-    /// Its bytes are no text in the encoding that the input begins with.
-    #[error("line {line} can't be read: {source}; --raw sends the bytes as they are")]
+    /// The line is not valid in the input's detected encoding.
+    #[error("cannot decode line {line}: {source}; --raw sends the bytes unchanged")]
     Text {
-        /// Its number.
+        /// The line number.
         line: u64,
-        /// What is wrong.
+        /// The decoding error.
         source: TextError,
     },
-    /// Everything is one line, with carriage returns in it.
+    /// The whole input is one line that contains carriage returns.
     #[error(
-        "the input has no line end but {0} carriage returns, as old programs for the Mac save it: convert it with \
-         `tr '\\r' '\\n'`, or give --raw to send it as one record"
+        "the input has no newlines but {0} carriage returns (classic Mac OS line endings): convert it \
+         with `tr '\\r' '\\n'`, or pass --raw to send it as one record"
     )]
     CarriageReturns(usize),
-    /// It doesn't end.
+    /// The line exceeds the maximum length.
     #[error(
-        "line {line} has more than {LINE_BYTES_MAX} bytes, which no broker takes: is this a file of lines?"
+        "line {line} exceeds {LINE_BYTES_MAX} bytes, which no broker accepts: is the input \
+         line-delimited?"
     )]
     TooLong {
-        /// Its number.
+        /// The line number.
         line: u64,
     },
 }
 
-/// Reads lines. For Windows files (`\r\n`, a byte-order mark, UTF-16) it returns their text.
+/// A line reader that decodes Windows files (`\r\n`, byte-order mark, UTF-16).
 pub struct Lines<R> {
     reader: BufReader<R>,
-    /// Only `\n` is taken off, and nothing is decoded.
+    /// Strip only `\n`, and do not decode.
     is_raw: bool,
     encoding: Encoding,
     number: u64,
 }
 
 impl<R: Read> Lines<R> {
-    /// Nothing is read yet.
+    /// Creates a reader. Does not read yet.
     pub fn new(reader: R, is_raw: bool) -> Self {
         let reader = BufReader::with_capacity(READ_BYTES, reader);
         Self { reader, is_raw, encoding: Encoding::Utf8, number: 0 }
     }
 
-    /// The next line; `None` at the end.
+    /// Returns the next line, or `None` at the end of the input.
     ///
     /// # Errors
-    /// The input can't be read. No more lines follow.
+    /// The input cannot be read. No more lines follow.
     pub fn read(&mut self) -> Result<Option<Line>, InputError> {
         let mut bytes = Vec::new();
         self.read_whole(&mut bytes)?;
@@ -104,12 +105,12 @@ impl<R: Read> Lines<R> {
         Ok(Some(Line { number, bytes }))
     }
 
-    /// True if the next line, or a part of it, has already been read, so that it comes without waiting.
+    /// Returns true if some of the next line is already buffered, so that it is available without waiting.
     pub fn has_more_at_hand(&self) -> bool {
         !self.reader.buffer().is_empty()
     }
 
-    /// Reads up to the end of a line or of the input. The first line shows how the input is encoded.
+    /// Reads to the end of a line or of the input. The encoding is detected from the first line.
     fn read_whole(&mut self, bytes: &mut Vec<u8>) -> io::Result<()> {
         loop {
             let before = bytes.len();
@@ -121,7 +122,7 @@ impl<R: Read> Lines<R> {
             let is_whole = match self.encoding {
                 Encoding::Utf8 => true,
                 Encoding::Utf16Be => bytes.len().is_multiple_of(2) && bytes.ends_with(&[0, b'\n']),
-                // An odd number of bytes ends with the lower half of a character.
+                // An odd number of bytes ends with the low byte of a code unit.
                 Encoding::Utf16Le => {
                     !bytes.len().is_multiple_of(2) && {
                         self.reader.by_ref().take(1).read_to_end(bytes)?;
@@ -136,10 +137,10 @@ impl<R: Read> Lines<R> {
     }
 }
 
-/// Reads a text file, in the form of any program.
+/// Reads a text file in any supported encoding.
 ///
 /// # Errors
-/// The operating system's, or why the file is not text.
+/// An I/O error, or the file is not valid text.
 pub fn read_text(path: impl AsRef<Path>) -> io::Result<String> {
     text::text(std::fs::read(path)?).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }

@@ -1,4 +1,4 @@
-//! The binary `chronik`: starts a node, shows its settings, and administers any Kafka broker.
+//! The `chronik` binary: starts a node, shows its settings, and administers any Kafka cluster.
 
 mod acl;
 mod cluster;
@@ -43,18 +43,17 @@ struct Cli {
     action: Action,
 }
 
-const EXAMPLES: &str = "\
-Examples:
-  chronik standalone                                 a broker on localhost:9092, data in ./chronik-data
+const EXAMPLES: &str = "Examples:
+  chronik standalone                                 run a broker on localhost:9092, with data in ./chronik-data
   chronik standalone --ephemeral --listen 127.0.0.1:0
-                                                     a broker on a free port for a test; its data go with it
+                                                     run a test broker on a free port; data is deleted on exit
   chronik topic create orders --partitions 6         on localhost:9092, or any --bootstrap-server
   echo hello | chronik produce orders
   chronik consume orders --follow
   chronik search logs 'level:error' --since 1h
   chronik group describe billing
-  chronik cluster status                             what is wrong with a cluster, and what to do
-  chronik config                                     every setting: its value, and where that comes from";
+  chronik cluster status                             show cluster health, problems and remedies
+  chronik config                                     show every setting's value and source";
 
 #[derive(Subcommand)]
 enum Action {
@@ -66,35 +65,35 @@ enum Action {
     RaftCluster(SettingArgs),
     /// Create, list, describe, alter and delete topics
     Topic(topic::TopicArgs),
-    /// Show what is wrong with a cluster, move replicas between its nodes, change its voters
+    /// Show cluster health, reassign replicas, and manage nodes and voters
     Cluster(cluster::ClusterArgs),
     /// List, describe, reset and delete consumer groups
     Group(group::GroupArgs),
     /// List, describe and abort transactions
     Transaction(transaction::TransactionArgs),
-    /// Create, list and delete users who sign in with a password
+    /// Create, list and delete SCRAM users
     User(user::UserArgs),
-    /// Say who may do what: access control lists
+    /// Manage access control lists (ACLs)
     Acl(acl::AclArgs),
-    /// Make certificates for trying things out
+    /// Generate TLS certificates for development
     Tls(tls::TlsArgs),
     /// Send the lines of standard input to a topic
     Produce(produce::ProduceArgs),
     /// Print the records of a topic
     Consume(consume::ConsumeArgs),
-    /// Find records of a topic that is searched
+    /// Search the records of an indexed topic
     Search(search::SearchArgs),
-    /// Look into the data directory of a node that does not run: dump, verify, digest
+    /// Inspect the data directory of a stopped node: dump, verify, digest
     Log(log::LogArgs),
-    /// Show every setting: its effective value, and where that comes from
+    /// Show every setting's effective value and source
     #[command(after_help = config::EXAMPLES)]
     Config(config::ConfigArgs),
-    /// Print the completions of a shell
+    /// Generate shell completions
     #[command(after_help = completions::EXAMPLES)]
     Completions(completions::CompletionsArgs),
 }
 
-/// Where settings come from; the flags of the settings themselves are added from their table.
+/// The configuration file flag. The flags for individual settings are generated from the settings table.
 #[derive(Args)]
 struct SettingArgs {
     /// Read settings from this TOML file, or from Kafka's server.properties.
@@ -129,7 +128,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// The command line, with a flag for each setting where settings count.
+/// Builds the command line, with a flag for each setting on the subcommands that load settings.
 fn command() -> Command {
     take_negative_numbers(Cli::command())
         .mut_subcommand("standalone", setting_flags::add)

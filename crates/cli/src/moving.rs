@@ -1,4 +1,4 @@
-//! Moves replicas: sends the moves to the cluster, and watches them until they are done.
+//! Partition reassignment: submits the moves to the cluster and watches them until they complete.
 
 use std::collections::BTreeSet;
 use std::process::ExitCode;
@@ -15,24 +15,24 @@ use crate::cluster::lag_of_moves;
 use crate::connect::{ConnectArgs, Refusals};
 use crate::{names, output};
 
-/// How often a move that is under way is looked at.
+/// The polling interval for reassignments in progress.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// How a plan is carried out.
+/// Flags that control how a plan is executed.
 #[derive(Args)]
 pub struct MoveArgs {
-    /// Only show what would move
+    /// Only show the planned reassignments
     #[arg(long)]
     pub dry_run: bool,
-    /// Don't wait until it is done
+    /// Do not wait for the reassignments to complete
     #[arg(long)]
     pub no_wait: bool,
 }
 
-/// Reads nodes and replicas: of one topic, or of all.
+/// Reads the nodes and the replica assignment of one topic, or of all topics.
 ///
 /// # Errors
-/// Why they can't be told; for a missing topic, with the name that was probably meant.
+/// The metadata is unavailable. For a missing topic, the error suggests a similar name.
 pub async fn read(client: &Client, topic: Option<&str>) -> Result<Cluster, ClientError> {
     let found = Cluster::read(client, topic).await;
     match topic {
@@ -49,7 +49,7 @@ struct PlannedMove<'a> {
     to: &'a [NodeId],
 }
 
-/// Shows the moves, sends them to the cluster, and waits until they are done, as the arguments say.
+/// Prints the moves, submits them and waits for completion, as far as the arguments request.
 pub async fn carry_out(
     connect: &ConnectArgs,
     client: &Client,
@@ -88,7 +88,7 @@ pub async fn carry_out(
     }
     if args.no_wait {
         if !connect.json {
-            output::line("under way; `chronik topic reassign --watch` shows how far");
+            output::line("reassignment started; `chronik topic reassign --watch` shows its progress");
         }
         return Ok(ExitCode::SUCCESS);
     }
@@ -96,7 +96,7 @@ pub async fn carry_out(
     watch(connect, client, Some(moving)).await
 }
 
-/// Sets the target replicas of partitions; `None` cancels a move. Prints refusals.
+/// Sets the target replicas of partitions; `None` cancels a reassignment. Prints any errors.
 pub async fn alter<'a>(
     client: &Client,
     targets: impl Iterator<Item = (&'a str, i32, Option<&'a [NodeId]>)>,
@@ -108,20 +108,20 @@ pub async fn alter<'a>(
     Ok(refusals)
 }
 
-/// How far moves are.
+/// The progress of a set of reassignments.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub struct Progress {
-    /// Partitions that are done.
+    /// Completed partitions.
     pub done: usize,
-    /// Partitions in all.
+    /// Total partitions.
     pub of: usize,
-    /// Bytes that still have to be copied, where the nodes say so.
+    /// Bytes that remain to be copied, if the nodes report it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes_left: Option<u64>,
 }
 
 impl Progress {
-    /// For people.
+    /// Formats the progress for display.
     pub fn text(&self) -> String {
         let left = self.bytes_left.filter(|bytes| *bytes > 0);
         let left =
@@ -130,7 +130,7 @@ impl Progress {
     }
 }
 
-/// Waits until these partitions (or all that are moving now) have moved, and shows the progress.
+/// Waits until these reassignments (or all current ones) complete, and prints the progress.
 pub async fn watch(
     connect: &ConnectArgs,
     client: &Client,
@@ -142,7 +142,7 @@ pub async fn watch(
     };
     if partitions.is_empty() {
         if !connect.json {
-            output::line("nothing is moving");
+            output::line("no reassignments in progress");
         }
         return Ok(ExitCode::SUCCESS);
     }

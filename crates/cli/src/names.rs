@@ -1,4 +1,4 @@
-//! Topics that are not there, and the name that may be meant.
+//! Name suggestions for missing topics.
 
 use chronik_base::ErrorCode;
 use chronik_client::{Client, ClientError, TopicMetadata};
@@ -6,7 +6,7 @@ use chronik_config::nearest;
 
 use crate::connect::Refusals;
 
-/// A hint for a missing topic: the nearest name, or how to list all.
+/// Returns a hint for a missing topic: the closest name, or how to list all topics.
 pub async fn hint(client: &Client, code: i16, name: &str) -> Option<String> {
     if code != ErrorCode::UnknownTopicOrPartition.code() {
         return None;
@@ -14,24 +14,24 @@ pub async fn hint(client: &Client, code: i16, name: &str) -> Option<String> {
     let answer = client.metadata(None, false).await.ok()?;
     let names = answer.topics.iter().filter_map(|topic| topic.name.as_deref());
     Some(match nearest(name, names.filter(|other| *other != name)) {
-        Some(near) => format!("there is no topic of this name; did you mean {near}?"),
-        None => "there is no topic of this name; `chronik topic list` shows those that are there".to_owned(),
+        Some(near) => format!("the topic does not exist; did you mean {near}?"),
+        None => "the topic does not exist; `chronik topic list` shows all topics".to_owned(),
     })
 }
 
-/// A topic that must exist, or that the broker creates if `create` is true.
+/// Fetches the metadata of a topic that must exist, or that the broker auto-creates if `create` is true.
 ///
 /// # Errors
-/// Why it is missing, with the name that was probably meant.
+/// The topic is missing. The error suggests a similar name.
 pub async fn topic(client: &Client, name: &str, create: bool) -> Result<TopicMetadata, ClientError> {
     let found = client.topic(name, create).await;
     with_hint(client, name, found).await
 }
 
-/// What was answered about a topic; where it is missing, with the name that was probably meant.
+/// Adds a name suggestion to an outcome that failed because the topic is missing.
 ///
 /// # Errors
-/// Those of the outcome.
+/// The outcome's error.
 pub async fn with_hint<T>(
     client: &Client,
     name: &str,
@@ -46,11 +46,11 @@ pub async fn with_hint<T>(
     }
 }
 
-/// True if nothing was refused. Otherwise prints the refusal, for a missing topic with the name that was
-/// probably meant.
+/// Returns true if the request was accepted. Otherwise prints the rejection, with a name suggestion for a missing
+/// topic.
 ///
 /// # Errors
-/// Whatever else went wrong.
+/// Any failure other than a rejection.
 pub async fn note(
     client: &Client,
     outcome: Result<(), ClientError>,

@@ -1,11 +1,11 @@
-//! What people and programs read: tables, JSON, and errors of one line.
+//! Command output: tables, JSON and one-line errors.
 
 use std::io::{self, ErrorKind, Write};
 
 use comfy_table::{ContentArrangement, Table};
 use serde::Serialize;
 
-/// Prints an error on standard error, each line of it as one of its own.
+/// Prints an error to standard error, with a prefix on each line.
 pub fn error(text: &str) {
     let mut stderr = io::stderr().lock();
     for line in text.lines() {
@@ -29,13 +29,13 @@ pub fn line(text: &str) {
     check(outcome);
 }
 
-/// Ends the program where its output can't be written, as on a full disk: nobody may take a part of it for the
-/// whole.
+/// Exits if the output cannot be written, for example on a full disk, so that partial output is not mistaken for
+/// complete output.
 fn check(outcome: io::Result<()>) {
     if let Err(problem) = outcome
         && problem.kind() != ErrorKind::BrokenPipe
     {
-        error(&format!("can't write to standard output: {problem}"));
+        error(&format!("failed to write to standard output: {problem}"));
         std::process::exit(1);
     }
 }
@@ -48,18 +48,18 @@ pub fn json<T: Serialize>(value: &T) {
     }
 }
 
-/// Prints a table without borders, so that it can be cut and grepped too.
+/// Prints a table without borders, so that it works with `cut` and `grep`.
 pub fn table<const N: usize>(head: [&str; N], rows: impl IntoIterator<Item = [String; N]>) {
     print(&table_text(head, rows));
 }
 
-/// Prints text with its own line ends. A closed pipe is not an error.
+/// Prints text without appending a newline. A closed pipe is not an error.
 pub fn print(text: &str) {
     let outcome = io::stdout().lock().write_all(text.as_bytes());
     check(outcome);
 }
 
-/// The lines of a table.
+/// Renders a table.
 pub fn table_text<const N: usize>(head: [&str; N], rows: impl IntoIterator<Item = [String; N]>) -> String {
     let mut table = Table::new();
     table.load_preset(comfy_table::presets::NOTHING);

@@ -20,9 +20,8 @@ use crate::typed::{self, Separator};
 use crate::{names, output};
 use batches::Batches;
 
-const EXAMPLES: &str = "\
-Each line of standard input is a record's value, without its line end. Files of Windows are taken as what they say:
-\\r\\n ends a line, a byte-order mark is none of its text, UTF-16 is sent as UTF-8; --raw sends the bytes as they are.
+const EXAMPLES: &str = "Each line of standard input, without its line ending, becomes a record value. Windows files are decoded: \\r\\n ends
+a line, a byte-order mark is stripped, and UTF-16 is converted to UTF-8; --raw sends the bytes unchanged.
 With a value schema, blank lines are skipped.
 
 Examples:
@@ -33,51 +32,51 @@ Examples:
   chronik produce orders --value-schema-file order.avsc < orders.jsonl   (lines are JSON, sent as Avro)
   chronik produce orders --value-schema-file order.proto --value-schema-reference geo/to.proto < orders.jsonl";
 
-/// Portions of lines that are read ahead of what is sent.
+/// The number of line chunks that are read ahead of the sender.
 const PORTIONS_AHEAD: usize = 8;
 
-/// A portion ends when it has so much.
+/// The size at which a chunk of lines is complete.
 const PORTION_BYTES: usize = 64 << 10;
 const PORTION_LINES: usize = 4_096;
 
-/// Lines without a separator that are named one by one.
+/// How many lines without a separator get an individual warning.
 const WITHOUT_KEY_NAMED: u64 = 5;
 
 /// Arguments of `chronik produce`.
 #[derive(Args)]
 #[command(after_help = EXAMPLES)]
 pub struct ProduceArgs {
-    /// The topic; it is created if the broker creates topics by itself
+    /// The topic; it is created if the broker auto-creates topics
     #[arg(value_parser = topic_name)]
     topic: String,
     #[command(flatten)]
     cluster: ConnectArgs,
-    /// The partition; without this, by the key, or in turn where there is none
+    /// The partition [default: by key, or round-robin for records without a key]
     #[arg(long, short, value_name = "N", value_parser = typed::number::<i32>)]
     partition: Option<i32>,
     /// The key of every record
     #[arg(long, short, conflicts_with = "key_separator", group = "keys")]
     key: Option<String>,
-    /// What separates key and value in a line, with the escapes \t, \xNN and \\; a line without it has no
-    /// key, and is named
+    /// Separator between key and value, with the escapes \t, \xNN and \\; a line without it is sent without a key, with
+    /// a warning
     #[arg(long, value_name = "TEXT", value_parser = typed::separator, group = "keys")]
     key_separator: Option<Separator>,
-    /// A header of every record
+    /// A header to add to every record
     #[arg(long, short = 'H', value_name = "NAME=VALUE", value_parser = typed::header)]
     header: Vec<(String, String)>,
-    /// An empty line, or an empty value after a key, is a tombstone (a null value)
+    /// Send an empty line, or an empty value after a key, as a tombstone (a null value)
     #[arg(long)]
     null_when_empty: bool,
-    /// Send the bytes of each line as they are: keep a carriage return at its end, a byte-order mark, UTF-16
+    /// Send each line's bytes unchanged: keep a trailing carriage return, a byte-order mark and UTF-16
     #[arg(long)]
     raw: bool,
     #[command(flatten)]
     schema: SchemaArgs,
-    /// none, gzip, snappy, lz4 or zstd [default: compression.type of --command-config, else none]
+    /// none, gzip, snappy, lz4 or zstd [default: compression.type in --command-config, otherwise none]
     #[arg(long, value_name = "CODEC")]
     compression: Option<Compression>,
-    /// Who must have a record before it counts as sent: all (in-sync replicas; also -1), 1 (the leader), or 0
-    /// (nobody) [default: acks of --command-config, else all]
+    /// Required acknowledgements: all or -1 (all in-sync replicas), 1 (the leader) or 0 (none) [default: acks in
+    /// --command-config, otherwise all]
     #[arg(long, value_parser = ["all", "-1", "1", "0"])]
     acks: Option<String>,
 }
@@ -123,7 +122,7 @@ pub fn run(args: &ProduceArgs) -> ExitCode {
                 0 => "nothing was".to_owned(),
                 records => chronik_status::count(records, "record was", "records were"),
             };
-            anyhow::anyhow!("{error:#}; {before} sent before that")
+            anyhow::anyhow!("{error:#}; {before} sent before the error")
         })?;
         Ok(ExitCode::SUCCESS)
     })
@@ -134,7 +133,7 @@ async fn produce(args: &ProduceArgs, client: &Client, sent: &mut Sent) -> anyhow
     let partitions: Vec<i32> = topic.partitions.keys().copied().collect();
     if let Some(partition) = args.partition.filter(|partition| !partitions.contains(partition)) {
         let last = partitions.last().copied().unwrap_or_default();
-        bail!("topic {} has no partition {partition}: it has 0 to {last}", args.topic);
+        bail!("topic {} has no partition {partition}: its partitions are 0 to {last}", args.topic);
     }
     let schemas = args.schema.writer(&args.cluster, &args.topic).await?;
     let mut batches = Batches::new(args, client, partitions).await?;
@@ -158,8 +157,8 @@ async fn produce(args: &ProduceArgs, client: &Client, sent: &mut Sent) -> anyhow
             if !is_told && std::str::from_utf8(&line.bytes).is_err() {
                 is_told = true;
                 output::warning(&format!(
-                    "line {} is not UTF-8, and is sent as it is; if this is text of Windows, convert it first, for example \
-                     with `iconv -f CP1252 -t UTF-8`",
+                    "line {} is not UTF-8 and is sent unchanged; if this is Windows text, convert it \
+                     first, for example with `iconv -f CP1252 -t UTF-8`",
                     line.number
                 ));
             }
@@ -180,28 +179,28 @@ async fn produce(args: &ProduceArgs, client: &Client, sent: &mut Sent) -> anyhow
                 }
             }
         }
-        // When somebody types, each line is sent at once. A file is sent in batches.
+        // Interactive input is sent line by line. A file is sent in batches.
         if lines.is_empty() {
             batches.send(sent).await?;
         }
     }
     batches.send(sent).await?;
     if without_key > WITHOUT_KEY_NAMED {
-        output::warning(&format!("{without_key} lines have no separator, and were sent without a key"));
+        output::warning(&format!("{without_key} lines had no separator and were sent without a key"));
     }
     Ok(())
 }
 
 fn tell_without_key(line: u64, count: u64) {
     if count <= WITHOUT_KEY_NAMED {
-        output::warning(&format!("line {line} has no separator (--key-separator): it is sent without a key"));
+        output::warning(&format!("line {line} has no separator (--key-separator) and is sent without a key"));
     }
 }
 
 type Portion = Result<Vec<Line>, InputError>;
 
-/// Reads lines on a separate thread, because a task can't wait for standard input. A portion has the lines
-/// that are there at once.
+/// Reads lines on a separate thread, because a task cannot block on standard input. Each chunk holds the lines that are
+/// available without waiting.
 fn read_lines(is_raw: bool) -> anyhow::Result<mpsc::Receiver<Portion>> {
     let (portions, receiver) = mpsc::channel(PORTIONS_AHEAD);
     let read = move || {
@@ -233,7 +232,7 @@ fn read_lines(is_raw: bool) -> anyhow::Result<mpsc::Receiver<Portion>> {
             }
         }
     };
-    std::thread::Builder::new().name("stdin".to_owned()).spawn(read).context("can't start a thread")?;
+    std::thread::Builder::new().name("stdin".to_owned()).spawn(read).context("failed to start a thread")?;
     Ok(receiver)
 }
 

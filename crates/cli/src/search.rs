@@ -1,4 +1,4 @@
-//! `chronik search`: finds records of a topic that is searched.
+//! `chronik search`: searches the records of an indexed topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -16,17 +16,16 @@ use serde_json::{Map, Value, json};
 use crate::connect::{self, ConnectArgs};
 use crate::{names, output, timestamp, typed};
 
-const EXAMPLES: &str = "\
-The topic needs search.enabled=true (`chronik topic create --search`, or `chronik topic alter TOPIC --set search.enabled=true`).
-The newest records come first; with --follow, what is there comes in order, then new records as they are found.
+const EXAMPLES: &str = "The topic needs search.enabled=true (`chronik topic create --search`, or `chronik topic alter TOPIC --set search.enabled=true`).
+The newest records come first; with --follow, existing records come in order, then new records as they are indexed.
 
 Queries:
   level:error AND user.id:42        fields of JSON values
-  \"connection reset\"                words one after the other, anywhere in the value
+  \"connection reset\"                a phrase, anywhere in the value
   latency:>250  code:[500 TO 599]   ranges
   key:order-*  headers.trace:abc    the key, a header; a prefix
-  nmae~                             a word that is spelled nearly so
-  NOT level:debug  (a OR b) c       all of these together
+  nmae~                             a fuzzy match
+  NOT level:debug  (a OR b) c       boolean operators; all terms must match
 
 Examples:
   chronik search logs 'level:error AND user.id:42' --since 1h
@@ -34,11 +33,11 @@ Examples:
   chronik search logs --histogram 1m --since 1h -n 0
   chronik search logs 'level:error' --terms service,host -n 0 --json";
 
-/// Records asked for at a time.
+/// Records per request.
 const PAGE: u64 = 500;
-/// The setting that limits an answer, as its problems name it.
+/// The setting that limits the response size, as named in a response's problems.
 const ANSWER_BYTES: &str = "search.answer.max.bytes";
-/// How often it is looked for new records.
+/// The polling interval for new records.
 const FOLLOW_EVERY: Duration = Duration::from_millis(250);
 
 /// Arguments of `chronik search`.
@@ -48,33 +47,33 @@ pub struct SearchArgs {
     /// The topic
     #[arg(value_parser = topic_name)]
     topic: String,
-    /// The query; without one, every record
+    /// The query; without one, every record matches
     #[arg(default_value = "")]
     query: String,
     #[command(flatten)]
     cluster: ConnectArgs,
-    /// No record that is older: a length of time such as 15m, 1h or 7d, a time, or a date
+    /// Only records at or after this time: a duration such as 15m, 1h or 7d (ago), a time, or a date
     #[arg(long, value_name = "TIME", value_parser = time)]
     since: Option<String>,
-    /// No record that is newer
+    /// Only records up to this time
     #[arg(long, value_name = "TIME", value_parser = time)]
     until: Option<String>,
-    /// The order of records
+    /// The sort order
     #[arg(long, value_enum, default_value_t = Order::Newest, conflicts_with = "follow")]
     sort: Order,
-    /// Records at most; without this, 20, or with --follow all
+    /// Maximum number of records [default: 20, or unlimited with --follow]
     #[arg(long, short = 'n', value_name = "N", value_parser = typed::number::<u64>)]
     max: Option<u64>,
-    /// Go on with new records as they are found
+    /// Keep printing new records as they are indexed
     #[arg(long, short, conflicts_with_all = ["histogram", "terms"])]
     follow: bool,
     /// Only this partition
     #[arg(long, short, value_name = "N", value_parser = typed::number::<u32>)]
     partition: Option<u32>,
-    /// Show where each record is, and its key, before its value
+    /// Print each record's position and key before its value
     #[arg(long)]
     keys: bool,
-    /// Count records by time, in steps such as 1m
+    /// Count records by time, in intervals such as 1m
     #[arg(long, value_name = "STEP", value_parser = step)]
     histogram: Option<String>,
     /// Count records by the values of these fields
@@ -103,7 +102,7 @@ pub fn run(args: &SearchArgs) -> ExitCode {
     })
 }
 
-/// What is searched for, as the request has it.
+/// Builds the search request body.
 fn request(args: &SearchArgs) -> Map<String, Value> {
     let mut request = Map::new();
     let mut put = |name: &str, value: Value| {
@@ -121,7 +120,7 @@ fn request(args: &SearchArgs) -> Map<String, Value> {
     request
 }
 
-/// A time for the server: `1h` becomes an hour ago. A date stays a date, which stands for the whole day.
+/// Converts a time for the server: `1h` becomes one hour ago. A date is kept, and stands for the whole day.
 fn time(text: &str) -> Result<String, String> {
     let is_date = text.len() == 10 && !text.contains(|c: char| !c.is_ascii_digit() && c != '-');
     let moment = timestamp::parse(text);
@@ -132,28 +131,28 @@ fn time(text: &str) -> Result<String, String> {
     }
 }
 
-/// The step of a histogram as the server reads it.
+/// Converts a histogram interval to the server's format.
 fn step(text: &str) -> Result<String, String> {
     let (digits, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
     let is_read = !digits.is_empty() && ["ms", "s", "m", "h", "d", "w"].contains(&unit);
     match units::duration(text).filter(|step| step.as_millis() > 0) {
         Some(_) if is_read => Ok(text.to_owned()),
         Some(step) => Ok(format!("{}ms", step.as_millis())),
-        None => Err("expected a length of time such as 30s, 1m or 1h".to_owned()),
+        None => Err("expected a duration such as 30s, 1m or 1h".to_owned()),
     }
 }
 
-/// What a server answers.
+/// A search response.
 #[derive(Deserialize)]
 struct Answer {
-    /// As text: a [`Value`] can't keep long numbers.
+    /// Kept as text, because a [`Value`] loses precision on long numbers.
     #[serde(default)]
     hits: Vec<Box<RawValue>>,
     #[serde(flatten)]
     rest: Map<String, Value>,
 }
 
-/// Asks the first server that answers.
+/// Sends the request to the first server that responds.
 async fn ask(args: &SearchArgs, request: &Map<String, Value>) -> anyhow::Result<Answer> {
     let path = format!("/v1/search/{}", args.topic);
     let security = args.cluster.security()?;
@@ -162,11 +161,11 @@ async fn ask(args: &SearchArgs, request: &Map<String, Value>) -> anyhow::Result<
         match post_json::<Answer>(&security, &server, &path, request, args.cluster.timeout()).await {
             Ok(answer) => return Ok(answer),
             Err(HttpError::NotFound { .. }) => {
-                // A name that is nearly right is the likeliest reason.
+                // A misspelled topic name is the most likely cause.
                 if let Ok(client) = args.cluster.connect().await {
                     names::topic(&client, &args.topic, false).await?;
                 }
-                bail!("there is no search for topic {} at {server}: is it a node of Chronik?", args.topic)
+                bail!("search is not available for topic {} at {server}: is it a Chronik node?", args.topic)
             }
             Err(error @ (HttpError::Refused { .. } | HttpError::Authentication { .. })) => {
                 return Err(error.into());
@@ -176,12 +175,12 @@ async fn ask(args: &SearchArgs, request: &Map<String, Value>) -> anyhow::Result<
     }
     match problem {
         Some(problem) => Err(problem.into()),
-        None => bail!("no server is named"),
+        None => bail!("no bootstrap server specified"),
     }
 }
 
-/// The same where there was an answer before, at `answered_at`: a node that restarts is soon back, so it is asked
-/// until the time for an answer is over.
+/// Sends a follow-up request. A restarting node is soon back, so this retries until the timeout has passed since the
+/// last response.
 async fn ask_on(
     args: &SearchArgs,
     request: &Map<String, Value>,
@@ -199,7 +198,7 @@ async fn ask_on(
     }
 }
 
-/// Whether no node could be reached, or one went away before it answered, or is not ready yet.
+/// Returns whether no node was reachable, or a node disconnected before responding or is not ready yet.
 fn is_cut_off(error: &anyhow::Error) -> bool {
     use HttpError::{NotHttp, Refused, Unreachable, Unreadable};
     matches!(
@@ -231,7 +230,7 @@ async fn search(args: &SearchArgs, told: &mut BTreeSet<String>) -> anyhow::Resul
         let shown = show(args, &answer)?;
         if is_first {
             show_counts(args, &answer);
-            // Counted once; pages that follow only have records.
+            // Aggregate only once; later pages contain only records.
             request.remove("histogram");
             request.remove("terms");
             is_first = false;
@@ -246,7 +245,7 @@ async fn search(args: &SearchArgs, told: &mut BTreeSet<String>) -> anyhow::Resul
     }
 }
 
-/// Each partition is asked from where it ended before, up to where its index is.
+/// Searches each partition from its previous position up to the end of its index.
 async fn follow(args: &SearchArgs, told: &mut BTreeSet<String>) -> anyhow::Result<()> {
     let mut left = args.max.unwrap_or(u64::MAX);
     let mut positions: BTreeMap<u64, i64> = BTreeMap::new();
@@ -290,7 +289,7 @@ async fn follow(args: &SearchArgs, told: &mut BTreeSet<String>) -> anyhow::Resul
                     }
                 }
             };
-            // If no partition could be searched, the next round begins at the same place.
+            // If no partition could be searched, the next round starts at the same position.
             if is_searched {
                 positions.insert(partition, to);
             } else {
@@ -304,7 +303,7 @@ async fn follow(args: &SearchArgs, told: &mut BTreeSet<String>) -> anyhow::Resul
     Ok(())
 }
 
-/// Prints each problem once. A full answer is not a problem if the next one continues it.
+/// Prints each problem once. A size-limited response is not a problem if the next one continues it.
 fn tell_problems(answer: &Answer, told: &mut BTreeSet<String>) {
     let goes_on = answer.rest.get("next").is_some_and(|next| !next.is_null());
     for problem in answer.rest.get("problems").and_then(Value::as_array).into_iter().flatten() {

@@ -1,4 +1,4 @@
-//! Makes flags from the table of settings, and loads the settings from flags, environment and file.
+//! Generates flags from the settings table, and loads the settings from flags, environment and file.
 
 use chronik_config::{
     Chapter, ConfigErrors, Kind, Mode, Setting, Settings, Sources, VARIABLE_PREFIX, settings,
@@ -7,7 +7,7 @@ use clap::{Arg, ArgMatches, Command};
 
 use crate::{SettingArgs, home, input};
 
-/// Adds a flag for each setting that has an effect. `-h` shows those of the node itself, `--help` all.
+/// Adds a flag for each setting that has an effect. `-h` shows the node's basic settings, `--help` all.
 pub fn add(mut command: Command) -> Command {
     for chapter in Chapter::ALL {
         for setting in settings().iter().filter(|setting| setting.chapter == chapter && setting.has_flag()) {
@@ -30,7 +30,7 @@ fn flag(setting: &'static Setting) -> Arg {
     let arg = if setting.name == "broker.rack" { arg.visible_alias("rack") } else { arg };
     let arg = match setting.chapter {
         Chapter::Node => arg,
-        // The settings that make a cluster are shown among the first.
+        // The settings that form a cluster are shown in the short help.
         Chapter::Cluster if setting.kind == Kind::List(&[]) => arg,
         chapter => arg.help_heading(chapter.title()).hide_short_help(true),
     };
@@ -62,28 +62,28 @@ fn value_name(setting: &Setting) -> &'static str {
     }
 }
 
-/// Why there are no settings.
+/// An error loading the settings.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
-    /// The file can't be read.
-    #[error("can't read the configuration file {path}: {source}")]
+    /// The file cannot be read.
+    #[error("failed to read the configuration file {path}: {source}")]
     File {
-        /// Its path.
+        /// The file's path.
         path: String,
-        /// What the operating system said.
+        /// The I/O error.
         source: std::io::Error,
     },
-    /// The value of an environment variable is no text.
-    #[error("the environment variable {0} is not UTF-8: set it to text, or unset it")]
+    /// An environment variable is not valid UTF-8.
+    #[error("the environment variable {0} is not valid UTF-8: correct it or unset it")]
     Variable(String),
-    /// Something is wrong with them, one line each.
+    /// Invalid settings, one per line.
     #[error(transparent)]
     Config(#[from] ConfigErrors),
 }
 
-/// The settings from flags, environment and file.
+/// Loads the settings from flags, environment and file.
 ///
-/// With a mode, they must fit it.
+/// If a mode is given, the settings must be valid for it.
 pub fn load(mode: Option<Mode>, args: &SettingArgs, matches: &ArgMatches) -> Result<Settings, LoadError> {
     let flags = settings()
         .iter()

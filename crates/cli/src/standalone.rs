@@ -14,29 +14,28 @@ use tracing_subscriber::EnvFilter;
 
 use crate::{SettingArgs, output, setting_flags};
 
-/// What the long help says before the examples.
+/// The text of the long help that precedes the examples.
 macro_rules! long_help {
     ($examples:expr) => {
         concat!(
-            "\
-Each setting is a flag (--message-max-bytes 4MiB), an environment variable (CHRONIK_MESSAGE_MAX_BYTES)
-and a key of the file (message.max.bytes).
+            "Each setting is a flag (--message-max-bytes 4MiB), an environment variable (CHRONIK_MESSAGE_MAX_BYTES)
+and a key in the configuration file (message.max.bytes).
 
-SIGTERM and SIGINT stop the broker: it answers what is in flight, flushes, checkpoints, and exits with 0;
-a second signal ends it at once.
+SIGTERM and SIGINT shut the broker down gracefully: it completes in-flight requests, fsyncs, checkpoints,
+and exits with 0. A second signal exits immediately.
 
 Exit codes:
-   0  the node ended as it was told to
-   1  the operating system refused something else
-   2  a flag or a setting is wrong
+   0  clean shutdown
+   1  another operating system error
+   2  invalid flag or setting
   10  the address is in use
-  11  the address can't be listened on
+  11  cannot listen on the address
   12  the data directory is in use
-  13  the data directory is of a newer version
+  13  the data directory has a newer format version
   14  the data directory is not writable
   15  the disk is full
   16  ulimit -n is too low
-  17  the data directory holds what can't be used
+  17  the data directory contains unusable data
 
 ",
             $examples
@@ -44,13 +43,12 @@ Exit codes:
     };
 }
 
-/// What the short help says before the examples.
+/// The text of the short help that precedes the examples.
 macro_rules! short_help {
     ($examples:expr) => {
         concat!(
-            "\
---help shows every setting. Each is a flag (--message-max-bytes 4MiB), an environment variable
-(CHRONIK_MESSAGE_MAX_BYTES) and a key of the file (message.max.bytes).
+            "--help shows every setting. Each is a flag (--message-max-bytes 4MiB), an environment variable
+(CHRONIK_MESSAGE_MAX_BYTES) and a key in the configuration file (message.max.bytes).
 
 ",
             $examples
@@ -73,15 +71,14 @@ Examples:
 
 macro_rules! raft_cluster_examples {
     () => {
-        "\
-Examples:
+        "Examples:
   P=1@10.0.0.1:9092,2@10.0.0.2:9092,3@10.0.0.3:9092
   chronik raft-cluster --node-id 1 --listen 10.0.0.1:9092 --peers $P --data-dir /var/lib/chronik
-                                        and the same on the others, in any order, each with its own id and address;
-                                        a new cluster starts when all nodes in --peers run
+                                        repeat on the other nodes, in any order, each with its own id and address;
+                                        a new cluster forms when all nodes in --peers are running
   chronik raft-cluster --node-id 4 --listen 10.0.0.4:9092 --join 10.0.0.1:9092 --data-dir /var/lib/chronik
-                                        a further node, without a vote; `chronik cluster add-voter` gives it one
-  chronik cluster status                what is wrong with the cluster, and what to do"
+                                        add a node as an observer; `chronik cluster add-voter` makes it a voter
+  chronik cluster status                show cluster health, problems and remedies"
     };
 }
 
@@ -97,14 +94,14 @@ pub const RAFT_CLUSTER: &str = short_help!(raft_cluster_examples!());
 /// Shown after the long help of `chronik raft-cluster`.
 pub const RAFT_CLUSTER_LONG: &str = long_help!(raft_cluster_examples!());
 
-/// If a node is stopped while it starts, it gets this time to finish the start and stop cleanly. A longer
-/// recovery is aborted.
+/// How long a node that is stopped during startup may take to finish starting and shut down cleanly. A longer recovery
+/// is aborted.
 const START_FINISHES_WITHIN: Duration = Duration::from_millis(500);
 
-/// Threads that may wait for the disk at once.
+/// Maximum number of threads that block on disk I/O at once.
 const BLOCKING_THREADS_MAX: usize = 64;
 
-/// What `--ephemeral` prints once it serves.
+/// The JSON line that `--ephemeral` prints when the node is ready.
 #[derive(Serialize)]
 struct Serving {
     bootstrap: String,
@@ -129,14 +126,13 @@ fn start(mode: Mode, args: &SettingArgs, matches: &ArgMatches) -> Result<ExitCod
     log_to_stderr(&config.log_level, config.log_format)?;
     let runtime = runtime(config.worker_threads)?;
     let result = runtime.block_on(serve(settings, &config));
-    // What still runs after a second signal must not be waited for.
+    // Do not wait for tasks that are still running after a second signal.
     runtime.shutdown_background();
     result
 }
 
 fn log_to_stderr(filter: &str, format: LogFormat) -> Result<(), StartError> {
-    // The library logs every heartbeat and every failed call. The node's own lines say what people need to
-    // know.
+    // openraft logs every heartbeat and every failed call. The node's own log lines cover what operators need.
     let with_library =
         if filter.contains("openraft") { filter.to_owned() } else { format!("{filter},openraft=off") };
     let filter = EnvFilter::builder().parse(&with_library).map_err(|error| {
@@ -162,16 +158,16 @@ fn runtime(worker_threads: usize) -> Result<Runtime, StartError> {
     }
     builder
         .enable_all()
-        // They read what is not in the system's cache.
+        // These threads serve reads that miss the page cache.
         .max_blocking_threads(BLOCKING_THREADS_MAX)
         .thread_name("chronik-worker")
         .build()
-        .map_err(|error| StartError::System(format!("can't start threads: {error}; see `ulimit -u`")))
+        .map_err(|error| StartError::System(format!("failed to start threads: {error}; see `ulimit -u`")))
 }
 
 async fn serve(settings: Settings, config: &NodeConfig) -> Result<ExitCode, StartError> {
     let mut signals = StopSignals::install(config.until_stdin_closes)
-        .map_err(|error| StartError::System(format!("can't watch signals: {error}")))?;
+        .map_err(|error| StartError::System(format!("failed to install signal handlers: {error}")))?;
     let mut kept = None;
     let (node, reason) = loop {
         let is_first = kept.is_none();
@@ -182,12 +178,12 @@ async fn serve(settings: Settings, config: &NodeConfig) -> Result<ExitCode, Star
                 Some(kept) => Node::restart(settings, kept).await,
             }
         });
-        let failed = |error| StartError::System(format!("the start failed: {error}"));
+        let failed = |error| StartError::System(format!("startup failed: {error}"));
         let (mut node, reason) = tokio::select! {
             node = &mut starting => (node.map_err(failed)??, None),
             reason = signals.next() => match tokio::time::timeout(START_FINISHES_WITHIN, &mut starting).await {
                 Ok(node) => (node.map_err(failed)??, Some(reason)),
-                // Nothing was acknowledged yet, and the next start recovers an aborted one.
+                // Nothing was acknowledged yet, and the next startup recovers from an aborted one.
                 Err(_) => return Ok(ExitCode::from(reason.exit_code())),
             },
         };
@@ -203,14 +199,14 @@ async fn serve(settings: Settings, config: &NodeConfig) -> Result<ExitCode, Star
         }
         kept = Some(node.stop_to_restart().await);
     };
-    tracing::info!("stopping ({})", in_words(reason));
+    tracing::info!(reason = in_words(reason), "shutting down");
     tokio::select! {
         () = node.stop() => {
-            tracing::info!("stopped");
+            tracing::info!("shutdown complete");
             Ok(ExitCode::SUCCESS)
         }
         reason = signals.next() => {
-            tracing::warn!("{} again: ending at once", in_words(reason));
+            tracing::warn!(reason = in_words(reason), "second stop signal received; exiting immediately");
             Ok(ExitCode::from(reason.exit_code()))
         }
     }
@@ -219,14 +215,14 @@ async fn serve(settings: Settings, config: &NodeConfig) -> Result<ExitCode, Star
 fn say_where(node: &RunningNode) {
     let mut address = node.address();
     match address.ip() {
-        // "All addresses" can't be connected to.
+        // Clients cannot connect to the wildcard address.
         IpAddr::V4(ip) if ip.is_unspecified() => address.set_ip(Ipv4Addr::LOCALHOST.into()),
         IpAddr::V6(ip) if ip.is_unspecified() => address.set_ip(Ipv6Addr::LOCALHOST.into()),
         _ => {}
     }
     let serving = Serving { bootstrap: address.to_string(), pid: std::process::id() };
     let mut stdout = std::io::stdout().lock();
-    // If this fails, the output is not read by anything.
+    // If this fails, nothing is reading the output.
     let _ = serde_json::to_writer(&mut stdout, &serving);
     let _ = writeln!(stdout);
     let _ = stdout.flush();

@@ -1,23 +1,23 @@
-//! Times as people write them.
+//! Parses human-readable times.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use chronik_base::units;
 
-const EXPECTED: &str = "expected a time such as 2026-01-31T12:00:00Z (without a zone it is UTC) or 2026-01-31, a while ago such as \
-                        15m, now, or milliseconds since 1970";
+const EXPECTED: &str = "expected a time such as 2026-01-31T12:00:00Z (UTC if no zone is given) or 2026-01-31, a duration \
+     such as 15m (ago), now, or milliseconds since the Unix epoch";
 
-/// Numbers that are probably seconds, not milliseconds since 1970: as milliseconds they are days in 1970 to
-/// 1973, as seconds they are dates from 1973 on.
+/// Numbers that are probably seconds since the epoch: as milliseconds they are dates from 1970 to 1973, as seconds they
+/// are dates from 1973 on.
 const LIKE_SECONDS: std::ops::Range<i64> = 100_000_000..100_000_000_000;
 
-/// Reads `2026-01-31T12:00:00[.250][+01:00]`, `2026-01-31`, `15m` (ago), `now-15m`, or milliseconds since
-/// 1970.
+/// Parses `2026-01-31T12:00:00[.250][+01:00]`, `2026-01-31`, `15m` (ago), `now-15m`, or milliseconds since the Unix
+/// epoch.
 pub fn parse(text: &str) -> Result<i64, String> {
     parse_at(text, now_ms())
 }
 
-/// Milliseconds since 1970.
+/// Returns the current time in milliseconds since the Unix epoch.
 pub fn now_ms() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
@@ -28,12 +28,13 @@ fn parse_at(text: &str, now: i64) -> Result<i64, String> {
     if let Ok(milliseconds) = text.parse::<i64>() {
         if LIKE_SECONDS.contains(&milliseconds) {
             return Err(format!(
-                "times are in milliseconds since 1970, and these look like seconds: write {milliseconds}000"
+                "times are in milliseconds since the Unix epoch, but this looks like seconds: use \
+                 {milliseconds}000"
             ));
         }
         return if milliseconds < 0 { Err(EXPECTED.to_owned()) } else { Ok(milliseconds) };
     }
-    // "1.5" alone is no while.
+    // "1.5" without a unit is not a duration.
     let span = |text: &str| units::duration(text).filter(|_| text.ends_with(char::is_alphabetic));
     let ago = match text.strip_prefix("now").map(str::trim_start) {
         Some("") => Some(Duration::ZERO),
@@ -69,12 +70,12 @@ fn date_time(text: &str) -> Option<i64> {
     Some((minutes * 60 + second) * 1000 + milliseconds)
 }
 
-/// Digits and nothing else, where `parse` takes a sign too.
+/// Parses digits only, whereas `parse` also accepts a sign.
 fn number(text: &str) -> Option<i64> {
     text.bytes().all(|byte| byte.is_ascii_digit()).then(|| text.parse().ok()).flatten()
 }
 
-/// A time of day without its zone, and the zone's offset from UTC in minutes: `Z`, `+01:00`, `+0100`, `+01`.
+/// Splits a time of day from its zone, and returns the zone's UTC offset in minutes: `Z`, `+01:00`, `+0100`, `+01`.
 fn zone(time: &str) -> Option<(&str, i64)> {
     for utc in ["Z", "z", "UTC", "GMT"] {
         if let Some(time) = time.strip_suffix(utc) {

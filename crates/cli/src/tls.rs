@@ -1,4 +1,4 @@
-//! `chronik tls`: certificates for trying things out.
+//! `chronik tls`: generates certificates for development.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -24,12 +24,12 @@ pub struct TlsArgs {
 
 #[derive(Subcommand)]
 enum Action {
-    /// Make an authority, and certificates for nodes and for a client, valid for a year
+    /// Generate a CA, a node certificate and a client certificate, valid for one year
     Dev {
-        /// The folder to write them to
+        /// The output directory
         #[arg(long, value_name = "DIR", value_parser = home::expand)]
         out: String,
-        /// A host name or address by which nodes are reached; this machine alone if none is given
+        /// A host name or address at which the nodes are reached [default: this machine only]
         #[arg(long = "name", value_name = "HOST")]
         names: Vec<String>,
     },
@@ -42,14 +42,14 @@ pub fn run(args: &TlsArgs) -> ExitCode {
     match make_dev_certificates(Path::new(out), names, i64::try_from(now).unwrap_or(i64::MAX)) {
         Ok(files) => {
             let [ca, node, key] = [&files.authority, &files.node, &files.node_key].map(|path| path.display());
-            output::line(&format!("made {ca}, {node} and {key}, and the same for a client"));
-            output::line(&format!("a node:    chronik standalone --tls-certificate {node} --tls-key {key}"));
-            // A node that has a name in the certificate isn't known by localhost, which is asked by default.
+            output::line(&format!("created {ca}, {node} and {key}, and a client certificate and key"));
+            output::line(&format!("node:    chronik standalone --tls-certificate {node} --tls-key {key}"));
+            // A certificate with explicit names does not cover localhost, the default bootstrap server.
             let server = names.first().map(|name| match name.contains(':') {
                 true => format!(" --bootstrap-server [{name}]:9092"),
                 false => format!(" --bootstrap-server {name}:9092"),
             });
-            output::line(&format!("a client:  chronik topic list --ca {ca}{}", server.unwrap_or_default()));
+            output::line(&format!("client:  chronik topic list --ca {ca}{}", server.unwrap_or_default()));
             ExitCode::SUCCESS
         }
         Err(error) => {

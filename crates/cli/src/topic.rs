@@ -13,8 +13,7 @@ use crate::topic_describe;
 use crate::topic_reassign::{self, ReassignArgs};
 use crate::{names, output, typed};
 
-const EXAMPLES: &str = "\
-Examples:
+const EXAMPLES: &str = "Examples:
   chronik topic create orders --partitions 6 --config retention.ms=604800000
   chronik topic create logs --search
   chronik topic list --json
@@ -22,8 +21,8 @@ Examples:
   chronik topic alter orders --partitions 12 --set cleanup.policy=compact --unset retention.ms
   chronik topic reassign orders --to-nodes 1,2,4 --watch
   chronik topic reassign orders --replicas 0=1,2,3 1=2,3,1
-  chronik topic reassign --plan plan.json            (as kafka-reassign-partitions takes it)
-  chronik topic empty orders                         (its records go, its settings and offsets stay)
+  chronik topic reassign --plan plan.json            (in the format of kafka-reassign-partitions)
+  chronik topic empty orders                         (deletes its records, keeps its configs and offsets)
   chronik topic delete orders --bootstrap-server kafka1:9092,kafka2:9092";
 
 /// Arguments of `chronik topic`.
@@ -42,34 +41,34 @@ enum Action {
     Create(Create),
     /// List topics
     List {
-        /// Internal ones too
+        /// Include internal topics
         #[arg(long)]
         internal: bool,
     },
-    /// Show a topic's partitions and the configs that were set for it
+    /// Show a topic's partitions and config overrides
     Describe {
-        /// Topics; all, if none is named
+        /// Topics [default: all]
         #[arg(value_parser = topic_name)]
         names: Vec<String>,
     },
     /// Add partitions, set and unset configs
     Alter(Alter),
-    /// Move a topic's replicas to other nodes, stop a move, or watch it
+    /// Start, cancel or watch a partition reassignment
     Reassign(ReassignArgs),
-    /// Elect leaders: the preferred ones, or where there is none any replica
+    /// Run a preferred leader election, or an unclean election for partitions without a leader
     Elect(ElectArgs),
-    /// Delete all records of topics, and keep the topics
+    /// Delete all records of topics, but keep the topics
     Empty {
         /// Topics
         #[arg(required = true, value_parser = topic_name)]
         names: Vec<String>,
     },
-    /// Delete topics with their records
+    /// Delete topics and their records
     Delete {
         /// Topics
         #[arg(required = true, value_parser = topic_name)]
         names: Vec<String>,
-        /// A topic that is not there is no error
+        /// Do not fail if a topic does not exist
         #[arg(long)]
         if_exists: bool,
     },
@@ -80,22 +79,22 @@ struct Create {
     /// Topics
     #[arg(required = true, value_parser = topic_name)]
     names: Vec<String>,
-    /// Partitions; without this, what the broker has as default
+    /// Number of partitions [default: the broker's default]
     #[arg(long, short, value_name = "N", value_parser = typed::positive::<i32>)]
     partitions: Option<i32>,
-    /// Replicas; without this, what the broker has as default
+    /// Replication factor [default: the broker's default]
     #[arg(long, short, value_name = "N", value_parser = typed::positive::<i16>)]
     replication_factor: Option<i16>,
-    /// A config of the topic; sizes and lengths of time may have a unit (retention.ms=7d)
+    /// A topic config; sizes and durations may have a unit (retention.ms=7d)
     #[arg(long, short, value_name = "NAME=VALUE", value_parser = typed::topic_config)]
     config: Vec<(String, String)>,
-    /// Make its records searchable (search.enabled=true)
+    /// Index the topic's records for search (search.enabled=true)
     #[arg(long)]
     search: bool,
-    /// A topic that is there already is no error
+    /// Do not fail if a topic already exists
     #[arg(long)]
     if_not_exists: bool,
-    /// Only check whether it could be created
+    /// Only validate the request; do not create the topic
     #[arg(long)]
     validate_only: bool,
 }
@@ -105,13 +104,13 @@ struct Alter {
     /// The topic
     #[arg(value_parser = topic_name)]
     name: String,
-    /// Partitions that it is to have; there can't be fewer than now
+    /// The new number of partitions; it cannot be decreased
     #[arg(long, short, value_name = "N", value_parser = typed::positive::<i32>)]
     partitions: Option<i32>,
-    /// Set a config; sizes and lengths of time may have a unit (segment.bytes=64MiB)
+    /// Set a config; sizes and durations may have a unit (segment.bytes=64MiB)
     #[arg(long, value_name = "NAME=VALUE", value_parser = typed::topic_config)]
     set: Vec<(String, String)>,
-    /// Set a config back to the broker's default
+    /// Reset a config to the broker's default
     #[arg(long, value_name = "NAME")]
     unset: Vec<String>,
 }
@@ -214,7 +213,7 @@ async fn alter(args: &TopicArgs, client: &Client, alter: &Alter) -> anyhow::Resu
     let mut refusals = Refusals::default();
     anyhow::ensure!(
         alter.partitions.is_some() || !alter.set.is_empty() || !alter.unset.is_empty(),
-        "nothing to alter: give --partitions, --set or --unset"
+        "nothing to alter: specify --partitions, --set or --unset"
     );
     if !alter.set.is_empty() || !alter.unset.is_empty() {
         let altered = client.alter_topic(name, &alter.set, &alter.unset).await;

@@ -1,5 +1,4 @@
-//! `chronik topic describe`: a topic's partitions, with moves and eligible leaders, and the topic's own
-//! configs.
+//! `chronik topic describe`: shows a topic's partitions, reassignments, eligible leader replicas and config overrides.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -16,7 +15,7 @@ use serde::Serialize;
 use crate::connect::{ConnectArgs, Refusals, error_name};
 use crate::{names, output};
 
-/// DescribeConfigs names a value that was set for this topic by this number.
+/// The DescribeConfigs source of a topic-level override.
 const SET_FOR_THE_TOPIC: i8 = 1;
 
 #[derive(Serialize)]
@@ -112,7 +111,7 @@ async fn described(
     Ok(Described { name: name.to_owned(), id: topic.topic_id.to_string(), configs, partitions })
 }
 
-/// What older brokers don't serve, they don't have.
+/// Treats an API that an older broker does not support as an empty result.
 fn none_where_unserved<T: Default>(answer: Result<T, ClientError>) -> Result<T, ClientError> {
     match answer {
         Err(ClientError::Unsupported { .. }) => Ok(T::default()),
@@ -120,7 +119,7 @@ fn none_where_unserved<T: Default>(answer: Result<T, ClientError>) -> Result<T, 
     }
 }
 
-/// The eligible leader replicas of each partition that has some.
+/// Returns the eligible leader replicas of each partition that has any.
 async fn eligible_leaders(client: &Client, name: &str) -> Result<BTreeMap<i32, Vec<NodeId>>, ClientError> {
     let mut eligible = BTreeMap::new();
     let mut cursor = None;
@@ -142,8 +141,8 @@ async fn eligible_leaders(client: &Client, name: &str) -> Result<BTreeMap<i32, V
     }
 }
 
-/// The largest batch that a topic accepts, in bytes, and the config that says so; `None` if the broker
-/// doesn't tell.
+/// Returns the largest batch that a topic accepts, in bytes, and the config that sets this limit. Returns `None` if the
+/// broker does not report it.
 pub async fn largest_batch(client: &Client, name: &str) -> Option<(usize, &'static str)> {
     const LIMITS: [&str; 2] = ["max.message.bytes", "segment.bytes"];
     let configs = client.topic_configs(name, Some(&LIMITS)).await.ok()?;
@@ -154,10 +153,10 @@ pub async fn largest_batch(client: &Client, name: &str) -> Option<(usize, &'stat
     configs.iter().filter_map(limit).min()
 }
 
-/// The configs that were set for a topic.
+/// Returns a topic's config overrides.
 async fn configs_of(client: &Client, name: &str) -> anyhow::Result<Vec<Config>> {
     let configs = match client.topic_configs(name, None).await {
-        // Who may see a topic may not always see its configs.
+        // A principal may be allowed to describe a topic but not its configs.
         Err(ClientError::Refused { .. }) => Vec::new(),
         configs => configs?,
     };

@@ -1,4 +1,4 @@
-//! `chronik topic reassign`: a topic's replicas on other nodes.
+//! `chronik topic reassign`: reassigns a topic's replicas.
 
 mod file;
 
@@ -19,17 +19,16 @@ use file::Target;
 /// Arguments of `chronik topic reassign`.
 #[derive(Args)]
 pub struct ReassignArgs {
-    /// The topic; without one, --watch and --cancel are about every topic
+    /// The topic; without one, --watch and --cancel apply to every topic
     #[arg(required_unless_present_any = ["watch", "cancel", "plan"], value_parser = topic_name)]
     topic: Option<String>,
-    /// Where partitions are to be, the preferred leader first: PARTITION=NODE,NODE,...
+    /// The target replicas, preferred leader first: PARTITION=NODE,NODE,...
     #[arg(long, value_name = "P=N,N,...", num_args = 1.., value_parser = parse_replicas, requires = "topic")]
     replicas: Vec<(i32, Vec<NodeId>)>,
-    /// Where partitions of any topics are to be, from a file of JSON as kafka-reassign-partitions takes it; -
-    /// is standard input
+    /// A JSON plan for any topics, in the format of kafka-reassign-partitions; - is standard input
     #[arg(long, value_name = "FILE", visible_alias = "reassignment-json-file", conflicts_with_all = ["topic", "replicas", "to_nodes"])]
     plan: Option<PathBuf>,
-    /// Put every replica onto these nodes, moving as few as that takes
+    /// Place all replicas on these nodes, with as few moves as possible
     #[arg(
         long,
         value_name = "N,N,...",
@@ -39,22 +38,22 @@ pub struct ReassignArgs {
         requires = "topic"
     )]
     to_nodes: Vec<NodeId>,
-    /// Give every partition that many replicas
+    /// Change the replication factor of every partition
     #[arg(long, value_name = "N", value_parser = typed::positive::<u16>, requires = "to_nodes")]
     #[arg(conflicts_with_all = ["replicas", "plan", "cancel"])]
     replication_factor: Option<u16>,
-    /// Stop what is moving: partitions stay where they were
+    /// Cancel reassignments in progress; partitions keep their original replicas
     #[arg(long, conflicts_with_all = ["replicas", "to_nodes", "plan"])]
     cancel: bool,
-    /// Wait until it is done, and show how far it is
+    /// Wait for completion and show the progress
     #[arg(long)]
     watch: bool,
-    /// Only show what would move
+    /// Only show the planned reassignments
     #[arg(long, conflicts_with_all = ["cancel", "watch"])]
     dry_run: bool,
 }
 
-/// Reads `0=1,2,3`.
+/// Parses `0=1,2,3`.
 fn parse_replicas(text: &str) -> Result<(i32, Vec<NodeId>), String> {
     let wrong = || format!("{text:?} is not PARTITION=NODE,NODE,..., for example 0=1,2,3");
     let (partition, nodes) = text.split_once('=').ok_or_else(wrong)?;
@@ -62,12 +61,12 @@ fn parse_replicas(text: &str) -> Result<(i32, Vec<NodeId>), String> {
     let nodes: Vec<NodeId> =
         nodes.split(',').map(|id| id.trim().parse()).collect::<Result<_, _>>().map_err(|_| wrong())?;
     if !file::are_replicas(&nodes) {
-        return Err(format!("{text:?} names a node twice, or a negative one"));
+        return Err(format!("{text:?} contains a duplicate or negative node id"));
     }
     Ok((partition, nodes))
 }
 
-/// Moves, stops or watches.
+/// Starts, cancels or watches reassignments.
 pub async fn run(connect: &ConnectArgs, client: &Client, args: &ReassignArgs) -> anyhow::Result<ExitCode> {
     if args.cancel {
         return cancel(connect, client, args).await;
@@ -75,7 +74,7 @@ pub async fn run(connect: &ConnectArgs, client: &Client, args: &ReassignArgs) ->
     if args.replicas.is_empty() && args.to_nodes.is_empty() && args.plan.is_none() {
         anyhow::ensure!(
             args.watch,
-            "nothing to do: give --replicas, --to-nodes, --plan, --cancel or --watch"
+            "nothing to do: specify --replicas, --to-nodes, --plan, --cancel or --watch"
         );
         return moving::watch(connect, client, of_topic(client, args.topic.as_deref()).await?).await;
     }
@@ -107,12 +106,16 @@ fn planned(args: &ReassignArgs, mut cluster: Cluster) -> anyhow::Result<Vec<Move
 fn check_nodes(nodes: &[NodeId], cluster: &Cluster) -> anyhow::Result<()> {
     let known = cluster.ids();
     for id in nodes {
-        anyhow::ensure!(known.contains(id), "there is no node {id}: the cluster has {}", listed(&known));
+        anyhow::ensure!(
+            known.contains(id),
+            "node {id} does not exist; the cluster's nodes are {}",
+            listed(&known)
+        );
     }
     Ok(())
 }
 
-/// The moves that bring partitions to the given nodes.
+/// Returns the moves that bring partitions to their target replicas.
 fn chosen(targets: &[Target], cluster: &Cluster) -> anyhow::Result<Vec<Move>> {
     let mut moves = Vec::new();
     for Target { topic, partition, replicas } in targets {
@@ -120,11 +123,9 @@ fn chosen(targets: &[Target], cluster: &Cluster) -> anyhow::Result<Vec<Move>> {
         let mut of_topic = cluster.placements.iter().filter(|placement| placement.topic == *topic);
         let Some(found) = of_topic.clone().find(|placement| placement.partition == *partition) else {
             match of_topic.by_ref().count() {
-                0 => anyhow::bail!(
-                    "there is no topic {topic}: `chronik topic list` shows those that are there"
-                ),
+                0 => anyhow::bail!("topic {topic} does not exist; `chronik topic list` shows all topics"),
                 count => anyhow::bail!(
-                    "there is no partition {partition} of {topic}, which has 0 to {}",
+                    "partition {partition} of topic {topic} does not exist: its partitions are 0 to {}",
                     count - 1
                 ),
             }
@@ -141,13 +142,13 @@ fn chosen(targets: &[Target], cluster: &Cluster) -> anyhow::Result<Vec<Move>> {
     Ok(moves)
 }
 
-/// What is moving of a topic; `None` without one, which means every topic.
+/// Returns a topic's partitions that are being reassigned, or `None` (all topics) if no topic is given.
 async fn of_topic(client: &Client, topic: Option<&str>) -> anyhow::Result<Option<BTreeSet<(String, i32)>>> {
     let Some(topic) = topic else { return Ok(None) };
     let moving = ongoing(client, None).await?;
     let found: BTreeSet<_> = moving.into_keys().filter(|(name, _)| name == topic).collect();
     if found.is_empty() {
-        // Nothing moves of a topic that is not there, either, but another one was meant.
+        // A missing topic has no reassignments either, but its name is probably a typo.
         names::topic(client, topic, false).await?;
     }
     Ok(Some(found))
@@ -168,7 +169,7 @@ async fn cancel(connect: &ConnectArgs, client: &Client, args: &ReassignArgs) -> 
     if connect.json {
         output::json(&serde_json::json!({ "stopped": targets.len() }));
     } else {
-        output::line(&format!("{} stopped", chronik_status::count(targets.len() as u64, "move", "moves")));
+        output::line(&format!("{} cancelled", chronik_status::count(targets.len() as u64, "move", "moves")));
     }
     if args.watch {
         return moving::watch(connect, client, Some(targets)).await;

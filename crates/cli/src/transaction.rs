@@ -9,9 +9,9 @@ use clap::{Args, Subcommand};
 use crate::connect::{self, ConnectArgs, Refusals};
 use crate::{output, typed};
 
-const EXAMPLES: &str = "\
-An open transaction keeps consumers with read_committed from reading on. It is aborted when its timeout is over;
-`abort` does not wait for that.
+const EXAMPLES: &str =
+    "An open transaction blocks read_committed consumers. It is aborted when it times out; `abort` aborts it
+immediately.
 
 Examples:
   chronik transaction list --open
@@ -33,20 +33,20 @@ pub struct TransactionArgs {
 enum Action {
     /// List transactional ids
     List {
-        /// Only those with a transaction that has not ended
+        /// Only ids with an open transaction
         #[arg(long)]
         open: bool,
-        /// Only transactions that are open for longer than this, such as 90s or 5m
+        /// Only transactions open for longer than this, such as 90s or 5m
         #[arg(long, value_name = "TIME", value_parser = typed::wait)]
         longer_than: Option<Duration>,
     },
-    /// Show how transactional ids stand, and which partitions their transaction wrote to
+    /// Show the state of transactional ids and the partitions in their transactions
     Describe {
         /// Transactional ids
         #[arg(required = true)]
         ids: Vec<String>,
     },
-    /// Abort the open transaction of a transactional id. Its producer is fenced: it has to be started again
+    /// Abort the open transaction of a transactional id. Its producer is fenced and must be restarted
     Abort {
         /// Transactional ids
         #[arg(required = true)]
@@ -89,12 +89,12 @@ async fn list(
     Ok(refusals.exit_code())
 }
 
-/// What the cluster says of an id; `None` if it refuses to, which is printed.
+/// Unwraps the result for a transactional id. Prints a rejection and returns `None` for it.
 fn known<T>(outcome: Result<T, ClientError>, refusals: &mut Refusals) -> Result<Option<T>, ClientError> {
     match outcome {
         Ok(known) => Ok(Some(known)),
         Err(ClientError::Refused { what, code, .. }) => {
-            refusals.check(code, Some("`chronik transaction list` shows those that are there"), || what);
+            refusals.check(code, Some("`chronik transaction list` shows all transactional ids"), || what);
             Ok(None)
         }
         Err(error) => Err(error),
@@ -128,7 +128,9 @@ async fn abort(args: &TransactionArgs, client: &Client, ids: &[String]) -> anyho
         match known(client.abort_transaction(id).await, &mut refusals)? {
             Some(state) if state == "Ongoing" => aborted.push(id),
             Some(state) => {
-                output::warning(&format!("transactional id {id} has no open transaction: it is {state}"));
+                output::warning(&format!(
+                    "transactional id {id} has no open transaction: its state is {state}"
+                ));
             }
             None => {}
         }

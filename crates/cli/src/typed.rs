@@ -1,72 +1,73 @@
-//! What people type on the command line: lengths of time, separators, names.
+//! Parsers for command-line values: durations, separators, names.
 
 use std::time::Duration;
 
 use chronik_base::units;
 use chronik_config::Kind;
 
-/// The longest wait in a request: its milliseconds are a number of 32 bits.
+/// The maximum timeout of a request, which carries its milliseconds in 32 bits.
 const WAIT_MAX: Duration = Duration::from_millis(i32::MAX as u64);
 
-/// Reads a wait: seconds, or a number with a unit.
+/// Parses a timeout: seconds, or a number with a unit.
 ///
 /// # Errors
-/// What to write instead.
+/// A message that describes the expected form.
 pub fn wait(text: &str) -> Result<Duration, String> {
     match units::duration(text) {
-        None => Err("expected seconds, or a length of time such as 500ms, 30s or 2m".to_owned()),
-        Some(Duration::ZERO) => Err("nothing answers in no time: give at least 1ms".to_owned()),
-        Some(wait) if wait > WAIT_MAX => Err("longer than 24 days can't be waited".to_owned()),
+        None => Err("expected seconds, or a duration such as 500ms, 30s or 2m".to_owned()),
+        Some(Duration::ZERO) => Err("the duration must be at least 1ms".to_owned()),
+        Some(wait) if wait > WAIT_MAX => Err("the duration exceeds the maximum of 24 days".to_owned()),
         Some(wait) => Ok(wait),
     }
 }
 
-/// A whole number from 0 on.
+/// Parses a non-negative integer.
 ///
 /// # Errors
-/// What to write instead.
+/// A message that describes the expected form.
 pub fn number<T: TryFrom<u64>>(text: &str) -> Result<T, String> {
-    let number =
-        units::count(text).ok_or("expected a whole number from 0 on, for example 10, 1_000 or 10k")?;
-    T::try_from(number).map_err(|_| "that is more than there can be".to_owned())
+    let number = units::count(text).ok_or("expected a non-negative integer, for example 10, 1_000 or 10k")?;
+    T::try_from(number).map_err(|_| "the number is too large".to_owned())
 }
 
-/// A whole number from 1 on.
+/// Parses a positive integer.
 ///
 /// # Errors
-/// What to write instead.
+/// A message that describes the expected form.
 pub fn positive<T: TryFrom<u64>>(text: &str) -> Result<T, String> {
     match units::count(text) {
-        None | Some(0) => Err("expected a whole number from 1 on, for example 6".to_owned()),
+        None | Some(0) => Err("expected a positive integer, for example 6".to_owned()),
         Some(_) => number(text),
     }
 }
 
-/// The name of a group.
+/// Parses a group name.
 ///
 /// # Errors
-/// There is nothing in it.
+/// The name is empty.
 pub fn group(text: &str) -> Result<String, String> {
     if text.is_empty() {
-        Err("the name is empty: is a variable not set?".to_owned())
+        Err("the name is empty: is a shell variable unset?".to_owned())
     } else {
         Ok(text.to_owned())
     }
 }
 
-/// The id of a node.
+/// Parses a node id.
 ///
 /// # Errors
-/// What to write instead.
+/// A message that describes the expected form.
 pub fn node(text: &str) -> Result<i32, String> {
     let id = text.trim().parse().ok().filter(|id| *id >= 0);
-    id.ok_or_else(|| "a node's id is a whole number from 0 on; write several as 1,2,3".to_owned())
+    id.ok_or_else(|| {
+        "a node id is a non-negative integer; separate multiple ids with commas: 1,2,3".to_owned()
+    })
 }
 
-/// The state of a group, in small or capital letters.
+/// Parses a group state, ignoring case.
 ///
 /// # Errors
-/// Which there are.
+/// A message that lists the valid states.
 pub fn group_state(text: &str) -> Result<String, String> {
     const STATES: [&str; 8] = [
         "Empty",
@@ -82,24 +83,24 @@ pub fn group_state(text: &str) -> Result<String, String> {
     state.map(str::to_owned).ok_or_else(|| format!("expected one of {}", STATES.join(", ")))
 }
 
-/// A header of a record: its name and value.
+/// Parses a record header into its name and value.
 ///
 /// # Errors
-/// What to write instead.
+/// A message that describes the expected form.
 pub fn header(text: &str) -> Result<(String, String), String> {
     pair(text).ok_or_else(|| "expected NAME=VALUE, for example trace=abc".to_owned())
 }
 
-/// A topic's config: its name, and its value in the protocol's form. Sizes and times may have a unit.
+/// Parses a topic config into its name and its value in wire form. Sizes and durations may have a unit.
 ///
 /// # Errors
-/// What is wrong with it. The broker checks configs that aren't known here.
+/// The value is invalid. Configs unknown to this build are validated by the broker.
 pub fn topic_config(text: &str) -> Result<(String, String), String> {
     let (name, value) =
         pair(text).ok_or("expected NAME=VALUE, for example retention.ms=86400000 or retention.ms=1d")?;
     let is_number = |kind| matches!(kind, Kind::Int { .. } | Kind::Long { .. });
     match chronik_config::topic_setting(&name).filter(|setting| is_number(setting.kind)) {
-        // Numbers go as they are: other brokers may have other limits.
+        // Pass plain numbers through: other brokers may have different limits.
         Some(setting) if value.trim().parse::<i64>().is_err() => {
             let value = setting.normalize(&value).map_err(|error| error.to_string())?;
             Ok((name, value))
@@ -113,14 +114,14 @@ fn pair(text: &str) -> Option<(String, String)> {
     (!name.trim().is_empty()).then(|| (name.trim().to_owned(), value.to_owned()))
 }
 
-/// What stands between key and value, in bytes.
+/// The bytes that separate key and value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Separator(pub Vec<u8>);
 
-/// Reads a separator, with kcat's escapes: `\t`, `\n`, `\r`, `\xNN`, and `\\` for a backslash.
+/// Parses a separator, with kcat's escapes: `\t`, `\n`, `\r`, `\xNN`, and `\\` for a backslash.
 ///
 /// # Errors
-/// Why it can't be a separator.
+/// The reason why the separator is invalid.
 pub fn separator(text: &str) -> Result<Separator, String> {
     let mut bytes = Vec::new();
     let mut rest = text.as_bytes();
@@ -131,7 +132,8 @@ pub fn separator(text: &str) -> Result<Separator, String> {
             [b'\\', b'r', ..] => (b'\r', 2),
             [b'\\', b'\\', ..] => (b'\\', 2),
             [b'\\', b'x', digits @ ..] => hexadecimal(digits).map(|(byte, count)| (byte, 2 + count)).ok_or(
-                "\\x needs hexadecimal digits behind it, such as \\x1f; write \\\\x for a backslash and an x",
+                "\\x must be followed by hexadecimal digits, such as \\x1f; use \\\\x for a literal \
+                 backslash and x",
             )?,
             _ => (*first, 1),
         };
@@ -139,15 +141,15 @@ pub fn separator(text: &str) -> Result<Separator, String> {
         rest = rest.get(length..).unwrap_or(after);
     }
     match bytes.as_slice() {
-        [] => Err("an empty separator separates nothing: write for example : or \\t".to_owned()),
+        [] => Err("the separator cannot be empty: use for example : or \\t".to_owned()),
         bytes if bytes.contains(&b'\n') => {
-            Err("a line has no line end in it: write for example : or \\t".to_owned())
+            Err("the separator cannot contain a line ending: use for example : or \\t".to_owned())
         }
         _ => Ok(Separator(bytes)),
     }
 }
 
-/// A byte of one or two hexadecimal digits, and how many there were.
+/// Parses one or two hexadecimal digits, and returns the byte and the number of digits.
 fn hexadecimal(digits: &[u8]) -> Option<(u8, usize)> {
     let digit = |at: usize| digits.get(at).and_then(|digit| char::from(*digit).to_digit(16));
     let first = digit(0)?;

@@ -1,4 +1,4 @@
-//! `chronik user`: the users who sign in with a password.
+//! `chronik user`: manages SCRAM users.
 
 use std::io::IsTerminal;
 use std::process::ExitCode;
@@ -13,9 +13,8 @@ use serde::Serialize;
 use crate::connect::{self, ConnectArgs, Refusals};
 use crate::output;
 
-const EXAMPLES: &str = "\
-Examples:
-  chronik user create alice                                 asks for a password
+const EXAMPLES: &str = "Examples:
+  chronik user create alice                                 prompts for a password
   chronik user create billing --password-file billing.pw
   chronik user list
   chronik user delete alice";
@@ -32,19 +31,19 @@ pub struct UserArgs {
 
 #[derive(Subcommand)]
 enum Action {
-    /// Create a user, or give one another password
+    /// Create a user, or change a user's password
     Create {
-        /// The name
+        /// The user name
         name: String,
-        /// The file with the password, in its first line; without it you are asked
+        /// File whose first line is the password [default: prompt for it]
         #[arg(long, value_name = "FILE")]
         password_file: Option<String>,
     },
-    /// Show the users
+    /// List users
     List,
-    /// Delete users. Their access control lists stay
+    /// Delete users. Their ACLs are kept
     Delete {
-        /// The names
+        /// The user names
         #[arg(required = true)]
         names: Vec<String>,
     },
@@ -67,17 +66,17 @@ pub fn run(args: &UserArgs) -> ExitCode {
     })
 }
 
-/// Asks for a new password: twice on a terminal, where it is not shown.
+/// Prompts for a new password. On a terminal it is entered twice, without echo.
 fn ask(name: &str) -> anyhow::Result<Secret> {
     if !std::io::stdin().is_terminal() {
         let mut line = String::new();
-        std::io::stdin().read_line(&mut line).context("can't read the password")?;
+        std::io::stdin().read_line(&mut line).context("failed to read the password")?;
         return Ok(Secret::from(line.trim_end_matches(['\r', '\n'])));
     }
     let read = |prompt: String| rpassword::prompt_password(prompt).map(Secret::from);
-    let password = read(format!("Password of {name}: ")).context("can't read the password")?;
-    if read("Again: ".to_owned()).context("can't read the password")? != password {
-        anyhow::bail!("the two passwords differ");
+    let password = read(format!("Password for {name}: ")).context("failed to read the password")?;
+    if read("Again: ".to_owned()).context("failed to read the password")? != password {
+        anyhow::bail!("the passwords do not match");
     }
     Ok(password)
 }
@@ -93,8 +92,7 @@ async fn delete(args: &UserArgs, client: &Client, names: &[String]) -> anyhow::R
     let known = client.users().await?;
     for name in names {
         let Some(mechanisms) = known.get(name) else {
-            let (missing, hint) =
-                (ErrorCode::ResourceNotFound.code(), "`chronik user list` shows those that are there");
+            let (missing, hint) = (ErrorCode::ResourceNotFound.code(), "`chronik user list` shows all users");
             refusals.check(missing, Some(hint), || format!("user {name}"));
             continue;
         };

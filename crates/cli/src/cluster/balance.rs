@@ -1,4 +1,4 @@
-//! `chronik cluster balance`: shows the background balancer's plan and its reasons, and switches the balancer.
+//! `chronik cluster balance`: shows the background balancer's plan and its reasons, and sets the balancer's mode.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -20,13 +20,13 @@ const MODE: &str = "balancer.mode";
 /// Kafka's config source `DYNAMIC_BROKER_CONFIG`.
 const OWN_DYNAMIC: i8 = 2;
 
-/// The most planned changes that the table lists. `--json` has all.
+/// Maximum number of planned changes in the table. `--json` lists all.
 const ROWS_MAX: usize = 20;
 
 /// Arguments of `chronik cluster balance`.
 #[derive(Args)]
 pub struct BalanceArgs {
-    /// First set balancer.mode for all brokers; with dry-run the balancer plans and changes nothing
+    /// Set balancer.mode for all brokers first; in dry-run the balancer only plans
     #[arg(long, value_parser = PossibleValuesParser::new(BalancerMode::WORDS))]
     mode: Option<String>,
 }
@@ -39,12 +39,13 @@ pub async fn run(connect: &ConnectArgs, args: &BalanceArgs) -> anyhow::Result<Ex
         let others = with_another_mode(&client, mode).await?;
         anyhow::ensure!(
             others.is_empty(),
-            "{MODE} is {mode} for all brokers, but these have their own value, which applies when they lead the metadata: {}. \
-             Delete it with `kafka-configs.sh --alter --entity-type brokers --entity-name ID --delete-config {MODE}`",
+            "{MODE} is {mode} for all brokers, but these brokers have an override, which applies when \
+             they are the metadata leader: {}. Delete it with `kafka-configs.sh --alter --entity-type \
+             brokers --entity-name ID --delete-config {MODE}`",
             listed(&others)
         );
     }
-    // A balancer that was just switched on, or has just moved to another node, is in its first round.
+    // A balancer that was just enabled, or has just moved to another node, is still in its first round.
     let deadline = Instant::now() + connect.timeout();
     let report = loop {
         let report = leaders_report(connect).await?;
@@ -55,7 +56,8 @@ pub async fn run(connect: &ConnectArgs, args: &BalanceArgs) -> anyhow::Result<Ex
         if Instant::now() >= deadline {
             anyhow::ensure!(
                 has_mode,
-                "balancer.mode is set for all brokers, but the metadata leader, node {}, still has {}: delete that broker's own balancer.mode",
+                "balancer.mode is set for all brokers, but the metadata leader, node {}, still uses {}: \
+                 delete that broker's balancer.mode override",
                 report.node_id,
                 report.mode
             );
@@ -71,11 +73,11 @@ pub async fn run(connect: &ConnectArgs, args: &BalanceArgs) -> anyhow::Result<Ex
     Ok(ExitCode::SUCCESS)
 }
 
-/// The running brokers whose own dynamic setting differs from `mode`.
+/// Returns the running brokers whose per-broker dynamic setting differs from `mode`.
 async fn with_another_mode(client: &Client, mode: &str) -> anyhow::Result<Vec<NodeId>> {
     let mut others = Vec::new();
     for broker in client.metadata(Some(&[]), false).await?.brokers {
-        // A broker that can't be asked doesn't keep the balancer from being switched.
+        // An unreachable broker must not prevent the mode change.
         let configs =
             client.configs(ConfigOwner::Broker(broker.node_id), Some(&[MODE])).await.unwrap_or_default();
         if configs.iter().any(|one| one.config_source == OWN_DYNAMIC && one.value.as_deref() != Some(mode)) {
@@ -99,7 +101,8 @@ async fn leaders_report(connect: &ConnectArgs) -> anyhow::Result<BalanceReport> 
         }
     }
     anyhow::bail!(
-        "the balancer runs on the metadata leader, and none reported: see `chronik cluster status`, and upgrade nodes that lack the route{failures}"
+        "no metadata leader returned a balancer report: check `chronik cluster status`, and upgrade \
+         nodes that lack the endpoint{failures}"
     )
 }
 

@@ -19,7 +19,7 @@ const MAINTENANCE_MODE: &str = "maintenance.mode";
 #[derive(Args)]
 pub struct MaintenanceArgs {
     action: MaintenanceAction,
-    /// The node
+    /// The node id
     #[arg(value_name = "NODE", value_parser = typed::node)]
     node: NodeId,
 }
@@ -28,7 +28,7 @@ pub struct MaintenanceArgs {
 enum MaintenanceAction {
     /// Move partition leadership off the node, and keep it away
     Enable,
-    /// Give the node its leadership back
+    /// Restore the node's partition leadership
     Disable,
 }
 
@@ -38,7 +38,7 @@ pub async fn run(connect: &ConnectArgs, node: NodeId, is_cordoned: bool) -> anyh
     if connect.json {
         output::json(&json!({ "node": node, "cordoned": is_cordoned }));
     } else if is_cordoned {
-        output::line(&format!("node {node} is cordoned: it gets no new replicas"));
+        output::line(&format!("node {node} is cordoned: no new replicas are placed on it"));
     } else {
         output::line(&format!("node {node} is uncordoned"));
     }
@@ -78,12 +78,12 @@ pub async fn maintenance(connect: &ConnectArgs, args: &MaintenanceArgs) -> anyho
     Ok(ExitCode::SUCCESS)
 }
 
-/// The partitions that a node leads.
+/// Counts of the partitions that a node leads.
 #[derive(Default)]
 struct Led {
-    /// With another in-sync replica.
+    /// Partitions with another in-sync replica.
     movable: u64,
-    /// Without one.
+    /// Partitions whose only in-sync replica is the leader.
     sole: u64,
 }
 

@@ -1,4 +1,4 @@
-//! `chronik cluster drain`: cordons a node and moves every replica off it, so that it can be switched off.
+//! `chronik cluster drain`: cordons a node and reassigns all its replicas, so that it can be decommissioned.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -21,25 +21,24 @@ const FENCE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Arguments of `chronik cluster drain`.
 #[derive(Args)]
 pub struct DrainArgs {
-    /// The node
+    /// The node id
     #[arg(value_name = "NODE", value_parser = typed::node)]
     node: NodeId,
-    /// Forget the node afterwards: for one that was stopped for good. It must have no vote any more
-    /// (`remove-voter`)
+    /// Unregister the node afterwards, if it is permanently stopped. It must no longer be a voter (`remove-voter`)
     #[arg(long, conflicts_with = "no_wait")]
     unregister: bool,
     #[command(flatten)]
     moves: MoveArgs,
 }
 
-/// Moves everything off the node.
+/// Reassigns all replicas of the node.
 pub async fn run(connect: &ConnectArgs, args: &DrainArgs) -> anyhow::Result<ExitCode> {
     let client = connect.connect_to_change().await?;
     let mut cluster = moving::read(&client, None).await?;
     let node = args.node;
     anyhow::ensure!(
         cluster.knows(node),
-        "there is no node {node}: the cluster has {}",
+        "node {node} does not exist; the cluster's nodes are {}",
         listed(&cluster.ids())
     );
     if args.unregister {
@@ -48,11 +47,11 @@ pub async fn run(connect: &ConnectArgs, args: &DrainArgs) -> anyhow::Result<Exit
     }
     let mut moves = match cluster.drain(node) {
         Err(error @ PlanError::TooFewNodes { .. }) if cluster.down.contains(&node) => {
-            anyhow::bail!("{error}. If node {node} is gone for good, you can instead {REPLACE}")
+            anyhow::bail!("{error}. If node {node} is permanently lost, you can instead {REPLACE}")
         }
         moves => moves?,
     };
-    // Only after planning, so that a drain that is rejected changes nothing.
+    // Cordon only after planning, so that a rejected drain changes nothing.
     if !args.moves.dry_run && cluster.ids().contains(&node) {
         set_cordoned(&client, node, true).await?;
         output::note(&format!("node {node} is cordoned; `chronik cluster uncordon {node}` reverts that"));
@@ -63,7 +62,7 @@ pub async fn run(connect: &ConnectArgs, args: &DrainArgs) -> anyhow::Result<Exit
     if args.unregister && !args.moves.dry_run && code == ExitCode::SUCCESS {
         unregister(&client, node).await?;
         if !connect.json {
-            output::line(&format!("node {node} is forgotten"));
+            output::line(&format!("node {node} is unregistered"));
         }
     }
     Ok(code)
@@ -80,7 +79,7 @@ async fn check_unregister(connect: &ConnectArgs, client: &Client, node: NodeId) 
     let remove = format!("run `chronik cluster remove-voter {node}`");
     match (is_voter, is_down) {
         (false, true) => Ok(()),
-        (false, false) => anyhow::bail!("node {node} is running, and would register again: {stop}"),
+        (false, false) => anyhow::bail!("node {node} is running and would register again: {stop}"),
         (true, true) if voters.len() <= 3 => anyhow::bail!(
             "node {node} is one of only {} voters, so the cluster needs it: {REPLACE}",
             voters.len()

@@ -1,4 +1,4 @@
-//! `chronik cluster lag`: how far followers are behind.
+//! `chronik cluster lag`: shows replication lag.
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
@@ -20,19 +20,19 @@ use crate::{names, output, typed};
 /// Arguments of `chronik cluster lag`.
 #[derive(Args)]
 pub struct LagArgs {
-    /// One topic only
+    /// Only this topic
     #[arg(long, value_name = "TOPIC", value_parser = topic_name)]
     topic: Option<String>,
-    /// Partitions that aren't behind, too
+    /// Include partitions without lag
     #[arg(long)]
     all: bool,
-    /// How many partitions to show
+    /// Maximum number of partitions to show
     #[arg(long, value_name = "N", default_value = "20", value_parser = typed::number::<usize>)]
     limit: usize,
-    /// Show it again and again, with how fast followers catch up
+    /// Refresh continuously, and show how fast followers catch up
     #[arg(long)]
     watch: bool,
-    /// How long to wait in between: seconds, or a length of time such as 500ms
+    /// Refresh interval: seconds, or a duration such as 500ms
     #[arg(long, value_name = "SECONDS", default_value = "2", value_parser = typed::wait, requires = "watch")]
     interval: Duration,
 }
@@ -41,11 +41,11 @@ pub struct LagArgs {
 struct Shown<'a> {
     #[serde(flatten)]
     report: &'a LagReport,
-    /// Nodes that didn't answer. The partitions that they lead are missing in the report.
+    /// Nodes that did not respond. The partitions that they lead are missing from the report.
     silent: &'a [NodeView],
 }
 
-/// Asks every node and prints the lag; with `--watch` again and again until it is interrupted.
+/// Queries every node and prints the lag. With `--watch`, repeats until interrupted.
 pub async fn run(connect: &ConnectArgs, args: &LagArgs) -> anyhow::Result<ExitCode> {
     const CLEAR: &str = "\x1b[2J\x1b[H";
     let servers = connect.servers()?;
@@ -62,7 +62,7 @@ pub async fn run(connect: &ConnectArgs, args: &LagArgs) -> anyhow::Result<ExitCo
         let (report, silent) = merge(answers, args.limit);
         match (connect.json, args.watch) {
             (true, false) => output::json(&Shown { report: &report, silent: &silent }),
-            // One line each, for programs.
+            // One JSON document per line.
             (true, true) => {
                 output::line(&serde_json::to_string(&Shown { report: &report, silent: &silent })?)
             }
@@ -88,14 +88,14 @@ fn path(args: &LagArgs) -> String {
     if args.all {
         path.push_str("&all=true");
     }
-    // A topic's name needs no escaping: it can only have letters, digits, dots, dashes and underscores.
+    // A topic name needs no escaping: it contains only letters, digits, dots, dashes and underscores.
     if let Some(topic) = &args.topic {
         path.push_str(&format!("&topic={topic}"));
     }
     path
 }
 
-/// Bytes that these moves still have to copy; `None` where the nodes don't say.
+/// Returns the bytes that these reassignments still have to copy, or `None` if the nodes do not report it.
 pub async fn of_moves(connect: &ConnectArgs, ongoing: &Ongoing) -> Option<u64> {
     let servers = connect.servers().ok()?;
     let path = format!("/v1/cluster/lag?limit={}", ongoing.len().saturating_mul(2).max(1_000));
@@ -117,7 +117,7 @@ fn bytes_to_copy(partition: &PartitionLag, ongoing: &Ongoing) -> u64 {
     partition.followers.iter().filter(is_new).map(|follower| follower.lag_bytes).sum()
 }
 
-/// Combines the leaders' reports: at most `limit` partitions, the largest lag first.
+/// Merges the leaders' reports into at most `limit` partitions, largest lag first.
 pub fn merge(
     answers: BTreeMap<NodeId, (String, Answer<LagReport>)>,
     limit: usize,

@@ -1,4 +1,4 @@
-//! `chronik cluster`: shows a cluster's state, and changes its nodes.
+//! `chronik cluster`: shows the cluster's state and manages its nodes.
 
 mod balance;
 mod cordon;
@@ -25,23 +25,22 @@ use clap::{Args, Subcommand};
 use crate::connect::{self, ConnectArgs};
 use crate::typed;
 
-const EXAMPLES: &str = "\
-Examples:
-  chronik cluster status                      what is wrong, and what to do
+const EXAMPLES: &str = "Examples:
+  chronik cluster status                      show cluster health, problems and remedies
   chronik cluster status --wait 5m            wait until the cluster is healthy
   chronik cluster safe-to-stop 2              exit with 0 if the cluster stays available without node 2
   chronik cluster maintenance enable 2        keep leadership off node 2
-  chronik cluster cordon 2                    node 2 gets no new replicas
-  chronik cluster lag --watch                 how far followers are behind, and how fast they catch up
-  chronik cluster add-voter 4@10.0.0.4:9092   node 4, which runs with --join, gets a vote
+  chronik cluster cordon 2                    place no new replicas on node 2
+  chronik cluster lag --watch                 show replication lag and catch-up rates
+  chronik cluster add-voter 4@10.0.0.4:9092   make node 4, which runs with --join, a voter
   chronik cluster remove-voter 1
-  chronik cluster drain 1                     cordon node 1, and move everything off it
-  chronik cluster drain 1 --unregister        the same for a node that was stopped for good, and forget it
-  chronik cluster rebalance --dry-run         what it would take to spread replicas and leaders evenly
-  chronik cluster balance --mode dry-run      what the background balancer would move, and why
+  chronik cluster drain 1                     cordon node 1 and reassign all its replicas
+  chronik cluster drain 1 --unregister        drain and unregister a permanently stopped node
+  chronik cluster rebalance --dry-run         show the plan to spread replicas and leaders evenly
+  chronik cluster balance --mode dry-run      show what the background balancer would move, and why
   chronik cluster promote --bootstrap-server hostB:9092
-                                              the only voter is gone for good: go on at hostB
-  chronik cluster recover --data-dir DIR      most voters are gone for good: what a recovery from here may lose
+                                              fail over to hostB after permanently losing the only voter
+  chronik cluster recover --data-dir DIR      after losing most voters, show what recovering from DIR may lose
   chronik cluster new-id --data-dir DIR       give a restored copy its own cluster id";
 
 /// Arguments of `chronik cluster`.
@@ -56,52 +55,52 @@ pub struct ClusterArgs {
 
 #[derive(Subcommand)]
 enum Action {
-    /// Show on one screen what is wrong with the cluster, and what to do
+    /// Show cluster health, with problems and their remedies
     Status(status::StatusArgs),
     /// Exit with 0 only if every partition and the metadata quorum stay available without a node
     SafeToStop(safe_to_stop::SafeToStopArgs),
-    /// Show how far followers are behind
+    /// Show the replication lag of followers
     Lag(lag::LagArgs),
-    /// Give a node that follows a vote on the metadata
+    /// Add an observer to the voters of the metadata quorum
     AddVoter {
-        /// The node
+        /// The node id and address
         #[arg(value_name = "ID@HOST:PORT", value_parser = Peer::parse)]
         voter: Peer,
     },
-    /// Take a node's vote on the metadata
+    /// Remove a voter from the metadata quorum
     RemoveVoter {
-        /// The node
+        /// The node id
         #[arg(value_name = "ID", value_parser = typed::node)]
         id: i32,
-        /// Remove one of three voters although it is down. The two that are left survive no failure
+        /// Remove one of three voters although it is down. The remaining two cannot tolerate a failure
         #[arg(long)]
         force: bool,
     },
     /// Place no new replicas on a node
     Cordon {
-        /// The node
+        /// The node id
         #[arg(value_name = "NODE", value_parser = typed::node)]
         node: i32,
     },
-    /// Let a cordoned or drained node get new replicas again
+    /// Allow new replicas on a cordoned or drained node again
     Uncordon {
-        /// The node
+        /// The node id
         #[arg(value_name = "NODE", value_parser = typed::node)]
         node: i32,
     },
-    /// Keep partition leadership off a node, also across its restarts; its replicas stay
+    /// Keep partition leadership off a node, even across restarts; its replicas stay in place
     Maintenance(cordon::MaintenanceArgs),
-    /// Cordon a node, and move every replica off it
+    /// Cordon a node and reassign all its replicas, to decommission it
     Drain(drain::DrainArgs),
-    /// Spread replicas and leaders evenly over the nodes
+    /// Spread replicas and leaders evenly across the nodes
     Rebalance(rebalance::RebalanceArgs),
-    /// Show the background balancer's plan and its reasons, or switch it on or off
+    /// Show the background balancer's plan and its reasons, or enable or disable it
     Balance(balance::BalanceArgs),
-    /// Go on without voters that are gone for good, from the copy of the node that is asked
+    /// Fail over to the specified node after permanently losing the voters
     Promote(promote::PromoteArgs),
     /// Rebuild the metadata quorum from a stopped node's data directory, after losing a majority of the voters
     Recover(offline::RecoverArgs),
-    /// Give a stopped node's data directory another cluster id
+    /// Assign a new cluster id to a stopped node's data directory
     NewId(offline::NewIdArgs),
 }
 

@@ -1,4 +1,4 @@
-//! `chronik cluster recover` and `new-id`: change the data directory of a node that is not running.
+//! `chronik cluster recover` and `new-id`: modify the data directory of a stopped node.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -15,12 +15,12 @@ use serde::Serialize;
 
 use crate::output;
 
-/// The most partitions that the text names in one list. `--json` has all.
+/// Maximum number of partitions in one list of the text output. `--json` lists all.
 const NAMED: usize = 20;
 
 #[derive(Args)]
 struct Directory {
-    /// The data directory. Its node must not be running
+    /// The data directory. The node must be stopped
     #[arg(long, value_name = "DIR", default_value = "./chronik-data")]
     data_dir: PathBuf,
 }
@@ -30,7 +30,7 @@ struct Directory {
 pub struct RecoverArgs {
     #[command(flatten)]
     directory: Directory,
-    /// Do it. Without this, only what may be lost is shown
+    /// Perform the recovery. Without this flag, only show what may be lost
     #[arg(long)]
     voters_are_gone: bool,
 }
@@ -40,7 +40,7 @@ pub struct RecoverArgs {
 pub struct NewIdArgs {
     #[command(flatten)]
     directory: Directory,
-    /// The new id, which every node of the cluster must get [default: a random one]
+    /// The new cluster id, which must be the same on every node [default: random]
     #[arg(long, value_name = "ID", value_parser = cluster_id, allow_hyphen_values = true)]
     cluster_id: Option<Uuid>,
 }
@@ -76,7 +76,7 @@ struct Recovery {
     damaged: Vec<AtRisk>,
 }
 
-/// The logs that a start would take offline.
+/// Returns the logs that would be taken offline at startup.
 fn damaged_logs(directory: &Path) -> anyhow::Result<Vec<PartitionKey>> {
     let (logs, _) = OfflineLogs::open(directory)?;
     let mut keys = logs.partitions();
@@ -84,8 +84,8 @@ fn damaged_logs(directory: &Path) -> anyhow::Result<Vec<PartitionKey>> {
     Ok(keys)
 }
 
-/// The partitions whose replica on `node` is not in sync, those without one, and those whose replica is in `damaged`,
-/// which is sorted.
+/// Returns the partitions whose replica on `node` is out of sync, those with no replica there, and those whose replica
+/// is in `damaged`, which must be sorted.
 fn at_risk(image: &Image, node: NodeId, damaged: &[PartitionKey]) -> [Vec<AtRisk>; 3] {
     let (mut behind, mut elsewhere, mut offline) = (Vec::new(), Vec::new(), Vec::new());
     for topic in image.topics() {
@@ -106,17 +106,17 @@ fn at_risk(image: &Image, node: NodeId, damaged: &[PartitionKey]) -> [Vec<AtRisk
     [behind, elsewhere, offline]
 }
 
-/// Shows what a recovery from this directory may lose, and performs it if that is confirmed.
+/// Shows what a recovery from this directory may lose, and performs it if confirmed.
 pub fn recover(args: &RecoverArgs, json: bool) -> anyhow::Result<ExitCode> {
     let directory = &args.directory.data_dir;
-    // Each locks the directory, and the node's errors say more.
+    // Both lock the directory, and the node's errors are more informative.
     drop(StoppedNode::open(directory)?);
     let damaged = damaged_logs(directory)?;
     let node = StoppedNode::open(directory)?;
     let (node_id, metadata) = (node.identity.node_id, &node.metadata);
     let former_voters: Vec<NodeId> = metadata.voters.iter().copied().filter(|id| *id != node_id).collect();
     if node.identity.role == IdentityRole::Standalone && former_voters.is_empty() {
-        anyhow::bail!("node {node_id} is a standalone node and has no quorum to recover: start it");
+        anyhow::bail!("node {node_id} is a standalone node and has no quorum to recover: start it normally");
     }
     let [not_in_sync, without_replica, damaged] = at_risk(&metadata.image, node_id, &damaged);
     let recovery = Recovery {
@@ -148,30 +148,32 @@ fn recovery_text(recovery: &Recovery) -> String {
     let mut lines = vec![
         format!("node {node_id} {is} the only voter of cluster {cluster_id}"),
         format!(
-            "its metadata end at offset {metadata_offset}; later changes that only other nodes have are lost"
+            "its metadata ends at offset {metadata_offset}; later changes that exist only on other \
+             nodes are lost"
         ),
     ];
     if committed_offset < metadata_offset {
         lines.push(format!(
-            "the changes after offset {committed_offset} are not known to be committed, and take effect"
+            "the changes after offset {committed_offset} are not known to be committed, but will take \
+             effect"
         ));
     }
     let at_risk = recovery.not_in_sync.len() + recovery.without_replica.len() + recovery.damaged.len();
     lines.push(format!(
-        "by these metadata it is in sync for {} of {}",
+        "according to this metadata it is in sync for {} of {}",
         recovery.partitions.saturating_sub(at_risk),
         count(recovery.partitions as u64, "partition", "partitions")
     ));
     let lists = [
         (
             &recovery.not_in_sync,
-            "not in sync here; the latest records are lost unless an in-sync replica survives",
+            "out of sync on this node; the latest records are lost unless an in-sync replica survives",
         ),
         (
             &recovery.without_replica,
-            "without a replica here; all records are lost unless another replica survives",
+            "without a replica on this node; all records are lost unless another replica survives",
         ),
-        (&recovery.damaged, "damaged here, and offline until another replica is elected"),
+        (&recovery.damaged, "corrupt on this node, and offline until another replica is elected"),
     ];
     for (partitions, meaning) in lists.into_iter().filter(|(partitions, _)| !partitions.is_empty()) {
         lines
@@ -180,21 +182,22 @@ fn recovery_text(recovery: &Recovery) -> String {
             format!("  {topic}-{partition}: replicas {}, ISR {}", listed(replicas), listed(isr))
         }));
         if partitions.len() > NAMED {
-            lines.push(format!("  and {} more, which --json lists", partitions.len() - NAMED));
+            lines.push(format!("  and {} more; --json lists all", partitions.len() - NAMED));
         }
     }
     if !recovery.former_voters.is_empty() {
         lines.push(format!(
-            "former voters ({}) must not run where they can't reach node {node_id}: a majority of them would be a second cluster",
+            "former voters ({}) must not run where they cannot reach node {node_id}: a majority of them \
+             would form a second cluster",
             listed(&recovery.former_voters)
         ));
     }
     lines.push(if recovery.done {
         format!(
-            "next steps (docs/guides/disaster-recovery.md):\n  \
-             1. start node {node_id} with `chronik raft-cluster`, and with --peers naming it and the voters to come\n  \
-             2. for partitions that stay offline, run `chronik topic elect TOPIC --unclean` before an empty node joins\n  \
-             3. start the other voters with the same --peers"
+            "next steps (docs/guides/disaster-recovery.md):\n  1. start node {node_id} with `chronik \
+             raft-cluster`, with --peers listing it and the future voters\n  2. for partitions that \
+             stay offline, run `chronik topic elect TOPIC --unclean` before an empty node joins\n  3. \
+             start the other voters with the same --peers"
         )
     } else {
         "nothing was changed. Choose the surviving node with the highest offset, make sure that the other voters are \
@@ -212,7 +215,7 @@ struct NewId {
     other_nodes: Vec<NodeId>,
 }
 
-/// Gives the directory another cluster id.
+/// Assigns a new cluster id to the directory.
 pub fn new_id(args: &NewIdArgs, json: bool) -> anyhow::Result<ExitCode> {
     let node = StoppedNode::open(&args.directory.data_dir)?;
     let (node_id, image) = (node.identity.node_id, &node.metadata.image);
@@ -229,8 +232,8 @@ pub fn new_id(args: &NewIdArgs, json: bool) -> anyhow::Result<ExitCode> {
         output::line(&format!("node {node_id} now belongs to cluster {id} instead of {previous}"));
         if !other_nodes.is_empty() {
             output::line(&format!(
-                "before any node starts, run this for each other node ({}) that doesn't have the id yet:\n  \
-                 chronik cluster new-id --data-dir DIR --cluster-id {id}",
+                "before starting any node, run this for each other node ({}) that does not have the id \
+                 yet:\n  chronik cluster new-id --data-dir DIR --cluster-id {id}",
                 listed(&other_nodes)
             ));
         }

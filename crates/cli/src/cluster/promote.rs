@@ -1,4 +1,4 @@
-//! `chronik cluster promote`: makes a follower the only voter, when the earlier voters are gone for good.
+//! `chronik cluster promote`: makes a follower the only voter after the previous voters are permanently lost.
 
 use std::process::ExitCode;
 
@@ -14,26 +14,27 @@ use crate::output;
 /// Arguments of `chronik cluster promote`.
 #[derive(Args)]
 pub struct PromoteArgs {
-    /// Do it. Without this, only what would happen is shown
+    /// Perform the promotion. Without this flag, only show what would happen
     #[arg(long)]
     voters_are_gone: bool,
-    /// Also lead partitions of which the node isn't an in-sync replica: what only others had is lost
+    /// Also lead partitions for which the node is not in the ISR (unclean election): records that only other replicas
+    /// had are lost
     #[arg(long)]
     unclean: bool,
 }
 
-/// Asks the node to go on alone.
+/// Requests the node's promotion to only voter.
 pub async fn run(connect: &ConnectArgs, args: &PromoteArgs) -> anyhow::Result<ExitCode> {
     let servers = connect.servers()?;
     let (Some(server), 1) = (servers.first(), servers.len()) else {
-        anyhow::bail!("name the one node that is to go on: --bootstrap-server HOST:PORT");
+        anyhow::bail!("specify exactly one node to promote: --bootstrap-server HOST:PORT");
     };
     connect.name_cluster(None)?;
     let request = PromoteRequest { voters_are_gone: args.voters_are_gone, unclean: args.unclean };
     let answer: PromoteAnswer =
         post_json(&connect.security()?, server, "/v1/cluster/promote", &request, connect.timeout())
             .await
-            .context("not promoted")?;
+            .context("promotion failed")?;
     if connect.json {
         output::json(&answer);
     } else {
@@ -42,9 +43,10 @@ pub async fn run(connect: &ConnectArgs, args: &PromoteArgs) -> anyhow::Result<Ex
     Ok(ExitCode::SUCCESS)
 }
 
-/// What was done, or would be.
+/// Describes the result of a promotion or of its dry run.
 pub fn text(answer: &PromoteAnswer) -> String {
-    let (goes_on, leads) = if answer.done { ("goes on", "leads") } else { ("would go on", "would lead") };
+    let (goes_on, leads) =
+        if answer.done { ("continues", "leads") } else { ("would continue", "would lead") };
     let mut text = format!(
         "node {} {goes_on} as the only voter, without {}; it {leads} {}",
         answer.node_id,
@@ -56,22 +58,22 @@ pub fn text(answer: &PromoteAnswer) -> String {
     );
     if answer.led_unclean > 0 {
         text.push_str(&format!(
-            ", of which it wasn't in sync on {}: what only others had is lost",
+            ", {} of them by unclean election: records that only other replicas had are lost",
             count(answer.led_unclean, "partition", "partitions")
         ));
     }
     if answer.offline > 0 {
         text.push_str(&format!(
-            "\n{} no leader: no in-sync replica is left (--unclean takes what there is)",
+            "\n{} no leader: no in-sync replica remains (--unclean elects an out-of-sync replica)",
             count(answer.offline, "partition has", "partitions have")
         ));
     }
     text.push_str(if answer.done {
-        "\na former voter that comes back follows this node as soon as the two reach each other, and gives up what only it has; until then \
-         clients must not reach it\n"
+        "\na former voter that returns follows this node as soon as the two connect, and discards \
+         records that only it has; until then, clients must not be able to reach it\n"
     } else {
-        "\nnothing was changed. If a former voter still runs, it would go on beside this node, as a second cluster: make sure that it \
-         doesn't, then add --voters-are-gone\n"
+        "\nnothing was changed. A former voter that is still running would continue as a second cluster \
+         (split brain): make sure that none is running, then add --voters-are-gone\n"
     });
     text
 }

@@ -1,4 +1,4 @@
-//! `chronik cluster rebalance`: replicas and leaders spread evenly.
+//! `chronik cluster rebalance`: spreads replicas and leaders evenly.
 
 use std::process::ExitCode;
 
@@ -14,14 +14,14 @@ use crate::output;
 /// Arguments of `chronik cluster rebalance`.
 #[derive(Args)]
 pub struct RebalanceArgs {
-    /// Move no replica, only give partitions back to their preferred leaders
+    /// Only elect preferred leaders; do not move replicas
     #[arg(long, conflicts_with = "dry_run")]
     leaders_only: bool,
     #[command(flatten)]
     moves: MoveArgs,
 }
 
-/// Moves replicas until they are spread evenly, then lets preferred leaders lead.
+/// Reassigns replicas until they are spread evenly, then elects the preferred leaders.
 pub async fn run(connect: &ConnectArgs, args: &RebalanceArgs) -> anyhow::Result<ExitCode> {
     let client = connect.connect_to_change().await?;
     if !args.leaders_only {
@@ -45,7 +45,7 @@ pub async fn elect_preferred(connect: &ConnectArgs, client: &Client) -> anyhow::
         );
         return Ok(refusals.exit_code());
     }
-    output::line(&format!("{} another leader", count(done.elected, "partition has", "partitions have")));
+    output::line(&format!("{} a new leader", count(done.elected, "partition has", "partitions have")));
     if done.unavailable > 0 {
         let skipped = count(done.unavailable, "partition", "partitions");
         output::line(&format!(

@@ -1,4 +1,4 @@
-//! The screens of `chronik cluster status` and `chronik cluster lag`.
+//! Text output of `chronik cluster status` and `chronik cluster lag`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -13,7 +13,7 @@ use chronik_status::{
 use super::view::{NodeView, View};
 use crate::output::table_text;
 
-/// One screen: the problems with what to do, then the nodes.
+/// Renders the status: problems and their remedies, then the nodes.
 pub fn status(view: &View) -> String {
     let status = &view.status;
     let mut text = String::new();
@@ -22,8 +22,7 @@ pub fn status(view: &View) -> String {
         Mode::Standalone => "standalone",
         Mode::RaftCluster => "raft cluster",
     };
-    let _ =
-        writeln!(text, "cluster {} ({mode})", status.cluster_id.as_deref().unwrap_or("without an id yet"));
+    let _ = writeln!(text, "cluster {} ({mode})", status.cluster_id.as_deref().unwrap_or("(no id yet)"));
     let _ = writeln!(text, "{}", metadata(status));
     let _ = writeln!(text, "{}", totals(status));
     text.push_str(&links(status));
@@ -35,7 +34,7 @@ pub fn status(view: &View) -> String {
         .followers
         .iter()
         .filter(|follower| follower.lag_records > 0 || follower.in_sync < follower.partitions)
-        // That one is down is told above.
+        // A follower that is down is already reported above.
         .filter(|follower| !status.is_down(follower.id))
         .collect();
     if !behind.is_empty() {
@@ -89,7 +88,7 @@ fn totals(status: &ClusterStatus) -> String {
     text
 }
 
-/// Whether others on the network can read what nodes send to each other.
+/// Summarizes which inter-broker connections are encrypted.
 fn links(status: &ClusterStatus) -> String {
     let connected: Vec<_> =
         status.peers.iter().filter(|peer| peer.state == PeerState::Connected && peer.id.is_some()).collect();
@@ -104,13 +103,13 @@ fn links(status: &ClusterStatus) -> String {
         number if number == connected.len() => "none encrypted".to_owned(),
         _ => format!("all encrypted except {}", names(&open, 0)),
     };
-    let links = count(connected.len() as u64, "connection between nodes", "connections between nodes");
+    let links = count(connected.len() as u64, "inter-broker connection", "inter-broker connections");
     format!("{links}, {encrypted}\n")
 }
 
 fn problems(problems: &[Problem]) -> String {
     if problems.is_empty() {
-        return "nothing is wrong\n".to_owned();
+        return "no problems found\n".to_owned();
     }
     let mut text = String::new();
     for problem in problems {
@@ -128,7 +127,7 @@ fn nodes(view: &View) -> String {
     let status = &view.status;
     let mut ids: Vec<NodeId> = status.brokers.iter().map(|broker| broker.id).collect();
     ids.extend(status.metadata.voters.iter().map(|voter| voter.id));
-    // A node that gives no answer, and is neither a broker nor a voter, has left the cluster.
+    // A node that does not respond and is neither a broker nor a voter has left the cluster.
     ids.extend(view.nodes.iter().filter(|node| node.silent.is_none()).map(|node| node.id));
     ids.sort_unstable();
     ids.dedup();
@@ -163,7 +162,7 @@ fn state(broker: Option<&BrokerStatus>, node: Option<&NodeView>, is_down: bool) 
         (Some(_), true) if is_down => "down",
         (Some(broker), false) if broker.fenced => "joining",
         (Some(broker), _) if broker.shutting_down => "ending",
-        (Some(_), true) => "no answer",
+        (Some(_), true) => "no response",
         (Some(_), false) => "up",
     }
     .to_owned();
@@ -184,13 +183,13 @@ fn role(status: &ClusterStatus, id: NodeId, node: Option<&NodeView>) -> String {
         return "observer".to_owned();
     };
     match (node.and_then(|node| node.role), voter.lag) {
-        (Some(MetadataRole::Candidate), _) => "voter, asks for votes".to_owned(),
+        (Some(MetadataRole::Candidate), _) => "voter, candidate".to_owned(),
         (_, Some(lag)) if lag > 0 => format!("voter, {} behind", count(lag, "entry", "entries")),
         _ => "voter".to_owned(),
     }
 }
 
-/// How fast a follower catches up with a leader: (leader, follower) to records and bytes a second.
+/// Catch-up rates: maps (leader, follower) to records and bytes per second.
 pub type Speeds = BTreeMap<(NodeId, NodeId), (u64, u64)>;
 
 fn followers(totals: &[&FollowerTotal], speeds: &Speeds) -> String {
@@ -232,7 +231,7 @@ fn catching_up(follower: &FollowerTotal, speeds: &Speeds) -> String {
     }
 }
 
-/// What differs between two reports, `elapsed_ms` apart, as speeds.
+/// Computes catch-up rates from two reports taken `elapsed_ms` apart.
 pub fn speeds(before: &LagReport, now: &LagReport, elapsed_ms: u64) -> Speeds {
     let mut speeds = Speeds::new();
     for follower in &now.followers {
@@ -249,7 +248,7 @@ pub fn speeds(before: &LagReport, now: &LagReport, elapsed_ms: u64) -> Speeds {
     speeds
 }
 
-/// Every follower, then the partitions that are furthest behind.
+/// Renders every follower, then the partitions with the largest lag.
 pub fn lag(report: &LagReport, silent: &[NodeView], speeds: &Speeds) -> String {
     let mut text = String::new();
     let totals: Vec<&FollowerTotal> = report.followers.iter().collect();
@@ -260,7 +259,7 @@ pub fn lag(report: &LagReport, silent: &[NodeView], speeds: &Speeds) -> String {
     }
     for node in silent {
         let reason = node.silent.as_deref().unwrap_or_default();
-        let _ = writeln!(text, "not asked: node {} at {}: {reason}", node.id, node.address);
+        let _ = writeln!(text, "no response from node {} at {}: {reason}", node.id, node.address);
     }
     if !report.partitions.is_empty() {
         text.push('\n');
@@ -268,7 +267,7 @@ pub fn lag(report: &LagReport, silent: &[NodeView], speeds: &Speeds) -> String {
     }
     if report.partitions_left_out > 0 {
         let more = count(report.partitions_left_out, "more partition", "more partitions");
-        let _ = writeln!(text, "{more}: --limit shows them");
+        let _ = writeln!(text, "{more}: raise --limit to show them");
     }
     text
 }

@@ -16,7 +16,7 @@ use crate::{output, typed};
 /// Arguments of `chronik cluster safe-to-stop`.
 #[derive(Args)]
 pub struct SafeToStopArgs {
-    /// The node
+    /// The node id
     #[arg(value_name = "NODE", value_parser = typed::node)]
     node: NodeId,
     /// Wait until it is safe, for at most TIME [default: 2m]
@@ -45,7 +45,7 @@ pub async fn run(connect: &ConnectArgs, args: &SafeToStopArgs) -> anyhow::Result
     Ok(if check.safe { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// The verdict of the first server that has one, and whether every server denied the request.
+/// Returns the verdict of the first server that has one, and whether every server denied the request.
 async fn check(security: &Security, servers: &[String], node: NodeId, limit: Duration) -> (StopCheck, bool) {
     let path = format!("/v1/cluster/safe-to-stop?node={node}");
     let (mut reasons, mut denials) = (Vec::new(), 0);

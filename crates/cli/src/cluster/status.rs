@@ -1,4 +1,4 @@
-//! `chronik cluster status`: what is wrong with the cluster, and what to do.
+//! `chronik cluster status`: shows cluster health, with problems and their remedies.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -11,10 +11,10 @@ use super::view::{self, View};
 use crate::connect::ConnectArgs;
 use crate::{output, typed};
 
-/// The time limit of `--wait` without a value.
+/// The timeout of `--wait` without a value.
 pub const DEFAULT_WAIT: &str = "2m";
 
-/// A denied request ends `--wait` after this time. Until then the node may be about to learn its users and ACLs.
+/// How long `--wait` tolerates denied requests. The node may still be loading its users and ACLs.
 pub const DENIAL_GRACE: Duration = Duration::from_secs(5);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -30,7 +30,7 @@ pub struct StatusArgs {
     wait: Option<Duration>,
 }
 
-/// Asks every node, and prints one screen.
+/// Queries every node and prints the status.
 pub async fn run(connect: &ConnectArgs, args: &StatusArgs) -> anyhow::Result<ExitCode> {
     let (security, servers) = (connect.security()?, connect.servers()?);
     let gather = async || view::gather(&security, &servers, connect.http_limit()).await;
@@ -53,7 +53,7 @@ pub async fn run(connect: &ConnectArgs, args: &StatusArgs) -> anyhow::Result<Exi
     Ok(ExitCode::SUCCESS)
 }
 
-/// Repeats `attempt` until its result `is_done` or `wait` is over, and returns the last result.
+/// Repeats `attempt` until its result satisfies `is_done` or `wait` elapses, and returns the last result.
 pub async fn poll<T>(
     wait: Option<Duration>,
     attempt: impl AsyncFn() -> T,

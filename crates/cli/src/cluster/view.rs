@@ -1,4 +1,4 @@
-//! The cluster as all of its nodes see it: asks each of them, and combines their answers.
+//! The merged view of the cluster: queries every node and combines the responses.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,14 +11,14 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
 
-/// What the nodes say, put together.
+/// The merged status of all nodes.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct View {
-    /// The status of the best-informed node (the metadata leader, else the one with the newest metadata). It
-    /// includes the peers and followers of all nodes, and the problems that any of them sees.
+    /// The status of the most up-to-date node (the metadata leader, otherwise the node with the newest metadata). It
+    /// includes the peers and followers of all nodes, and the problems that any of them reports.
     #[serde(flatten)]
     pub status: ClusterStatus,
-    /// Every node, asked or not.
+    /// Every node, whether or not it responded.
     pub nodes: Vec<NodeView>,
 }
 
@@ -31,34 +31,34 @@ impl View {
     }
 }
 
-/// A node and its answer.
+/// A node and a summary of its response.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct NodeView {
-    /// Its id.
+    /// The node id.
     pub id: NodeId,
-    /// Where it was asked.
+    /// The address that was queried.
     pub address: String,
-    /// Why it didn't answer.
+    /// Why the node did not respond.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub silent: Option<String>,
-    /// Its software's version.
+    /// The node's software version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// How long it has been running.
+    /// The node's uptime.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub uptime_ms: Option<u64>,
-    /// Its part in the metadata's quorum.
+    /// The node's role in the metadata quorum.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub role: Option<MetadataRole>,
 }
 
-/// A node's answer, or the reason why there is none.
+/// A node's response, or the reason why there is none.
 pub type Answer<T> = Result<T, String>;
 
-/// Asks one of `servers`, then every node that it names.
+/// Queries one of `servers`, then every node that it reports.
 ///
 /// # Errors
-/// Why none of `servers` answers.
+/// None of `servers` responds.
 pub async fn gather(security: &Security, servers: &[String], limit: Duration) -> anyhow::Result<View> {
     let (first, others) = first_answer(security, servers, limit).await?;
     let mut answers = ask_all(security, &others, "/v1/cluster/status", limit).await;
@@ -71,8 +71,8 @@ pub async fn gather(security: &Security, servers: &[String], limit: Duration) ->
     Ok(view)
 }
 
-/// Drops the responses of nodes outside the `asked` cluster, whose metadata can't be merged with its own. If there
-/// are any, returns a problem that says what each cluster holds.
+/// Drops the responses of nodes outside the bootstrap node's cluster, whose metadata cannot be merged with its own. If
+/// there are any, returns a problem that describes each cluster.
 fn keep_one_cluster(
     asked: Option<String>,
     answers: &mut BTreeMap<NodeId, (String, Answer<ClusterStatus>)>,
@@ -94,20 +94,21 @@ fn keep_one_cluster(
     });
     (clusters.len() > 1).then(|| Problem {
         severity: Severity::AtRisk,
-        // A new kind would make the status unreadable for earlier versions of the command line.
+        // A new kind would make the status unreadable for earlier versions of the CLI.
         kind: Kind::UnreachablePeer,
         what: format!("the nodes belong to different clusters: {}", described.collect::<Vec<_>>().join("; ")),
-        action: "delete no data yet, because clients may have written to each: follow docs/guides/scaling.md#two-clusters. \
-                 If they are one restored copy, stop them and give all the same id with `chronik cluster new-id --cluster-id`"
+        action: "do not delete any data yet, because clients may have written to each cluster: follow \
+             docs/guides/scaling.md#two-clusters. If the nodes are one restored copy, stop them and \
+             give all the same id with `chronik cluster new-id --cluster-id`"
             .to_owned(),
         advice: Advice::CompareClusters,
     })
 }
 
-/// Asks one of `servers` for the nodes, then every node for `path`.
+/// Discovers the nodes through one of `servers`, then requests `path` from every node.
 ///
 /// # Errors
-/// Why none of `servers` answers.
+/// None of `servers` responds.
 pub async fn ask_everyone<T: DeserializeOwned + Send + 'static>(
     security: &Security,
     servers: &[String],
@@ -119,7 +120,7 @@ pub async fn ask_everyone<T: DeserializeOwned + Send + 'static>(
     Ok(ask_all(security, &nodes, path, limit).await)
 }
 
-/// The status of the first server that returns one, and the other nodes that it knows.
+/// Returns the status of the first server that responds, and the other nodes that it knows.
 async fn first_answer(
     security: &Security,
     servers: &[String],
@@ -135,27 +136,27 @@ async fn first_answer(
             Err(error) => failed.push(error),
         }
     }
-    // A node that rejects the request is reachable: its reason is the one to report.
+    // A node that rejects the request is reachable, so report its error.
     let is_rejection =
         |error: &HttpError| matches!(error, HttpError::Authentication { .. } | HttpError::Refused { .. });
     if let Some(rejection) = failed.iter().position(is_rejection) {
         return Err(failed.swap_remove(rejection).into());
     }
     anyhow::bail!(
-        "no node answers: {}",
+        "no node responded: {}",
         failed.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
     )
 }
 
-/// The address for further questions to the answering node: the one that it registered, or else the one that
-/// it answered at.
+/// Returns the address for further requests to the responding node: its registered address, otherwise the address that
+/// it responded on.
 fn own_address(status: &ClusterStatus, servers: &[String]) -> String {
     let registered = status.broker(status.node_id).map(|broker| broker.address.clone());
     registered.filter(|address| !address.is_empty()).or_else(|| servers.first().cloned()).unwrap_or_default()
 }
 
-/// The addresses of the other nodes, as far as this one knows them. Those for clients are preferred to those
-/// between nodes.
+/// Returns the addresses of the other nodes known to this node. Client addresses are preferred to inter-broker
+/// addresses.
 fn addresses(status: &ClusterStatus) -> BTreeMap<NodeId, String> {
     let brokers = status.brokers.iter().map(|broker| (broker.id, &broker.address));
     let internal = status.brokers.iter().map(|broker| (broker.id, &broker.internal_address));
@@ -170,7 +171,7 @@ fn addresses(status: &ClusterStatus) -> BTreeMap<NodeId, String> {
     addresses
 }
 
-/// Asks all at once.
+/// Queries all nodes concurrently.
 async fn ask_all<T: DeserializeOwned + Send + 'static>(
     security: &Security,
     nodes: &BTreeMap<NodeId, String>,
@@ -198,7 +199,7 @@ async fn ask_all<T: DeserializeOwned + Send + 'static>(
     answers
 }
 
-/// Puts the answers together.
+/// Merges the nodes' responses.
 pub fn merge(answers: BTreeMap<NodeId, (String, Answer<ClusterStatus>)>) -> View {
     let mut nodes = Vec::new();
     let mut statuses: Vec<ClusterStatus> = Vec::new();
@@ -206,7 +207,7 @@ pub fn merge(answers: BTreeMap<NodeId, (String, Answer<ClusterStatus>)>) -> View
         let mut node = NodeView { id, address, ..NodeView::default() };
         match answer {
             Ok(status) if status.node_id != id => {
-                node.silent = Some(format!("answers as node {}", status.node_id))
+                node.silent = Some(format!("responded as node {}", status.node_id))
             }
             Ok(status) => {
                 node.version = Some(status.version.clone());
@@ -236,14 +237,14 @@ pub fn merge(answers: BTreeMap<NodeId, (String, Answer<ClusterStatus>)>) -> View
     View { status: best, nodes }
 }
 
-/// What only the node itself can say of itself.
+/// Returns the problems that only the node itself can report.
 fn of_the_node_alone(status: &ClusterStatus) -> Vec<Problem> {
     let mut problems = status.find_problems();
     problems.retain(|problem| problem.kind == Kind::NotReady);
     problems
 }
 
-/// A node that takes part and doesn't answer here.
+/// Returns a problem for an active cluster member that is unreachable from this client.
 fn unasked(node: &NodeView, status: &ClusterStatus) -> Option<Problem> {
     let reason = node.silent.as_ref()?;
     let is_told_already = status.broker(node.id).is_none_or(|broker| broker.fenced)
@@ -252,10 +253,11 @@ fn unasked(node: &NodeView, status: &ClusterStatus) -> Option<Problem> {
         severity: Severity::Notice,
         kind: Kind::UnreachablePeer,
         what: format!(
-            "node {} at {} takes part and can't be asked from here: {reason}",
+            "node {} at {} is active in the cluster but unreachable from here: {reason}",
             node.id, node.address
         ),
-        action: "if clients can't reach it either, it needs another `advertise`, or its port let through"
+        action: "if clients cannot reach it either, correct its `advertise` setting or open its port in the \
+             firewall"
             .to_owned(),
         advice: Advice::CorrectAdvertise,
     })

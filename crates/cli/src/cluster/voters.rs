@@ -1,4 +1,4 @@
-//! `chronik cluster add-voter` and `remove-voter`: who votes on the metadata.
+//! `chronik cluster add-voter` and `remove-voter`: change the voter set of the metadata quorum.
 
 use std::process::ExitCode;
 
@@ -18,13 +18,13 @@ use serde::Serialize;
 use crate::connect::ConnectArgs;
 use crate::output;
 
-/// The name by which DescribeQuorum knows the metadata.
+/// The metadata topic's name in DescribeQuorum.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
-/// The listener that nodes reach each other by.
+/// The name of the inter-broker listener.
 const INTERNAL_LISTENER: &str = "INTERNAL";
 
-/// The remedy for a dead node that the cluster can't do without.
+/// The remedy for a lost node that the cluster depends on.
 pub const REPLACE: &str =
     "start a replacement with the same settings and an empty data directory (docs/guides/replace-a-node.md)";
 
@@ -35,14 +35,14 @@ struct Changed {
     voters: Vec<NodeId>,
 }
 
-/// Gives a node a vote.
+/// Adds a voter.
 pub async fn add(connect: &ConnectArgs, voter: &Peer) -> anyhow::Result<ExitCode> {
     let client = connect.connect_to_change().await?;
     let before = quorum(&client).await?;
     let has_vote = ids(&before.current_voters).contains(&voter.id);
     anyhow::ensure!(
         !has_vote,
-        "node {} has a vote already; voters are {}",
+        "node {} is already a voter; voters are {}",
         voter.id,
         listed(&ids(&before.current_voters))
     );
@@ -64,15 +64,15 @@ pub async fn add(connect: &ConnectArgs, voter: &Peer) -> anyhow::Result<ExitCode
     report(connect, &client, voter.id, "votes").await
 }
 
-/// Takes a node's vote.
+/// Removes a voter.
 pub async fn remove(connect: &ConnectArgs, id: NodeId, force: bool) -> anyhow::Result<ExitCode> {
     let client = connect.connect_to_change().await?;
     let before = quorum(&client).await?;
     let voters = ids(&before.current_voters);
-    anyhow::ensure!(voters.contains(&id), "node {id} has no vote; voters are {}", listed(&voters));
+    anyhow::ensure!(voters.contains(&id), "node {id} is not a voter; voters are {}", listed(&voters));
     anyhow::ensure!(
         voters.len() > 1,
-        "node {id} is the only voter: give another node a vote first (`chronik cluster add-voter ID@HOST:PORT`)"
+        "node {id} is the only voter: add another voter first (`chronik cluster add-voter ID@HOST:PORT`)"
     );
     let down = down_nodes(&client).await?;
     let (left_down, left_up): (Vec<NodeId>, Vec<NodeId>) =
@@ -84,8 +84,8 @@ pub async fn remove(connect: &ConnectArgs, id: NodeId, force: bool) -> anyhow::R
     );
     anyhow::ensure!(
         force || voters.len() != 3 || !down.contains(&id),
-        "removing node {id} would leave two voters, which survive no failure: {REPLACE}, or add another voter \
-         first (`chronik cluster add-voter ID@HOST:PORT`). --force removes it anyway"
+        "removing node {id} would leave two voters, which cannot tolerate a failure: {REPLACE}, or add \
+         another voter first (`chronik cluster add-voter ID@HOST:PORT`). --force removes it anyway"
     );
     let request = RemoveRaftVoterRequest {
         cluster_id: None,
@@ -94,15 +94,15 @@ pub async fn remove(connect: &ConnectArgs, id: NodeId, force: bool) -> anyhow::R
     };
     let answer = client.send(To::Controller, &request).await?;
     ClientError::check(answer.error_code, answer.error_message.as_deref(), || format!("voter {id}"))?;
-    report(connect, &client, id, "votes no more").await
+    report(connect, &client, id, "is no longer a voter").await
 }
 
-/// The ids of the voters.
+/// Returns the voter ids.
 pub async fn current(client: &Client) -> anyhow::Result<Vec<NodeId>> {
     Ok(ids(&quorum(client).await?.current_voters))
 }
 
-/// The brokers that are fenced.
+/// Returns the fenced brokers.
 pub async fn down_nodes(client: &Client) -> anyhow::Result<Vec<NodeId>> {
     let request =
         DescribeClusterRequest { include_fenced_brokers: true, ..DescribeClusterRequest::default() };
@@ -117,7 +117,7 @@ fn ids(replicas: &[ReplicaState]) -> Vec<NodeId> {
     ids
 }
 
-/// The id of the node's data directory, if it is known. Zero stands for any directory.
+/// Returns the node's directory id, if known. Zero matches any directory.
 fn directory(replicas: &[ReplicaState], id: NodeId) -> Uuid {
     replicas
         .iter()
@@ -125,7 +125,7 @@ fn directory(replicas: &[ReplicaState], id: NodeId) -> Uuid {
         .map_or(Uuid::ZERO, |replica| replica.replica_directory_id)
 }
 
-/// The quorum as it is.
+/// Describes the current quorum.
 async fn quorum(client: &Client) -> anyhow::Result<PartitionDataResponse> {
     let topic = TopicData {
         topic_name: Str::from_static(METADATA_TOPIC),
@@ -133,12 +133,14 @@ async fn quorum(client: &Client) -> anyhow::Result<PartitionDataResponse> {
     };
     let answer = client.send(To::Controller, &DescribeQuorumRequest { topics: vec![topic] }).await?;
     ClientError::check(answer.error_code, answer.error_message.as_deref(), || {
-        "the metadata's quorum".to_owned()
+        "the metadata quorum".to_owned()
     })?;
     let partition = answer.topics.into_iter().flat_map(|topic| topic.partitions).next();
-    let Some(partition) = partition else { anyhow::bail!("the answer names no quorum of {METADATA_TOPIC}") };
+    let Some(partition) = partition else {
+        anyhow::bail!("the response contains no quorum for {METADATA_TOPIC}")
+    };
     ClientError::check(partition.error_code, partition.error_message.as_deref(), || {
-        "the metadata's quorum".to_owned()
+        "the metadata quorum".to_owned()
     })?;
     Ok(partition)
 }
@@ -157,7 +159,7 @@ async fn report(
     output::line(&format!("node {node} {done}; voters are {}", listed(&voters)));
     if voters.len().is_multiple_of(2) {
         output::line(&format!(
-            "{} voters survive the loss of {}, no more than {} would: an odd number is better",
+            "{} voters tolerate the loss of {}, the same as {} would: prefer an odd number of voters",
             voters.len(),
             (voters.len() - 1) / 2,
             voters.len() - 1

@@ -1,4 +1,4 @@
-//! `chronik log`: looks into the data directory of a node that does not run.
+//! `chronik log`: inspects the data directory of a stopped node.
 
 mod topics;
 
@@ -17,8 +17,7 @@ use crate::consume::as_json;
 use crate::{output, typed};
 use topics::{Partition, Topics};
 
-const EXAMPLES: &str = "\
-The node must not run. Nothing is written: what a start would recover is recovered in memory.
+const EXAMPLES: &str = "The node must be stopped. Nothing is written: log recovery runs in memory only.
 
 Examples:
   chronik log verify --data-dir ./chronik-data
@@ -33,10 +32,10 @@ pub struct LogArgs {
     /// The data directory
     #[arg(long, value_name = "DIR", default_value = "./chronik-data", global = true)]
     data_dir: PathBuf,
-    /// The topic, by name or id; every topic without this
+    /// The topic name or id [default: all topics]
     #[arg(long, value_name = "TOPIC", global = true)]
     topic: Option<String>,
-    /// The partition; every partition without this
+    /// The partition [default: all partitions]
     #[arg(long, short, value_name = "N", global = true, value_parser = typed::number::<i32>)]
     partition: Option<i32>,
     /// Print JSON
@@ -50,7 +49,7 @@ pub struct LogArgs {
 enum Action {
     /// Print record batches, or the records in them
     Dump {
-        /// Every record
+        /// Print individual records
         #[arg(long)]
         records: bool,
         #[command(flatten)]
@@ -58,8 +57,8 @@ enum Action {
     },
     /// Check every CRC, every length and every record
     Verify,
-    /// Print a digest of the batches of each partition, which is the same on every replica. With --from or
-    /// --to, of the batches that lie whole within these offsets
+    /// Print a digest of each partition's batches, which is the same on every replica. With --from or --to, only
+    /// batches entirely within that range are included
     Digest {
         #[command(flatten)]
         offsets: Offsets,
@@ -68,10 +67,10 @@ enum Action {
 
 #[derive(Args)]
 struct Offsets {
-    /// From this offset on
+    /// Start offset (inclusive)
     #[arg(long, value_name = "OFFSET", default_value = "0", value_parser = typed::number::<i64>)]
     from: i64,
-    /// Up to this offset, which is left out
+    /// End offset (exclusive)
     #[arg(long, value_name = "OFFSET", default_value_t = i64::MAX, hide_default_value = true, value_parser = typed::number::<i64>)]
     to: i64,
 }
@@ -105,7 +104,7 @@ fn look(args: &LogArgs) -> anyhow::Result<ExitCode> {
     }
 }
 
-/// True if the program that reads the output has ended.
+/// Returns true if the reader closed the pipe.
 fn is_broken_pipe(error: &anyhow::Error) -> bool {
     let kind = error.downcast_ref::<std::io::Error>().map(std::io::Error::kind);
     kind == Some(std::io::ErrorKind::BrokenPipe)
@@ -277,7 +276,7 @@ fn verify(
         output::json(&verification);
     } else {
         for cut in verification.cut {
-            output::line(&format!("the next start cuts: {cut}"));
+            output::line(&format!("the next startup will truncate: {cut}"));
         }
         let rows = verification.partitions.into_iter().map(|found| {
             [

@@ -1,4 +1,4 @@
-//! The topics of a data directory by name, and the logs that the arguments select.
+//! Resolves the topic names of a data directory, and selects logs by the command's arguments.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -14,32 +14,32 @@ pub struct Topics(BTreeMap<String, Uuid>);
 
 /// A partition that has a log, with the name of its topic.
 pub struct Partition {
-    /// The topic's name; its id if it has none any more.
+    /// The topic name, or its id if the name is no longer known.
     pub topic: String,
     /// The partition.
     pub key: PartitionKey,
 }
 
-/// A copy of a directory of files; `None` if it is not there.
+/// Copies a flat directory. Returns `None` if it does not exist.
 fn copy(directory: &Path) -> anyhow::Result<Option<tempfile::TempDir>> {
     let entries = match std::fs::read_dir(directory) {
         Ok(entries) => entries,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(error).with_context(|| format!("can't read {}", directory.display())),
+        Err(error) => return Err(error).with_context(|| format!("failed to read {}", directory.display())),
     };
-    let copy = tempfile::tempdir().context("can't make a temporary directory")?;
+    let copy = tempfile::tempdir().context("failed to create a temporary directory")?;
     for entry in entries {
         let path = entry?.path();
         if let Some(name) = path.file_name() {
             std::fs::copy(&path, copy.path().join(name))
-                .with_context(|| format!("can't copy {}", path.display()))?;
+                .with_context(|| format!("failed to copy {}", path.display()))?;
         }
     }
     Ok(Some(copy))
 }
 
 impl Topics {
-    /// Reads them from a copy, as reading metadata cuts off what is torn.
+    /// Reads the topics from a copy, because opening the metadata truncates torn writes.
     pub fn read(data_dir: &Path) -> anyhow::Result<Self> {
         let identity = Identity::find(data_dir)?;
         let is_voter = match &identity {
@@ -58,8 +58,8 @@ impl Topics {
         Ok(Self(image.topics().map(|topic| (topic.name.to_string(), topic.id)).collect()))
     }
 
-    /// The partitions of `topic` (a name or an id), or of every topic. With `partition`, only the one with
-    /// this index.
+    /// Selects the partitions of `topic` (a name or an id), or of every topic. With `partition`, selects only that
+    /// index.
     pub fn select(
         &self,
         logs: &OfflineLogs,
@@ -84,8 +84,8 @@ impl Topics {
         found.sort_by(|a, b| (&a.topic, a.key.partition).cmp(&(&b.topic, b.key.partition)));
         if let (Some(topic), true) = (topic, found.is_empty()) {
             match partition {
-                Some(partition) => bail!("there is no log of {topic}-{partition} here"),
-                None => bail!("there is no log of topic {topic} here: nothing was ever written to it"),
+                Some(partition) => bail!("no log for {topic}-{partition} in this data directory"),
+                None => bail!("no log for topic {topic} in this data directory: it was never written to"),
             }
         }
         Ok(found)
@@ -98,7 +98,7 @@ impl Topics {
         topic.parse().map_err(|_| {
             let names: Vec<&str> = self.0.keys().map(String::as_str).collect();
             let names = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
-            anyhow!("there is no topic of the name or id {topic} here; topics that are: {names}")
+            anyhow!("no topic with the name or id {topic} in this data directory; topics: {names}")
         })
     }
 }

@@ -1,4 +1,4 @@
-//! The records that wait to be sent, in a batch for each partition.
+//! Accumulates records in one batch per partition.
 
 use std::collections::BTreeMap;
 
@@ -13,35 +13,35 @@ use crate::{timestamp, topic_describe};
 /// A batch is sent when its records have this many bytes: 512 KiB, below the default limit of every broker.
 const BATCH_BYTES: usize = 512 << 10;
 
-/// What a record and a header take at most besides their own bytes.
+/// The maximum encoding overhead of a record and of a header.
 const AROUND_RECORD: usize = 64;
 const AROUND_HEADER: usize = 10;
 
-/// Collects records, and sends them.
+/// Accumulates records and sends them.
 pub struct Batches<'a> {
     args: &'a ProduceArgs,
     client: &'a Client,
     acks: i16,
     compression: Compression,
     partitions: Vec<i32>,
-    /// The partition for records without a key. It changes after each sending.
+    /// The partition for records without a key. It advances after each send.
     turn: usize,
-    /// The largest batch that the topic accepts, and the config that says so, if the broker tells.
+    /// The largest batch that the topic accepts and the config that sets this limit, if the broker reports it.
     limit: Option<(usize, &'static str)>,
     waiting: BTreeMap<i32, PartitionBatch>,
 }
 
-/// A batch, and the lines that it is made of.
+/// A batch and the input lines that it contains.
 struct PartitionBatch {
     records: BatchBuilder,
     first_line: u64,
     last_line: u64,
-    /// Bytes of key and value of the longest line.
+    /// The key and value size of the longest line.
     longest: usize,
 }
 
 impl<'a> Batches<'a> {
-    /// Asks what the topic takes.
+    /// Fetches the topic's batch size limit.
     pub async fn new(
         args: &'a ProduceArgs,
         client: &'a Client,
@@ -52,8 +52,8 @@ impl<'a> Batches<'a> {
         Ok(Self { args, client, acks, compression, partitions, turn: 0, limit, waiting: BTreeMap::new() })
     }
 
-    /// Adds the record of a line. If there is no room for it, the earlier records are sent first. So a line
-    /// that is too long is sent alone.
+    /// Adds the record for a line. If it does not fit, the earlier records are sent first, so an oversized line is sent
+    /// alone.
     pub async fn add(
         &mut self,
         line: u64,
@@ -72,7 +72,7 @@ impl<'a> Batches<'a> {
         if self.waiting.get(&partition).is_some_and(|batch| batch.records.size() + size > room) {
             self.send(sent).await?;
         }
-        // Sending may have moved the turn on.
+        // Sending may have advanced the round-robin partition.
         let partition = self.partition_for(key);
         let batch = self.waiting.entry(partition).or_insert_with(|| {
             let options = BatchOptions { encoding: self.compression.into(), ..BatchOptions::default() };
@@ -105,7 +105,7 @@ impl<'a> Batches<'a> {
         }
     }
 
-    /// Sends everything that waits.
+    /// Sends all pending batches.
     pub async fn send(&mut self, sent: &mut Sent) -> anyhow::Result<()> {
         self.turn = self.turn.wrapping_add(usize::from(!self.waiting.is_empty()));
         for (partition, mut batch) in std::mem::take(&mut self.waiting) {
@@ -152,8 +152,9 @@ impl<'a> Batches<'a> {
             _ => "",
         };
         anyhow!(
-            "{}, of {} bytes, is too long: it makes a batch of {size} bytes, and topic {topic} takes {limit} \
-             ({setting}). Raise that with `chronik topic alter {topic} --set {setting}={size}`{compress}",
+            "{} ({} bytes) is too large: its batch is {size} bytes, and topic {topic} accepts {limit} \
+             ({setting}). Raise the limit with `chronik topic alter {topic} --set \
+             {setting}={size}`{compress}",
             batch.lines(),
             batch.longest
         )

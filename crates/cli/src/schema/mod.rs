@@ -1,4 +1,4 @@
-//! Keys and values that are written by schemas: where the schemas are, and what the bytes mean.
+//! Schema-encoded keys and values: registry access, encoding and decoding.
 
 mod read;
 mod write;
@@ -13,23 +13,23 @@ use crate::connect::ConnectArgs;
 pub use read::{Meaning, SchemaReader, record_part};
 pub use write::SchemaArgs;
 
-/// The URL of a registry.
+/// Parses a schema registry URL.
 ///
 /// # Errors
-/// What to write instead.
+/// A message that describes the expected form.
 pub fn registry_url(text: &str) -> Result<HttpUrl, String> {
     let url = HttpUrl::parse(text).filter(|url| !url.address.starts_with(':'));
     let url = url.ok_or("expected http://HOST:PORT or https://HOST:PORT")?;
     if url.address.contains('@') {
-        return Err(
-            "leave out the user: it is the property basic.auth.user.info=USER:PASSWORD of --command-config"
-                .to_owned(),
-        );
+        return Err("remove the credentials from the URL: set basic.auth.user.info=USER:PASSWORD in \
+             --command-config instead"
+            .to_owned());
     }
     Ok(url)
 }
 
-/// The registry at these URLs, else at `schema.registry.url` of the client properties, else that of the cluster.
+/// Returns a client for the registry at these URLs, otherwise at `schema.registry.url` in the client properties,
+/// otherwise for the cluster's built-in registry.
 fn registry(cluster: &ConnectArgs, urls: &[HttpUrl]) -> anyhow::Result<SchemaRegistry> {
     let (settings, servers, limit) = (cluster.settings()?, cluster.servers()?, cluster.timeout());
     let urls = match &settings.registry_url {
@@ -44,21 +44,21 @@ fn registry(cluster: &ConnectArgs, urls: &[HttpUrl]) -> anyhow::Result<SchemaReg
         return Ok(SchemaRegistry::of_cluster(servers, &cluster.security()?, limit));
     }
     let login = settings.registry_login.as_ref().map_err(|problem| anyhow!("{problem}"))?;
-    // The cluster's credentials go to its own bootstrap servers only.
+    // The cluster's credentials are sent only to its own bootstrap servers.
     let is_own =
         |url: &HttpUrl| servers.contains(&url.address) && url.is_tls == settings.security.tls.is_some();
     let login = login.as_ref().or(settings.security.login.as_ref().filter(|_| urls.iter().all(is_own)));
     Ok(SchemaRegistry::elsewhere(&urls, &settings.security, login, limit)?)
 }
 
-/// Why the registry gave no answer, and what to do about it.
+/// Adds a remedy to the error of a failed registry request.
 fn unanswered(error: HttpError) -> anyhow::Error {
     let hint = match error {
         HttpError::NotHttp { .. } | HttpError::NotFound { .. } => {
-            "; name the registry of schemas with --schema-registry"
+            "; specify the schema registry with --schema-registry"
         }
         HttpError::Refused { status: 401, .. } => {
-            "; at a registry of its own, the user is the property basic.auth.user.info of --command-config"
+            "; for an external registry, set basic.auth.user.info in --command-config"
         }
         _ => "",
     };
@@ -68,22 +68,22 @@ fn unanswered(error: HttpError) -> anyhow::Error {
 fn parse(found: &RegisteredSchema) -> anyhow::Result<ParsedSchema> {
     let RegisteredSchema { id, kind, text, references } = found;
     let kind = SchemaType::from_name(kind)
-        .with_context(|| format!("schema {id} is of the type {kind}, which this program doesn't know"))?;
+        .with_context(|| format!("schema {id} has the unsupported type {kind}"))?;
     let referred =
         |one: &chronik_client::ReferredSchema| Referred { name: one.name.clone(), text: one.text.clone() };
     let references: Vec<Referred> = references.iter().map(referred).collect();
-    ParsedSchema::parse_stored(kind, text, &references).with_context(|| format!("schema {id} can't be used"))
+    ParsedSchema::parse_stored(kind, text, &references).with_context(|| format!("schema {id} is invalid"))
 }
 
-/// Waits for an answer, on a thread of its own. Records are shown one after the other, so there is nothing
-/// else to do meanwhile.
+/// Blocks on a registry request, on a separate thread. Records are printed in order, so there is no other work in the
+/// meantime.
 fn wait<T: Send>(answer: impl Future<Output = T> + Send) -> anyhow::Result<T> {
     let run = || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         Ok(runtime.block_on(answer))
     };
     let ended = std::thread::scope(|scope| scope.spawn(run).join());
-    ended.unwrap_or_else(|_| Err(anyhow!("asking the registry of schemas failed")))
+    ended.unwrap_or_else(|_| Err(anyhow!("the schema registry request failed")))
 }
 
 #[cfg(test)]

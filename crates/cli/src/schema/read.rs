@@ -1,4 +1,4 @@
-//! What keys and values mean that were written by schemas.
+//! Decodes schema-encoded keys and values.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -15,10 +15,10 @@ use super::{parse, registry, unanswered, wait};
 use crate::connect::ConnectArgs;
 use crate::output;
 
-/// Problems that are named one by one.
+/// How many decoding failures get an individual warning.
 const NAMED: u64 = 5;
 
-/// Reads `key` or `value`.
+/// Parses `key` or `value`.
 pub fn record_part() -> impl TypedValueParser<Value = RecordPart> {
     let names = [RecordPart::Key, RecordPart::Value].map(RecordPart::name);
     PossibleValuesParser::new(names).map(|name| match &*name {
@@ -27,7 +27,7 @@ pub fn record_part() -> impl TypedValueParser<Value = RecordPart> {
     })
 }
 
-/// What bytes mean that were written by a schema.
+/// A decoded key or value.
 pub struct Meaning {
     /// The schema's id.
     pub schema_id: i32,
@@ -40,18 +40,18 @@ struct Fetched {
     schema: ParsedSchema,
 }
 
-/// Reads parts of a topic's records by their schemas, which it fetches as they come up.
+/// Decodes a topic's keys and values, and fetches their schemas on demand.
 pub struct SchemaReader {
     registry: SchemaRegistry,
     topic: String,
     parts: Vec<RecordPart>,
-    /// Those that were fetched, or why they can't be used.
+    /// The fetched schemas, or why they are unusable.
     schemas: HashMap<SchemaName, Result<Fetched, String>>,
     unread: u64,
 }
 
 impl SchemaReader {
-    /// Nothing is asked yet.
+    /// Creates a reader. Does not contact the registry yet.
     pub fn new(
         cluster: &ConnectArgs,
         urls: &[HttpUrl],
@@ -67,11 +67,11 @@ impl SchemaReader {
         })
     }
 
-    /// What a part of a record means; `None` if it is to be shown as it is. That is told, if a schema should
-    /// say more.
+    /// Decodes a key or value. Returns `None` if it should be printed unchanged, with a warning if it appears to
+    /// reference a schema.
     ///
     /// # Errors
-    /// The registry doesn't answer.
+    /// The registry does not respond.
     pub fn read(
         &mut self,
         part: RecordPart,
@@ -89,7 +89,7 @@ impl SchemaReader {
                 let subject = format!("{}-{name}", self.topic);
                 let found = wait(self.registry.by_name(named, &subject))?
                     .map_err(unanswered)
-                    .with_context(|| format!("{named} can't be had"))?;
+                    .with_context(|| format!("failed to fetch {named}"))?;
                 new.insert(match found {
                     Some(found) => parse(&found)
                         .map(|schema| Fetched { id: found.id, schema })
@@ -111,8 +111,8 @@ impl SchemaReader {
                 self.unread += 1;
                 if self.unread <= NAMED {
                     output::warning(&format!(
-                        "the {name} at offset {} of partition {partition} is shown as it is: it seems to be written by \
-                         {named}, but {problem}",
+                        "printing the {name} at offset {} of partition {partition} undecoded: it \
+                         appears to use {named}, but {problem}",
                         record.offset
                     ));
                 }
@@ -121,10 +121,10 @@ impl SchemaReader {
         }
     }
 
-    /// Tells how many problems there were, if they were not all named.
+    /// Prints the total number of decoding failures, if some were not reported individually.
     pub fn finish(&self) {
         if self.unread > NAMED {
-            output::warning(&format!("{} keys and values were shown as they are", self.unread));
+            output::warning(&format!("{} keys and values were printed undecoded", self.unread));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Writes keys and values by schemas.
+//! Encodes keys and values with schemas.
 
 use std::borrow::Cow;
 use std::path::{Path, PathBuf};
@@ -15,43 +15,43 @@ use super::{parse, registry, registry_url, unanswered};
 use crate::connect::ConnectArgs;
 use crate::typed;
 
-/// Which schemas values and keys are written by.
+/// Flags that select the key and value schemas.
 #[derive(Args)]
 pub struct SchemaArgs {
-    /// Each value is JSON, and is sent as the schema with this id says
+    /// Read each value as JSON and encode it with the schema that has this id
     #[arg(long, value_name = "N", value_parser = typed::positive::<i32>)]
     value_schema_id: Option<i32>,
-    /// The same with the latest schema of this subject
+    /// Encode values with the latest schema of this subject
     #[arg(long, value_name = "SUBJECT", conflicts_with = "value_schema_id")]
     value_schema_subject: Option<String>,
-    /// The same with the schema in this file. It is registered under TOPIC-value, or --value-schema-subject
+    /// Encode values with the schema in this file, which is registered under TOPIC-value or --value-schema-subject
     #[arg(long, value_name = "FILE", conflicts_with = "value_schema_id")]
     value_schema_file: Option<PathBuf>,
-    /// What the file is; without this, its name says it: .avsc, .proto or .json (JSON Schema)
+    /// The type of the value schema file [default: by extension: .avsc, .proto or .json (JSON Schema)]
     #[arg(long, value_name = "TYPE", requires = "value_schema_file", conflicts_with = "value_schema_id")]
     value_schema_type: Option<Kind>,
-    /// A registered schema that the file refers to, by its name there: an import, the name of a type, a URL.
-    /// Without more it is the latest version of the subject of that name
+    /// A registered schema that the file references, by its name in the file: an import, a type name or a URL. Defaults
+    /// to the latest version of the subject with that name
     #[arg(long, value_name = "NAME[=SUBJECT][:VERSION]", value_parser = reference, requires = "value_schema_file")]
     #[arg(conflicts_with = "value_schema_id")]
     value_schema_reference: Vec<SchemaReference>,
-    /// Each key is JSON, and is sent as the schema with this id says
+    /// Read each key as JSON and encode it with the schema that has this id
     #[arg(long, value_name = "N", value_parser = typed::positive::<i32>, requires = "keys")]
     key_schema_id: Option<i32>,
-    /// The same with the latest schema of this subject
+    /// Encode keys with the latest schema of this subject
     #[arg(long, value_name = "SUBJECT", conflicts_with = "key_schema_id", requires = "keys")]
     key_schema_subject: Option<String>,
-    /// The same with the schema in this file. It is registered under TOPIC-key, or --key-schema-subject
+    /// Encode keys with the schema in this file, which is registered under TOPIC-key or --key-schema-subject
     #[arg(long, value_name = "FILE", conflicts_with = "key_schema_id", requires = "keys")]
     key_schema_file: Option<PathBuf>,
-    /// What that file is
+    /// The type of the key schema file
     #[arg(long, value_name = "TYPE", requires = "key_schema_file", conflicts_with = "key_schema_id")]
     key_schema_type: Option<Kind>,
-    /// A registered schema that it refers to
+    /// A registered schema that the key schema file references
     #[arg(long, value_name = "NAME[=SUBJECT][:VERSION]", value_parser = reference, requires = "key_schema_file")]
     #[arg(conflicts_with = "key_schema_id")]
     key_schema_reference: Vec<SchemaReference>,
-    /// Where the schemas are, if not at the cluster's own nodes
+    /// Schema registry URL, if not the cluster's built-in registry
     #[arg(long, value_name = "URL[,...]", value_delimiter = ',', value_parser = registry_url)]
     schema_registry: Vec<HttpUrl>,
 }
@@ -63,7 +63,7 @@ enum Kind {
     Protobuf,
 }
 
-/// What the flags say of one part of records.
+/// The schema flags for either the key or the value.
 struct Chosen<'a> {
     part: RecordPart,
     id: Option<i32>,
@@ -73,13 +73,13 @@ struct Chosen<'a> {
     references: &'a [SchemaReference],
 }
 
-/// Writes the parts of records that have a schema.
+/// Encodes the keys and values that have a schema.
 pub struct SchemaWriter {
     key: Option<PartWriter>,
     value: Option<PartWriter>,
 }
 
-/// Writes JSON by one schema.
+/// Encodes JSON with one schema.
 struct PartWriter {
     part: RecordPart,
     schema_id: i32,
@@ -87,7 +87,7 @@ struct PartWriter {
 }
 
 impl SchemaArgs {
-    /// What writes the records of a topic.
+    /// Creates the encoder for a topic's records.
     pub async fn writer(&self, cluster: &ConnectArgs, topic: &str) -> anyhow::Result<SchemaWriter> {
         let key = Chosen {
             part: RecordPart::Key,
@@ -108,7 +108,7 @@ impl SchemaArgs {
         if !key.is_any() && !value.is_any() {
             anyhow::ensure!(
                 self.schema_registry.is_empty(),
-                "--schema-registry says where schemas are, and nothing says which one to use: add --value-schema-id, \
+                "--schema-registry is set, but no schema is selected: add --value-schema-id, \
                  --value-schema-subject or --value-schema-file"
             );
             return Ok(SchemaWriter { key: None, value: None });
@@ -126,7 +126,7 @@ impl Chosen<'_> {
         self.id.is_some() || self.subject.is_some() || self.file.is_some()
     }
 
-    /// What writes the part; `None` if it is sent as it is.
+    /// Creates the encoder for the key or value. Returns `None` if it is sent unchanged.
     async fn writer(&self, registry: &SchemaRegistry, topic: &str) -> anyhow::Result<Option<PartWriter>> {
         let part = self.part.name();
         let of_topic = format!("{topic}-{part}");
@@ -135,10 +135,12 @@ impl Chosen<'_> {
             let text = std::fs::read(path).map_err(anyhow::Error::from);
             let text = text
                 .and_then(|bytes| Ok(text::text(bytes)?))
-                .with_context(|| format!("can't read {}", path.display()))?;
+                .with_context(|| format!("failed to read {}", path.display()))?;
             let subject = self.subject.unwrap_or(&of_topic);
             let registered = registry.register(subject, kind, &text, self.references).await;
-            registered.map_err(unanswered).with_context(|| format!("{} is not registered", path.display()))?
+            registered
+                .map_err(unanswered)
+                .with_context(|| format!("failed to register {}", path.display()))?
         } else if let Some(id) = self.id {
             let found = registry.by_id(id, &of_topic).await.map_err(unanswered)?;
             found.with_context(|| format!("the registry has no schema {id} (--{part}-schema-id)"))?
@@ -146,7 +148,8 @@ impl Chosen<'_> {
             let found = registry.latest(subject).await.map_err(unanswered)?;
             found.with_context(|| {
                 format!(
-                    "the registry has no subject {subject} (--{part}-schema-subject): a topic's is {of_topic}"
+                    "the registry has no subject {subject} (--{part}-schema-subject): the topic's \
+                     default subject is {of_topic}"
                 )
             })?
         } else {
@@ -162,7 +165,8 @@ impl Chosen<'_> {
             (Some(Kind::Json), _) | (None, "json") => Ok(SchemaType::Json),
             (Some(Kind::Protobuf), _) | (None, "proto") => Ok(SchemaType::Protobuf),
             _ => bail!(
-                "the name of {} doesn't say what it is: add --{}-schema-type avro, json or protobuf",
+                "cannot infer the schema type from the name of {}: add --{}-schema-type avro, json or \
+                 protobuf",
                 path.display(),
                 self.part.name()
             ),
@@ -179,10 +183,10 @@ impl SchemaWriter {
         self.value.is_some()
     }
 
-    /// The bytes of a record whose parts are JSON where they have a schema. A tombstone's value has none.
+    /// Encodes a record whose key and value are JSON where they have a schema. A tombstone's value is not encoded.
     ///
     /// # Errors
-    /// What is wrong with them, and where.
+    /// What is invalid, and where.
     pub fn write<'a>(
         &self,
         key: Option<&'a [u8]>,
@@ -203,18 +207,18 @@ impl PartWriter {
         let part = self.part.name();
         let value: Value = serde_json::from_slice(json).map_err(|error| {
             let whole = error.to_string();
-            // It counts lines within the value.
+            // The parser's line numbers are relative to the value.
             let problem = whole.split(" at line ").next().unwrap_or_default();
-            anyhow!("the {part} is no JSON: {problem}, at its byte {}", error.column())
+            anyhow!("the {part} is not valid JSON: {problem}, at byte {}", error.column())
         })?;
         let payload = self.schema.encode(&value);
         let payload = payload
-            .map_err(|misfit| anyhow!("the {part} doesn't fit schema {}: {misfit}", self.schema_id))?;
+            .map_err(|misfit| anyhow!("the {part} does not match schema {}: {misfit}", self.schema_id))?;
         Ok(frame(self.schema_id, &payload))
     }
 }
 
-/// Reads `NAME[=SUBJECT][:VERSION]`.
+/// Parses `NAME[=SUBJECT][:VERSION]`.
 fn reference(text: &str) -> Result<SchemaReference, String> {
     let version =
         text.rsplit_once(':').and_then(|(rest, version)| Some((rest, version.parse::<i32>().ok()?)));

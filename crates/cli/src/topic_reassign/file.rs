@@ -1,4 +1,4 @@
-//! A plan in a file, in the form of Kafka's tool for reassignments.
+//! Reassignment plan files, in the format of kafka-reassign-partitions.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -9,13 +9,13 @@ use serde::Deserialize;
 
 use crate::input;
 
-/// The form of the file; there is no other.
+/// The only version of the file format.
 const VERSION: i64 = 1;
 
-/// The directory that stands for whichever the node takes.
+/// The log directory value that lets the node choose.
 const ANY_DIRECTORY: &str = "any";
 
-/// The wanted replicas of a partition.
+/// The target replicas of a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct Target {
     /// The topic.
@@ -48,11 +48,12 @@ fn version() -> i64 {
 /// Reads a plan; `-` is standard input.
 ///
 /// # Errors
-/// Why it can't be read.
+/// The plan is unreadable or invalid.
 pub fn read(path: &Path) -> anyhow::Result<Vec<Target>> {
     let path = if path == Path::new("-") { Path::new("/dev/stdin") } else { path };
-    let text = input::read_text(path).with_context(|| format!("can't read the plan {}", path.display()))?;
-    parse(&text).with_context(|| format!("the plan {} can't be used", path.display()))
+    let text =
+        input::read_text(path).with_context(|| format!("failed to read the plan {}", path.display()))?;
+    parse(&text).with_context(|| format!("invalid plan {}", path.display()))
 }
 
 fn parse(text: &str) -> anyhow::Result<Vec<Target>> {
@@ -60,31 +61,35 @@ fn parse(text: &str) -> anyhow::Result<Vec<Target>> {
         r#"expected {"partitions": [{"topic": "orders", "partition": 0, "replicas": [1, 2, 3]}]}"#;
     ensure!(
         !text.contains("Proposed partition reassignment configuration"),
-        "it holds all that kafka-reassign-partitions printed: keep only the JSON below \"Proposed partition reassignment \
-         configuration\""
+        "the file contains the full output of kafka-reassign-partitions: keep only the JSON below \
+         \"Proposed partition reassignment configuration\""
     );
     let plan: Plan = serde_json::from_str(text).with_context(|| EXPECTED)?;
     ensure!(
         plan.version == VERSION,
-        "its version is {}, and {VERSION} is the only one that is known",
+        "unsupported version {}; only version {VERSION} is supported",
         plan.version
     );
     let mut seen = BTreeSet::new();
     for Planned { target: Target { topic, partition, replicas }, log_dirs } in &plan.partitions {
         if !are_replicas(replicas) {
-            bail!("the replicas of {topic}-{partition} are {replicas:?}: at least one node, and none twice");
+            bail!(
+                "invalid replicas {replicas:?} for {topic}-{partition}: expected at least one node and \
+                 no duplicates"
+            );
         }
         if let Some(directory) = log_dirs.iter().find(|directory| *directory != ANY_DIRECTORY) {
             bail!(
-                "{topic}-{partition} is to be in {directory:?}: directories can't be chosen; leave log_dirs out"
+                "{topic}-{partition} specifies the log directory {directory:?}, which is unsupported: \
+                 remove log_dirs"
             );
         }
-        ensure!(seen.insert((topic, *partition)), "{topic}-{partition} is there twice");
+        ensure!(seen.insert((topic, *partition)), "{topic}-{partition} is listed twice");
     }
     Ok(plan.partitions.into_iter().map(|planned| planned.target).collect())
 }
 
-/// True if these can be a partition's replicas: some nodes, each once.
+/// Returns true if this is a valid replica list: non-empty and without duplicates.
 pub fn are_replicas(nodes: &[NodeId]) -> bool {
     let unique: BTreeSet<NodeId> = nodes.iter().copied().collect();
     !nodes.is_empty() && unique.len() == nodes.len() && unique.first().is_some_and(|id| *id >= 0)
