@@ -1,5 +1,5 @@
-//! Documents for the index's writer. Documents that are made together share their memory. Separate ones would
-//! need dozens of allocations each, which another thread would free.
+//! Documents for the index writer. Documents that are built together share an arena; separate ones would each need
+//! dozens of allocations, which another thread would free.
 
 use std::fmt;
 use std::ops::Range;
@@ -10,12 +10,12 @@ use tantivy::DateTime;
 use tantivy::schema::Field;
 use tantivy::schema::document::{Document, ReferenceValue, ReferenceValueLeaf, Value};
 
-/// A part of a document. Parts of parts follow it.
+/// A node of a document. Its children follow it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Node {
     /// The next node is the value of this field.
     Field(Field),
-    /// The text, as a part of [`DocumentArena::texts`].
+    /// A string, as a range of [`DocumentArena::texts`].
     Text {
         start: usize,
         len: u32,
@@ -25,24 +25,24 @@ pub(crate) enum Node {
     F64(f64),
     Bool(bool),
     Date(DateTime),
-    /// This many nodes follow that belong to it.
+    /// An array, with the number of descendant nodes that follow.
     Array(usize),
-    /// This many nodes follow that belong to it: names and values in turn.
+    /// An object, with the number of descendant nodes that follow: names and values alternate.
     Object(usize),
 }
 
-/// Nodes. Each is followed by the nodes that belong to it.
+/// Nodes in preorder.
 #[derive(Default)]
 pub(crate) struct Tree(Vec<Node>);
 
 impl Tree {
-    /// Adds a node that others may belong to. Returns the place for [`Self::close`].
+    /// Adds a node that may have children. Returns its index for [`Self::close`].
     pub(crate) fn open(&mut self, node: Node) -> usize {
         self.0.push(node);
         self.0.len() - 1
     }
 
-    /// Ends the node at `place`. If nothing belongs to it, it is removed.
+    /// Closes the node at `place`, and removes it if it has no children.
     pub(crate) fn close(&mut self, place: usize) {
         let following = self.0.len().saturating_sub(place + 1);
         if following == 0 {
@@ -57,7 +57,7 @@ impl Tree {
     }
 }
 
-/// Bytes of documents that the writer has got and not finished yet.
+/// The bytes of documents that the writer has received but not yet indexed.
 #[derive(Clone, Default)]
 pub(crate) struct Pending(Arc<AtomicUsize>);
 
@@ -72,7 +72,7 @@ impl Pending {
     }
 }
 
-/// This many bytes are pending until this is dropped.
+/// Counts this many bytes as pending until it is dropped.
 struct Held {
     pending: Pending,
     bytes: usize,
@@ -89,18 +89,18 @@ impl Drop for Held {
 pub(crate) struct DocumentArena {
     nodes: Vec<Node>,
     texts: String,
-    /// Where the nodes of each document end.
+    /// The end index of each document's nodes.
     ends: Vec<usize>,
-    /// Counts their memory as pending until the last of them is dropped.
+    /// Counts the arena's memory as pending until its last document is dropped.
     _held: Option<Held>,
 }
 
 impl DocumentArena {
-    /// Keeps a text, for a node.
+    /// Stores a string and returns its node.
     pub(crate) fn text(&mut self, text: &str) -> Node {
         let start = self.texts.len();
         self.texts.push_str(text);
-        // No record has such a length.
+        // No record is this long.
         Node::Text { start, len: u32::try_from(text.len()).unwrap_or(0) }
     }
 
@@ -109,7 +109,7 @@ impl DocumentArena {
         self.nodes.extend([Node::Field(field), value]);
     }
 
-    /// Adds a value of many nodes, and empties `tree`.
+    /// Adds a multi-node value, and empties `tree`.
     pub(crate) fn add_tree(&mut self, field: Field, tree: &mut Tree) {
         if !tree.0.is_empty() {
             self.nodes.push(Node::Field(field));
@@ -117,18 +117,17 @@ impl DocumentArena {
         }
     }
 
-    /// The document is whole.
+    /// Finishes the current document.
     pub(crate) fn end(&mut self) {
         self.ends.push(self.nodes.len());
     }
 
-    /// The memory that it takes.
+    /// Returns the arena's memory use.
     pub(crate) fn bytes(&self) -> usize {
         self.texts.len() + size_of_val(self.nodes.as_slice())
     }
 
-    /// The documents, in the order in which they were made. Their memory is pending until the last of them is
-    /// dropped.
+    /// Returns the documents in insertion order. Their memory counts as pending until the last one is dropped.
     pub(crate) fn documents(
         mut self,
         pending: &Pending,
@@ -144,7 +143,7 @@ impl DocumentArena {
         })
     }
 
-    /// The node after the one at `place` and everything that belongs to it.
+    /// Returns the index after the node at `place` and its descendants.
     fn behind(&self, place: usize) -> usize {
         match self.nodes.get(place) {
             Some(Node::Array(nodes) | Node::Object(nodes)) => place + 1 + nodes,

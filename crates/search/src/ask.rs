@@ -1,4 +1,4 @@
-//! Translates a request over HTTP to requests for nodes, and their answers back.
+//! Translates an HTTP request into requests to nodes, and their responses into the HTTP response.
 
 use std::time::Instant;
 
@@ -22,56 +22,55 @@ use crate::shard::{From, Order, Rank, RawHit, RecordsRequest, ShardError, ShardR
 use crate::time;
 use std::sync::Arc;
 
-/// The default number of hits in one answer.
+/// The default number of hits in one response.
 const LIMIT: usize = 20;
-/// The most hits in one answer.
+/// The maximum number of hits in one response.
 pub(crate) const LIMIT_MAX: usize = 1_000;
-/// The default number of counted values of a field.
+/// The default number of terms returned per field.
 const TERMS_LIMIT: u32 = 10;
-/// And at most.
+/// The maximum number of terms returned per field.
 const TERMS_LIMIT_MAX: u32 = 1_000;
-/// Fields whose values are counted by one query.
+/// The maximum number of fields in one query's term counts.
 const TERMS_MAX: usize = 16;
-/// How many records with one key are looked at to find the latest of them.
+/// The number of hits that are examined to find the latest record of a key.
 const KEY_HITS: usize = 100;
-/// Bytes of records in one answer of a partition.
+/// The maximum bytes of records in one response for a partition.
 const RECORDS_BYTES: usize = 4 << 20;
 
-/// A 400 of this code.
+/// Returns a 400 error with this code.
 pub(crate) fn bad(code: &str, message: impl Into<String>) -> ApiError {
     ApiError::new(StatusCode::BAD_REQUEST, code, message)
 }
 
 impl Search {
-    /// The topic, if there is one.
+    /// Looks up a topic.
     pub(crate) fn find(&self, name: &str) -> Result<TopicInfo, ApiError> {
         self.host.topic(name).ok_or_else(|| {
-            ApiError::new(StatusCode::NOT_FOUND, "unknown_topic", format!("there is no topic {name:?}"))
-                .hint("`chronik topic list` shows the topics")
+            ApiError::new(StatusCode::NOT_FOUND, "unknown_topic", format!("topic {name:?} does not exist"))
+                .hint("list the topics with `chronik topic list`")
         })
     }
 
-    /// The topic, if it can be searched.
+    /// Looks up a topic and checks that it is searchable.
     pub(crate) fn find_searched(&self, name: &str) -> Result<TopicInfo, ApiError> {
         let topic = self.find(name)?;
         if self.engine.is_none() {
-            let message = "this node answers no searches: search.enabled = false";
+            let message = "search is disabled on this node: search.enabled = false";
             return Err(ApiError::new(StatusCode::CONFLICT, "search_off", message)
-                .hint("ask another node, or start this one with search.enabled = true"));
+                .hint("use another node, or start this one with search.enabled = true"));
         }
         if !topic.enabled {
-            let message = format!("topic {name:?} is not searched: its setting search.enabled is false");
-            return Err(ApiError::new(StatusCode::CONFLICT, "search_off", message).hint(format!(
-                "`chronik topic alter {name} --set search.enabled=true` makes it searchable"
-            )));
+            let message = format!("search is disabled for topic {name:?}: search.enabled is false");
+            return Err(ApiError::new(StatusCode::CONFLICT, "search_off", message)
+                .hint(format!("enable it with `chronik topic alter {name} --set search.enabled=true`")));
         }
         Ok(topic)
     }
 
-    /// Answers a search.
+    /// Runs a search.
     ///
     /// # Errors
-    /// There is no such topic, it is not searched, or the request is wrong. Each error says what to do.
+    /// The topic does not exist or is not searchable, or the request is invalid. Each error has a remedy.
     pub async fn search(
         self: &Arc<Self>,
         topic: &str,
@@ -82,7 +81,8 @@ impl Search {
         let now_ms = now_ms();
         let query = parse(&request.q).map_err(|error| {
             bad("bad_query", error.to_string()).position(error.position as u64).hint(
-                "docs/guides/search.md describes the query language; \"quotes\" take the meaning from signs",
+                "see docs/guides/search.md for the query language; use \"quotes\" to escape special \
+                 characters",
             )
         })?;
         let order = match request.sort {
@@ -92,8 +92,8 @@ impl Search {
         };
         let limit = request.limit.map_or(LIMIT, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
         if limit > LIMIT_MAX {
-            return Err(bad("bad_limit", format!("limit is {limit}, the most is {LIMIT_MAX}"))
-                .hint("`next` of an answer is the cursor of the hits that come behind"));
+            return Err(bad("bad_limit", format!("limit {limit} exceeds the maximum of {LIMIT_MAX}"))
+                .hint("pass a response's `next` as the cursor to get the following hits"));
         }
         let (wanted, marks) = (request.highlight.then(|| Wanted::of(&query)), Marks::default());
         let shards = ShardRequest {
@@ -142,31 +142,31 @@ impl Search {
         Ok(answer)
     }
 
-    /// Refuses to count by fields that only have longer texts, because those can't be counted.
+    /// Rejects term counts on fields that contain only full text, which cannot be aggregated.
     async fn check_terms(&self, topic: &TopicInfo, fields: &[String]) -> Result<(), ApiError> {
         if fields.is_empty() {
             return Ok(());
         }
-        // If the fields are not known, the search itself reports the problem.
+        // If the fields are unavailable, the search itself reports the problem.
         let paths = self.fields_of(topic).await.unwrap_or_default();
         for field in fields {
             let column = column(field).map_err(|message| bad("bad_field", message))?;
             let path = column.strip_prefix(EXACT).and_then(|path| path.strip_prefix('.'));
             if path.and_then(|path| paths.get(path)) == Some(&kinds::TEXT) {
                 let message =
-                    format!("{field} has only longer texts, and records are counted by values of one word");
+                    format!("{field} contains only full text, but terms are counted on keyword values");
                 return Err(bad("bad_field", message).hint(format!(
-                    "the topic setting search.schema={field}:keyword takes each text as one word"
+                    "the topic setting search.schema={field}:keyword indexes each value as a keyword"
                 )));
             }
         }
         Ok(())
     }
 
-    /// The latest record of a key: the newest one of all partitions that have the key.
+    /// Returns the latest record of a key: the newest among all partitions that have the key.
     ///
     /// # Errors
-    /// As [`Search::search`]; or no record has the key.
+    /// As for [`Search::search`], or no record has the key.
     pub async fn latest(self: &Arc<Self>, topic: &str, key: &str) -> Result<KeyAnswer, ApiError> {
         let topic = self.find_searched(topic)?;
         let began = Instant::now();
@@ -179,8 +179,8 @@ impl Search {
         };
         let mut found = Gathered::default();
         let mut latest = Vec::new();
-        // In each partition, the latest record is the one with the highest offset. A partition with lower
-        // offsets may come after all records of another one.
+        // In each partition, the latest record has the highest offset. A partition with lower offsets may sort after
+        // all the records of another one.
         loop {
             let some = self.gather(&topic, &asked).await.map_err(api_error)?;
             some.problems.into_iter().for_each(|problem| found.add_problem(problem));
@@ -188,7 +188,7 @@ impl Search {
                 found.index = some.index;
             }
             for RawHit { record, .. } in some.hits {
-                // Long keys share a term, so the record itself decides.
+                // Long keys can share a term, so compare the record's key.
                 if record.key.as_deref() == Some(key.as_bytes())
                     && asked.partitions.contains(&record.partition)
                 {
@@ -212,8 +212,8 @@ impl Search {
         let Some(record) = newest else {
             let message = format!("no record of topic {:?} has the key {key:?}", topic.name);
             let hint = match problems.first() {
-                Some(problem) => format!("not everything was searched: {problem}"),
-                None => "a record is found at most a second after it was committed".to_owned(),
+                Some(problem) => format!("the search was incomplete: {problem}"),
+                None => "a record becomes searchable within a second of being committed".to_owned(),
             };
             return Err(ApiError::new(StatusCode::NOT_FOUND, "unknown_key", message).hint(hint));
         };
@@ -226,7 +226,7 @@ impl Search {
         })
     }
 
-    /// Records of a partition, from an offset or a time on.
+    /// Reads records of a partition, starting at an offset or a timestamp.
     pub(crate) async fn records(
         &self,
         topic: &str,
@@ -239,7 +239,7 @@ impl Search {
         let index = usize::try_from(partition).unwrap_or(usize::MAX);
         if index >= topic.replicas.len() {
             let message = format!(
-                "topic {:?} has no partition {partition}, it has {}",
+                "topic {:?} has no partition {partition}; its partition count is {}",
                 topic.name,
                 topic.replicas.len()
             );
@@ -263,12 +263,12 @@ impl Search {
         })
     }
 
-    /// A request for everything that `query` finds, with defaults for the rest.
+    /// Builds a request for all matches of `query`, with default options.
     pub(crate) fn plain(&self, topic: &TopicId, query: Ast) -> ShardRequest {
         ShardRequest { topic: topic.to_hex(), ..self.plain_of(query) }
     }
 
-    /// The same, without a topic.
+    /// Builds a default request without a topic.
     pub(crate) fn plain_of(&self, query: Ast) -> ShardRequest {
         ShardRequest {
             topic: String::new(),
@@ -287,13 +287,13 @@ impl Search {
     }
 }
 
-/// The requested partitions, or all.
+/// Returns the requested partitions, or all of them.
 pub(crate) fn partitions(topic: &TopicInfo, named: &[u32]) -> Result<Vec<i32>, ApiError> {
     let count = u32::try_from(topic.replicas.len()).unwrap_or(u32::MAX);
     if let Some(other) = named.iter().find(|partition| **partition >= count) {
         return Err(bad(
             "unknown_partition",
-            format!("topic {:?} has no partition {other}, it has {count}", topic.name),
+            format!("topic {:?} has no partition {other}; its partition count is {count}", topic.name),
         ));
     }
     let mut wanted: Vec<i32> = if named.is_empty() { (0..count).collect() } else { named.to_vec() }
@@ -309,31 +309,31 @@ fn offset(offset: Option<u64>) -> Option<i64> {
     offset.map(|offset| i64::try_from(offset).unwrap_or(i64::MAX))
 }
 
-/// A bound of the time.
+/// Parses a time bound.
 fn at(text: &Option<String>, name: &str, now_ms: i64, end: bool) -> Result<Option<i64>, ApiError> {
     let Some(text) = text else { return Ok(None) };
     let time = time::parse(text, now_ms)
-        .ok_or_else(|| bad("bad_time", format!("{name} is {text:?}: expected {}", time::EXPECTED)))?;
+        .ok_or_else(|| bad("bad_time", format!("invalid {name} {text:?}: expected {}", time::EXPECTED)))?;
     Ok(Some(if end { time.end_ms } else { time.start_ms }))
 }
 
 fn cursor(text: &str, order: Order) -> Result<Rank, ApiError> {
     crate::collect::parse_rank(order, text).ok_or_else(|| {
-        bad("bad_cursor", format!("the cursor {text:?} is not of an answer in this order"))
-            .hint("a cursor is the `next` of an answer to the same query with the same sort")
+        bad("bad_cursor", format!("invalid cursor {text:?} for this sort order"))
+            .hint("use the `next` of a response to the same query with the same sort")
     })
 }
 
-/// The column that the values of a field are counted from.
+/// Returns the column that a field is aggregated on.
 pub(crate) fn column(name: &str) -> Result<String, String> {
     match Target::of(name) {
         Target::Timestamp => Ok(TIMESTAMP.to_owned()),
         Target::Partition => Ok(PARTITION.to_owned()),
         Target::Json(path) => Ok(format!("{EXACT}.{VALUE_ROOT}.{path}")),
         Target::Header(header) => Ok(format!("{EXACT}.{HEADERS_ROOT}.{header}")),
-        Target::Any | Target::Key | Target::Value | Target::Offset => Err(format!(
-            "records can't be counted by {name:?}: a field of JSON values, a header, timestamp or partition can"
-        )),
+        Target::Any | Target::Key | Target::Value | Target::Offset => {
+            Err(format!("cannot aggregate on {name:?}: use a JSON field, a header, timestamp or partition"))
+        }
     }
 }
 
@@ -344,10 +344,10 @@ fn aggregations(request: &SearchRequest) -> Result<Option<Value>, ApiError> {
         usable.ok_or_else(|| {
             bad(
                 "bad_interval",
-                format!("histogram is {interval:?}: expected a length of time such as 1m, 1h or 1d"),
+                format!("invalid histogram interval {interval:?}: expected a duration such as 1m, 1h or 1d"),
             )
         })?;
-        // The index has no weeks.
+        // The index has no unit for weeks.
         let millis = usable.unwrap_or(1);
         wanted.insert(
             "histogram".to_owned(),
@@ -357,14 +357,14 @@ fn aggregations(request: &SearchRequest) -> Result<Option<Value>, ApiError> {
     if request.terms.len() > TERMS_MAX {
         return Err(bad(
             "too_many_terms",
-            format!("terms names {} fields, the most is {TERMS_MAX}", request.terms.len()),
+            format!("terms has {} fields, which exceeds the limit of {TERMS_MAX}", request.terms.len()),
         ));
     }
     let size = request.terms_limit.unwrap_or(TERMS_LIMIT);
     if size == 0 || size > TERMS_LIMIT_MAX {
         return Err(bad(
             "bad_terms_limit",
-            format!("terms_limit is {size}: expected 1 to {TERMS_LIMIT_MAX}"),
+            format!("invalid terms_limit {size}: expected 1 to {TERMS_LIMIT_MAX}"),
         ));
     }
     for (index, field) in request.terms.iter().enumerate() {
@@ -411,7 +411,7 @@ pub(crate) fn api_error(error: ShardError) -> ApiError {
         ShardError::OutOfRange { .. } => ApiError::new(StatusCode::NOT_FOUND, "offset_out_of_range", message)
             .hint("retention, compaction or DeleteRecords may have removed it"),
         ShardError::NotReady(_) => ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "not_ready", message)
-            .hint("try again soon, or at another node"),
+            .hint("retry shortly, or use another node"),
         ShardError::Failed(_) => ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "failed", message),
     }
 }

@@ -1,5 +1,5 @@
-//! Bytes between nodes as one piece. `serde` would write them one by one, which is slow for large records.
-//! The result is the same.
+//! Serializes byte strings between nodes in one piece. By default `serde` writes them byte by byte, which is slow for
+//! large records. The encoding is the same.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! Counts the hits of a query, and keeps the first ones in the wanted order.
+//! Counts the hits of a query, and keeps the top ones in the requested order.
 
 use std::collections::BinaryHeap;
 
@@ -9,18 +9,18 @@ use tantivy::{COLLECT_BLOCK_BUFFER_LEN, DateTime, DocId, Score, SegmentOrdinal, 
 use crate::fields::{OFFSET, PARTITION, TIMESTAMP};
 use crate::shard::{Order, Rank};
 
-/// Keeps the first `limit` hits after `after`.
+/// Collects the first `limit` hits after `after`.
 pub(crate) struct First {
     pub(crate) order: Order,
     pub(crate) limit: usize,
     pub(crate) after: Option<Rank>,
 }
 
-/// What was found.
+/// The collected hits.
 #[derive(Debug, Default)]
 pub(crate) struct Found {
     pub(crate) count: u64,
-    /// In order.
+    /// The hits, in order.
     pub(crate) hits: Vec<Rank>,
 }
 
@@ -67,13 +67,13 @@ impl Collector for First {
 }
 
 impl SegmentFirst {
-    /// The sort value of a hit with this time.
+    /// Returns the sort value of a hit with this timestamp.
     fn by_time(&self, time: Option<DateTime>) -> i64 {
         let time = time.map_or(-1, DateTime::into_timestamp_millis);
         if self.order == Order::Newest { time.saturating_neg() } else { time }
     }
 
-    /// Keeps a hit if it is among the first.
+    /// Keeps a hit if it is among the top ones.
     fn consider(&mut self, doc: DocId, by: i64) {
         let is_full = self.heap.len() >= self.limit;
         if is_full && self.heap.peek().is_some_and(|last| by > last.by)
@@ -114,12 +114,12 @@ impl SegmentCollector for SegmentFirst {
         self.consider(doc, by);
     }
 
-    /// Looks up many times at once, which is cheaper than one by one.
+    /// Looks up timestamps in bulk, which is cheaper than one by one.
     fn collect_block(&mut self, docs: &[DocId]) {
         let by_time = self.limit > 0 && matches!(self.order, Order::Newest | Order::Oldest);
         let mut times = [None; COLLECT_BLOCK_BUFFER_LEN];
         let Some(times) = times.get_mut(..docs.len()).filter(|_| by_time) else {
-            // With scores, documents don't come in blocks.
+            // Scored documents do not arrive in blocks.
             return docs.iter().for_each(|doc| self.collect(*doc, 0.0));
         };
         self.timestamps.first_vals(docs, times);
@@ -134,19 +134,19 @@ impl SegmentCollector for SegmentFirst {
     }
 }
 
-/// The rank of a score. Higher scores have lower ranks.
+/// Converts a score to a rank. Higher scores have lower ranks.
 fn rank_of_score(score: f32) -> i64 {
-    // The bits of positive numbers have the same order as the numbers.
+    // Positive floats sort in the same order as their bit patterns.
     -i64::from(score.max(0.0).to_bits())
 }
 
-/// The score that a rank was made of.
+/// Converts a rank back to its score.
 pub(crate) fn score_of_rank(by: i64) -> f32 {
     f32::from_bits(u32::try_from(by.saturating_neg()).unwrap_or(0))
 }
 
 impl Rank {
-    /// The offset of the hit.
+    /// Returns the offset of the hit.
     pub(crate) fn offset_in(&self, order: Order) -> i64 {
         match order {
             Order::Oldest => self.offset,
@@ -155,12 +155,12 @@ impl Rank {
     }
 }
 
-/// A rank as a cursor.
+/// Formats a rank as a cursor.
 pub(crate) fn rank_text(order: Order, rank: &Rank) -> String {
     format!("{}_{}_{}_{}", letter(order), rank.by, rank.partition, rank.offset)
 }
 
-/// Reads a cursor; `None` if it is invalid, or belongs to another order.
+/// Parses a cursor. Returns `None` if it is invalid or belongs to another order.
 pub(crate) fn parse_rank(order: Order, text: &str) -> Option<Rank> {
     let mut parts = text.split('_');
     if parts.next() != Some(letter(order)) {

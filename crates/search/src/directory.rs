@@ -1,8 +1,7 @@
-//! The files of an index. They are checked when they are read, and never flushed.
+//! Index files, which are verified on read and never fsynced.
 //!
-//! An index is made from the log, so a flush would only delay the log. After a power loss, checksums show
-//! which files are damaged: tantivy's for those that are written once, and our own for those that are
-//! replaced. The index is then built again.
+//! An index is derived from the log, so an fsync would only delay the log. After a power loss, checksums detect corrupt
+//! files: tantivy's for write-once files, and our own for files that are replaced. The index is then rebuilt.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufWriter, Write};
@@ -15,7 +14,7 @@ use tantivy::directory::{
     WatchCallback, WatchHandle, WritePtr,
 };
 
-/// A file that is replaced as a whole ends with the CRC-32C of its content.
+/// A file that is replaced atomically ends with the CRC-32C of its content.
 const CHECKSUM_BYTES: usize = 4;
 
 /// A directory of index files.
@@ -34,7 +33,7 @@ impl IndexDirectory {
     }
 }
 
-/// A file that is closed without a flush.
+/// A file that is closed without an fsync.
 struct Unflushed(File);
 
 impl Write for Unflushed {
@@ -78,7 +77,7 @@ impl Directory for IndexDirectory {
     fn atomic_read(&self, path: &Path) -> Result<Vec<u8>, OpenReadError> {
         let mut bytes = self.mapped.atomic_read(path)?;
         let damaged = || {
-            let error = io::Error::new(io::ErrorKind::InvalidData, "the checksum does not match");
+            let error = io::Error::new(io::ErrorKind::InvalidData, "checksum mismatch");
             OpenReadError::wrap_io_error(error, path.to_owned())
         };
         let end = bytes.len().checked_sub(CHECKSUM_BYTES).ok_or_else(damaged)?;

@@ -1,4 +1,4 @@
-//! Turns records into documents for the index.
+//! Converts records to index documents.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -16,35 +16,35 @@ use crate::fields::{Fields, HEADERS_ROOT, VALUE_ROOT, key_term};
 use crate::schemas::Meaning;
 use chronik_config::{FieldType, SearchSchema};
 
-/// How many fields of JSON values and headers are indexed by name, for each topic. The values of further ones
-/// are found as words of the record's value.
+/// The maximum number of JSON fields and headers that are indexed by name, per topic. The values of further fields are
+/// indexed as words of the record's value.
 pub(crate) const PATHS_MAX: usize = 256;
-/// How deep objects may be nested. Deeper values are found as words of the record's value.
+/// The maximum nesting depth of objects. Deeper values are indexed as words of the record's value.
 const DEPTH_MAX: usize = 8;
-/// How much of a long text is indexed: 1 MiB.
+/// The indexed prefix of a long text: 1 MiB.
 const TEXT_BYTES_MAX: usize = 1 << 20;
-/// A string without white space, up to this length, is one word.
+/// A string without whitespace, up to this length, is indexed as a keyword.
 const ONE_WORD_BYTES_MAX: usize = 64;
-/// A string with white space, up to this length, is one word as well as several.
+/// A string with whitespace, up to this length, is indexed both as a keyword and as full text.
 const FEW_WORDS_BYTES_MAX: usize = 32;
-/// The longest name of a field.
+/// The maximum length of a field name.
 const NAME_BYTES_MAX: usize = 256;
 
-/// The kinds of values that a field has had, as bits.
+/// Bit flags for the value types that a field has had.
 pub(crate) mod kinds {
-    /// Strings as one word.
+    /// Keywords.
     pub(crate) const WORD: u8 = 1;
-    /// Strings as several words.
+    /// Full text.
     pub(crate) const TEXT: u8 = 2;
     /// Numbers.
     pub(crate) const NUMBER: u8 = 4;
-    /// True or false.
+    /// Booleans.
     pub(crate) const BOOL: u8 = 8;
     /// Dates.
     pub(crate) const DATE: u8 = 16;
 }
 
-/// The known fields of a topic, with the kinds of their values. The names begin with the root.
+/// The known fields of a topic, with their value types. Names start with the root.
 pub(crate) type Paths = BTreeMap<String, u8>;
 
 /// The fields of an object, in their order.
@@ -153,24 +153,24 @@ impl<'de> Deserialize<'de> for Json<'de> {
     }
 }
 
-/// Makes documents from the records of one topic.
+/// Builds documents from the records of one topic.
 pub(crate) struct Documents<'a> {
     fields: &'a Fields,
     schema: &'a SearchSchema,
-    /// Grows as fields are found.
+    /// Grows as fields are discovered.
     paths: &'a mut Paths,
-    /// What is made.
+    /// The finished documents.
     arena: DocumentArena,
-    /// The values of the present record that are indexed as a whole, and those that are indexed as words.
+    /// The current record's exact values, and its full-text values.
     exact: Tree,
     text: Tree,
-    /// The name of the current field, from its root on.
+    /// The path of the current field, from its root.
     path: String,
-    /// Words of values without a field of their own.
+    /// The words of values that have no field of their own.
     rest: String,
 }
 
-/// Places in both trees.
+/// A node index in each of the two trees.
 type Places = (usize, usize);
 
 impl<'a> Documents<'a> {
@@ -187,7 +187,7 @@ impl<'a> Documents<'a> {
         }
     }
 
-    /// Memory of the finished documents.
+    /// Returns the memory use of the finished documents.
     pub(crate) fn bytes(&self) -> usize {
         self.arena.bytes()
     }
@@ -197,7 +197,7 @@ impl<'a> Documents<'a> {
         std::mem::take(&mut self.arena).documents(pending)
     }
 
-    /// Makes the document of a record, whose value means this.
+    /// Builds the document for a record whose value is interpreted as `meaning`.
     pub(crate) fn add(&mut self, partition: i32, record: &Record<'_>, meaning: &Meaning) {
         let fields = self.fields;
         let time = DateTime::from_timestamp_millis(record.timestamp.clamp(-MILLIS_MAX, MILLIS_MAX));
@@ -257,7 +257,7 @@ impl<'a> Documents<'a> {
         self.text.close(text);
     }
 
-    /// Begins the object that all fields of a value, or all headers, are in.
+    /// Opens the object that holds all fields of a value, or all headers.
     fn open_root(&mut self, root: &str) -> (Places, Places) {
         self.path.clear();
         self.path.push_str(root);
@@ -296,7 +296,7 @@ impl<'a> Documents<'a> {
         self.path.truncate(length);
     }
 
-    /// An object, or a value that has no parts.
+    /// Adds an object or a scalar.
     fn value(&mut self, value: Json<'_>, depth: usize) {
         match value {
             Json::Object(entries) if depth < DEPTH_MAX => {
@@ -308,7 +308,7 @@ impl<'a> Documents<'a> {
         }
     }
 
-    /// Adds a value that has no parts: as a whole, and as words.
+    /// Adds a scalar, as an exact value and as full text.
     fn leaf(&mut self, value: &Json<'_>) {
         let wanted = match self.path.split_once('.') {
             Some((VALUE_ROOT, name)) => self.schema.of(name),
@@ -334,7 +334,7 @@ impl<'a> Documents<'a> {
             (FieldType::Auto, Json::I64(value)) => (Some(Leaf::I64(*value)), None),
             (FieldType::Auto, Json::U64(value)) => (Some(Leaf::U64(*value)), None),
             (FieldType::Auto, Json::F64(value)) => (Some(Leaf::F64(*value)), None),
-            // Too deep, or a list within a list: only its words are indexed.
+            // Too deep, or a nested array: index only its words.
             (FieldType::Auto, other) => return self.words_of(other),
         };
         let mut bits = match &exact {
@@ -380,7 +380,7 @@ impl<'a> Documents<'a> {
         }
     }
 
-    /// Notes that the field has values of these kinds. False if there is no room for another field.
+    /// Records the field's value types. Returns false if the field limit is reached.
     fn note(&mut self, bits: u8) -> bool {
         if let Some(known) = self.paths.get_mut(self.path.as_str()) {
             *known |= bits;
@@ -416,14 +416,14 @@ impl<'a> Documents<'a> {
     }
 }
 
-/// Dates must fit into 64 bits of nanoseconds.
+/// Dates must fit in 64 bits of nanoseconds.
 const MILLIS_MAX: i64 = i64::MAX / 1_000_000;
 
-/// What a record's value is.
+/// A record's parsed value.
 enum Value<'a> {
     Object(Entries<'a>),
     Text(&'a str),
-    /// What a schema made of it, if that is neither.
+    /// A schema-decoded value that is neither an object nor text.
     Other(Json<'a>),
     Bytes,
 }
@@ -449,7 +449,7 @@ impl<'a> Value<'a> {
     }
 }
 
-/// A value that is indexed as a whole.
+/// An exact value.
 enum Leaf<'a> {
     Str(&'a str),
     I64(i64),
@@ -459,7 +459,7 @@ enum Leaf<'a> {
     Date(DateTime),
 }
 
-/// Finds out what a string is: a date, a word, a few words, or a text.
+/// Infers how to index a string: as a date, a keyword, full text, or both keyword and full text.
 fn automatic(string: &str) -> (Option<Leaf<'_>>, Option<&str>) {
     if let Some(date) = date(string) {
         return (Some(Leaf::Date(date)), None);
@@ -469,7 +469,7 @@ fn automatic(string: &str) -> (Option<Leaf<'_>>, Option<&str>) {
     (one.then_some(Leaf::Str(string)), (has_space || !one).then(|| cut(string)))
 }
 
-/// Reads a time of RFC 3339.
+/// Parses an RFC 3339 timestamp.
 pub(crate) fn date(text: &str) -> Option<DateTime> {
     let bytes = text.as_bytes();
     let looks_like = (20..=35).contains(&bytes.len())
@@ -525,7 +525,7 @@ fn as_bool(value: &Json<'_>) -> Option<bool> {
 
 fn as_date(value: &Json<'_>) -> Option<DateTime> {
     match value {
-        // With the type `date`, incomplete dates are allowed too.
+        // The `date` type also accepts partial dates.
         Json::Str(text) => date(text).or_else(|| {
             Some(DateTime::from_timestamp_millis(
                 crate::time::iso(text, crate::time::Zone::default())?.start_ms,
@@ -538,7 +538,7 @@ fn as_date(value: &Json<'_>) -> Option<DateTime> {
     }
 }
 
-/// The part of a text that is indexed.
+/// Returns the indexed prefix of a text.
 fn cut(text: &str) -> &str {
     let mut end = text.len().min(TEXT_BYTES_MAX);
     while !text.is_char_boundary(end) {

@@ -11,19 +11,19 @@ use crate::host::Host;
 use crate::indexer::{Indexer, ROOM_BYTES_MIN};
 use crate::shared::Shared;
 
-/// What search is run with.
+/// The search configuration.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The directory of the indexes. It is created with the first one.
+    /// The directory of the indexes, which is created with the first index.
     pub dir: PathBuf,
-    /// Bytes of memory (setting `search.memory`).
+    /// The memory limit in bytes (setting `search.memory`).
     pub memory: usize,
-    /// The most bytes of records in one answer (setting `search.answer.max.bytes`). The first record is
-    /// always complete.
+    /// The maximum bytes of records in one response (setting `search.answer.max.bytes`). The first record is always
+    /// complete.
     pub answer_bytes: usize,
-    /// The time limit of a query, in milliseconds (setting `search.timeout.ms`).
+    /// The query timeout, in milliseconds (setting `search.timeout.ms`).
     pub timeout_ms: u64,
-    /// The most bytes that one record batch may decompress to (setting `max.decompressed.bytes`).
+    /// The maximum decompressed size of one record batch (setting `max.decompressed.bytes`).
     pub max_decompressed: usize,
 }
 
@@ -38,10 +38,10 @@ pub(crate) struct Engine {
 }
 
 impl Engine {
-    /// Starts the thread that keeps indexes.
+    /// Starts the indexing thread.
     ///
     /// # Errors
-    /// The thread can't be made.
+    /// The thread cannot be spawned.
     pub(crate) fn start(options: &Options, host: Arc<dyn Host>) -> std::io::Result<Self> {
         let shared = Arc::new(Shared::default());
         let fields = Fields::new();
@@ -68,14 +68,14 @@ impl Engine {
         })
     }
 
-    /// Ends the thread after a last commit, and waits for that.
+    /// Stops the indexing thread after a final commit, and waits for it.
     pub(crate) fn stop(&self) {
         self.shared.stop();
         let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(thread) = thread
             && thread.join().is_err()
         {
-            tracing::error!("the indexing thread of search had ended before");
+            tracing::error!("search indexing thread terminated unexpectedly");
         }
     }
 }

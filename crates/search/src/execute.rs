@@ -27,18 +27,17 @@ use crate::shard::{
 };
 use crate::topic_index::Snapshot;
 
-/// The most bytes of records in one answer. The first record is always complete.
+/// The maximum bytes of records in one response. The first record is always complete.
 pub(crate) const ANSWER_BYTES_MAX: usize = 8 << 20;
-/// Buckets of all aggregations of one query.
+/// The maximum number of buckets across all aggregations of one query.
 pub(crate) const BUCKETS_MAX: u32 = 65_000;
-/// The least time for reading records, however long the search took.
+/// The minimum time allowed for reading records, however long the search took.
 const READING_MIN: Duration = Duration::from_secs(1);
-/// How much is read from the log at once if many records are wanted.
+/// The log read size when many records are needed.
 const READ_BYTES: usize = 256 << 10;
 
 impl Engine {
-    /// Answers this node's part of a search. It waits for the disk, and may use the time limit of the
-    /// request.
+    /// Runs this node's part of a search. Blocks on disk I/O, for up to the request's timeout.
     pub(crate) fn search(&self, request: &ShardRequest) -> Result<ShardAnswer, ShardError> {
         let began = Instant::now();
         self.shared.counters.queries.fetch_add(1, Ordering::Relaxed);
@@ -46,7 +45,7 @@ impl Engine {
         let known = self
             .shared
             .topic(&id)
-            .ok_or_else(|| ShardError::NotReady("this node has no index of the topic (yet)".to_owned()))?;
+            .ok_or_else(|| ShardError::NotReady("this node has no index for the topic yet".to_owned()))?;
         let snapshot = known
             .snapshot
             .ok_or_else(|| ShardError::NotReady("the topic's index is being opened".to_owned()))?;
@@ -54,11 +53,11 @@ impl Engine {
         let mut answer = ShardAnswer::default();
         let query = self.query(&id, &snapshot, request)?;
         let limited = Limited { query: Arc::from(query), cut: cut.clone() };
-        // A panic in the index must not end the node.
+        // A panic in the index must not crash the node.
         let searched =
             catch_unwind(AssertUnwindSafe(|| self.collect(&snapshot, &limited, request, &mut answer)));
         let found = searched.unwrap_or_else(|_| {
-            Err(ShardError::Failed("the query failed within the index; it is in the node's log".to_owned()))
+            Err(ShardError::Failed("the query failed inside the index; see the node's log".to_owned()))
         })?;
         answer.count = found.count;
         if cut.was_cut() {
@@ -66,19 +65,20 @@ impl Engine {
             answer.problems.push(cut_off(request.timeout_ms));
         }
         if let Some(problem) = known.problem {
-            answer.problems.push(format!("indexing is held up: {problem}"));
+            answer.problems.push(format!("indexing is stalled: {problem}"));
         }
         for partition in &request.partitions {
-            // Partitions that are missing here are asked for elsewhere.
+            // Partitions that this node lacks are searched on another node.
             let Some(bounds) = self.host.bounds(&id, *partition) else { continue };
             let state = snapshot.state.partitions.get(partition).copied().unwrap_or_default();
-            // What is not in the log any more is not missing.
+            // Records that are no longer in the log do not count as lag.
             let (to, high_watermark) = (state.next.max(bounds.log_start), bounds.high_watermark);
             answer.indexed.push(Indexed { partition: *partition, to, high_watermark });
             if state.skipped > bounds.log_start {
                 answer.problems.push(format!(
-                    "partition {partition} has records below offset {} that can't be read, and are not searched; the node's log says why \
-                     (max.decompressed.bytes is the most that a batch may become)",
+                    "partition {partition} has unreadable records below offset {}, which are not \
+                     searched; see the node's log for the cause (max.decompressed.bytes limits the \
+                     decompressed size of a batch)",
                     state.skipped
                 ));
             }
@@ -88,7 +88,7 @@ impl Engine {
         Ok(answer)
     }
 
-    /// The query with all its restrictions.
+    /// Builds the query with all its filters.
     fn query(
         &self,
         id: &TopicId,
@@ -120,7 +120,7 @@ impl Engine {
             let to = to.map_or(std::ops::Bound::Unbounded, |to| std::ops::Bound::Excluded(term(to)));
             filter(Box::new(RangeQuery::new(included(from.map(term)), to)));
         }
-        // Records that the log has lost since it was last compared with the index.
+        // Exclude records that left the log after it was last compared with the index.
         for partition in &request.partitions {
             let Some(state) = snapshot.state.partitions.get(partition) else { continue };
             let start = self.host.bounds(id, *partition).map_or(i64::MAX, |bounds| bounds.log_start);
@@ -167,12 +167,12 @@ impl Engine {
         }
     }
 
-    /// The limits for memory and buckets of one query's aggregations.
+    /// Returns the memory and bucket limits for one query's aggregations.
     pub(crate) fn aggregation_limits(&self) -> AggregationLimitsGuard {
         AggregationLimitsGuard::new(Some((self.memory / 4) as u64), Some(BUCKETS_MAX))
     }
 
-    /// Reads the records of the hits, in their order. A record that the log no longer has is not a hit.
+    /// Reads the records of the hits, in order. A record that is no longer in the log is not a hit.
     fn add_records(
         &self,
         id: &TopicId,
@@ -212,7 +212,7 @@ impl Engine {
     }
 }
 
-/// Reads records of a partition that this node has.
+/// Reads records from a local partition.
 pub(crate) fn read_records(
     host: &dyn Host,
     max_decompressed: usize,
@@ -288,7 +288,7 @@ fn shard_error(error: HostError) -> ShardError {
 }
 
 fn topic_id(hex: &str) -> Result<TopicId, ShardError> {
-    TopicId::from_hex(hex).ok_or_else(|| ShardError::Failed(format!("{hex:?} is no topic's id")))
+    TopicId::from_hex(hex).ok_or_else(|| ShardError::Failed(format!("invalid topic id {hex:?}")))
 }
 
 fn included(term: Option<Term>) -> std::ops::Bound<Term> {

@@ -1,16 +1,16 @@
-//! The fields of an index, and how texts are split into words.
+//! The fields of an index, and tokenization.
 //!
-//! | field | of each record |
+//! | field | content |
 //! |---|---|
-//! | `partition` | its partition: indexed, and a column |
+//! | `partition` | the partition: indexed, and a column |
 //! | `offset`, `timestamp` | columns |
-//! | `key` | its key as one word |
-//! | `value` | the words of a value that isn't a JSON object, with their positions |
+//! | `key` | the key as a keyword |
+//! | `value` | the words of a value that is not a JSON object, with their positions |
 //! | `exact` | numbers, booleans, dates and short strings: as terms, and as columns |
 //! | `text` | the words of longer strings, with their positions |
 //!
-//! `exact` and `text` have the fields of JSON values and headers. Nothing is stored: a hit is a partition and
-//! an offset, and the record is read from the log.
+//! `exact` and `text` hold the fields of JSON values and headers. Nothing is stored: a hit is a partition and an
+//! offset, and the record is read from the log.
 
 use tantivy::schema::{
     DateOptions, DateTimePrecision, Field, IndexRecordOption, JsonObjectOptions, NumericOptions, Schema,
@@ -20,29 +20,29 @@ use tantivy::tokenizer::{
     LowerCaser, RawTokenizer, RemoveLongFilter, SimpleTokenizer, TextAnalyzer, TokenStream, TokenizerManager,
 };
 
-/// Splits at everything that is neither a letter nor a digit, and converts to lower case.
+/// The tokenizer that splits at non-alphanumeric characters and lowercases.
 const WORDS: &str = "chronik_words";
-/// Takes the whole text as one word, in lower case.
+/// The tokenizer that keeps the whole text as one lowercase token.
 const ONE_WORD: &str = "chronik_one_word";
-/// Takes the whole text as one word, unchanged.
+/// The tokenizer that keeps the whole text as one unchanged token.
 const RAW: &str = "raw";
-/// A longer word is not indexed.
+/// Longer words are not indexed.
 pub(crate) const WORD_BYTES_MAX: usize = 255;
-/// How much of a longer key is indexed.
+/// The indexed prefix of a long key.
 pub(crate) const KEY_BYTES_MAX: usize = 512;
 
-/// The name for the fields of JSON values in `exact` and `text`.
+/// The root of the JSON value's fields in `exact` and `text`.
 pub(crate) const VALUE_ROOT: &str = "v";
-/// The name for headers there.
+/// The root of the headers in `exact` and `text`.
 pub(crate) const HEADERS_ROOT: &str = "h";
 
-/// Names of the columns.
+/// The column names.
 pub(crate) const PARTITION: &str = "partition";
 pub(crate) const OFFSET: &str = "offset";
 pub(crate) const TIMESTAMP: &str = "timestamp";
 pub(crate) const EXACT: &str = "exact";
 
-/// The fields of an index, by handle.
+/// The field handles of an index.
 #[derive(Clone, Debug)]
 pub(crate) struct Fields {
     pub(crate) schema: Schema,
@@ -56,7 +56,7 @@ pub(crate) struct Fields {
 }
 
 impl Fields {
-    /// The fields that every index has.
+    /// Creates the fields that every index has.
     pub(crate) fn new() -> Self {
         let mut builder = Schema::builder();
         let indexing = |tokenizer: &str, record| {
@@ -79,7 +79,7 @@ impl Fields {
     }
 }
 
-/// The tokenizers that split texts into words, by name.
+/// Returns the tokenizers, by name.
 pub(crate) fn tokenizers() -> TokenizerManager {
     let manager = TokenizerManager::default();
     manager.register(WORDS, words_analyzer());
@@ -93,7 +93,7 @@ pub(crate) fn tokenizers() -> TokenizerManager {
     manager
 }
 
-/// What splits longer texts.
+/// Returns the analyzer for full text.
 pub(crate) fn words_analyzer() -> TextAnalyzer {
     TextAnalyzer::builder(SimpleTokenizer::default())
         .filter(RemoveLongFilter::limit(WORD_BYTES_MAX + 1))
@@ -101,7 +101,7 @@ pub(crate) fn words_analyzer() -> TextAnalyzer {
         .build()
 }
 
-/// The words of a text, with their positions in bytes.
+/// Returns the words of a text, with their byte ranges.
 pub(crate) fn words(text: &str) -> Vec<(String, std::ops::Range<usize>)> {
     let mut analyzer = words_analyzer();
     let mut stream = analyzer.token_stream(text);
@@ -112,8 +112,8 @@ pub(crate) fn words(text: &str) -> Vec<(String, std::ops::Range<usize>)> {
     words
 }
 
-/// A text in lower case, in each way in which the index may have it. The index goes letter by letter, so a Greek
-/// word in capitals ends otherwise than the same word in small letters.
+/// Returns every lowercase form of a text that the index may contain. The index lowercases character by character, so
+/// an uppercase Greek word gets a different final letter than its lowercase spelling.
 pub(crate) fn lower_cases(text: &str) -> Vec<String> {
     let as_indexed: String = text.chars().flat_map(char::to_lowercase).collect();
     let mut forms = vec![as_indexed.replace('ς', "σ"), text.to_lowercase(), as_indexed];
@@ -122,13 +122,13 @@ pub(crate) fn lower_cases(text: &str) -> Vec<String> {
     forms
 }
 
-/// A key as a term. A key that is not UTF-8 is written in hexadecimal digits, with a zero in front. Keys with
-/// the same indexed part have the same term, so to find one key, compare the records.
+/// Converts a key to a term. A non-UTF-8 key is hex-encoded, with a leading zero. Keys with the same indexed prefix
+/// share a term, so an exact lookup must compare the records.
 pub(crate) fn key_term(key: &[u8]) -> String {
     let part = key.get(..KEY_BYTES_MAX).unwrap_or(key);
     match std::str::from_utf8(part) {
         Ok(text) => text.to_owned(),
-        // The cut may be within a character.
+        // The truncation may split a character.
         Err(error) if part.len() < key.len() && error.error_len().is_none() => {
             String::from_utf8_lossy(part.get(..error.valid_up_to()).unwrap_or_default()).into_owned()
         }

@@ -1,4 +1,4 @@
-//! Searches all partitions of a topic: asks a node with a replica for each, and combines the answers.
+//! Scatter-gather search: queries one replica of each partition of a topic, and merges the responses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,16 +21,16 @@ use crate::shard::{
     ShardRequest,
 };
 
-/// The first byte of the messages between nodes.
+/// The protocol version, which is the first byte of messages between nodes.
 const VERSION: u8 = 1;
-/// The most bytes of hits in memory at once.
+/// The maximum bytes of hits in memory at once.
 const HELD_BYTES_MAX: usize = 4 * ANSWER_BYTES_MAX;
-/// The additional time for calls to another node.
+/// The extra time allowed for the round trip to another node.
 const WAY: Duration = Duration::from_secs(2);
-/// How many queries run at once on a node. Further ones wait.
+/// The maximum number of concurrent queries on a node. Further queries wait.
 const AT_ONCE: usize = 4;
 
-/// Search for the whole cluster, on one node.
+/// A node's entry point for cluster-wide search.
 pub struct Search {
     pub(crate) host: Arc<dyn Host>,
     /// `None` if the node keeps no indexes (`search.enabled=false`).
@@ -44,37 +44,36 @@ pub struct Search {
 pub(crate) struct Gathered {
     pub(crate) count: u64,
     pub(crate) hits: Vec<RawHit>,
-    /// If there are more hits: the rank after which they follow.
+    /// If there are more hits, the rank after which they resume.
     pub(crate) upto: Option<Rank>,
-    /// The aggregations of all nodes, before they are combined.
+    /// The intermediate aggregation results of all nodes.
     pub(crate) aggregations: Option<IntermediateAggregationResults>,
     pub(crate) index: Vec<PartitionIndex>,
     pub(crate) problems: Vec<String>,
 }
 
 impl Search {
-    /// Starts search. If it is not `enabled` on this node, no indexes are kept here, but records can still be
-    /// read.
+    /// Starts search. If it is not `enabled`, this node keeps no indexes, but can still read records.
     ///
     /// # Errors
-    /// The indexing thread can't be started.
+    /// The indexing thread cannot be started.
     pub fn start(enabled: bool, options: Options, host: Arc<dyn Host>) -> std::io::Result<Arc<Self>> {
         let engine = enabled.then(|| Engine::start(&options, host.clone())).transpose()?.map(Arc::new);
         Ok(Arc::new(Self { host, engine, options, turns: Arc::new(Semaphore::new(AT_ONCE)) }))
     }
 
-    /// Ends the indexing thread, and waits for it.
+    /// Stops the indexing thread, and waits for it.
     pub fn stop(&self) {
         if let Some(engine) = &self.engine {
             engine.stop();
         }
     }
 
-    /// Answers another node's [`Host::call`].
+    /// Handles another node's [`Host::call`].
     pub fn answer(self: &Arc<Self>, payload: &Bytes) -> BoxFuture<Result<Bytes, String>> {
         let request = match payload.split_first() {
             Some((&VERSION, rest)) => postcard::from_bytes(rest).map_err(|error| error.to_string()),
-            _ => Err("a search of an unknown version".to_owned()),
+            _ => Err("unsupported search request version".to_owned()),
         };
         let search = self.clone();
         Box::pin(async move {
@@ -116,11 +115,11 @@ impl Search {
         }
     }
 
-    /// Asks one replica of each partition: this node's if it is in sync, else the leader, and after a failure
-    /// the next one. A partition without an answer becomes a problem in the result.
+    /// Queries one replica of each partition: the local one if it is in sync, otherwise the leader, and the next one
+    /// after a failure. A partition without a response is reported as a problem in the result.
     ///
     /// # Errors
-    /// The query is wrong.
+    /// The query is invalid.
     pub(crate) async fn gather(
         self: &Arc<Self>,
         topic: &TopicInfo,
@@ -139,7 +138,7 @@ impl Search {
                 }
                 None => {
                     let why = failed.range((*partition, NodeId::MIN)..=(*partition, NodeId::MAX)).next_back();
-                    let why = why.map_or("none of its replicas can be reached", |(_, why)| why.as_str());
+                    let why = why.map_or("no replica is reachable", |(_, why)| why.as_str());
                     gathered.add_problem(format!("partition {partition} was not searched: {why}"));
                     false
                 }
@@ -160,7 +159,8 @@ impl Search {
                             left.remove(&indexed.partition);
                             if !topic.nodes_in_sync(indexed.partition).contains(&node) {
                                 gathered.add_problem(format!(
-                                    "partition {} was searched on node {node}, whose replica is not in sync: its latest records may be missing",
+                                    "partition {} was searched on node {node}, whose replica is out of \
+                                     sync: the latest records may be missing",
                                     indexed.partition
                                 ));
                             }
@@ -171,15 +171,15 @@ impl Search {
                     Ok((node, Err(error))) => {
                         why.insert(node, format!("node {node}: {error}"));
                     }
-                    // The task has failed, and its partitions are still to be searched.
+                    // The task failed, so its partitions remain to be searched.
                     Err(_) => {}
                 }
             }
-            // Partitions that a node did not answer for are searched on another node.
+            // Retry on another node the partitions that a node did not cover.
             for (node, partitions) in asked {
                 for partition in partitions.into_iter().filter(|partition| left.contains(partition)) {
                     let why = why.get(&node).cloned();
-                    let why = why.unwrap_or_else(|| format!("node {node} has no replica of it any more"));
+                    let why = why.unwrap_or_else(|| format!("node {node} no longer has a replica of it"));
                     failed.insert((partition, node), why);
                 }
             }
@@ -210,11 +210,11 @@ impl Search {
         let timeout = Duration::from_millis(request.timeout_ms) + WAY;
         match self.call(node, &PeerRequest::Search(request), timeout).await? {
             PeerAnswer::Search(answer) => answer,
-            _ => Err(ShardError::Failed("another answer than was asked for".to_owned())),
+            _ => Err(ShardError::Failed("unexpected response type".to_owned())),
         }
     }
 
-    /// Reads records on a node that has them, preferably the leader.
+    /// Reads records from a replica, preferably the leader.
     pub(crate) async fn read(
         &self,
         topic: &TopicInfo,
@@ -222,7 +222,7 @@ impl Search {
     ) -> Result<RecordsAnswer, ShardError> {
         let me = self.host.node_id();
         let nodes = usize::try_from(request.partition).ok().and_then(|index| topic.replicas.get(index));
-        let mut problem = ShardError::NotReady("none of the partition's replicas can be reached".to_owned());
+        let mut problem = ShardError::NotReady("no replica of the partition is reachable".to_owned());
         for node in nodes.into_iter().flatten() {
             let answer = if *node == me {
                 self.read_here(request.clone()).await
@@ -246,18 +246,18 @@ impl Search {
         let known = known.and_then(|(engine, id)| engine.shared.topic(&id)?.snapshot);
         known
             .map(|snapshot| snapshot.state.paths.clone())
-            .ok_or_else(|| ShardError::NotReady("this node has no index of the topic (yet)".to_owned()))
+            .ok_or_else(|| ShardError::NotReady("this node has no index for the topic yet".to_owned()))
     }
 
-    /// The known fields of a topic, from all of its partitions.
+    /// Returns the known fields of a topic, from all its partitions.
     ///
     /// # Errors
-    /// A partition has no replica that answers.
+    /// No replica of some partition responds.
     pub(crate) async fn fields_of(&self, topic: &TopicInfo) -> Result<Paths, ShardError> {
         let id = topic.id.to_hex();
         let (mut all, mut asked) = (Paths::new(), BTreeMap::new());
         for (partition, nodes) in topic.replicas.iter().enumerate() {
-            let mut problem = ShardError::NotReady("none of its replicas can be reached".to_owned());
+            let mut problem = ShardError::NotReady("no replica is reachable".to_owned());
             let mut is_known = nodes.iter().any(|node| asked.get(node) == Some(&true));
             for node in nodes {
                 if is_known {
@@ -271,7 +271,7 @@ impl Search {
                 } else {
                     match self.call(*node, &PeerRequest::Fields(id.clone()), WAY).await {
                         Ok(PeerAnswer::Fields(answer)) => answer,
-                        Ok(_) => Err(ShardError::Failed("another answer than was asked for".to_owned())),
+                        Ok(_) => Err(ShardError::Failed("unexpected response type".to_owned())),
                         Err(error) => Err(error),
                     }
                 };
@@ -286,7 +286,7 @@ impl Search {
             }
             if !is_known {
                 let why = format!(
-                    "the fields of partition {partition} of {:?} are not known: {problem}",
+                    "failed to get the fields of partition {partition} of {:?}: {problem}",
                     topic.name
                 );
                 return Err(ShardError::NotReady(why));
@@ -307,7 +307,7 @@ impl Search {
             Some((&VERSION, rest)) => {
                 postcard::from_bytes(rest).map_err(|error| ShardError::Failed(error.to_string()))
             }
-            _ => Err(ShardError::Failed("the answer is of an unknown version".to_owned())),
+            _ => Err(ShardError::Failed("unsupported search response version".to_owned())),
         }
     }
 }
@@ -317,14 +317,14 @@ fn encode(message: &impl serde::Serialize) -> Result<Bytes, String> {
 }
 
 impl Gathered {
-    /// Adds a problem once.
+    /// Adds a problem, unless it is already listed.
     pub(crate) fn add_problem(&mut self, problem: String) {
         if !self.problems.contains(&problem) {
             self.problems.push(problem);
         }
     }
 
-    /// Takes what a node found.
+    /// Merges a node's results.
     fn merge(&mut self, node: NodeId, answer: ShardAnswer) {
         self.count += answer.count;
         self.hits.extend(answer.hits);
@@ -341,7 +341,7 @@ impl Gathered {
         let Some(bytes) = answer.aggregations else { return };
         let part = postcard::from_bytes(&bytes).map_err(|error| error.to_string());
         if let Err(problem) = part.and_then(|part| self.add_aggregations(part)) {
-            self.add_problem(left_out(&format!("those of node {node} can't be read: {problem}")));
+            self.add_problem(left_out(&format!("cannot decode the results of node {node}: {problem}")));
         }
     }
 
@@ -356,8 +356,7 @@ impl Gathered {
         }
     }
 
-    /// Keeps only the first hits: at most this many and this many bytes, but at least one. `upto` is where
-    /// the next ones begin.
+    /// Keeps only the first hits, within both limits but at least one. Sets `upto` to where the next ones resume.
     pub(crate) fn hold(&mut self, limit: usize, bytes_max: usize) {
         self.hits.sort_by_key(|hit| hit.rank);
         if let Some(upto) = self.upto {
@@ -377,7 +376,7 @@ impl Gathered {
     }
 }
 
-/// The time in milliseconds since the Unix epoch.
+/// Returns the current time in milliseconds since the Unix epoch.
 pub(crate) fn now_ms() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)

@@ -1,5 +1,4 @@
-//! Reads the records of hits from the log, in the order of the hits. So if a limit is reached, only the last
-//! ones are missing.
+//! Reads the records of hits from the log in hit order, so that reaching a limit drops only the last ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,29 +10,29 @@ use crate::host::{Host, HostError};
 use crate::schemas::Schemas;
 use crate::shard::{Order, Rank, RawRecord};
 
-/// How much is read from the log at once if many records are wanted.
+/// The log read size when many records are needed.
 const READ_BYTES: usize = 256 << 10;
-/// The most bytes of records that wait for their turn.
+/// The maximum bytes of read-ahead records.
 const EARLY_BYTES_MAX: usize = 16 << 20;
-/// The most offsets in one read, for small records.
+/// The maximum number of offsets in one read, for small records.
 const SPAN_MAX: i64 = 1000;
 
 /// Reads the records of hits, in their order.
 pub(crate) struct HitReader<'a> {
     host: &'a dyn Host,
     topic: &'a TopicId,
-    /// The most bytes that a batch may decompress to.
+    /// The maximum decompressed size of a batch.
     max_decompressed: usize,
-    /// Values that were written by schemas are shown as JSON.
+    /// Decodes schema-encoded values to JSON.
     schemas: Schemas,
     /// The records that are still to be read, by partition and offset.
     wanted: BTreeMap<i32, BTreeMap<i64, Rank>>,
-    /// Records that were read early, together with others.
+    /// Records that were read ahead, along with others.
     early: BTreeMap<Rank, RawRecord>,
     early_bytes: usize,
     /// How many offsets a read may go back to include other hits. Adapts to the size of the records.
     span: i64,
-    /// Why records are missing. A record that the log no longer has is not a problem: it is not a hit.
+    /// Why records are missing. A record that is no longer in the log is not a problem; it is not a hit.
     pub(crate) problems: BTreeSet<String>,
 }
 
@@ -62,11 +61,11 @@ impl<'a> HitReader<'a> {
         }
     }
 
-    /// The record of the next hit; `None` if the log has none at this offset, or it can't be read.
+    /// Returns the record of the next hit, or `None` if the log has none at this offset or it cannot be read.
     pub(crate) fn next(&mut self, rank: &Rank, offset: i64) -> Option<RawRecord> {
         if !self.early.contains_key(rank) {
             let partition = rank.partition;
-            // Newer hits usually come first, and are after the others in the log.
+            // Newer hits usually come first, but are later in the log.
             let near = offset.saturating_sub(self.span)..offset.saturating_add(self.span);
             let offsets = self.wanted.get(&partition)?;
             let start = offsets.range(near.clone()).next().map_or(offset, |(start, _)| (*start).min(offset));
@@ -75,7 +74,7 @@ impl<'a> HitReader<'a> {
             if start < offset && end.is_none_or(|end| end <= offset) && !self.early.contains_key(rank) {
                 self.read(partition, offset, 1);
             }
-            // Each record is searched for only once.
+            // Look for each record only once.
             self.wanted.get_mut(&partition)?.remove(&offset);
         }
         let record = self.early.remove(rank)?;
@@ -83,7 +82,7 @@ impl<'a> HitReader<'a> {
         Some(record)
     }
 
-    /// Reads batches from an offset on, and keeps the wanted records. Returns the offset after them.
+    /// Reads batches from an offset, and keeps the needed records. Returns the offset after the batches.
     fn read(&mut self, partition: i32, start: i64, bytes: usize) -> Option<i64> {
         let read = match self.host.read(self.topic, partition, start, bytes) {
             Ok(read) => read,
@@ -92,7 +91,7 @@ impl<'a> HitReader<'a> {
                 return None;
             }
             Err(error) => {
-                self.problems.insert(format!("records of partition {partition} can't be read: {error}"));
+                self.problems.insert(format!("failed to read records of partition {partition}: {error}"));
                 return None;
             }
         };
@@ -104,13 +103,13 @@ impl<'a> HitReader<'a> {
             let batch = match batch {
                 Ok(batch) => batch,
                 Err(error) => {
-                    self.problems.insert(format!("records of partition {partition} can't be read: {error}"));
+                    self.problems.insert(format!("failed to read records of partition {partition}: {error}"));
                     break;
                 }
             };
             let header = batch.header();
             let (first, last) = (header.base_offset, header.last_offset());
-            // Records between two batches are gone.
+            // Offsets in the gap between two batches no longer exist.
             self.take(partition, at, first - 1);
             at = last + 1;
             let wanted = self.take(partition, first, last);
@@ -131,7 +130,8 @@ impl<'a> HitReader<'a> {
                 }
                 Err(error) => {
                     self.problems.insert(format!(
-                        "records {first} to {last} of partition {partition} can't be read: {error} (max.decompressed.bytes)"
+                        "failed to read records {first} to {last} of partition {partition}: {error} \
+                         (max.decompressed.bytes)"
                     ));
                 }
             }
@@ -140,7 +140,7 @@ impl<'a> HitReader<'a> {
         Some(read.next_offset)
     }
 
-    /// Takes the wanted records between two offsets.
+    /// Removes and returns the outstanding hits between two offsets.
     fn take(&mut self, partition: i32, first: i64, last: i64) -> BTreeMap<i64, Rank> {
         let Some(offsets) = self.wanted.get_mut(&partition).filter(|_| first <= last) else {
             return BTreeMap::new();
@@ -151,7 +151,7 @@ impl<'a> HitReader<'a> {
         from_first
     }
 
-    /// Keeps a record until its turn. If there are too many, the last ones are dropped, and read again later.
+    /// Buffers a record until it is needed. If the buffer is full, the last records are dropped and read again later.
     fn keep(&mut self, rank: Rank, record: RawRecord) {
         self.early_bytes += record.bytes();
         self.early.insert(rank, record);

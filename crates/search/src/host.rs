@@ -10,24 +10,23 @@ use chronik_schemas::ParsedSchema;
 /// A topic of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicInfo {
-    /// Its id. A topic that is deleted and created again has another one.
+    /// The topic id. A topic that is deleted and recreated gets a new one.
     pub id: TopicId,
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// True if its records can be searched (topic setting `search.enabled`).
+    /// Whether the topic is searchable (topic setting `search.enabled`).
     pub enabled: bool,
-    /// The types of fields (topic setting `search.schema`); may be empty.
+    /// The field types (topic setting `search.schema`); may be empty.
     pub schema: String,
     /// For each partition, the live nodes with a replica, the leader first. This node is among them whenever
     /// it has a replica.
     pub replicas: Vec<Vec<NodeId>>,
-    /// For each partition, how many of these have everything that was committed: the first ones. The others are
-    /// still copying.
+    /// For each partition, how many of the leading `replicas` are in sync. The others are still catching up.
     pub in_sync: Vec<usize>,
 }
 
 impl TopicInfo {
-    /// The nodes that have everything that was committed in a partition.
+    /// Returns the nodes with an in-sync replica of a partition.
     pub(crate) fn nodes_in_sync(&self, partition: i32) -> &[NodeId] {
         let Ok(index) = usize::try_from(partition) else { return &[] };
         let in_sync = self.in_sync.get(index).copied().unwrap_or(0);
@@ -38,66 +37,66 @@ impl TopicInfo {
 /// The readable offsets of one of this node's partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
-    /// The first offset.
+    /// The log start offset.
     pub log_start: i64,
-    /// Offset after the last committed record.
+    /// The offset after the last committed record.
     pub high_watermark: i64,
-    /// Changes whenever compaction has removed records: the offset up to which it cleaned, and a time.
+    /// The offset up to which compaction has cleaned, and a timestamp. Changes whenever compaction removes records.
     pub cleaned: (i64, i64),
 }
 
 /// Whole record batches.
 #[derive(Clone, Debug, Default)]
 pub struct CommittedBatches {
-    /// Their bytes. The first one may begin before the requested offset.
+    /// The encoded batches. The first may begin before the requested offset.
     pub bytes: Vec<u8>,
-    /// The offset after their last record. Without batches, the requested offset.
+    /// The offset after the last record, or the requested offset if there are no batches.
     pub next_offset: i64,
 }
 
-/// Why records can't be read.
+/// Why records cannot be read.
 #[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum HostError {
     /// This node has no replica of the partition.
     #[error("this node has no replica of partition {0}")]
     NotHosted(i32),
     /// The offset is not in the log.
-    #[error("offset {offset} is out of range: the log has {start} to {end}")]
+    #[error("offset {offset} is out of range: the log spans {start} to {end}")]
     OutOfRange {
-        /// The offset asked for.
+        /// The requested offset.
         offset: i64,
-        /// The first one there is.
+        /// The log start offset.
         start: i64,
-        /// The one after the last.
+        /// The offset after the last record.
         end: i64,
     },
-    /// The log can't be read.
-    #[error("the log can't be read: {0}")]
+    /// Reading the log failed.
+    #[error("failed to read the log: {0}")]
     Log(String),
 }
 
-/// The node, from the side of search. Only reading may wait for the disk.
+/// The node, as search sees it. Only reads may block on disk I/O.
 pub trait Host: Send + Sync + 'static {
-    /// This node.
+    /// Returns this node's id.
     fn node_id(&self) -> NodeId;
 
-    /// True once the node's list of topics is complete. Before that, a missing topic may still exist.
+    /// Returns whether the node's topic list is complete. Until then, a missing topic may still exist.
     fn is_ready(&self) -> bool;
 
-    /// Changes whenever [`Host::topics`] or [`Host::is_ready`] may have another answer.
+    /// Returns a value that changes whenever the result of [`Host::topics`] or [`Host::is_ready`] may have changed.
     fn version(&self) -> (u64, bool);
 
-    /// Every topic that can be searched.
+    /// Returns every topic that can be searched.
     fn topics(&self) -> Vec<TopicInfo>;
 
-    /// The topic of that name.
+    /// Returns the topic with this name.
     fn topic(&self, name: &str) -> Option<TopicInfo>;
 
-    /// Bounds of a partition; `None` if this node has no replica of it.
+    /// Returns the bounds of a partition, or `None` if this node has no replica of it.
     fn bounds(&self, topic: &TopicId, partition: i32) -> Option<Bounds>;
 
-    /// Committed batches, beginning with the one that contains `offset`, of about `max_bytes` bytes. At least
-    /// one, if there is one.
+    /// Reads about `max_bytes` of committed batches, starting with the one that contains `offset`. Returns at least one
+    /// batch, if there is any.
     ///
     /// # Errors
     /// See [`HostError`].
@@ -109,12 +108,11 @@ pub trait Host: Send + Sync + 'static {
         max_bytes: usize,
     ) -> Result<CommittedBatches, HostError>;
 
-    /// The offset after the last record of the leader epoch, or of the one before it if this one has no
-    /// records.
+    /// Returns the end offset of the leader epoch, or of the previous epoch if this one has no records.
     fn end_of_epoch(&self, topic: &TopicId, partition: i32, epoch: i32) -> Option<i64>;
 
-    /// The first offset with a timestamp of at least `timestamp` ms since the Unix epoch; `None` if there is
-    /// none.
+    /// Returns the first offset whose timestamp is at least `timestamp` (ms since the Unix epoch), or `None` if there
+    /// is none.
     ///
     /// # Errors
     /// See [`HostError`].
@@ -125,20 +123,19 @@ pub trait Host: Send + Sync + 'static {
         timestamp: i64,
     ) -> Result<Option<i64>, HostError>;
 
-    /// The schema that values of the topic were written by; `None` if there is none, or not yet.
-    /// This may wait for another node, a second or so.
+    /// Returns a schema that values of the topic were written with, or `None` if it is not registered (yet). May block
+    /// on another node for about a second.
     ///
     /// # Errors
-    /// Why nobody can tell now.
+    /// The schema registry is unavailable.
     fn schema(&self, topic: &TopicId, schema: SchemaName) -> Result<Option<Arc<ParsedSchema>>, String>;
 
-    /// True if [`Host::schema`] returns only schemas of the topic's own subjects. All readers of a topic share its
-    /// index, so where ACLs are enforced it must not have the fields of other schemas.
+    /// Returns whether [`Host::schema`] is limited to the topic's own subjects. All readers of a topic share its index,
+    /// so where ACLs are enforced it must not contain the fields of other schemas.
     fn restricts_schemas(&self) -> bool {
         false
     }
 
-    /// Calls another node, whose [`Search::answer`](crate::Search::answer) gets `payload`. The error is a
-    /// text.
+    /// Sends `payload` to another node's [`Search::answer`](crate::Search::answer). The error is a message.
     fn call(&self, node: NodeId, payload: Bytes, timeout: Duration) -> BoxFuture<Result<Bytes, String>>;
 }

@@ -1,4 +1,4 @@
-//! The routes of search.
+//! The HTTP routes of search.
 
 use std::sync::Arc;
 
@@ -13,9 +13,9 @@ use crate::model::{KeyAnswer, RecordsAnswer, SearchAnswer, SearchRequest, Sort};
 use crate::shard::From;
 use crate::time;
 
-/// The largest body of a search.
+/// The maximum body size of a search.
 const BODY_BYTES_MAX: usize = 256 << 10;
-/// The default and the largest number of records in one answer.
+/// The default and maximum number of records in one response.
 const RECORDS: u32 = 100;
 const RECORDS_MAX: u32 = 10_000;
 
@@ -52,30 +52,33 @@ struct RecordsQuery {
     limit: Option<u32>,
 }
 
-/// The routes.
+/// Returns the routes.
 pub fn routes(search: Arc<Search>) -> Routes {
-    let topic = "The topic's name";
-    let off = "The topic or the node is not searched (search.enabled)";
-    let routes = Routes::new("search", "Finds records of topics, and reads them")
+    let topic = "The topic name";
+    let off = "Search is disabled for the topic or the node (search.enabled)";
+    let routes = Routes::new("search", "Searches and reads the records of topics")
         .add(
             Operation::get("/v1/search/{topic}", "search", "Searches a topic")
                 .path::<String>("topic", topic)
                 .reads("topic")
-                .query::<String>("q", "The query; without one, every record is a hit")
-                .query::<String>("since", "No record that is older: a time, or now-15m")
-                .query::<String>("until", "No record that is newer")
-                .query::<String>("partitions", "Only these partitions, separated by commas")
-                .query::<u64>("from_offset", "No lower offset")
-                .query::<u64>("to_offset", "No offset at or above this one")
-                .query::<Sort>("sort", "The order of hits")
-                .query::<u32>("limit", "Hits at most, up to 1000; 20 if it is not said")
-                .query::<String>("cursor", "Where an answer's `next` goes on")
-                .query::<bool>("highlight", "Show what was found within the values")
-                .query::<String>("histogram", "Count records by time, in steps such as 1m")
-                .query::<String>("terms", "Count records by the values of these fields, separated by commas")
-                .query::<u32>("terms_limit", "How many values of each, up to 1000; 10 if it is not said")
-                .answers::<SearchAnswer>("What was found")
-                .refuses(404, "There is no such topic")
+                .query::<String>("q", "The query; by default, every record matches")
+                .query::<String>(
+                    "since",
+                    "The earliest record time: a timestamp, or a relative time such as now-15m",
+                )
+                .query::<String>("until", "The latest record time")
+                .query::<String>("partitions", "The partitions to search, comma-separated")
+                .query::<u64>("from_offset", "The lowest offset (inclusive)")
+                .query::<u64>("to_offset", "The end offset (exclusive)")
+                .query::<Sort>("sort", "The sort order")
+                .query::<u32>("limit", "The maximum number of hits, up to 1000 (default 20)")
+                .query::<String>("cursor", "The `next` cursor of the previous response")
+                .query::<bool>("highlight", "Highlight the matches in the values")
+                .query::<String>("histogram", "Count records by time, in intervals such as 1m")
+                .query::<String>("terms", "Count records by the values of these comma-separated fields")
+                .query::<u32>("terms_limit", "The number of values per field, up to 1000 (default 10)")
+                .answers::<SearchAnswer>("The search results")
+                .refuses(404, "The topic does not exist")
                 .refuses(409, off),
             get,
         )
@@ -83,10 +86,10 @@ pub fn routes(search: Arc<Search>) -> Routes {
             Operation::post("/v1/search/{topic}", "search_with_body", "Searches a topic")
                 .path::<String>("topic", topic)
                 .reads("topic")
-                .body::<SearchRequest>("The search")
+                .body::<SearchRequest>("The search request")
                 .body_limit(BODY_BYTES_MAX)
-                .answers::<SearchAnswer>("What was found")
-                .refuses(404, "There is no such topic")
+                .answers::<SearchAnswer>("The search results")
+                .refuses(404, "The topic does not exist")
                 .refuses(409, off),
             post,
         )
@@ -94,16 +97,19 @@ pub fn routes(search: Arc<Search>) -> Routes {
             Operation::get(
                 "/v1/topics/{topic}/partitions/{partition}/records",
                 "read_records",
-                "Reads records of a partition, from an offset or a time on",
+                "Reads records of a partition, starting at an offset or a timestamp",
             )
             .path::<String>("topic", topic)
             .reads("topic")
             .path::<u32>("partition", "The partition")
-            .query::<u64>("offset", "The first offset; without one, the first there is")
-            .query::<String>("timestamp", "Instead of an offset: the first record of this time or later")
-            .query::<u32>("limit", "Records at most, up to 10000; 100 if it is not said")
+            .query::<u64>("offset", "The first offset; defaults to the log start offset")
+            .query::<String>(
+                "timestamp",
+                "Start at the first record at or after this time, instead of an offset",
+            )
+            .query::<u32>("limit", "The maximum number of records, up to 10000 (default 100)")
             .answers::<RecordsAnswer>("The records")
-            .refuses(404, "There is no such topic, partition or offset"),
+            .refuses(404, "The topic, partition or offset does not exist"),
             records,
         )
         .add(
@@ -116,7 +122,7 @@ pub fn routes(search: Arc<Search>) -> Routes {
             .reads("topic")
             .path::<String>("key", "The key, as text")
             .answers::<KeyAnswer>("The record")
-            .refuses(404, "There is no such topic, or no record with the key")
+            .refuses(404, "The topic does not exist, or no record has the key")
             .refuses(409, off),
             key,
         );
@@ -131,9 +137,9 @@ async fn get(
     let mut partitions = Vec::new();
     for part in query.partitions.split(',').map(str::trim).filter(|part| !part.is_empty()) {
         let number = part.parse();
-        partitions.push(
-            number.map_err(|_| bad("bad_partition", format!("partitions has {part:?}: expected numbers")))?,
-        );
+        partitions.push(number.map_err(|_| {
+            bad("bad_partition", format!("invalid entry {part:?} in partitions: expected numbers"))
+        })?);
     }
     let names = query.terms.split(',').map(str::trim).filter(|name| !name.is_empty());
     let request = SearchRequest {
@@ -170,13 +176,13 @@ async fn records(
 ) -> Result<Json<RecordsAnswer>, ApiError> {
     let from = match (query.offset, &query.timestamp) {
         (Some(_), Some(_)) => {
-            return Err(bad("bad_start", "offset and timestamp exclude each other: leave out one of them"));
+            return Err(bad("bad_start", "offset and timestamp are mutually exclusive: omit one of them"));
         }
         (Some(offset), None) => From::Offset(i64::try_from(offset).unwrap_or(i64::MAX)),
         (None, Some(text)) => {
             let time = time::parse(text, crate::gather::now_ms());
             let time = time.ok_or_else(|| {
-                bad("bad_time", format!("timestamp is {text:?}: expected {}", time::EXPECTED))
+                bad("bad_time", format!("invalid timestamp {text:?}: expected {}", time::EXPECTED))
             })?;
             From::Time(time.start_ms)
         }
@@ -184,7 +190,7 @@ async fn records(
     };
     let limit = query.limit.unwrap_or(RECORDS);
     if limit == 0 || limit > RECORDS_MAX {
-        return Err(bad("bad_limit", format!("limit is {limit}: expected 1 to {RECORDS_MAX}")));
+        return Err(bad("bad_limit", format!("invalid limit {limit}: expected 1 to {RECORDS_MAX}")));
     }
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);
     search.records(&topic, partition, from, limit, asker.rights.read_bytes_max()).await.map(Json)

@@ -1,5 +1,5 @@
-//! The thread that keeps the indexes up to date. It reads the log like a consumer, at low priority. If it
-//! can't keep up, indexes fall behind, and producers don't notice.
+//! The indexing thread. It reads the log like a consumer, at low priority. If it cannot keep up, the indexes lag and
+//! producers are unaffected.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -22,58 +22,57 @@ use crate::shared::Shared;
 use crate::state::PartitionState;
 use crate::topic_index::{IndexError, TopicIndex, remove};
 
-/// How often to check for new records, if any topic is searched.
+/// The polling interval for new records, while any topic is searchable.
 const TICK: Duration = Duration::from_millis(100);
-/// How often to check for searched topics, if there are none.
+/// The polling interval for searchable topics, while there are none.
 const IDLE_TICK: Duration = Duration::from_secs(1);
-/// The shortest time between two commits of a topic.
+/// The minimum interval between commits of a topic's index.
 const COMMIT_EVERY: Duration = Duration::from_millis(300);
-/// The interval while an index is far behind. Fewer and larger segments make catching up faster.
+/// The commit interval while an index is far behind. Fewer, larger segments speed up catching up.
 const COMMIT_EVERY_FAR_BEHIND: Duration = Duration::from_secs(5);
 const FAR_BEHIND: i64 = 200_000;
-/// A topic's turn while others wait.
+/// A topic's time slice while other topics wait.
 const TURN: Duration = Duration::from_millis(250);
-/// Bytes of log read at a time.
+/// The log read size.
 pub(crate) const READ_BYTES: usize = 1 << 20;
-/// Documents are given to the writer when they have this many bytes.
+/// Documents are handed to the writer once they reach this many bytes.
 const ARENA_BYTES: usize = 1 << 20;
-/// The writer gets no more documents while it has this many bytes to index. Its own limit is a number of
-/// documents, whatever their size.
+/// The backpressure limit on bytes queued for the writer. The writer's own limit counts documents regardless of their
+/// size.
 const PENDING_BYTES_MAX: usize = 8 << 20;
 const PENDING_TICK: Duration = Duration::from_millis(1);
-/// If the writer has freed nothing for this time, it gets more documents anyway. If it has failed, this shows
-/// the error.
+/// If the writer frees nothing for this long, it gets more documents anyway, which surfaces the error if it has failed.
 const PENDING_WAIT_MAX: Duration = Duration::from_secs(10);
-/// A writer without new documents is closed after this time.
+/// An idle writer is closed after this time.
 const WRITER_IDLE: Duration = Duration::from_secs(30);
-/// The pause after a failure.
+/// The backoff after a failure.
 const RETRY: Duration = Duration::from_secs(2);
 /// The memory of one writer, if `search.memory` allows several.
 const WRITER_BYTES: usize = 32 << 20;
-/// The least memory for a writer.
+/// The minimum memory for a writer.
 const WRITER_BYTES_MIN: usize = 15_000_000;
-/// With less free space on the disk than this, nothing is written, because the log needs it.
+/// Indexing pauses below this much free disk space, which is reserved for the log.
 pub(crate) const ROOM_BYTES_MIN: u64 = 256 << 20;
-/// How often records that the log no longer has are removed from an index.
+/// The interval for removing documents whose records are no longer in the log.
 const PRUNE_EVERY: Duration = Duration::from_secs(5);
-/// How much lower than the broker's the thread's priority is.
+/// The thread's niceness, relative to the broker.
 const NICENESS: i32 = 10;
 
-/// The state of the thread.
+/// The state of the indexing thread.
 pub(crate) struct Indexer {
     pub(crate) host: Arc<dyn Host>,
     pub(crate) shared: Arc<Shared>,
     pub(crate) dir: PathBuf,
     pub(crate) fields: Fields,
-    /// Bytes for all writers, and bytes of records as they are decompressed.
+    /// The memory for all writers and for decompressing records, in bytes.
     pub(crate) memory: usize,
     pub(crate) max_decompressed: usize,
-    /// The free space on the disk from which on something is written, in bytes: [`ROOM_BYTES_MIN`].
+    /// The free disk space required for indexing, in bytes: [`ROOM_BYTES_MIN`].
     pub(crate) room_min: u64,
-    /// What writers have still to index.
+    /// The bytes that writers have yet to index.
     pub(crate) pending: Pending,
     pub(crate) open: HashMap<TopicId, Open>,
-    /// When to try again, if an index could not be opened.
+    /// When to retry an index that failed to open.
     pub(crate) open_again: Option<Instant>,
 }
 
@@ -85,7 +84,7 @@ pub(crate) struct Open {
     committed_at: Instant,
     written_at: Instant,
     pruned_at: Instant,
-    /// Not before, after a failure.
+    /// When to retry after a failure.
     retry_at: Option<Instant>,
 }
 
@@ -94,14 +93,14 @@ pub(crate) struct Open {
 enum Turn {
     /// There is more to do.
     More,
-    /// All that is committed is given to the writer.
+    /// All committed records were handed to the writer.
     UpToDate,
 }
 
 impl Indexer {
-    /// Runs until the node stops.
+    /// Runs until the node shuts down.
     pub(crate) fn run(mut self) {
-        // If the system does not allow it, the thread keeps its priority.
+        // If the OS does not allow this, the thread keeps its priority.
         let _ = rustix::process::setpriority_process(Some(rustix::thread::gettid()), NICENESS);
         let mut version = None;
         while !self.shared.is_stopping() {
@@ -118,15 +117,15 @@ impl Indexer {
             }
         }
         for (_, mut topic) in self.open.drain() {
-            // Documents that can't be written now are read from the log again. Running merges are cancelled.
+            // Documents that cannot be committed now are read from the log again. Running merges are cancelled.
             if topic.index.uncommitted > 0 {
                 let _ = topic.index.commit();
             }
         }
     }
 
-    /// Opens and closes indexes as the topics require, and deletes those of topics that are gone or no longer
-    /// searched.
+    /// Opens and closes indexes to match the topics, and deletes those of topics that were deleted or are no longer
+    /// searchable.
     pub(crate) fn follow_topics(&mut self) {
         let me = self.host.node_id();
         let topics = self.host.topics();
@@ -154,7 +153,7 @@ impl Indexer {
                     self.open.insert(id, open);
                 }
                 Err(error) => {
-                    tracing::error!(topic = %info.name, "its search index can't be opened: {error}");
+                    tracing::error!(topic = %info.name, %error, "failed to open search index");
                     self.shared.set_problem(&id, error.to_string());
                     self.open_again = Some(Instant::now() + RETRY);
                 }
@@ -162,7 +161,7 @@ impl Indexer {
         }
     }
 
-    /// Removes directories of indexes that belong to no topic that is searched here.
+    /// Removes the index directories that belong to no searchable topic on this node.
     fn remove_others(&self, wanted: &HashMap<TopicId, &TopicInfo>) {
         let Ok(entries) = std::fs::read_dir(&self.dir) else { return };
         for entry in entries.flatten() {
@@ -171,7 +170,7 @@ impl Indexer {
                 && !wanted.contains_key(&id)
                 && let Err(error) = remove(&entry.path())
             {
-                tracing::warn!("an index that is not needed any more can't be removed: {error}");
+                tracing::warn!(path = %entry.path().display(), %error, "failed to remove obsolete search index");
             }
         }
     }
@@ -181,7 +180,7 @@ impl Indexer {
         let (index, rebuilt) =
             TopicIndex::open(&dir, &info.schema, self.host.restricts_schemas(), &self.fields)?;
         if let Some(why) = rebuilt {
-            tracing::warn!(topic = %info.name, "its search index is built anew: {why}");
+            tracing::warn!(topic = %info.name, reason = %why, "rebuilding search index");
             self.shared.counters.rebuilt.fetch_add(1, Ordering::Relaxed);
         }
         self.shared.publish(info, index.snapshot()?, index.bytes());
@@ -191,7 +190,7 @@ impl Indexer {
         Ok(Open { info, index, schemas, committed_at: now, written_at: now, pruned_at, retry_at: None })
     }
 
-    /// Gives every topic a turn. True if there is more to do at once.
+    /// Gives every topic a turn. Returns true if more work is ready.
     pub(crate) fn round(&mut self) -> bool {
         let mut more = false;
         let ids: Vec<TopicId> = self.open.keys().copied().collect();
@@ -216,11 +215,11 @@ impl Indexer {
         more
     }
 
-    /// Opens an index again after it could not be written. Uncommitted documents are read from the log again: its
-    /// writer has lost some, and would commit without them.
+    /// Reopens an index after a write failure. Uncommitted documents are read from the log again, because the writer
+    /// has lost some and would commit without them.
     fn reopen(&mut self, open: Open, why: &IndexError) {
         let info = open.info.clone();
-        tracing::error!(topic = %info.name, "its search index can't be written, trying again: {why}");
+        tracing::error!(topic = %info.name, error = %why, "failed to write search index; retrying");
         self.shared.set_problem(&info.id, why.to_string());
         drop(open);
         match self.open_topic(&info) {
@@ -229,7 +228,7 @@ impl Indexer {
                 self.open.insert(info.id, open);
             }
             Err(error) => {
-                tracing::error!(topic = %info.name, "its search index can't be opened again: {error}");
+                tracing::error!(topic = %info.name, %error, "failed to reopen search index");
                 self.shared.set_problem(&info.id, error.to_string());
                 self.open_again = Some(Instant::now() + RETRY);
             }
@@ -280,7 +279,7 @@ impl Indexer {
         Ok(if (lag > 0 || again) && open.retry_at.is_none() { Turn::More } else { Turn::UpToDate })
     }
 
-    /// Gives some more records of a partition to the writer. Returns how many offsets that covered.
+    /// Hands the next records of a partition to the writer. Returns the number of offsets covered.
     fn index_some(&mut self, open: &mut Open, partition: i32, bounds: Bounds) -> Result<i64, IndexError> {
         let mut at = open.index.state.partitions.get(&partition).copied().unwrap_or(PartitionState {
             next: bounds.log_start,
@@ -290,7 +289,7 @@ impl Indexer {
             cleaned: bounds.cleaned,
             skipped: 0,
         });
-        // The log may have been cut and have grown again. Once its new records are indexed, nothing shows that.
+        // The log may have been truncated and grown again. That is undetectable once its new records are indexed.
         self.follow_cut(open, partition, &mut at)?;
         let from = at.next.max(bounds.log_start);
         if from >= bounds.high_watermark {
@@ -298,7 +297,7 @@ impl Indexer {
         }
         let read = match self.host.read(&open.info.id, partition, from, READ_BYTES) {
             Ok(read) => read,
-            // Retention was faster; what is left begins there.
+            // Retention overtook the indexer; resume at the log start offset.
             Err(HostError::OutOfRange { start, .. }) if start > from => {
                 at.next = start;
                 open.index.state.partitions.insert(partition, at);
@@ -323,7 +322,7 @@ impl Indexer {
                 Err(error) => {
                     at.skipped = next;
                     self.shared.counters.skipped.fetch_add(1, Ordering::Relaxed);
-                    tracing::warn!(topic = %open.info.name, partition, "what follows offset {next} can't be indexed: {error}");
+                    tracing::warn!(topic = %open.info.name, partition, offset = next, %error, "failed to index records: invalid batch");
                     break;
                 }
             };
@@ -343,7 +342,7 @@ impl Indexer {
                 Err(error) => {
                     at.skipped = header.next_offset();
                     self.shared.counters.skipped.fetch_add(1, Ordering::Relaxed);
-                    tracing::warn!(topic = %open.info.name, partition, "a batch can't be indexed and is left out: {error}");
+                    tracing::warn!(topic = %open.info.name, partition, %error, "skipping batch that cannot be indexed");
                     continue;
                 }
             };
@@ -354,11 +353,7 @@ impl Indexer {
                     if let Meaning::Later(schema) = meaning
                         && noted.add(schema, record.offset)
                     {
-                        tracing::info!(
-                            topic = %open.info.name, partition,
-                            "{schema} is not there yet: its values from offset {} on are indexed by their fields once it is",
-                            record.offset
-                        );
+                        tracing::info!(topic = %open.info.name, partition, %schema, offset = record.offset, "schema not found; values will be indexed by field once it is available");
                     }
                     documents.add(partition, &record, &meaning);
                     count += 1;
@@ -381,7 +376,7 @@ impl Indexer {
         Ok(came)
     }
 
-    /// Gives documents to a writer, if there are enough.
+    /// Hands documents to the writer, if enough have accumulated.
     pub(crate) fn give_if_full(
         &self,
         writer: &IndexWriter<ArenaDocument>,
@@ -390,7 +385,7 @@ impl Indexer {
         if documents.bytes() >= ARENA_BYTES { self.give(writer, documents) } else { Ok(()) }
     }
 
-    /// Gives documents to a writer, once there is room for them.
+    /// Hands documents to the writer, waiting until it has capacity.
     pub(crate) fn give(
         &self,
         writer: &IndexWriter<ArenaDocument>,
@@ -403,13 +398,13 @@ impl Indexer {
         {
             std::thread::sleep(PENDING_TICK);
         }
-        // All at once: handing over each by itself costs a tenth of the work.
+        // Submit in bulk: submitting documents one by one costs a tenth of the indexing work.
         writer.run(documents.take(&self.pending).map(UserOperation::Add))?;
         Ok(())
     }
 
-    /// Removes documents whose records the log no longer has, after retention, deletion, compaction or
-    /// truncation, or because the partition moved away.
+    /// Removes documents whose records are no longer in the log because of retention, deletion, compaction, truncation
+    /// or a reassignment.
     fn prune(&mut self, open: &mut Open) -> Result<(), IndexError> {
         if open.pruned_at.elapsed() < PRUNE_EVERY {
             return Ok(());
@@ -429,7 +424,7 @@ impl Indexer {
                 state.start = bounds.log_start;
                 state.next = state.next.max(bounds.log_start);
             }
-            // After a start, a replica hears only later how much is committed, and no more than that can be read.
+            // After a restart, a replica learns the high watermark only later, and cannot read beyond it.
             let end = bounds.cleaned.0.min(state.next);
             if bounds.cleaned != state.cleaned
                 && end <= bounds.high_watermark
@@ -445,8 +440,8 @@ impl Indexer {
         Ok(())
     }
 
-    /// If the log was cut back below what was read, removes the documents of what it lost. What follows the last
-    /// batch that was read may be of a later epoch.
+    /// If the log was truncated below what was read, removes the documents of the lost records. Records after the last
+    /// batch read may belong to a later epoch.
     fn follow_cut(
         &mut self,
         open: &mut Open,
@@ -458,7 +453,7 @@ impl Indexer {
             && let Some(end) = self.host.end_of_epoch(&open.info.id, partition, state.epoch)
             && end < seen
         {
-            tracing::warn!(topic = %open.info.name, partition, "its log was cut to {end}, and its search index is");
+            tracing::warn!(topic = %open.info.name, partition, offset = end, "truncating search index after log truncation");
             self.delete(open, partition, Which::From(end))?;
             (state.next, state.seen) = (end, end);
             open.index.state.partitions.insert(partition, *state);
@@ -475,8 +470,8 @@ impl Indexer {
         Ok(())
     }
 
-    /// Removes the documents of records that compaction removed between two offsets. It reads the log again,
-    /// and deletes what is missing there. False if it did not come to the end, and has to be repeated.
+    /// Removes the documents of records that compaction removed between two offsets, by rereading the log and deleting
+    /// what is missing. Returns false if it did not finish and must be repeated.
     fn compare(&mut self, open: &mut Open, partition: i32, start: i64, end: i64) -> Result<bool, IndexError> {
         let mut at = start;
         while at < end {
@@ -493,11 +488,11 @@ impl Indexer {
                         continue;
                     }
                     let Ok(records) = batch.records(self.max_decompressed) else { continue };
-                    // The first batch may begin before.
+                    // The first batch may begin before this offset.
                     let records = records.iter().flatten().filter(|record| record.offset >= at);
                     records.for_each(|record| left.add(record.offset));
                 }
-                // Nothing more is there.
+                // There are no more records.
                 at = if read.next_offset > at { read.next_offset } else { end };
             }
             self.delete(open, partition, Which::Gone(from..at.min(end), Arc::new(left)))?;
@@ -505,7 +500,7 @@ impl Indexer {
         Ok(true)
     }
 
-    /// Bytes that one writer may take, and with that how many may be open.
+    /// Returns the memory of one writer, which determines how many may be open.
     pub(crate) fn writer_bytes(&self) -> usize {
         let writers = self.writers();
         (self.memory / 2 / writers).clamp(WRITER_BYTES_MIN, 1 << 30)
@@ -515,11 +510,10 @@ impl Indexer {
         (self.memory / 2 / WRITER_BYTES).max(1)
     }
 
-    /// If there are as many open writers as the memory allows, closes the one that was not used for the
-    /// longest time.
+    /// Closes the least recently used writer, if the memory allows no more open writers.
     pub(crate) fn make_room_for_writer(&mut self, id: &TopicId) {
         let writing = |open: &&mut Open| open.index.is_writing();
-        // The topic itself was taken out of the map for its turn.
+        // The topic itself is removed from the map during its turn.
         let count = self.open.values_mut().filter(writing).count();
         if count < self.writers() {
             return;
@@ -540,7 +534,7 @@ impl Indexer {
         }
     }
 
-    /// Commits what a topic's writer has, and closes it.
+    /// Commits and closes a topic's writer.
     fn close_writer(&self, open: &mut Open) -> Result<(), IndexError> {
         if open.index.uncommitted > 0 {
             let snapshot = open.index.commit()?;
@@ -561,20 +555,20 @@ impl Indexer {
                     // Merged segments replace their sources.
                     Ok(snapshot) => self.shared.publish(&open.info, snapshot, open.index.bytes()),
                     Err(error) => {
-                        tracing::warn!(topic = %open.info.name, "closing its search index: {error}")
+                        tracing::warn!(topic = %open.info.name, %error, "failed to close search index writer")
                     }
                 }
             }
         }
     }
 
-    /// False while the disk is so full that the log may need what is left.
+    /// Returns false while the disk is so full that the log may need the remaining space.
     fn has_room(&self, info: &TopicInfo) -> bool {
         let Ok(stat) = rustix::fs::statvfs(&self.dir) else { return true };
         let room = stat.f_bavail.saturating_mul(stat.f_frsize);
         let enough = room >= self.room_min;
         if !enough {
-            let problem = format!("the disk has {room} bytes left, indexing goes on from {}", self.room_min);
+            let problem = format!("the disk has {room} bytes free; indexing resumes at {}", self.room_min);
             self.shared.set_problem(&info.id, problem);
         }
         enough
@@ -585,7 +579,7 @@ fn hosts(topic: &TopicInfo, node: NodeId) -> bool {
     hosted(topic, node).next().is_some()
 }
 
-/// The partitions of a topic that a node has replicas of.
+/// Returns the partitions of a topic that have a replica on a node.
 pub(crate) fn hosted(topic: &TopicInfo, node: NodeId) -> impl Iterator<Item = i32> {
     topic
         .replicas
@@ -595,7 +589,7 @@ pub(crate) fn hosted(topic: &TopicInfo, node: NodeId) -> impl Iterator<Item = i3
         .filter_map(|(index, _)| i32::try_from(index).ok())
 }
 
-/// Numbers of the thread's work since the start.
+/// The indexing thread's counters since startup.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     pub(crate) indexed: AtomicU64,

@@ -1,14 +1,13 @@
-//! Search in records: an index that is made from the logs of topics, and queries on it.
+//! Full-text search of records: indexes built from topic logs, and queries on them.
 //!
-//! - [`Host`] is the interface to the node: committed records, and other nodes. The broker doesn't depend on
-//!   search.
-//! - One thread of low priority (`indexer.rs`) reads the logs of topics with `search.enabled=true`. Each
-//!   topic has an index (`topic_index.rs`, on tantivy). Every commit stores the offsets up to which it is
-//!   complete (`state.rs`), so after a kill indexing continues from there. Files are checked when an index is
-//!   opened. A damaged index, or one of another version, is built again.
-//! - For a query (`query/`), one replica of each partition is asked (`gather.rs`) and answers from its index
+//! - [`Host`] is the interface to the node: committed records, and other nodes. The broker does not depend on search.
+//! - One low-priority thread (`indexer.rs`) reads the logs of topics with `search.enabled=true`. Each topic has a
+//!   tantivy index (`topic_index.rs`). Every commit stores the offsets that it covers (`state.rs`), so indexing resumes
+//!   there after a crash. Files are verified when an index is opened. An index that is corrupt or has another format
+//!   version is rebuilt.
+//! - A query (`query/`) is sent to one replica of each partition (`gather.rs`), which runs it on its index
 //!   (`execute.rs`). The records of the hits are read from the log, because the index stores none.
-//! - `http.rs` has the routes, `metrics.rs` the metrics.
+//! - `http.rs` has the routes, and `metrics.rs` the metrics.
 
 mod arena;
 mod ask;

@@ -1,4 +1,4 @@
-//! The metrics of search.
+//! Search metrics.
 
 use std::sync::atomic::Ordering;
 
@@ -6,10 +6,10 @@ use chronik_metrics::{Family, Page};
 
 use crate::gather::Search;
 
-/// How many topics have metrics of their own. Further ones are counted together, as the topic `(others)`.
+/// The maximum number of topics with their own series. The rest are aggregated under the topic `(others)`.
 const TOPICS_MAX: usize = 100;
 
-/// Every family.
+/// All metric families.
 pub static FAMILIES: &[&Family] =
     &[&LAG, &BYTES, &INDEXED, &READ, &SKIPPED, &COMMITS, &COMMIT_SECONDS, &REBUILT, &QUERIES, &CUT_OFF];
 
@@ -19,29 +19,29 @@ static LAG: Family = Family::gauge(
     &["topic"],
 );
 static BYTES: Family =
-    Family::gauge("chronik_search_index_bytes", "Size of the files of search indexes", &["topic"]);
+    Family::gauge("chronik_search_index_bytes", "Size of the search index files", &["topic"]);
 static INDEXED: Family =
-    Family::counter("chronik_search_indexed_records", "Records indexed since the start", &[]);
+    Family::counter("chronik_search_indexed_records", "Records indexed since startup", &[]);
 static READ: Family =
-    Family::counter("chronik_search_read_bytes", "Bytes of log read for indexing since the start", &[]);
+    Family::counter("chronik_search_read_bytes", "Log bytes read for indexing since startup", &[]);
 static SKIPPED: Family = Family::counter(
     "chronik_search_skipped_batches",
     "Batches that could not be decompressed for indexing",
     &[],
 );
-static COMMITS: Family = Family::counter("chronik_search_commits", "Commits of search indexes", &[]);
+static COMMITS: Family = Family::counter("chronik_search_commits", "Search index commits", &[]);
 static COMMIT_SECONDS: Family =
-    Family::counter("chronik_search_commit_seconds", "Time spent on commits of search indexes", &[]);
+    Family::counter("chronik_search_commit_seconds", "Time spent committing search indexes", &[]);
 static REBUILT: Family = Family::counter(
     "chronik_search_rebuilt_indexes",
-    "Indexes found damaged, or of another version or schema, and built anew",
+    "Indexes rebuilt because they were corrupt or had another format version or schema",
     &[],
 );
 static QUERIES: Family =
-    Family::counter("chronik_search_queries", "Parts of searches answered by this node", &[]);
+    Family::counter("chronik_search_queries", "Per-node search requests executed by this node", &[]);
 static CUT_OFF: Family = Family::counter(
     "chronik_search_cut_off_queries",
-    "Searches cut off by search.timeout.ms or search.memory",
+    "Searches terminated early by search.timeout.ms or search.memory",
     &[],
 );
 

@@ -1,4 +1,4 @@
-//! What is asked over HTTP, and answered: the JSON of it.
+//! The JSON request and response bodies of the search API.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use chronik_http::Exact;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// How hits are ordered.
+/// The sort order of hits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Sort {
@@ -15,7 +15,7 @@ pub enum Sort {
     Newest,
     /// The oldest record first.
     Oldest,
-    /// What fits best first.
+    /// The best match first.
     Score,
 }
 
@@ -23,33 +23,33 @@ pub enum Sort {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SearchRequest {
-    /// The query, such as `level:error AND user.id:42`. Without one, every record is a hit.
+    /// The query, such as `level:error AND user.id:42`. By default, every record matches.
     pub q: String,
-    /// No record that is older: a time such as `2026-11-25T12:00:00Z`, a day, milliseconds since 1970, or
-    /// `now-15m`.
+    /// The earliest record time: a timestamp such as `2026-11-25T12:00:00Z`, a date, milliseconds since the Unix epoch,
+    /// or `now-15m`.
     pub since: Option<String>,
-    /// No record that is newer.
+    /// The latest record time.
     pub until: Option<String>,
-    /// Only these partitions; all of them, if none is named.
+    /// The partitions to search; all of them if empty.
     pub partitions: Vec<u32>,
-    /// No lower offset.
+    /// The lowest offset (inclusive).
     pub from_offset: Option<u64>,
-    /// No offset at or above this one.
+    /// The end offset (exclusive).
     pub to_offset: Option<u64>,
-    /// The order of hits.
+    /// The sort order.
     pub sort: Sort,
-    /// Hits at most, up to 1,000; 20 if it is not said.
+    /// The maximum number of hits, up to 1,000 (default 20).
     #[schemars(range(max = 1000))]
     pub limit: Option<u32>,
-    /// Where an answer's `next` goes on.
+    /// The `next` cursor of the previous response.
     pub cursor: Option<String>,
-    /// Show what was found within the values.
+    /// Highlight the matches in the values.
     pub highlight: bool,
-    /// Count records by time, in steps such as `1m`, `1h` or `1d`.
+    /// Count records by time, in intervals such as `1m`, `1h` or `1d`.
     pub histogram: Option<String>,
     /// Count records by the values of these fields.
     pub terms: Vec<String>,
-    /// How many values of each, the most frequent ones; 10 if it is not said, up to 1,000.
+    /// The number of most frequent values per field, up to 1,000 (default 10).
     #[schemars(range(max = 1000))]
     pub terms_limit: Option<u32>,
 }
@@ -58,109 +58,109 @@ pub struct SearchRequest {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Record {
-    /// Its partition.
+    /// The partition.
     pub partition: u32,
-    /// Its offset.
+    /// The offset.
     pub offset: i64,
-    /// Its timestamp, in milliseconds since 1970.
+    /// The timestamp, in milliseconds since the Unix epoch.
     pub timestamp: i64,
-    /// Its key as text, if it has one.
+    /// The key as text, if there is one.
     pub key: Option<String>,
-    /// Its value: JSON where it is JSON, else text. `null` for none.
+    /// The value: JSON if it is valid JSON, otherwise text. `null` if there is none.
     #[schemars(with = "serde_json::Value")]
     pub value: Exact,
-    /// Its headers.
+    /// The headers.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub headers: BTreeMap<String, Option<String>>,
-    /// The fields above that were no text, and in which bytes that are not were replaced.
+    /// The fields above that were not valid UTF-8, and whose invalid bytes were replaced.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub not_text: Vec<String>,
 }
 
-/// A record that was found.
+/// A matching record.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
 #[serde(default)]
 pub struct Hit {
     /// The record.
     #[serde(flatten)]
     pub record: Record,
-    /// How well it fits, where hits are ordered by that.
+    /// The relevance score, if hits are sorted by score.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub score: Option<f32>,
-    /// Parts of its fields, with what was found between `<em>` and `</em>`. Nothing is escaped.
+    /// Fragments of the record's fields, with matches between `<em>` and `</em>`. Nothing is escaped.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub highlights: BTreeMap<String, Vec<String>>,
 }
 
-/// How far the index of a partition is.
+/// The indexing progress of a partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct PartitionIndex {
     /// The partition.
     pub partition: u32,
-    /// The node that was asked.
+    /// The node that was queried.
     pub node: i32,
-    /// Records below this offset can be found.
+    /// Records below this offset are searchable.
     pub indexed_to: i64,
-    /// Offset after the last committed record.
+    /// The offset after the last committed record.
     pub high_watermark: i64,
 }
 
-/// Records of a span of time.
+/// A histogram bucket.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct TimeBucket {
-    /// Where it begins, in milliseconds since 1970.
+    /// The start of the bucket, in milliseconds since the Unix epoch.
     pub timestamp: i64,
-    /// How many there are.
+    /// The number of records.
     pub count: u64,
 }
 
-/// Records with a value.
+/// The number of records with one value.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct TermBucket {
     /// The value.
     pub value: serde_json::Value,
-    /// How many there are.
+    /// The number of records.
     pub count: u64,
 }
 
-/// The values of a field.
+/// The value counts of a field.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Terms {
-    /// The most frequent ones.
+    /// The most frequent values.
     pub values: Vec<TermBucket>,
-    /// Records with another value.
+    /// The number of records with any other value.
     pub others: u64,
 }
 
-/// What was found.
+/// The results of a search.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
 #[serde(default)]
 pub struct SearchAnswer {
     /// The topic.
     pub topic: String,
-    /// Records that fit the query.
+    /// The number of matching records.
     pub count: u64,
-    /// The first of them.
+    /// The first matching records.
     pub hits: Vec<Hit>,
-    /// The cursor of the hits that come next, if there are any.
+    /// The cursor for the next page, if there is one.
     pub next: Option<String>,
-    /// True if this is not everything: `problems` say why.
+    /// True if the results are incomplete; `problems` has the reasons.
     pub partial: bool,
-    /// What went wrong on the way.
+    /// Problems that occurred during the search.
     pub problems: Vec<String>,
-    /// Up to which offsets was searched.
+    /// The offsets up to which each partition was searched.
     pub index: Vec<PartitionIndex>,
-    /// Counts by time, if they were asked for.
+    /// Counts by time, if requested.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub histogram: Option<Vec<TimeBucket>>,
-    /// Counts by values, if they were asked for.
+    /// Counts by value, if requested.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub terms: BTreeMap<String, Terms>,
-    /// How long it took, in milliseconds.
+    /// The duration of the search, in milliseconds.
     pub took_ms: u64,
 }
 
@@ -174,11 +174,11 @@ pub struct RecordsAnswer {
     pub partition: u32,
     /// The records.
     pub records: Vec<Record>,
-    /// Where the next ones begin.
+    /// The offset for the next read.
     pub next_offset: i64,
-    /// The first offset there is.
+    /// The log start offset.
     pub log_start_offset: i64,
-    /// Offset after the last committed record.
+    /// The offset after the last committed record.
     pub high_watermark: i64,
 }
 
@@ -190,10 +190,10 @@ pub struct KeyAnswer {
     pub topic: String,
     /// The record. A value of `null` means that the key was deleted.
     pub record: Record,
-    /// True if not all partitions could be asked: `problems` say why.
+    /// True if not all partitions could be searched; `problems` has the reasons.
     pub partial: bool,
-    /// What went wrong on the way.
+    /// Problems that occurred during the search.
     pub problems: Vec<String>,
-    /// Up to which offsets was searched.
+    /// The offsets up to which each partition was searched.
     pub index: Vec<PartitionIndex>,
 }

@@ -1,5 +1,5 @@
-//! A page of hits. Nodes are asked again until it is full, because the size of one answer is limited. If a
-//! limit cuts it short, the page says so.
+//! A page of hits. The size of one node response is limited, so nodes are queried repeatedly until the page is full. A
+//! page that a limit shortens reports that.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,23 +14,23 @@ use crate::gather::{Gathered, Search};
 use crate::host::TopicInfo;
 use crate::shard::{ShardError, ShardRequest};
 
-/// How many steps from zero the gaps of a histogram are filled with empty buckets. Farther away, numbers are too
-/// coarse to tell two buckets apart, and the index's count of the bytes that all take could overflow.
+/// Histogram gaps are filled with empty buckets up to this many intervals from zero. Beyond that, floats are too coarse
+/// to distinguish buckets, and the index's byte count for them could overflow.
 const STEPS_MAX: f64 = 1e16;
 
 /// A page of hits.
 #[derive(Debug, Default)]
 pub(crate) struct Page {
     pub(crate) found: Gathered,
-    /// The page has fewer hits than requested, because more exceed `search.answer.max.bytes`.
+    /// Whether the page has fewer hits than requested, because more would exceed `search.answer.max.bytes`.
     pub(crate) is_cut: bool,
 }
 
 impl Search {
-    /// Returns as many hits as requested, within the limits for bytes and time.
+    /// Returns as many hits as requested, within the byte and time limits.
     ///
     /// # Errors
-    /// The query is wrong.
+    /// The query is invalid.
     pub(crate) async fn page(
         self: &Arc<Self>,
         topic: &TopicInfo,
@@ -71,7 +71,8 @@ impl Search {
         is_cut |= found.hits.len() < before;
         if is_cut {
             found.add_problem(format!(
-                "{} of {} hits are here: the records of one answer may have {bytes_max} bytes (search.answer.max.bytes)",
+                "returned {} of {} hits: the records of one response are limited to {bytes_max} bytes \
+                 (search.answer.max.bytes)",
                 found.hits.len(),
                 request.limit
             ));
@@ -79,10 +80,10 @@ impl Search {
         Ok(Page { found, is_cut })
     }
 
-    /// Combines aggregations into one answer; `None` with a problem if a limit was reached.
+    /// Finalizes the aggregation results. Returns a problem instead if a limit was reached.
     ///
     /// # Errors
-    /// The request is wrong.
+    /// The request is invalid.
     pub(crate) fn finish(
         &self,
         wanted: &str,
@@ -101,7 +102,7 @@ impl Search {
     }
 }
 
-/// Limits how far gaps are filled. Buckets with records are there all the same.
+/// Limits the range in which gaps are filled. Non-empty buckets are unaffected.
 fn limit_gaps(wanted: &mut Aggregations) {
     for one in wanted.values_mut() {
         if let AggregationVariants::Histogram(histogram) = &mut one.agg {
@@ -113,34 +114,35 @@ fn limit_gaps(wanted: &mut Aggregations) {
     }
 }
 
-/// How the words begin that are said of a query that took too long.
+/// The prefix of the problem for a query that timed out.
 const CUT_OFF: &str = "the query was cut off after";
-/// And of aggregations that are more than a limit allows.
+/// The prefix of the problem for aggregations that exceed a limit.
 const LEFT_OUT: &str = "aggregations were left out";
 
-/// What is said of a query that took too long.
+/// Returns the problem for a query that timed out.
 pub(crate) fn cut_off(timeout_ms: u64) -> String {
     format!(
-        "{CUT_OFF} {timeout_ms} ms (search.timeout.ms): counts and hits are of what was looked at until then"
+        "{CUT_OFF} {timeout_ms} ms (search.timeout.ms): counts and hits cover only the records searched \
+         until then"
     )
 }
 
-/// Whether that was said.
+/// Returns whether a problem reports a timeout.
 pub(crate) fn is_cut_off(problem: &str) -> bool {
     problem.starts_with(CUT_OFF)
 }
 
-/// The text for aggregations that don't cover everything.
+/// Returns the problem for incomplete aggregations.
 pub(crate) fn left_out(why: &str) -> String {
     format!("{LEFT_OUT}: {why}")
 }
 
-/// Whether it was said that aggregations are not of everything.
+/// Returns whether a problem reports incomplete aggregations.
 pub(crate) fn is_left_out(problem: &str) -> bool {
     problem.starts_with(LEFT_OUT)
 }
 
-/// The text for aggregations that exceed a limit.
+/// Returns the problem for aggregations that exceed a limit.
 ///
 /// # Errors
 /// The error has another cause.

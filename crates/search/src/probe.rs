@@ -1,4 +1,4 @@
-//! A small index in memory, to try queries on without a node: for the fuzzer.
+//! A small in-memory index that lets the fuzzer run queries without a node.
 
 use chronik_config::SearchSchema;
 use chronik_records::{Batch, BatchBuilder, BatchOptions};
@@ -17,7 +17,7 @@ use crate::query::{Ast, Compiler, Marks, Wanted, parse};
 use crate::schemas::Meaning;
 use crate::shard::Order;
 
-/// Memory of the aggregations of one query, in bytes.
+/// The memory limit for one query's aggregations, in bytes.
 const AGGREGATION_BYTES: u64 = 16 << 20;
 
 /// An index of a few records. Their timestamps count up from `now`, 1 ms apart.
@@ -32,7 +32,7 @@ impl Probe {
     /// Indexes records with these values.
     ///
     /// # Errors
-    /// A text: the records are too large for a batch, or there is no memory for the index.
+    /// A message if the records are too large for a batch, or there is no memory for the index.
     pub fn new(now_ms: i64, values: &[&str]) -> Result<Self, String> {
         let fields = Fields::new();
         let (schema, mut paths) = (SearchSchema::default(), Paths::default());
@@ -65,10 +65,10 @@ impl Probe {
         Ok(Self { fields, paths, searcher, now_ms })
     }
 
-    /// How many records a query finds.
+    /// Returns the number of records that match a query.
     ///
     /// # Errors
-    /// What a client would be told.
+    /// The message that a client would get.
     pub fn query(&self, text: &str) -> Result<u64, String> {
         let query = parse(text).map_err(|error| error.to_string())?;
         let wanted = Wanted::of(&query);
@@ -76,10 +76,10 @@ impl Probe {
         self.find(&query, None)
     }
 
-    /// How many records the body of a `_search` finds. Its aggregations are computed too.
+    /// Returns the number of records that match a `_search` body. Also computes its aggregations.
     ///
     /// # Errors
-    /// What a client would be told.
+    /// The message that a client would get.
     pub fn body(&self, body: &Value) -> Result<u64, String> {
         let body = Body::read(body, self.now_ms).map_err(|error| error.to_string())?;
         let wanted = &body.aggregations.all.request;

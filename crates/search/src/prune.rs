@@ -1,4 +1,4 @@
-//! Selects documents by their place in the log, to remove those whose records are gone.
+//! Selects documents by partition and offset, to remove those whose records were deleted.
 
 use std::fmt;
 use std::ops::Range;
@@ -11,16 +11,16 @@ use tantivy::{BitSet, DocId, Score, SegmentReader};
 
 use crate::fields::{OFFSET, PARTITION};
 
-/// With so many groups, a set of offsets is large enough. It takes 2 MiB then.
+/// The number of groups at which an offset set is full. It then takes 2 MiB.
 const GROUPS_MAX: usize = 128 << 10;
 
-/// A set of offsets: for each group of 64 that has any, its number, and a bit for each of them. So a log that
-/// was compacted for years takes memory for what is there, and not for what there ever was.
+/// A sparse bitmap of offsets: the number and bits of each non-empty group of 64. A log that was compacted for years
+/// thus needs memory only for its remaining records.
 #[derive(Default)]
 pub(crate) struct OffsetSet(Vec<(i64, u64)>);
 
 impl OffsetSet {
-    /// Adds an offset. They come in their order.
+    /// Adds an offset. Offsets must be added in ascending order.
     pub(crate) fn add(&mut self, offset: i64) {
         let (group, bit) = (offset >> 6, 1_u64 << (offset & 63));
         match self.0.last_mut() {
@@ -29,7 +29,7 @@ impl OffsetSet {
         }
     }
 
-    /// Whether there should be another set for what follows.
+    /// Returns whether further offsets should go into a new set.
     pub(crate) fn is_full(&self) -> bool {
         self.0.len() >= GROUPS_MAX
     }
@@ -40,23 +40,23 @@ impl OffsetSet {
         (bits >> (offset & 63)) & 1 == 1
     }
 
-    /// Whether it has any offset between the two, or close to them.
+    /// Returns whether the set has any offset in or near this range.
     fn may_have(&self, least: i64, most: i64) -> bool {
         self.0.first().is_some_and(|(group, _)| *group <= most >> 6)
             && self.0.last().is_some_and(|(group, _)| *group >= least >> 6)
     }
 }
 
-/// Which offsets.
+/// A selection of offsets.
 #[derive(Clone)]
 pub(crate) enum Which {
     /// Offsets below this one.
     Below(i64),
     /// Offsets at or above this one.
     From(i64),
-    /// These.
+    /// The offsets in this set.
     These(Arc<OffsetSet>),
-    /// Offsets of a range, but for those that are left.
+    /// The offsets in the range, except those in the set.
     Gone(Range<i64>, Arc<OffsetSet>),
 }
 
@@ -70,7 +70,7 @@ impl Which {
         }
     }
 
-    /// Whether any offset between the two may be meant.
+    /// Returns whether any offset in this range may be selected.
     fn may_have(&self, least: i64, most: i64) -> bool {
         match self {
             Which::Below(end) => least < *end,
@@ -81,7 +81,7 @@ impl Which {
     }
 }
 
-/// The documents of one partition at certain offsets.
+/// A query for the documents of one partition at selected offsets.
 #[derive(Clone)]
 pub(crate) struct Offsets {
     pub(crate) partition: i32,

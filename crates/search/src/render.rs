@@ -1,4 +1,4 @@
-//! Records and hits as JSON shows them.
+//! Renders records and hits as JSON.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +9,13 @@ use crate::model::{Hit, Record};
 use crate::query::{Marks, Target, Wanted};
 use crate::shard::{RawHit, RawRecord};
 
-/// Fields of one hit that are looked through for what was found.
+/// The maximum number of fields of one hit that are scanned for highlights.
 const FIELDS_MAX: usize = 256;
-/// Fields with a longer path are neither highlighted nor returned singly: each value would repeat the path.
+/// Fields with a longer path are neither highlighted nor returned individually, because each value would repeat the
+/// path.
 pub(crate) const PATH_BYTES_MAX: usize = 4 << 10;
 
-/// A record as JSON shows it.
+/// Renders a record.
 pub(crate) fn record(raw: RawRecord) -> Record {
     let mut not_text = Vec::new();
     let mut text = |bytes: Vec<u8>, name: &str| {
@@ -46,7 +47,7 @@ pub(crate) fn record(raw: RawRecord) -> Record {
     }
 }
 
-/// A hit as JSON shows it, with parts of its fields where `wanted` is given.
+/// Renders a hit, with highlights if the query's terms are given.
 pub(crate) fn hit(raw: RawHit, wanted: Option<(&Wanted, &Marks)>) -> Hit {
     let record = record(raw.record);
     let mut highlights = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! Indexes records again whose schema was missing when they came.
+//! Reindexes records whose schema was missing when they were first indexed.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::prune::{OffsetSet, Which};
 use crate::topic_index::IndexError;
 
 impl Indexer {
-    /// Reads some of the noted records again whose schema is there by now. True if there may be more.
+    /// Reindexes some of the deferred records whose schema is now available. Returns true if there may be more.
     pub(crate) fn read_again(&mut self, open: &mut Open) -> Result<bool, IndexError> {
         open.schemas.look_again();
         let topic = open.info.id;
@@ -34,8 +34,8 @@ impl Indexer {
         Ok(false)
     }
 
-    /// Replaces the documents of a schema's records from `first` on, as many as are read at once. Returns the
-    /// offset below which that is done; `None` if the log can't be read now.
+    /// Replaces the documents of a schema's records from `first`, for one read of the log. Returns the offset below
+    /// which they are replaced, or `None` if the log cannot be read now.
     fn read_window(
         &mut self,
         open: &mut Open,
@@ -47,14 +47,14 @@ impl Indexer {
         let indexed = open.index.state.partitions.get(&partition).map(|state| state.next);
         let (Some(bounds), Some(indexed)) = (bounds, indexed) else { return Ok(Some(i64::MAX)) };
         let from = first.max(bounds.log_start);
-        // What is not indexed yet will be, with its schema.
+        // Records that are not indexed yet will be indexed with their schema.
         let end = last.saturating_add(1).min(indexed);
         if from >= end {
             return Ok(Some(i64::MAX));
         }
         let Ok(read) = self.host.read(&open.info.id, partition, from, READ_BYTES) else { return Ok(None) };
         if read.next_offset <= from {
-            // After a start, a replica hears only later how much is committed.
+            // After a restart, a replica learns the high watermark only later.
             return Ok(None);
         }
         let until = read.next_offset.min(end);

@@ -1,8 +1,8 @@
-//! Values that were written by schemas, and what becomes of them while their schema can't be had.
+//! Schema-encoded values, and their handling while the schema is unavailable.
 //!
-//! Nothing waits for a schema. A record whose schema is missing is indexed at once, with its value as mere
-//! bytes, and noted with the index. When the schema is there, the records between the first and the last that
-//! were noted for it are read again.
+//! Indexing never waits for a schema. A record whose schema is missing is indexed at once with its raw value, and its
+//! offset is recorded in the index. Once the schema is available, the records from the first to the last recorded
+//! offset are reindexed.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -16,32 +16,32 @@ use serde_json::Value;
 
 use crate::host::Host;
 
-/// Schemas of a topic that are kept ready.
+/// The maximum number of cached schemas per topic.
 const KEPT_MAX: usize = 32;
-/// After so many that are not there, no others are asked for until the next look. Any bytes that begin with a
-/// zero look like a schema's id.
+/// After this many missing schemas, no others are looked up until the next retry. Any value that starts with a zero
+/// byte looks like a schema id.
 const MISSING_MAX: usize = 32;
-/// Schemas that are noted for a partition.
+/// The maximum number of missing schemas that are tracked per partition.
 const NOTED_MAX: usize = 64;
-/// How soon a missing schema is looked for again. The time doubles while none is found.
+/// The initial retry interval for missing schemas. It doubles while none is found.
 const LOOK_AGAIN: Duration = Duration::from_secs(2);
 const LOOK_AGAIN_MAX: Duration = Duration::from_secs(60);
 
-/// What a value means.
+/// How a record's value is interpreted.
 pub(crate) enum Meaning {
-    /// What its bytes say.
+    /// As raw bytes.
     Plain,
-    /// What its schema says.
+    /// As decoded with its schema.
     Schema(Value),
-    /// For now what its bytes say, until this schema is there.
+    /// As raw bytes, until this schema is available.
     Later(SchemaName),
 }
 
-/// The schemas of a topic's values.
+/// A cache of the schemas of a topic's values.
 pub(crate) struct Schemas {
     known: HashMap<SchemaName, Arc<ParsedSchema>>,
     missing: HashSet<SchemaName>,
-    /// Whether the registry doesn't answer.
+    /// Whether the registry is unresponsive.
     is_silent: bool,
     look_at: Instant,
     wait: Duration,
@@ -55,26 +55,26 @@ impl Default for Schemas {
 }
 
 impl Schemas {
-    /// What the value of a record means.
+    /// Interprets the value of a record.
     pub(crate) fn read(&mut self, host: &dyn Host, topic: &TopicId, record: &Record<'_>) -> Meaning {
         let Some(written) = record.written_by(RecordPart::Value) else { return Meaning::Plain };
         match self.get(host, topic, written.schema) {
-            // Bytes that don't fit only look like a schema's.
+            // Bytes that fail to decode only looked schema-encoded.
             Some(schema) => schema.decode(&written.bytes).map_or(Meaning::Plain, Meaning::Schema),
             None => Meaning::Later(written.schema),
         }
     }
 
-    /// The value of a record as JSON, where a schema says what it means.
+    /// Returns a record's value as JSON, if it is schema-encoded.
     pub(crate) fn json(&mut self, host: &dyn Host, topic: &TopicId, record: &Record<'_>) -> Option<Vec<u8>> {
         let Meaning::Schema(value) = self.read(host, topic, record) else { return None };
         let written = record.written_by(RecordPart::Value)?;
-        // What a JSON Schema describes is text already, and a `Value` can't keep its long numbers.
+        // JSON Schema payloads are already text, and a `Value` would lose the precision of long numbers.
         let is_text = self.known.get(&written.schema).is_some_and(|schema| schema.kind() == SchemaType::Json);
         Some(if is_text { written.bytes.into_owned() } else { value.to_string().into_bytes() })
     }
 
-    /// A schema. One that was not there is not asked for again before the next look.
+    /// Returns a schema. A missing schema is not looked up again before the next retry.
     pub(crate) fn get(
         &mut self,
         host: &dyn Host,
@@ -97,7 +97,7 @@ impl Schemas {
                     self.missing.insert(name);
                 }
                 Err(problem) => {
-                    tracing::debug!("{name} can't be had now: {problem}");
+                    tracing::debug!(schema = %name, error = %problem, "schema lookup failed");
                     self.is_silent = true;
                 }
             }
@@ -105,7 +105,7 @@ impl Schemas {
         self.known.get(&name).map(|schema| &**schema)
     }
 
-    /// Lets missing schemas be asked for again, if it is time.
+    /// Allows missing schemas to be looked up again, once the retry interval has passed.
     pub(crate) fn look_again(&mut self) {
         let now = Instant::now();
         if now >= self.look_at {
@@ -117,14 +117,12 @@ impl Schemas {
     }
 }
 
-/// The records of a partition that were indexed without their schema: the first and the last offset, by the
-/// schema.
+/// The records of a partition that were indexed without their schema: the first and last offset, by schema.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "StoredNotes", try_from = "StoredNotes")]
 pub(crate) struct Noted(BTreeMap<SchemaName, (i64, i64)>);
 
-/// The same as it is stored with an index. Builds that know ids alone can't read GUIDs, and make the index
-/// anew.
+/// The form that is stored with an index. Builds that support only ids cannot parse GUIDs, and rebuild the index.
 type StoredNotes = BTreeMap<String, (i64, i64)>;
 
 impl From<Noted> for StoredNotes {
@@ -151,7 +149,7 @@ impl TryFrom<StoredNotes> for Noted {
 }
 
 impl Noted {
-    /// Notes a record. True if it is the first one of its schema.
+    /// Adds a record. Returns true if it is the first of its schema.
     pub(crate) fn add(&mut self, schema: SchemaName, offset: i64) -> bool {
         if let Some((first, last)) = self.0.get_mut(&schema) {
             (*first, *last) = ((*first).min(offset), (*last).max(offset));
@@ -164,7 +162,7 @@ impl Noted {
         has_room
     }
 
-    /// The offsets to read again for the first of these schemas that is there.
+    /// Returns the offsets to reindex for the first of these schemas that is available.
     pub(crate) fn first(
         &self,
         mut is_there: impl FnMut(SchemaName) -> bool,
@@ -173,7 +171,7 @@ impl Noted {
         found.map(|(schema, (first, last))| (*schema, *first, *last))
     }
 
-    /// Notes that the records of a schema below an offset are read.
+    /// Marks a schema's records below an offset as reindexed.
     pub(crate) fn done(&mut self, schema: SchemaName, below: i64) {
         if let Some((first, last)) = self.0.get_mut(&schema) {
             *first = below;

@@ -1,4 +1,4 @@
-//! One node's part of a search: the request and the answer.
+//! One node's part of a search: the request and the response.
 
 use std::sync::OnceLock;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::document::Paths;
 use crate::query::Ast;
 
-/// How hits are ordered.
+/// The sort order of hits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Order {
     /// The newest first.
@@ -21,38 +21,38 @@ pub(crate) enum Order {
     Offset,
 }
 
-/// Where a hit stands in the order: the lesser comes first.
+/// A hit's sort key; lower ranks come first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Rank {
-    /// What the order is by.
+    /// The primary sort value.
     pub(crate) by: i64,
-    /// Then by partition.
+    /// The first tiebreaker.
     pub(crate) partition: i32,
-    /// Then by offset, negated where the highest comes first.
+    /// The second tiebreaker, negated if the highest offset comes first.
     pub(crate) offset: i64,
 }
 
-/// What a node is asked for.
+/// A search request to one node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct ShardRequest {
-    /// The topic's id, in hexadecimal digits.
+    /// The topic id, in hexadecimal.
     pub(crate) topic: String,
     pub(crate) partitions: Vec<i32>,
     pub(crate) query: Ast,
-    /// Milliseconds since the Unix epoch, both included.
+    /// The time range in milliseconds since the Unix epoch, inclusive at both ends.
     pub(crate) time: (Option<i64>, Option<i64>),
-    /// From the first, to below the second.
+    /// The offset range, with an exclusive end.
     pub(crate) offsets: (Option<i64>, Option<i64>),
     pub(crate) order: Order,
-    /// Hits at most.
+    /// The maximum number of hits.
     pub(crate) limit: usize,
-    /// Only hits that stand behind.
+    /// Return only hits after this rank.
     pub(crate) after: Option<Rank>,
-    /// Aggregations as JSON, with the names of columns.
+    /// The aggregations as JSON, with column names.
     pub(crate) aggregations: Option<String>,
     pub(crate) timeout_ms: u64,
     pub(crate) now_ms: i64,
-    /// Whether the records themselves are wanted.
+    /// Whether to return the records themselves.
     pub(crate) with_records: bool,
 }
 
@@ -67,17 +67,17 @@ pub(crate) struct RawRecord {
     #[serde(with = "crate::blob")]
     pub(crate) value: Option<Vec<u8>>,
     pub(crate) headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
-    /// An upper bound for the number of values in the JSON of `value`, counted at the first use.
+    /// An upper bound on the number of JSON values in `value`, computed on first use.
     #[serde(skip)]
     pub(crate) json_values: OnceLock<usize>,
 }
 
 impl RawRecord {
-    /// What it counts towards the limits of a response: its size, but at least 8 bytes for each value of its JSON,
-    /// because each takes much more memory than its text once it is parsed.
+    /// Returns the record's cost towards the response limits: its size, but at least 8 bytes per JSON value, because a
+    /// parsed value takes much more memory than its text.
     pub(crate) fn bytes(&self) -> usize {
         let length = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len);
-        // Empty ones take memory too.
+        // Empty headers take memory too.
         let headers: usize = self.headers.iter().map(|(name, value)| 48 + name.len() + length(value)).sum();
         let values =
             self.json_values.get_or_init(|| match self.value.as_deref().map(<[u8]>::trim_ascii_start) {
@@ -90,16 +90,16 @@ impl RawRecord {
     }
 }
 
-/// A hit with its place.
+/// A hit with its rank.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct RawHit {
     pub(crate) rank: Rank,
-    /// Only where the order is by it.
+    /// Set only if hits are sorted by score.
     pub(crate) score: Option<f32>,
     pub(crate) record: RawRecord,
 }
 
-/// How far a partition's index is.
+/// The indexing progress of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Indexed {
     pub(crate) partition: i32,
@@ -107,23 +107,23 @@ pub(crate) struct Indexed {
     pub(crate) high_watermark: i64,
 }
 
-/// What a node found.
+/// One node's search results.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct ShardAnswer {
-    /// Records that fit.
+    /// The number of matching records.
     pub(crate) count: u64,
     pub(crate) hits: Vec<RawHit>,
-    /// Aggregations before they are put together, as `postcard` writes them.
+    /// The intermediate aggregation results, encoded with `postcard`.
     #[serde(with = "crate::blob")]
     pub(crate) aggregations: Option<Vec<u8>>,
     pub(crate) indexed: Vec<Indexed>,
-    /// Why this is not everything.
+    /// Why the results are incomplete.
     pub(crate) problems: Vec<String>,
-    /// Where there are more hits than these: up to which rank these are all.
+    /// If there are more hits, the rank up to which these are complete.
     pub(crate) upto: Option<Rank>,
 }
 
-/// Records of one partition.
+/// A request for records of one partition.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct RecordsRequest {
     pub(crate) topic: String,
@@ -133,18 +133,18 @@ pub(crate) struct RecordsRequest {
     pub(crate) max_bytes: usize,
 }
 
-/// Where to begin.
+/// Where a read starts.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) enum From {
     /// At this offset.
     Offset(i64),
-    /// At the first record of this time or later.
+    /// At the first record at or after this time.
     Time(i64),
-    /// At the first record there is.
+    /// At the log start offset.
     Start,
 }
 
-/// What was read.
+/// The records that were read.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct RecordsAnswer {
     pub(crate) records: Vec<RawRecord>,
@@ -153,20 +153,20 @@ pub(crate) struct RecordsAnswer {
     pub(crate) high_watermark: i64,
 }
 
-/// What nodes ask each other.
+/// A request between nodes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[allow(
     clippy::large_enum_variant,
-    reason = "one for each question to a node; a box would cost more than it saves"
+    reason = "one per request to a node; a box would cost more than it saves"
 )]
 pub(crate) enum PeerRequest {
     Search(ShardRequest),
     Records(RecordsRequest),
-    /// The fields that are known of the topic with this id.
+    /// Requests the known fields of the topic with this id.
     Fields(String),
 }
 
-/// And answer.
+/// A response between nodes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum PeerAnswer {
     Search(Result<ShardAnswer, ShardError>),
@@ -174,26 +174,26 @@ pub(crate) enum PeerAnswer {
     Fields(Result<Paths, ShardError>),
 }
 
-/// Why a node can't answer.
+/// Why a node cannot serve a request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub(crate) enum ShardError {
-    /// The query is wrong, on every node alike.
+    /// The query is invalid, on every node.
     #[error("{0}")]
     Query(String),
-    /// The index is not there, or not yet.
+    /// The index does not exist, or is not ready yet.
     #[error("{0}")]
     NotReady(String),
     /// The offset is not in the log.
-    #[error("offset {offset} is out of range: the partition has {start} to {end}")]
+    #[error("offset {offset} is out of range: the partition spans {start} to {end}")]
     OutOfRange {
-        /// The offset.
+        /// The requested offset.
         offset: i64,
-        /// The first one there is.
+        /// The log start offset.
         start: i64,
-        /// The one after the last.
+        /// The offset after the last record.
         end: i64,
     },
-    /// Something failed.
+    /// Any other failure.
     #[error("{0}")]
     Failed(String),
 }

@@ -1,4 +1,4 @@
-//! What the indexing thread and queries share.
+//! State shared by the indexing thread and queries.
 
 use std::collections::HashMap;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError, RwLock};
@@ -10,15 +10,15 @@ use crate::host::TopicInfo;
 use crate::indexer::Counters;
 use crate::topic_index::Snapshot;
 
-/// The state of a searched topic.
+/// The index status of a searchable topic.
 #[derive(Clone)]
 pub(crate) struct Known {
     pub(crate) name: String,
-    /// `None` until the index was opened and checked.
+    /// `None` until the index is opened and verified.
     pub(crate) snapshot: Option<Snapshot>,
-    /// Bytes of its files.
+    /// The size of the index files, in bytes.
     pub(crate) bytes: u64,
-    /// Why it does not come further.
+    /// Why indexing is stalled.
     pub(crate) problem: Option<String>,
 }
 
@@ -32,12 +32,12 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// What is known of a topic.
+    /// Returns the status of a topic.
     pub(crate) fn topic(&self, id: &TopicId) -> Option<Known> {
         self.read().get(id).cloned()
     }
 
-    /// The state of every topic that is searched here.
+    /// Returns the status of every searchable topic on this node.
     pub(crate) fn topics(&self) -> Vec<(TopicId, Known)> {
         self.read().iter().map(|(id, known)| (*id, known.clone())).collect()
     }
@@ -47,7 +47,7 @@ impl Shared {
         self.write().insert(info.id, known);
     }
 
-    /// A topic whose index is being opened.
+    /// Registers a topic whose index is being opened.
     pub(crate) fn set_building(&self, info: &TopicInfo) {
         let known = Known { name: info.name.clone(), snapshot: None, bytes: 0, problem: None };
         self.write().entry(info.id).or_insert(known);
@@ -67,13 +67,13 @@ impl Shared {
         *self.stopping()
     }
 
-    /// Ends the indexing thread.
+    /// Signals the indexing thread to stop.
     pub(crate) fn stop(&self) {
         *self.stopping() = true;
         self.woken.notify_all();
     }
 
-    /// Waits, or until the node stops.
+    /// Sleeps for `time`, or until the node shuts down.
     pub(crate) fn wait(&self, time: Duration) {
         let stopping = self.stopping();
         if !*stopping {

@@ -1,4 +1,4 @@
-//! The progress of an index, stored with each of its commits. After a kill, the index and its offsets match.
+//! The progress of an index, stored with each commit so that the index and its offsets match after a crash.
 
 use std::collections::BTreeMap;
 
@@ -7,44 +7,43 @@ use serde::{Deserialize, Serialize};
 use crate::document::Paths;
 use crate::schemas::Noted;
 
-/// The format of indexes. Those of another format are built again. Raise it with every change of the fields
-/// or their content.
+/// The index format version. Indexes of another version are rebuilt. Increment it with every change to the fields or
+/// their content.
 pub(crate) const FORMAT: u32 = 3;
 
-/// What is kept with a commit.
+/// The payload of a commit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CommitState {
     pub(crate) format: u32,
-    /// The topic setting `search.schema` that the documents were made by.
+    /// The topic setting `search.schema` that the documents were built with.
     pub(crate) schema: String,
-    /// [`Host::restricts_schemas`](crate::Host::restricts_schemas) when the documents were made.
+    /// The value of [`Host::restricts_schemas`](crate::Host::restricts_schemas) when the documents were built.
     #[serde(default)]
     pub(crate) restricts_schemas: bool,
     pub(crate) partitions: BTreeMap<i32, PartitionState>,
-    /// Fields that were found, with the kinds of their values.
+    /// The discovered fields, with their value types.
     pub(crate) paths: Paths,
-    /// By partition, what is to be indexed again once its schema is there.
+    /// The records to reindex once their schema is available, by partition.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) noted: BTreeMap<i32, Noted>,
 }
 
-/// How far the index of one partition is.
+/// The indexing progress of one partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PartitionState {
-    /// Records below are indexed.
+    /// Records below this offset are indexed.
     pub(crate) next: i64,
-    /// Leader epoch of the last batch that was read.
+    /// The leader epoch of the last batch that was read.
     pub(crate) epoch: i32,
-    /// The offset after that batch. What was aborted is left out of reads, so the index may be further. 0 if an
-    /// earlier build wrote this.
+    /// The offset after that batch. Reads skip aborted records, so the index may be further ahead. 0 if an older build
+    /// wrote this state.
     #[serde(default)]
     pub(crate) seen: i64,
-    /// Records below are no longer in the index, because the log no longer has them.
+    /// Records below this offset were removed from the index, because they are no longer in the log.
     pub(crate) start: i64,
     /// The state of compaction when the index was last compared with the log.
     pub(crate) cleaned: (i64, i64),
-    /// Below this offset there are records that could not be read and are not in the index; 0 if there are
-    /// none.
+    /// Some records below this offset were unreadable and are not indexed; 0 if there are none.
     #[serde(default)]
     pub(crate) skipped: i64,
 }
@@ -61,14 +60,14 @@ impl CommitState {
         }
     }
 
-    /// Reads the state of a commit; `None` if it has another format or can't be read.
+    /// Parses a commit's payload. Returns `None` if it has another format version or is invalid.
     pub(crate) fn read(payload: Option<&str>) -> Option<Self> {
         let state: Self = serde_json::from_str(payload?).ok()?;
         (state.format == FORMAT).then_some(state)
     }
 
     pub(crate) fn write(&self) -> String {
-        // Maps with keys of numbers and strings can be written.
+        // Serialization cannot fail: all map keys are numbers or strings.
         serde_json::to_string(self).unwrap_or_default()
     }
 }

@@ -1,4 +1,4 @@
-//! Times as people write them.
+//! Parses human-readable times and date math.
 //!
 //! ```text
 //! time   = (anchor ("||" change*)?) | ("now" change*)
@@ -7,11 +7,11 @@
 //! zone   = Z | +01:00
 //! change = ("+" | "-") number? unit | "/" unit              unit = ms s m h H d w M y
 //! ```
-//! An incomplete date is a span: a day is from its first to its last millisecond.
+//! A partial date is a span: a day runs from its first to its last millisecond.
 
 use tantivy::time::{Date, Month, OffsetDateTime, PrimitiveDateTime, Time as Clock, UtcOffset};
 
-/// What a time can be, in words.
+/// The accepted time formats, for error messages.
 pub(crate) const EXPECTED: &str = "a time such as 2026-11-25T12:00:00Z, a day such as 2026-11-25, milliseconds since 1970, now, now-15m, or now/d";
 
 const DAY_MS: i64 = 86_400_000;
@@ -19,19 +19,19 @@ const DAY_MS: i64 = 86_400_000;
 /// A span of time: one millisecond, or the day that was named.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Time {
-    /// Its first millisecond since the Unix epoch.
+    /// The first millisecond, since the Unix epoch.
     pub(crate) start_ms: i64,
-    /// Its last one.
+    /// The last millisecond.
     pub(crate) end_ms: i64,
 }
 
-/// How far local time is ahead of UTC, in milliseconds.
+/// A UTC offset, in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Zone(pub(crate) i64);
 
 impl Zone {
-    /// Reads `UTC`, `Z`, or an offset such as `+01:00`. Names of places are not supported, because their
-    /// rules change.
+    /// Parses `UTC`, `Z`, or an offset such as `+01:00`. Named time zones are not supported, because their rules
+    /// change.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         if matches!(text, "Z" | "UTC" | "utc" | "GMT" | "Etc/UTC") {
             return Some(Self(0));
@@ -52,23 +52,22 @@ impl Zone {
     }
 }
 
-/// Reads a time; `now` is what `now_ms` says.
+/// Parses a time, with `now_ms` as the value of `now`.
 pub(crate) fn parse(text: &str, now_ms: i64) -> Option<Time> {
     parse_in(text, now_ms, Zone::default(), |text, zone| whole_number(text).or_else(|| iso(text, zone)))
 }
 
-/// Reads a time in which four digits are a year, not milliseconds: for fields of JSON values, and for
-/// Elasticsearch's clients.
+/// Parses a time in which four digits are a year, not milliseconds. Used for JSON fields and for Elasticsearch clients.
 pub(crate) fn parse_date(text: &str, now_ms: i64) -> Option<Time> {
     parse_in(text, now_ms, Zone::default(), date_or_number)
 }
 
-/// A date, or milliseconds since 1970.
+/// Parses a date, or milliseconds since the Unix epoch.
 pub(crate) fn date_or_number(text: &str, zone: Zone) -> Option<Time> {
     iso(text, zone).or_else(|| whole_number(text))
 }
 
-/// Reads a time of a zone, whose anchor `read` knows.
+/// Parses a time in a zone, using `read` for its anchor.
 pub(crate) fn parse_in(
     text: &str,
     now_ms: i64,
@@ -87,14 +86,14 @@ fn moment(millis: i64) -> Option<Time> {
     in_range(millis).map(|millis| Time { start_ms: millis, end_ms: millis })
 }
 
-/// What nanoseconds of 64 bits can say.
+/// Checks that a time is representable in 64 bits of nanoseconds.
 pub(crate) fn in_range(millis: i64) -> Option<i64> {
     (-MILLIS_MAX..=MILLIS_MAX).contains(&millis).then_some(millis)
 }
 
 const MILLIS_MAX: i64 = i64::MAX / 1_000_000 - DAY_MS;
 
-/// Milliseconds since 1970.
+/// Parses milliseconds since the Unix epoch.
 pub(crate) fn whole_number(text: &str) -> Option<Time> {
     moment(text.parse().ok()?)
 }
@@ -131,10 +130,10 @@ fn change(mut time: Time, changes: &str, zone: Zone) -> Option<Time> {
     Some(time)
 }
 
-/// The unit of a change or a step.
+/// The unit of a date math operation or an interval.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Unit {
-    /// Always this many milliseconds, counted from 1970.
+    /// A fixed number of milliseconds, aligned to the Unix epoch.
     Fixed(i64),
     Week,
     Month,
@@ -142,7 +141,7 @@ enum Unit {
 }
 
 impl Unit {
-    /// The unit that a text begins with, and its length.
+    /// Returns the unit at the start of a string, and its length.
     fn begin_of(text: &str) -> Option<(Self, usize)> {
         if text.starts_with("ms") {
             return Some((Unit::Fixed(1), 2));
@@ -169,7 +168,7 @@ impl Unit {
         }
     }
 
-    /// The start of the unit that contains a time.
+    /// Returns the start of the unit that contains a time.
     fn floor(self, millis: i64, zone: Zone) -> Option<i64> {
         let local = millis.checked_add(zone.0)?;
         let floor = match self {
@@ -185,7 +184,7 @@ impl Unit {
     }
 }
 
-/// The Monday before, or of, a time. 1970 began with a Thursday.
+/// Returns the Monday on or before a time. 1970 began on a Thursday.
 fn monday(millis: i64) -> i64 {
     let days = millis.div_euclid(DAY_MS);
     (days - (days + 3).rem_euclid(7)) * DAY_MS
@@ -198,7 +197,7 @@ fn add_months(millis: i64, number: i64, zone: Zone) -> Option<i64> {
     let months = months.checked_add(number)?;
     let year = i32::try_from(months.div_euclid(12)).ok()?;
     let month = Month::try_from(u8::try_from(months.rem_euclid(12) + 1).ok()?).ok()?;
-    // The 31st of a month without one is its last day.
+    // Clamp the day to the length of the month.
     let day = date.day().min(month.length(year));
     let date = midnight(Date::from_calendar_date(year, month, day).ok()?)?;
     date.checked_add(local.rem_euclid(DAY_MS))?.checked_sub(zone.0)
@@ -212,7 +211,7 @@ fn midnight(date: Date) -> Option<i64> {
     date.midnight().assume_utc().unix_timestamp().checked_mul(1000)
 }
 
-/// A date in ISO 8601, complete or not. Without its own time zone it is in `zone`.
+/// Parses a full or partial ISO 8601 date. A date without an offset is in `zone`.
 pub(crate) fn iso(text: &str, zone: Zone) -> Option<Time> {
     let (date, clock) = match text.find(['T', 't', ' ']) {
         Some(at) => (text.get(..at)?, Some(text.get(at + 1..)?)),
@@ -258,13 +257,13 @@ fn digits(text: &str) -> Option<u32> {
     fits.then(|| text.parse().ok()).flatten()
 }
 
-/// The first three digits of a fraction of a second.
+/// Parses the first three digits of a fractional second.
 fn millis(fraction: &str) -> Option<u32> {
     let fits = (1..=9).contains(&fraction.len()) && fraction.bytes().all(|byte| byte.is_ascii_digit());
     fits.then(|| format!("{fraction:0<3}").get(..3)?.parse().ok()).flatten()
 }
 
-/// The parts of a date that were written: the smaller ones may be missing.
+/// The parsed components of a date. The smaller ones may be missing.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Parts {
     pub(crate) year: u32,
@@ -277,13 +276,13 @@ pub(crate) struct Parts {
 }
 
 impl Parts {
-    /// The span that they name.
+    /// Returns the span that the components denote.
     pub(crate) fn time(self, zone: Zone) -> Option<Time> {
         let small = |part: Option<u32>, least: u32| u8::try_from(part.unwrap_or(least)).ok();
         let month = Month::try_from(small(self.month, 1)?).ok()?;
         let date =
             Date::from_calendar_date(i32::try_from(self.year).ok()?, month, small(self.day, 1)?).ok()?;
-        // A leap second is the last of its minute.
+        // A leap second counts as the last second of its minute.
         let second = small(self.second, 0)?;
         let second = if second == 60 { 59 } else { second };
         let milli = u16::try_from(self.milli.unwrap_or(0)).ok()?;
@@ -306,7 +305,7 @@ impl Parts {
     }
 }
 
-/// A length of time such as `15m`, in milliseconds.
+/// Parses a duration such as `15m`, in milliseconds.
 pub(crate) fn span(text: &str) -> Option<i64> {
     let digits = text.find(|c: char| !c.is_ascii_digit())?;
     let (number, unit) = text.split_at_checked(digits)?;

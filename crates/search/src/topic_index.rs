@@ -1,5 +1,4 @@
-//! The index of one topic: opens and checks it or creates a new one, writes, commits, and gives it to
-//! readers.
+//! The index of one topic: opening and verifying or creating it, writing, committing, and snapshots for readers.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,39 +13,39 @@ use crate::directory::IndexDirectory;
 use crate::fields::{Fields, tokenizers};
 use crate::state::CommitState;
 
-/// How many segments of similar size are merged into one. A larger number makes indexing cheaper, because
-/// each record is merged less often, but queries slower, because they look into each segment.
+/// The number of similarly sized segments that are merged into one. A larger number makes indexing cheaper, because
+/// each record is merged less often, but queries slower, because they search every segment.
 const MERGED_AT_ONCE: usize = 16;
 /// Segments with fewer records than this count as equally large.
 const SMALL_SEGMENT: u32 = 20_000;
-/// Segments beyond this number of records are not merged any more.
+/// Segments with more records than this are no longer merged.
 const MERGED_MAX: usize = 20_000_000;
-/// A segment of which this part was deleted is merged to get rid of it.
+/// A segment is merged to reclaim space once this fraction of it is deleted.
 const DELETED_RATIO: f32 = 0.3;
 
-/// Why an index can't be used as it is.
+/// Why an index cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum IndexError {
-    /// Its files are not what was written.
-    #[error("it is damaged: {0}")]
+    /// The index files are corrupt.
+    #[error("the index is corrupt: {0}")]
     Damaged(String),
-    /// It was written by another version, or for another `search.schema`.
-    #[error("it is {0}")]
+    /// The index was built by another version, or with another `search.schema`.
+    #[error("the index was {0}")]
     Other(&'static str),
-    /// It can't be read or written now.
+    /// The index cannot currently be read or written.
     #[error(transparent)]
     Tantivy(#[from] TantivyError),
-    /// Its directory can't be made.
+    /// The index directory cannot be created.
     #[error("{path}: {error}")]
     Io {
-        /// Where.
+        /// The path.
         path: PathBuf,
-        /// What the operating system says.
+        /// The OS error.
         error: std::io::Error,
     },
 }
 
-/// What readers see: documents, and how far they go.
+/// A reader's view of an index: its documents and progress.
 #[derive(Clone)]
 pub(crate) struct Snapshot {
     pub(crate) searcher: Searcher,
@@ -59,22 +58,22 @@ pub(crate) struct TopicIndex {
     index: Index,
     reader: IndexReader,
     writer: Option<IndexWriter<ArenaDocument>>,
-    /// How far the documents go that were given to the writer.
+    /// The progress of the documents that were handed to the writer.
     pub(crate) state: CommitState,
     /// Documents and deletions since the last commit.
     pub(crate) uncommitted: u64,
 }
 
 impl TopicIndex {
-    /// Opens the index in `dir`, or creates one. An index that can't be used is deleted, and the reason is
-    /// returned with the new one.
+    /// Opens the index in `dir`, or creates one. An unusable index is deleted, and the reason is returned with the new
+    /// one.
     pub(crate) fn open(
         dir: &Path,
         schema_text: &str,
         restricts_schemas: bool,
         fields: &Fields,
     ) -> Result<(Self, Option<IndexError>), IndexError> {
-        // It was checked when it was set.
+        // The setting was validated when it was set.
         let schema = Arc::new(SearchSchema::parse(schema_text).unwrap_or_default());
         let empty = CommitState::new(schema_text, restricts_schemas);
         if !dir.exists() {
@@ -98,20 +97,20 @@ impl TopicIndex {
         let directory = IndexDirectory::open(dir).map_err(TantivyError::from)?;
         let mut index = Index::open(directory).map_err(|error| IndexError::Damaged(error.to_string()))?;
         if index.schema() != fields.schema {
-            return Err(IndexError::Other("of another version"));
+            return Err(IndexError::Other("built with another format version"));
         }
         let damaged = index.validate_checksum().map_err(|error| IndexError::Damaged(error.to_string()))?;
         if let Some(path) = damaged.iter().next() {
-            return Err(IndexError::Damaged(format!("the checksum of {} does not match", path.display())));
+            return Err(IndexError::Damaged(format!("checksum mismatch in {}", path.display())));
         }
         let meta = index.load_metas().map_err(|error| IndexError::Damaged(error.to_string()))?;
-        let state =
-            CommitState::read(meta.payload.as_deref()).ok_or(IndexError::Other("of another version"))?;
+        let state = CommitState::read(meta.payload.as_deref())
+            .ok_or(IndexError::Other("built with another format version"))?;
         if state.restricts_schemas != expected.restricts_schemas {
-            return Err(IndexError::Other("made under other rules for the schemas of other topics"));
+            return Err(IndexError::Other("built with different access to the schemas of other topics"));
         }
         if state.schema != expected.schema {
-            return Err(IndexError::Other("made by another search.schema"));
+            return Err(IndexError::Other("built with another search.schema"));
         }
         index.set_tokenizers(tokenizers());
         let reader = reader(&index)?;
@@ -131,18 +130,18 @@ impl TopicIndex {
         Ok(Self { schema, index, reader, writer: None, state, uncommitted: 0 })
     }
 
-    /// What readers see as of the last commit.
+    /// Returns a snapshot of the last commit.
     pub(crate) fn snapshot(&self) -> Result<Snapshot, IndexError> {
         self.reader.reload()?;
         Ok(Snapshot { searcher: self.reader.searcher(), state: Arc::new(self.state.clone()) })
     }
 
-    /// True while memory and threads are held for writing.
+    /// Returns whether a writer is open, and holds memory and threads.
     pub(crate) fn is_writing(&self) -> bool {
         self.writer.is_some()
     }
 
-    /// The writer, which is opened with `memory` bytes if it is not open.
+    /// Returns the writer, opening it with `memory` bytes if necessary.
     pub(crate) fn writer(&mut self, memory: usize) -> Result<&mut IndexWriter<ArenaDocument>, IndexError> {
         if self.writer.is_none() {
             let options = IndexWriterOptions::builder()
@@ -162,7 +161,7 @@ impl TopicIndex {
         self.writer.as_mut().ok_or(IndexError::Other("closed"))
     }
 
-    /// Commits the written documents together with the progress. Returns the new state for readers.
+    /// Commits the written documents together with the progress. Returns the new snapshot.
     pub(crate) fn commit(&mut self) -> Result<Snapshot, IndexError> {
         if let Some(writer) = &mut self.writer {
             let mut prepared = writer.prepare_commit()?;
@@ -173,8 +172,7 @@ impl TopicIndex {
         self.snapshot()
     }
 
-    /// Waits for running merges, and frees the writer's memory and threads. Uncommitted documents are
-    /// forgotten.
+    /// Waits for running merges, and frees the writer's memory and threads. Uncommitted documents are discarded.
     pub(crate) fn close_writer(&mut self) -> Result<(), IndexError> {
         match self.writer.take() {
             Some(writer) => Ok(writer.wait_merging_threads()?),
@@ -182,7 +180,7 @@ impl TopicIndex {
         }
     }
 
-    /// Bytes of the index's files.
+    /// Returns the size of the index files, in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         self.reader.searcher().space_usage().map_or(0, |usage| usage.total().get_bytes())
     }

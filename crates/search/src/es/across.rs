@@ -1,4 +1,4 @@
-//! A search over several topics, as if they were one.
+//! Searches several topics as if they were one.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,14 +19,14 @@ pub(crate) struct Across {
     /// The hits in order, each with the index of its topic in the request.
     pub(crate) hits: Vec<(usize, RawHit)>,
     pub(crate) aggregations: Option<IntermediateAggregationResults>,
-    /// The number of partitions, and how many were searched.
+    /// The total number of partitions, and the number that were searched.
     pub(crate) partitions: (usize, usize),
     pub(crate) problems: Vec<String>,
-    /// There are fewer hits than requested, because they have too many bytes.
+    /// Whether the byte limit reduced the hits below the requested number.
     pub(crate) is_cut: bool,
 }
 
-/// The place of a hit in the order of all topics.
+/// A hit's position in the order across all topics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Place {
     rank: Rank,
@@ -38,10 +38,10 @@ impl Place {
         Self { rank: hit.rank, topic: topic.to_owned() }
     }
 
-    /// After all hits with this time.
+    /// Returns the position after all hits with this timestamp.
     pub(crate) fn after_time(order: Order, millis: i64) -> Self {
         let by = if order == Order::Oldest { millis } else { millis.saturating_neg() };
-        // No topic's name is behind this one.
+        // No topic name sorts after this one.
         Self { rank: Rank { by, partition: i32::MAX, offset: i64::MAX }, topic: char::MAX.to_string() }
     }
 
@@ -55,10 +55,10 @@ impl Place {
         Some(Self { rank: parse_rank(order, rank)?, topic })
     }
 
-    /// The rank after which the hits of a topic follow.
+    /// Returns the rank after which a topic's hits resume.
     fn rank_in(&self, topic: &TopicInfo) -> Rank {
         if topic.name > self.topic {
-            // In a later topic, the hit with the same rank follows too.
+            // In a later topic, a hit with the same rank also comes after the cursor.
             return Rank { offset: self.rank.offset.saturating_sub(1), ..self.rank };
         }
         self.rank
@@ -66,7 +66,7 @@ impl Place {
 }
 
 impl Search {
-    /// Searches these topics one by one, and combines the results.
+    /// Searches the topics one by one, and merges the results.
     pub(crate) async fn across(
         self: &Arc<Self>,
         topics: &[TopicInfo],
@@ -77,7 +77,7 @@ impl Search {
         let timeout = Duration::from_millis(request.timeout_ms);
         let mut all = Across::default();
         let mut counts = Gathered::default();
-        // If a topic has more hits than it returned, later hits of other topics can't follow yet.
+        // If a topic has more hits than it returned, later hits of other topics must wait for the next page.
         let mut upto: Option<Rank> = None;
         for (index, topic) in topics.iter().enumerate() {
             all.partitions.0 += topic.replicas.len();
@@ -102,7 +102,7 @@ impl Search {
                 && let Err(problem) = counts.add_aggregations(part)
             {
                 return Err(Refusal::of_argument(format!(
-                    "the topics' aggregations don't go together: {problem}"
+                    "cannot merge the aggregations of the topics: {problem}"
                 )));
             }
             if page.is_cut {

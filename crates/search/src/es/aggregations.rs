@@ -1,5 +1,5 @@
-//! Elasticsearch's aggregations. The index supports them, with other names for fields and partly another form
-//! of answers.
+//! Elasticsearch aggregations. The index supports them, but with different field names and a partly different result
+//! format.
 
 use std::collections::BTreeMap;
 
@@ -16,11 +16,11 @@ use crate::fields::EXACT;
 use crate::query::{Ast, Target};
 use crate::time::{self, Zone};
 
-/// How deep aggregations may be nested.
+/// The maximum nesting depth of aggregations.
 const DEPTH_MAX: usize = 8;
-/// Aggregations of one query.
+/// The maximum number of aggregations in one query.
 const COUNT_MAX: usize = 64;
-/// Filters of one query: each is a search of its own.
+/// The maximum number of filters in one query. Each is a separate search.
 const FILTERS_MAX: usize = 32;
 
 const DAY_MS: i64 = 86_400_000;
@@ -28,19 +28,19 @@ const DAY_MS: i64 = 86_400_000;
 const KINDS: &str = "terms, date_histogram, histogram, range, filter, filters, min, max, sum, avg, stats, extended_stats, \
                      value_count, percentiles or cardinality";
 
-/// The aggregations of one level: in the form of the index, and how to convert its answer.
+/// The aggregations of one level: the request for the index, and how to convert its results.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Level {
     pub(crate) request: Map<String, Value>,
     pub(crate) plans: BTreeMap<String, Plan>,
 }
 
-/// What a search counts.
+/// The aggregations of a search.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Aggregations {
-    /// Over everything that is found.
+    /// The aggregations over all hits.
     pub(crate) all: Level,
-    /// Over the records that also match a filter.
+    /// The aggregations over the hits that also match a filter.
     pub(crate) filtered: Vec<Filtered>,
 }
 
@@ -54,24 +54,24 @@ pub(crate) struct Filtered {
     pub(crate) meta: Option<Value>,
 }
 
-/// How the buckets of filters are shown.
+/// The response layout of filter buckets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shape {
     /// One bucket.
     One,
-    /// By their names.
+    /// An object keyed by filter name.
     Named,
-    /// In their order.
+    /// An array in request order.
     Listed,
 }
 
-/// Reads the aggregations of a body.
+/// Parses the aggregations of a request body.
 pub(crate) fn read(value: &Value, path: &str, queries: Queries) -> Result<Aggregations, EsError> {
     let mut parser = AggregationParser { queries, count: 0, filtered: Vec::new(), room: Room::default() };
     let all = parser.level(value, path, 0)?;
     let filters: usize = parser.filtered.iter().map(|one| one.filters.len()).sum();
     if filters > FILTERS_MAX {
-        return Err(EsError::new(path, format!("there are {filters} filters, the most is {FILTERS_MAX}")));
+        return Err(EsError::new(path, format!("{filters} filters exceed the limit of {FILTERS_MAX}")));
     }
     Ok(Aggregations { all, filtered: parser.filtered })
 }
@@ -80,14 +80,17 @@ struct AggregationParser {
     queries: Queries,
     count: usize,
     filtered: Vec<Filtered>,
-    /// For all filters together.
+    /// The memory budget that all filters share.
     room: Room,
 }
 
 impl AggregationParser {
     fn level(&mut self, value: &Value, path: &str, depth: usize) -> Result<Level, EsError> {
         if depth >= DEPTH_MAX {
-            return Err(EsError::new(path, format!("aggregations may be nested {DEPTH_MAX} deep")));
+            return Err(EsError::new(
+                path,
+                format!("aggregations are nested deeper than {DEPTH_MAX} levels"),
+            ));
         }
         let mut level = Level::default();
         object(value, path, |named| {
@@ -95,7 +98,10 @@ impl AggregationParser {
                 let path = named.at(name);
                 self.count += 1;
                 if self.count > COUNT_MAX {
-                    return Err(EsError::new(&path, format!("there are more than {COUNT_MAX} aggregations")));
+                    return Err(EsError::new(
+                        &path,
+                        format!("too many aggregations: the limit is {COUNT_MAX}"),
+                    ));
                 }
                 let definition = named.take_any(name).unwrap_or(&Value::Null);
                 object(definition, &path, |definition| self.one(name, definition, depth, &mut level))?;
@@ -121,14 +127,14 @@ impl AggregationParser {
         }
         let names = definition.names();
         let [kind] = names.as_slice() else {
-            let problem = format!("names {} aggregations: expected one of {KINDS}", names.len());
+            let problem = format!("found {} aggregation types: expected exactly one of {KINDS}", names.len());
             return Err(EsError::new(definition.path(), problem));
         };
         let path = definition.at(kind);
         let value = definition.take_any(kind).unwrap_or(&Value::Null);
         if matches!(*kind, "filter" | "filters") {
             if depth > 0 {
-                let problem = "is served at the top only, not within another aggregation";
+                let problem = "supported only at the top level, not within another aggregation";
                 return Err(EsError::new(&path, problem));
             }
             let (shape, filters) = self.filters(kind, value, &path)?;
@@ -177,7 +183,7 @@ impl AggregationParser {
                     let all = list.iter().enumerate().map(|(index, value)| read(index.to_string(), value));
                     Ok((Shape::Listed, all.collect::<Result<_, EsError>>()?))
                 }
-                _ => Err(EsError::new(&path, "expected filters by their names, or a list of them")),
+                _ => Err(EsError::new(&path, "expected an object or an array of filters")),
             }
         })
     }
@@ -185,7 +191,7 @@ impl AggregationParser {
 
 type Made = (Map<String, Value>, Kind);
 
-/// Reads one aggregation, for the index.
+/// Parses one aggregation into the index's form.
 fn one(kind: &str, options: &mut Object<'_>, now_ms: i64, inner: &Level) -> Result<Made, EsError> {
     let at = options.at("field");
     let name = options.required_text("field")?;
@@ -232,14 +238,17 @@ fn one(kind: &str, options: &mut Object<'_>, now_ms: i64, inner: &Level) -> Resu
             Kind::Percentiles
         }
         "histogram" | "range" | "sum" | "stats" | "extended_stats" | "percentiles" => {
-            return Err(EsError::new(&at, format!("{name} is a time: {kind} is of numbers")));
+            return Err(EsError::new(
+                &at,
+                format!("{name} is a date field, but {kind} requires a numeric field"),
+            ));
         }
-        _ => return Err(EsError::new(options.path(), format!("is not known here: expected {KINDS}"))),
+        _ => return Err(EsError::new(options.path(), format!("unsupported aggregation: expected {KINDS}"))),
     };
     Ok((request, kind))
 }
 
-/// The value that records without the field count for.
+/// Parses `missing`, the value that is used for records without the field.
 fn missing(options: &mut Object<'_>, request: &mut Map<String, Value>) -> Result<(), EsError> {
     let at = options.at("missing");
     if let Some(value) = options.take("missing") {
@@ -261,7 +270,7 @@ fn terms(
     missing(options, request)?;
     if let Some(size) = options.number("size")? {
         if size == 0 {
-            return Err(EsError::new(&options.at("size"), "is 0: expected a number from 1"));
+            return Err(EsError::new(&options.at("size"), "invalid value 0: expected a positive integer"));
         }
         request.insert("size".to_owned(), json!(size));
     }
@@ -276,7 +285,7 @@ fn terms(
                 request.insert(name.to_owned(), list.clone());
             }
             Some(_) => {
-                return Err(EsError::new(&at, "expected a list of values: patterns are not served here"));
+                return Err(EsError::new(&at, "expected an array of values: patterns are not supported"));
             }
         }
     }
@@ -287,7 +296,7 @@ fn terms(
     Ok(Kind::Terms { is_time })
 }
 
-/// The order of buckets, by one value. After it only the key may follow, which orders equal buckets anyway.
+/// Parses the bucket order, which uses one value. Only the key may follow it, since the key breaks ties anyway.
 fn ordered(order: &Value, path: &str, inner: &Level) -> Result<Value, EsError> {
     let orders = match order {
         Value::Array(orders) => orders.as_slice(),
@@ -300,9 +309,9 @@ fn ordered(order: &Value, path: &str, inner: &Level) -> Result<Value, EsError> {
             entry.ok_or_else(|| EsError::new(path, "expected an object such as {\"_count\": \"desc\"}"))?;
         let direction = scalar(direction, path)?.to_ascii_lowercase();
         if !matches!(direction.as_str(), "asc" | "desc") {
-            return Err(EsError::new(path, format!("is {direction:?}: expected asc or desc")));
+            return Err(EsError::new(path, format!("invalid value {direction:?}: expected asc or desc")));
         }
-        // Old clients call `_key` `_term`.
+        // Old clients use `_term` for `_key`.
         let target = if target == "_term" { "_key" } else { target.strip_suffix(".value").unwrap_or(target) };
         if index == 0 {
             let metric = target.split_once('.').map_or(target, |(name, _)| name);
@@ -312,16 +321,17 @@ fn ordered(order: &Value, path: &str, inner: &Level) -> Result<Value, EsError> {
                     matches!(plan.kind, Kind::Number { .. } | Kind::Numbers | Kind::Count)
                 });
             if !is_known {
-                let problem =
-                    format!("is by {target:?}: expected _count, _key, or a number of an aggregation within");
+                let problem = format!(
+                    "cannot order by {target:?}: expected _count, _key, or a metric of a sub-aggregation"
+                );
                 return Err(EsError::new(path, problem));
             }
             first = Some(json!({target: direction}));
         } else if (target, direction.as_str()) != ("_key", "asc") {
-            return Err(EsError::new(path, "only {\"_key\": \"asc\"} may follow the first order here"));
+            return Err(EsError::new(path, "only {\"_key\": \"asc\"} is supported after the first order"));
         }
     }
-    first.ok_or_else(|| EsError::new(path, "names nothing"))
+    first.ok_or_else(|| EsError::new(path, "must not be empty"))
 }
 
 fn histogram(options: &mut Object<'_>, request: &mut Map<String, Value>) -> Result<Kind, EsError> {
@@ -329,7 +339,7 @@ fn histogram(options: &mut Object<'_>, request: &mut Map<String, Value>) -> Resu
     let number = |value: &Value| value.as_f64().or_else(|| value.as_str()?.parse().ok());
     let interval =
         options.take("interval").and_then(number).filter(|interval| *interval > 0.0 && interval.is_finite());
-    let interval = interval.ok_or_else(|| EsError::new(&at, "expected a number above 0"))?;
+    let interval = interval.ok_or_else(|| EsError::new(&at, "expected a positive number"))?;
     request.insert("interval".to_owned(), json!(interval));
     let at = options.at("offset");
     if let Some(offset) = options.take("offset") {
@@ -362,7 +372,7 @@ fn date_histogram(
             let length = time::span(length).ok_or_else(|| {
                 EsError::new(
                     &options.at("offset"),
-                    format!("is {text:?}: expected a length of time such as +6h"),
+                    format!("invalid value {text:?}: expected a duration such as +6h"),
                 )
             })?;
             sign * length
@@ -383,12 +393,12 @@ fn date_histogram(
     Ok(Kind::Histogram { keyed, is_down: is_down(options)?, dates: Some(Dates { formats, zone }) })
 }
 
-/// Whether the highest bucket comes first.
+/// Returns whether buckets are in descending order.
 fn is_down(options: &mut Object<'_>) -> Result<bool, EsError> {
     let at = options.at("order");
     let Some(order) = options.take("order") else { return Ok(false) };
     let order = order.as_object().filter(|order| order.len() == 1);
-    // Old clients call `_key` `_time`.
+    // Old clients use `_time` for `_key`.
     let direction =
         order.and_then(|order| order.get("_key").or_else(|| order.get("_time"))).and_then(Value::as_str);
     match direction {
@@ -398,14 +408,14 @@ fn is_down(options: &mut Object<'_>) -> Result<bool, EsError> {
     }
 }
 
-/// The length of buckets in milliseconds, and the start of one of them.
+/// Returns the bucket length in milliseconds, and the start of one bucket.
 fn interval(options: &mut Object<'_>) -> Result<(i64, i64), EsError> {
     let mut found = None;
     for name in ["calendar_interval", "fixed_interval", "interval"] {
         let at = options.at(name);
         let Some(text) = options.text(name)? else { continue };
         if found.is_some() {
-            return Err(EsError::new(&at, "there is more than one interval"));
+            return Err(EsError::new(&at, "more than one interval is set"));
         }
         let calendar = match text.as_str() {
             "second" | "1s" => Some((1_000, 0)),
@@ -423,16 +433,19 @@ fn interval(options: &mut Object<'_>) -> Result<(i64, i64), EsError> {
             _ => calendar.or(fixed),
         };
         let expected = if name == "calendar_interval" {
-            "second, minute, hour, day or week: months, quarters and years are not served here"
+            "second, minute, hour, day or week; months, quarters and years are not supported"
         } else {
-            "a length of time such as 30s, 1m, 1h or 1d"
+            "a duration such as 30s, 1m, 1h or 1d"
         };
-        found = Some(interval.ok_or_else(|| EsError::new(&at, format!("is {text:?}: expected {expected}")))?);
+        found = Some(
+            interval
+                .ok_or_else(|| EsError::new(&at, format!("invalid value {text:?}: expected {expected}")))?,
+        );
     }
     found.ok_or_else(|| EsError::new(&options.at("fixed_interval"), "is missing"))
 }
 
-/// `extended_bounds` and `hard_bounds`.
+/// Parses `extended_bounds` and `hard_bounds`.
 fn bounds(
     options: &mut Object<'_>,
     request: &mut Map<String, Value>,
@@ -449,24 +462,26 @@ fn bounds(
                 let value = bounds.take(name).ok_or_else(|| EsError::new(&at, "is missing"))?;
                 let end = read(value).filter(|end| end.is_finite());
                 end.ok_or_else(|| {
-                    EsError::new(&at, format!("is {}: expected a value of the field", short(value)))
+                    EsError::new(
+                        &at,
+                        format!("invalid value {}: expected a value of the field's type", short(value)),
+                    )
                 })
             };
             Ok((end("min")?, end("max")?))
         })?;
         if min > max {
-            return Err(EsError::new(&at, format!("min {min} is above max {max}")));
+            return Err(EsError::new(&at, format!("min {min} is greater than max {max}")));
         }
         if name == "extended_bounds" {
-            // Only buckets that may be empty are added.
+            // The bounds add buckets only if empty buckets are allowed.
             if min_doc_count > 0 {
                 continue;
             }
             let buckets = (max - min) / interval;
             if buckets > f64::from(BUCKETS_MAX) {
-                let problem = format!(
-                    "these are {buckets:.0} buckets, the most is {BUCKETS_MAX}: take a longer interval"
-                );
+                let problem =
+                    format!("{buckets:.0} buckets exceed the limit of {BUCKETS_MAX}: use a longer interval");
                 return Err(EsError::new(&at, problem));
             }
         }
@@ -479,7 +494,7 @@ fn ranges(options: &mut Object<'_>, request: &mut Map<String, Value>) -> Result<
     let keyed = options.flag("keyed")?.unwrap_or(false);
     let path = options.at("ranges");
     let list = options.take("ranges").and_then(Value::as_array).filter(|list| !list.is_empty());
-    let list = list.ok_or_else(|| EsError::new(&path, "expected a list of ranges"))?;
+    let list = list.ok_or_else(|| EsError::new(&path, "expected an array of ranges"))?;
     let (mut asked, mut ranges) = (Vec::new(), Vec::new());
     for (index, range) in list.iter().enumerate() {
         let path = format!("{path}[{index}]");
@@ -489,9 +504,9 @@ fn ranges(options: &mut Object<'_>, request: &mut Map<String, Value>) -> Result<
                 let Some(value) = range.take(name) else { return Ok(None) };
                 let number = value.as_f64().or_else(|| value.as_str()?.parse().ok());
                 let number = number.filter(|number: &f64| number.is_finite());
-                number
-                    .map(Some)
-                    .ok_or_else(|| EsError::new(&at, format!("is {}: expected a number", short(value))))
+                number.map(Some).ok_or_else(|| {
+                    EsError::new(&at, format!("invalid value {}: expected a number", short(value)))
+                })
             };
             let (from, to) = (end("from")?, end("to")?);
             let side = |end: Option<f64>| end.map_or_else(|| "*".to_owned(), |end| format!("{end:?}"));

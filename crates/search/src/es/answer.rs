@@ -1,4 +1,4 @@
-//! Answers in Elasticsearch's form.
+//! Responses in Elasticsearch's format.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -26,13 +26,13 @@ use crate::render;
 use crate::shard::{Order, RawHit, ShardError, ShardRequest};
 use crate::time::Zone;
 
-/// An error in Elasticsearch's form: its status, type and reason.
+/// An error in Elasticsearch's format: its status, type and reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Refusal {
     pub(crate) status: u16,
     pub(crate) kind: &'static str,
     pub(crate) reason: String,
-    /// The index with the error.
+    /// The index that the error concerns.
     pub(crate) index: Option<String>,
 }
 
@@ -47,7 +47,7 @@ impl Refusal {
         Self { status: 400, kind: "illegal_argument_exception", reason, index: None }
     }
 
-    /// A limit is in the way.
+    /// Returns the error for an exceeded limit.
     pub(crate) fn of_limit(reason: String) -> Self {
         Self { status: 429, kind: "circuit_breaking_exception", reason, index: None }
     }
@@ -57,7 +57,7 @@ impl Refusal {
         Self { status: 404, kind: "index_not_found_exception", reason, index: Some(name.to_owned()) }
     }
 
-    /// A topic that can't be searched.
+    /// Returns the error for a topic that cannot be searched.
     pub(crate) fn of_topic(name: &str, error: &ApiError) -> Self {
         let status = error.status().as_u16();
         let reason = format!("{}; {}", error.body().message, error.body().hint);
@@ -82,10 +82,10 @@ impl Refusal {
     }
 }
 
-/// How many times `search.answer.max.bytes` the hits may have with their fields and highlights.
+/// The size limit of hits with their fields and highlights, as a multiple of `search.answer.max.bytes`.
 const RENDERED_FACTOR_MAX: usize = 4;
 
-/// Roughly the bytes of a response, and at least 8 for each of its values.
+/// Estimates the size of a response, counting at least 8 bytes per value.
 pub(crate) fn response_bytes(value: &Value) -> usize {
     8 + match value {
         Value::String(text) => text.len(),
@@ -98,7 +98,7 @@ pub(crate) fn response_bytes(value: &Value) -> usize {
 }
 
 impl Search {
-    /// Answers a `_search`.
+    /// Handles `_search`.
     pub(crate) async fn es_search(
         self: &Arc<Self>,
         index: &str,
@@ -118,8 +118,8 @@ impl Search {
         let found = self.window(&topics, &request, &body, after).await?;
         if found.is_cut {
             return Err(Refusal::of_limit(format!(
-                "the records of {} of these {} hits have more than {} bytes already (search.answer.max.bytes): ask for fewer, or for none of \
-                 their source",
+                "the records of {} of the {} hits already exceed {} bytes (search.answer.max.bytes): \
+                 request fewer hits, or disable _source",
                 found.hits.len() + 1,
                 body.size,
                 self.options.answer_bytes
@@ -142,8 +142,8 @@ impl Search {
         for (topic, hit) in &found.hits {
             if bytes > RENDERED_FACTOR_MAX * self.options.answer_bytes {
                 return Err(Refusal::of_limit(format!(
-                    "with their fields and highlights, {} hits have more than {RENDERED_FACTOR_MAX} times {} bytes \
-                     (search.answer.max.bytes): request fewer",
+                    "with their fields and highlights, {} hits exceed {RENDERED_FACTOR_MAX} times {} \
+                     bytes (search.answer.max.bytes): request fewer hits",
                     shown.len(),
                     self.options.answer_bytes
                 )));
@@ -171,7 +171,7 @@ impl Search {
         Ok(answer)
     }
 
-    /// Answers a `_count`.
+    /// Handles `_count`.
     pub(crate) async fn es_count(
         self: &Arc<Self>,
         index: &str,
@@ -195,7 +195,7 @@ impl Search {
         Ok(json!({"count": found.count, "_shards": shards(&found)}))
     }
 
-    /// Compares the aggregations with the known fields of the topics.
+    /// Validates the aggregations against the known fields of the topics.
     async fn settle(&self, topics: &[TopicInfo], aggregations: &mut Aggregations) -> Result<(), Refusal> {
         let levels =
             || std::iter::once(&aggregations.all).chain(aggregations.filtered.iter().map(|one| &one.level));
@@ -204,7 +204,7 @@ impl Search {
         }
         let mut paths = Paths::new();
         for topic in topics {
-            // If they are not known, the search itself reports the problem.
+            // If the fields are unavailable, the search itself reports the problem.
             let known = self.fields_of(topic).await.unwrap_or_default();
             known.into_iter().for_each(|(path, bits)| *paths.entry(path).or_insert(0) |= bits);
         }
@@ -226,7 +226,7 @@ impl Search {
             now_ms: body.now_ms,
             timeout_ms: self.options.timeout_ms.min(timeout).max(1),
             aggregations: (!all.is_empty()).then(|| Value::Object(all.clone()).to_string()),
-            // If nothing of the records is shown, they are not read.
+            // Skip reading the records if the response needs nothing from them.
             with_records: shown.source != Source::None
                 || !shown.fields.is_empty()
                 || shown.highlight.is_some(),
@@ -234,7 +234,7 @@ impl Search {
         }
     }
 
-    /// The hits from `from` on, or those after another hit.
+    /// Returns the hits starting at `from`, or those after a given hit.
     async fn window(
         self: &Arc<Self>,
         topics: &[TopicInfo],
@@ -245,7 +245,7 @@ impl Search {
         if body.from == 0 || body.size == 0 {
             return self.across(topics, request, after.as_ref()).await;
         }
-        // First the beginning of the page is searched, which needs no records.
+        // First find the start of the page, which needs no records.
         let ahead =
             ShardRequest { limit: body.from, with_records: false, aggregations: None, ..request.clone() };
         let ahead = self.across(topics, &ahead, None).await?;
@@ -257,7 +257,7 @@ impl Search {
         }
     }
 
-    /// The aggregations for the answer.
+    /// Returns the aggregations for the response.
     fn counted(
         &self,
         level: &Level,
@@ -274,7 +274,7 @@ impl Search {
         }
     }
 
-    /// Counts the records that match filters. Each filter is a search of its own.
+    /// Runs the filter aggregations. Each filter is a separate search.
     async fn filtered(
         self: &Arc<Self>,
         topics: &[TopicInfo],
@@ -295,7 +295,7 @@ impl Search {
             let found = self.across(topics, &one, None).await?;
             if let Some(problem) = found.problems.first() {
                 return Err(Refusal::of_limit(format!(
-                    "the filter {name:?} is not of everything: {problem}"
+                    "the result of filter {name:?} is incomplete: {problem}"
                 )));
             }
             let mut bucket = Map::from_iter([("doc_count".to_owned(), json!(found.count))]);
@@ -318,19 +318,19 @@ impl Search {
     }
 }
 
-/// The beginning of the page, from `search_after`.
+/// Parses the start of the page from `search_after`.
 fn after(body: &Body) -> Result<Option<Place>, EsError> {
     let Some(after) = &body.after else { return Ok(None) };
     let order = body.sort.as_ref().map_or(Order::Score, |sort| sort.order);
     let place = after.last().and_then(Value::as_str).and_then(|text| Place::parse(text, order));
     let by_time = || {
-        // Only a time, as a client may make it: all records with that time count as seen.
+        // A client may send only a timestamp. All records with that timestamp then count as seen.
         let sort = body.sort.as_ref().filter(|_| after.len() == 1 && order != Order::Score)?;
         Some(Place::after_time(order, time_of_sort(after.first()?, sort, body.now_ms)?))
     };
     let place = place.or_else(by_time);
     place.map(Some).ok_or_else(|| {
-        EsError::new("search_after", "expected the `sort` of a hit, to the same query in the same order")
+        EsError::new("search_after", "expected the `sort` values of a hit from the same query and sort order")
     })
 }
 
@@ -397,7 +397,7 @@ fn show(topic: &str, order: Order, raw: RawHit, body: &Body, wanted: Option<&Wan
     }
     let time = json!(Formats::default().write(hit.record.timestamp, Zone(0)));
     let mut whole = source_of(hit.record, &time);
-    // Alone it is the record's, as in queries. The source stays as it was written.
+    // As a requested field, `@timestamp` is the record's timestamp, as in queries. The source is unchanged.
     let own = whole.insert("@timestamp".to_owned(), time);
     let alone = body.shown.fields_of(&whole);
     whole.extend(own.map(|own| ("@timestamp".to_owned(), own)));
@@ -410,7 +410,7 @@ fn show(topic: &str, order: Order, raw: RawHit, body: &Body, wanted: Option<&Wan
     shown
 }
 
-/// The value's fields, with those of the record under names that begin with `_`.
+/// Builds `_source`: the value's fields, plus the record's own fields under names that start with `_`.
 fn source_of(record: Record, time: &Value) -> Map<String, Value> {
     let mut source = match record.value.value {
         Value::Object(entries) => entries,

@@ -1,4 +1,4 @@
-//! The request of a `_search`: its body, and the parameters of its URL.
+//! A `_search` request: its body and URL parameters.
 
 use std::time::Duration;
 
@@ -16,13 +16,13 @@ use crate::query::{Ast, Target};
 use crate::shard::Order;
 use crate::time::{Zone, span};
 
-/// `from` and `size` together.
+/// The maximum of `from` plus `size`.
 const HITS_MAX: usize = 10_000;
 
-/// The names for the times of records.
+/// The field names for the record timestamp.
 const TIMES: [&str; 3] = ["@timestamp", "timestamp", "_timestamp"];
 
-/// What is asked for.
+/// A parsed search request.
 pub(crate) struct Body {
     pub(crate) query: Ast,
     pub(crate) size: usize,
@@ -37,15 +37,15 @@ pub(crate) struct Body {
     pub(crate) now_ms: i64,
 }
 
-/// The order of hits. Without it, the best matches come first.
+/// The sort order. By default, the best matches come first.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Sort {
     pub(crate) order: Order,
-    /// The format of times in the `sort` of a hit.
+    /// The format of timestamps in a hit's `sort`.
     pub(crate) formats: Option<Formats>,
 }
 
-/// How far hits are counted.
+/// How far hits are counted (`track_total_hits`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Total {
     All,
@@ -53,21 +53,21 @@ pub(crate) enum Total {
     None,
 }
 
-/// What the URL says beside.
+/// The URL parameters that are not part of the search itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Shape {
-    /// What to do if an index is missing.
+    /// How to handle missing indexes.
     pub(crate) choice: Choice,
-    /// `hits.total` as a number.
+    /// Return `hits.total` as a number.
     pub(crate) total_as_number: bool,
-    /// Put the type of aggregations into their names.
+    /// Prefix aggregation names with their type.
     pub(crate) typed_keys: bool,
-    /// Refuse an incomplete answer.
+    /// Fail instead of returning partial results.
     pub(crate) whole: bool,
 }
 
 impl Body {
-    /// Reads a body.
+    /// Parses a request body.
     pub(crate) fn read(value: &Value, now_ms: i64) -> Result<Self, EsError> {
         object(value, "", |body| {
             let queries = Queries { now_ms };
@@ -96,8 +96,8 @@ impl Body {
             }
             if let Some(after) = body.take("search_after") {
                 let after = after.as_array().filter(|values| !values.is_empty());
-                let after =
-                    after.ok_or_else(|| EsError::new("search_after", "expected the `sort` of a hit"))?;
+                let after = after
+                    .ok_or_else(|| EsError::new("search_after", "expected the `sort` values of a hit"))?;
                 read.after = Some(after.clone());
             }
             read.common(body)?;
@@ -106,12 +106,12 @@ impl Body {
             if let Some(fields) = body.take("fields") {
                 read.shown.add_fields(fields, "fields")?;
             }
-            // These would add something, and are refused. Empty ones add nothing.
+            // These options are unsupported, but have no effect when empty.
             for name in ["script_fields", "runtime_mappings", "ext"] {
                 if let Some(value) = body.take(name)
                     && value.as_object().is_none_or(|entries| !entries.is_empty())
                 {
-                    return Err(EsError::new(name, "is not served here: only an empty object is"));
+                    return Err(EsError::new(name, "not supported: only an empty object is accepted"));
                 }
             }
             read.check()?;
@@ -119,7 +119,7 @@ impl Body {
         })
     }
 
-    /// Takes the parts that a body and a URL have in common.
+    /// Parses the options that are valid in both the body and the URL.
     fn common(&mut self, entries: &mut Object<'_>) -> Result<(), EsError> {
         if let Some(size) = entries.number("size")? {
             self.size = size;
@@ -135,7 +135,7 @@ impl Body {
             let millis = millis.ok_or_else(|| {
                 EsError::new(
                     "timeout",
-                    format!("is {timeout:?}: expected a length of time such as 500ms or 5s"),
+                    format!("invalid value {timeout:?}: expected a duration such as 500ms or 5s"),
                 )
             })?;
             self.timeout = Some(Duration::from_millis(millis));
@@ -149,15 +149,15 @@ impl Body {
         if let Some(names) = entries.texts("stored_fields")?
             && !names.iter().any(|name| name == "_source")
         {
-            // No field is stored by itself.
+            // No field is stored separately.
             self.shown.source = Source::None;
         }
         self.shown.version = entries.flag("version")?.unwrap_or(self.shown.version);
         entries.only("explain", &["false"], "")?;
         entries.only("profile", &["false"], "")?;
-        entries.only("track_scores", &["false"], ": hits have a score where they are ordered by it")?;
+        entries.only("track_scores", &["false"], ": hits have a score only when sorted by score")?;
         entries.only("seq_no_primary_term", &["false"], "")?;
-        entries.only("terminate_after", &["0"], ": `timeout` ends a search early")?;
+        entries.only("terminate_after", &["0"], ": use `timeout` to end a search early")?;
         entries.without_effect(&["stats"]);
         Ok(())
     }
@@ -167,21 +167,24 @@ impl Body {
         if last > HITS_MAX {
             return Err(EsError::new(
                 "size",
-                format!("from + size is {last}, the most is {HITS_MAX}: `search_after` goes on behind a hit"),
+                format!(
+                    "from + size is {last}, which exceeds the limit of {HITS_MAX}: use `search_after` \
+                     to page further"
+                ),
             ));
         }
         if self.after.is_some() && self.from > 0 {
-            return Err(EsError::new("from", "goes with no `search_after`: leave out one of them"));
+            return Err(EsError::new("from", "cannot be combined with `search_after`: omit one of them"));
         }
         if let Source::Some { includes, excludes } = &self.shown.source
             && includes.len() + excludes.len() > NAMES_MAX
         {
-            return Err(EsError::new("_source", format!("names more than {NAMES_MAX} fields")));
+            return Err(EsError::new("_source", format!("exceeds the limit of {NAMES_MAX} fields")));
         }
         Ok(())
     }
 
-    /// Takes the parameters of the URL, which have priority over the body.
+    /// Applies the URL parameters, which take precedence over the body.
     pub(crate) fn apply(&mut self, parameters: &Value) -> Result<Shape, EsError> {
         object(parameters, "", |url| {
             if let Some(query) = query_of(url)? {
@@ -206,7 +209,7 @@ impl Body {
             if url.take("scroll").is_some() {
                 return Err(EsError::new(
                     "scroll",
-                    "is not served here: `search_after` goes on behind the last hit",
+                    "not supported: use `search_after` to continue after the last hit",
                 ));
             }
             url.without_effect(&[
@@ -226,7 +229,8 @@ impl Body {
                 whole: !url.flag("allow_partial_search_results")?.unwrap_or(true),
             };
             if shape.total_as_number && matches!(self.total, Total::UpTo(_)) {
-                let problem = "goes with no track_total_hits that is a number: the total would not be exact";
+                let problem =
+                    "cannot be combined with a numeric track_total_hits: the total would not be exact";
                 return Err(EsError::new("rest_total_hits_as_int", problem));
             }
             self.check()?;
@@ -235,7 +239,7 @@ impl Body {
     }
 }
 
-/// The query in a URL's `q`, with its options.
+/// Parses the query in the URL's `q`, with its options.
 pub(crate) fn query_of(url: &mut Object<'_>) -> Result<Option<Ast>, EsError> {
     let text = url.text("q")?;
     let field = url.text("df")?.map(|field| target(&field, "df")).transpose()?;
@@ -244,7 +248,10 @@ pub(crate) fn query_of(url: &mut Object<'_>) -> Result<Option<Ast>, EsError> {
         None | Some("or") => false,
         Some("and") => true,
         Some(other) => {
-            return Err(EsError::new("default_operator", format!("is {other:?}: expected AND or OR")));
+            return Err(EsError::new(
+                "default_operator",
+                format!("invalid value {other:?}: expected AND or OR"),
+            ));
         }
     };
     url.without_effect(&["analyze_wildcard", "lenient"]);
@@ -252,7 +259,7 @@ pub(crate) fn query_of(url: &mut Object<'_>) -> Result<Option<Ast>, EsError> {
     text.map(|text| of_text(&text, all, &fields, "q")).transpose()
 }
 
-/// Parameters that every route takes.
+/// Consumes the parameters that every route accepts.
 pub(crate) fn of_every_route(url: &mut Object<'_>) -> Result<(), EsError> {
     url.without_effect(&["pretty", "human", "error_trace"]);
     url.only("format", &["json"], "")
@@ -266,13 +273,13 @@ fn total_of(value: &Value) -> Result<Total, EsError> {
         number => number.parse().map(Total::UpTo).map_err(|_| {
             EsError::new(
                 "track_total_hits",
-                format!("is {text:?}: expected true, false or a whole number from 0"),
+                format!("invalid value {text:?}: expected true, false or a non-negative integer"),
             )
         }),
     }
 }
 
-/// Reads an order by time or by score. After that only the record's place may follow, which decides anyway.
+/// Parses a sort by timestamp or score. Only the record's position may follow, since it breaks ties anyway.
 fn sorted(value: &Value) -> Result<Option<Sort>, EsError> {
     let all = match value {
         Value::Array(list) => list.as_slice(),
@@ -287,14 +294,17 @@ fn sorted(value: &Value) -> Result<Option<Sort>, EsError> {
                 None => continue,
             },
             other => {
-                return Err(EsError::new("sort", format!("is by {}: expected a field", short(other))));
+                return Err(EsError::new(
+                    "sort",
+                    format!("cannot sort by {}: expected a field", short(other)),
+                ));
             }
         };
         let path = format!("sort.{field}");
         let (direction, formats) = match options {
             None => (None, None),
             Some(options @ Value::Object(_)) => object(options, &path, |options| {
-                // Every record has one time, and every one has a place.
+                // Every record has exactly one timestamp and one position.
                 options.without_effect(&["missing", "unmapped_type", "mode"]);
                 let format = options.text("format")?.as_deref().map(Formats::parse).transpose();
                 let format = format.map_err(|problem| EsError::new(&options.at("format"), problem))?;
@@ -307,11 +317,13 @@ fn sorted(value: &Value) -> Result<Option<Sort>, EsError> {
             None => field == "_score",
             Some("asc") => false,
             Some("desc") => true,
-            Some(other) => return Err(EsError::new(&path, format!("is {other:?}: expected asc or desc"))),
+            Some(other) => {
+                return Err(EsError::new(&path, format!("invalid value {other:?}: expected asc or desc")));
+            }
         };
         let is_place = matches!(field, "_doc" | "_shard_doc");
         if index > 0 && !is_place {
-            let problem = "stands behind the first: only _doc may, hits are ordered by one field here";
+            let problem = "unsupported secondary sort: only _doc may follow the first sort field";
             return Err(EsError::new(&path, problem));
         }
         let order = match field {
@@ -325,8 +337,7 @@ fn sorted(value: &Value) -> Result<Option<Sort>, EsError> {
                 }
             }
             _ => {
-                let problem =
-                    "can't be ordered by: expected @timestamp, _doc, or _score from the highest down";
+                let problem = "unsupported sort: expected @timestamp, _doc, or _score descending";
                 return Err(EsError::new(&path, problem));
             }
         };
@@ -335,7 +346,7 @@ fn sorted(value: &Value) -> Result<Option<Sort>, EsError> {
     Ok(sort)
 }
 
-/// Reads the value for a time in the `sort` of a hit.
+/// Parses the timestamp in a hit's `sort`.
 pub(crate) fn time_of_sort(value: &Value, sort: &Sort, now_ms: i64) -> Option<i64> {
     let text = scalar(value, "search_after").ok()?;
     let formats = sort.formats.clone().unwrap_or_default();

@@ -1,5 +1,4 @@
-//! The questions that clients ask before they search: which fields there are, and whether the cluster is
-//! healthy.
+//! The requests that clients send before they search: field capabilities, mappings and cluster health.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,16 +18,16 @@ use crate::gather::Search;
 use crate::query::Target;
 use crate::time::span;
 
-/// How often the health is checked while a client waits for it.
+/// The polling interval while a client waits for a health status.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-/// The longest wait, in milliseconds.
+/// The maximum wait, in milliseconds.
 const WAIT_MAX: i64 = 25_000;
 
 /// Fields that every record has, with their types.
 const OF_RECORDS: [(&str, &str); 4] =
     [("@timestamp", "date"), ("_partition", "long"), ("_offset", "long"), ("_key", "keyword")];
 
-/// The types of a field's values. A field with strings and numbers has two.
+/// Returns the types of a field's values. A field with both strings and numbers has two.
 fn types(bits: u8) -> impl Iterator<Item = &'static str> {
     let all = [
         (kinds::WORD, "keyword"),
@@ -40,8 +39,8 @@ fn types(bits: u8) -> impl Iterator<Item = &'static str> {
     all.into_iter().filter(move |(kind, _)| bits & kind != 0).map(|(_, name)| name)
 }
 
-/// The fields of JSON values, by their names in queries. If the record itself has a field of that name,
-/// `value.` is in front.
+/// Returns the fields of JSON values, by their names in queries. Names that collide with a record field get the prefix
+/// `value.`.
 fn of_values(paths: &Paths) -> impl Iterator<Item = (String, u8)> {
     paths.iter().filter_map(|(path, bits)| match path.split_once('.') {
         Some((VALUE_ROOT, name)) if matches!(Target::of(name), Target::Json(_)) => {
@@ -53,7 +52,7 @@ fn of_values(paths: &Paths) -> impl Iterator<Item = (String, u8)> {
 }
 
 impl Search {
-    /// Answers a `_mapping`.
+    /// Handles `_mapping`.
     pub(crate) async fn es_mapping(&self, index: &str, parameters: &Value) -> Result<Value, Refusal> {
         let choice = object(parameters, "", |url| {
             url.without_effect(&["local", "master_timeout"]);
@@ -75,7 +74,7 @@ impl Search {
         Ok(Value::Object(mappings))
     }
 
-    /// Answers a `_field_caps`.
+    /// Handles `_field_caps`.
     pub(crate) async fn es_field_caps(
         &self,
         index: &str,
@@ -91,7 +90,7 @@ impl Search {
         })?;
         let patterns = of_url
             .or(of_body)
-            .ok_or_else(|| EsError::new("fields", "is missing: expected names of fields, or * for all"))?;
+            .ok_or_else(|| EsError::new("fields", "is missing: expected field names, or * for all"))?;
         let topics = self.topics_of(index, choice)?;
         // For each field and type, the topics that have it.
         let mut found: BTreeMap<String, BTreeMap<&str, BTreeSet<&str>>> = BTreeMap::new();
@@ -127,8 +126,8 @@ impl Search {
         Ok(json!({"indices": names, "fields": fields}))
     }
 
-    /// Answers a `_cluster/health` for the searched topics. The status is 408 if the health does not reach
-    /// the level that a client waits for.
+    /// Handles `_cluster/health` for the searchable topics. The status is 408 if the health does not reach the level
+    /// that the client waits for.
     pub(crate) async fn es_health(self: &Arc<Self>, parameters: &Value) -> Result<(u16, Value), Refusal> {
         let (wanted, patience) = object(parameters, "", |url| {
             url.without_effect(&["local", "master_timeout"]);
@@ -140,13 +139,13 @@ impl Search {
                 Some("yellow") => 1,
                 Some("green") => 2,
                 Some(other) => {
-                    let problem = format!("is {other:?}: expected green, yellow or red");
+                    let problem = format!("invalid value {other:?}: expected green, yellow or red");
                     return Err(EsError::new("wait_for_status", problem));
                 }
             };
             let timeout = url.text("timeout")?.unwrap_or_else(|| "25s".to_owned());
             let timeout = span(&timeout).ok_or_else(|| {
-                EsError::new("timeout", format!("is {timeout:?}: expected a length of time such as 5s"))
+                EsError::new("timeout", format!("invalid value {timeout:?}: expected a duration such as 5s"))
             })?;
             Ok((wanted, Duration::from_millis(timeout.clamp(0, WAIT_MAX).unsigned_abs())))
         })?;
@@ -164,8 +163,8 @@ impl Search {
         }
     }
 
-    /// The health: 0 for red, if a partition can't be searched; 1 for yellow, if not all indexes of this node
-    /// are open; 2 for green.
+    /// Returns the health: 0 (red) if a partition cannot be searched, 1 (yellow) if not all of this node's indexes are
+    /// open, otherwise 2 (green).
     fn health(&self) -> (u8, Value) {
         let topics = self.host.topics();
         let partitions = topics.iter().flat_map(|topic| &topic.replicas);

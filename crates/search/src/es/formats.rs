@@ -1,20 +1,20 @@
-//! Formats of dates, as Elasticsearch names and writes them: `epoch_millis`, `yyyy-MM-dd HH:mm:ss`.
+//! Elasticsearch date formats, such as `epoch_millis` and `yyyy-MM-dd HH:mm:ss`.
 
 use tantivy::time::OffsetDateTime;
 
 use crate::time::{Parts, Time, Zone, in_range, iso, parse_in, whole_number};
 
-/// The allowed formats, for errors.
+/// The supported formats, for error messages.
 const EXPECTED: &str =
     "epoch_millis, epoch_second, strict_date_optional_time, or a pattern of yyyy, MM, dd, HH, mm, ss and SSS";
 
-/// Formats for reading a date; the first one that fits is used. Dates are written in the first one.
+/// A list of date formats. Parsing uses the first that matches; formatting uses the first.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Formats(Vec<Format>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Format {
-    /// ISO 8601, with this many digits for fractions of a second.
+    /// ISO 8601, with this many fractional-second digits.
     Iso(usize),
     Millis,
     Seconds,
@@ -30,7 +30,7 @@ enum Piece {
     Minute,
     Second,
     Milli,
-    /// The zone: `Z` or `+01:00`.
+    /// The UTC offset: `Z` or `+01:00`.
     Zone,
     Text(String),
 }
@@ -42,10 +42,10 @@ impl Default for Formats {
 }
 
 impl Formats {
-    /// Reads names and patterns, separated by `||`.
+    /// Parses format names and patterns, separated by `||`.
     ///
     /// # Errors
-    /// The unknown one, and what is allowed.
+    /// A message with the unsupported format and the supported ones.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let one = |name: &str| match name {
             "epoch_millis" => Ok(Format::Millis),
@@ -62,12 +62,12 @@ impl Formats {
         text.split("||").map(one).collect::<Result<_, _>>().map(Self)
     }
 
-    /// Reads a date, also with changes such as `now-1d/d`.
+    /// Parses a date, which may use date math such as `now-1d/d`.
     pub(crate) fn read(&self, text: &str, now_ms: i64, zone: Zone) -> Option<Time> {
         parse_in(text, now_ms, zone, |text, zone| self.0.iter().find_map(|format| format.read(text, zone)))
     }
 
-    /// Writes a time in the first format.
+    /// Formats a time in the first format.
     pub(crate) fn write(&self, millis: i64, zone: Zone) -> String {
         self.0.first().map_or_else(|| millis.to_string(), |format| format.write(millis, zone))
     }
@@ -119,9 +119,9 @@ fn text(text: &str) -> Piece {
     Piece::Text(text.to_owned())
 }
 
-/// Reads a pattern of letters, as in Java.
+/// Parses a Java-style date pattern.
 fn pattern(pattern: &str) -> Result<Format, String> {
-    let wrong = || format!("the format {pattern:?} is not known here: expected {EXPECTED}");
+    let wrong = || format!("unsupported date format {pattern:?}: expected {EXPECTED}");
     let mut pieces = Vec::new();
     let mut chars = pattern.chars().peekable();
     while let Some(first) = chars.next() {

@@ -1,4 +1,4 @@
-//! `highlight`: marks the found words in the fields that a client wants to see.
+//! `highlight`: marks the matched terms in the requested fields.
 
 use serde_json::Value;
 
@@ -7,14 +7,14 @@ use super::object::{Object, object};
 use super::show::{NAMES_MAX, matches};
 use crate::query::Marks;
 
-/// A tag, at most. It stands at each word that was found.
+/// The maximum size of a tag, which is repeated at every match.
 const TAG_BYTES_MAX: usize = 256;
 
-/// What is marked, and how.
+/// The fields to highlight, and how.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Highlight {
     pub(crate) marks: Marks,
-    /// Names of fields, or patterns for them.
+    /// Field names or patterns.
     fields: Vec<String>,
 }
 
@@ -49,8 +49,7 @@ impl Highlight {
                 object(named, &at, |named| {
                     for name in named.names() {
                         let path = named.at(name);
-                        // All fields are marked in the same way, so other options for a single field are
-                        // refused.
+                        // All fields are highlighted in the same way, so differing per-field options are rejected.
                         object(
                             named.take_any(name).unwrap_or(&Value::Object(serde_json::Map::new())),
                             &path,
@@ -64,7 +63,8 @@ impl Highlight {
                                 }
                                 Err(EsError::new(
                                     &path,
-                                    "has sizes of its own: they are the same for all fields here",
+                                    "per-field fragment sizes are not supported: they must be the same \
+                                     for all fields",
                                 ))
                             },
                         )?;
@@ -73,13 +73,13 @@ impl Highlight {
                 })?;
             }
             if fields.len() > NAMES_MAX {
-                return Err(EsError::new(&at, format!("names more than {NAMES_MAX} fields")));
+                return Err(EsError::new(&at, format!("exceeds the limit of {NAMES_MAX} fields")));
             }
             Ok(Self { marks, fields })
         })
     }
 
-    /// Whether a field's marks are wanted.
+    /// Returns whether highlights are requested for a field.
     pub(crate) fn wants(&self, name: &str) -> bool {
         self.fields.iter().any(|field| matches(field.strip_suffix(".keyword").unwrap_or(field), name))
     }

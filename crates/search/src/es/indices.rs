@@ -1,4 +1,4 @@
-//! The topics of an index name: `logs`, `logs,metrics`, `logs-*`, `_all`.
+//! Resolves an index expression to topics: `logs`, `logs,metrics`, `logs-*`, `_all`.
 
 use std::collections::BTreeMap;
 
@@ -11,12 +11,12 @@ use super::show::{NAMES_MAX, matches};
 use crate::gather::Search;
 use crate::host::TopicInfo;
 
-/// What to do if a name stands for no topic.
+/// How to handle names that match no topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Choice {
-    /// Ignore names of missing topics, and of those that are not searched.
+    /// Ignore topics that are missing or not searchable.
     ignore_unavailable: bool,
-    /// A pattern may match nothing.
+    /// Allow a pattern to match nothing.
     allow_none: bool,
 }
 
@@ -36,7 +36,7 @@ impl Choice {
         {
             return Err(EsError::new(
                 "expand_wildcards",
-                format!("is {other:?}: only open, hidden or all is served here"),
+                format!("unsupported value {other:?}: expected open, hidden or all"),
             ));
         }
         Ok(Self {
@@ -46,7 +46,7 @@ impl Choice {
     }
 }
 
-/// The names in an `index`, which is a text or a list.
+/// Returns the names in an `index`, which is a string or an array.
 pub(crate) fn names(value: &Value) -> String {
     match value {
         Value::Array(list) => list.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(","),
@@ -56,13 +56,13 @@ pub(crate) fn names(value: &Value) -> String {
 }
 
 impl Search {
-    /// The matching topics, in the order of their names.
+    /// Returns the matching topics, sorted by name.
     pub(crate) fn topics_of(&self, index: &str, choice: Choice) -> Result<Vec<TopicInfo>, Refusal> {
         let mut found: BTreeMap<String, TopicInfo> = BTreeMap::new();
         let names = if matches!(index, "" | "_all") { "*" } else { index };
         if names.split(',').nth(NAMES_MAX).is_some() {
             return Err(Refusal::of_argument(format!(
-                "the index has more than {NAMES_MAX} names and patterns"
+                "the index expression exceeds the limit of {NAMES_MAX} names and patterns"
             )));
         }
         let mut searched = None;
@@ -73,7 +73,8 @@ impl Search {
             }
             if name.starts_with('<') {
                 let problem = format!(
-                    "{name:?} is made of a date: expected names of topics, or patterns such as logs-*"
+                    "date math in index name {name:?} is not supported: expected topic names, or \
+                     patterns such as logs-*"
                 );
                 return Err(Refusal::of_argument(problem));
             }
@@ -81,7 +82,7 @@ impl Search {
                 let all = searched.get_or_insert_with(|| self.host.topics());
                 let fit: Vec<&TopicInfo> = all.iter().filter(|topic| matches(name, &topic.name)).collect();
                 if fit.is_empty() && !choice.allow_none {
-                    return Err(Refusal::no_index(name, "no searched topic's name is like that"));
+                    return Err(Refusal::no_index(name, "no searchable topic matches the pattern"));
                 }
                 for topic in fit {
                     found.entry(topic.name.clone()).or_insert_with(|| topic.clone());

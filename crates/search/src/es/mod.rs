@@ -1,8 +1,7 @@
-//! A part of Elasticsearch's search API: reads requests, and answers in Elasticsearch's form.
-//! `docs/guides/search.md` lists what is served.
+//! A subset of the Elasticsearch search API. `docs/guides/search.md` lists what is supported.
 //!
-//! [`object::object`] reads every object of a body, and the parameters of every URL. It refuses entries that
-//! no code has taken, and names them. So nothing in a request is silently ignored.
+//! [`object::object`] parses every object of a body and the parameters of every URL. It rejects, by name, any entry
+//! that no code consumed, so nothing in a request is silently ignored.
 
 mod across;
 mod aggregations;
@@ -26,17 +25,17 @@ pub(crate) use body::Body;
 pub(crate) use object::parameters;
 pub(crate) use routes::add;
 
-/// A time in ISO 8601.
+/// Formats a time in ISO 8601.
 #[cfg(test)]
 pub(crate) fn iso_text(millis: i64) -> String {
     formats::Formats::default().write(millis, crate::time::Zone(0))
 }
 
-/// Why a request is refused.
+/// Why a request is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{path}: {problem}")]
 pub(crate) struct EsError {
-    /// The place in the body, as in `query.bool.must[0]`, or the parameter of the URL.
+    /// The path in the body, such as `query.bool.must[0]`, or the URL parameter.
     pub(crate) path: String,
     /// The problem, and what was expected.
     pub(crate) problem: String,

@@ -1,5 +1,5 @@
-//! Reads objects of a body and the parameters of a URL, so that nothing in them is ignored. The caller takes
-//! the entries that it knows. If any are left, the request is refused, and the error names them.
+//! Strict parsing of body objects and URL parameters. The caller consumes the entries that it knows. If any remain, the
+//! request is rejected with an error that names them.
 
 use std::collections::BTreeMap;
 
@@ -7,15 +7,15 @@ use serde_json::{Map, Value};
 
 use super::EsError;
 
-/// An object that is being read.
+/// An object that is being parsed.
 pub(crate) struct Object<'a> {
     path: String,
     left: BTreeMap<&'a str, &'a Value>,
-    /// The entries that the reader has asked for, for errors.
+    /// The entries that the parser looked for, for error messages.
     known: Vec<&'static str>,
 }
 
-/// Reads an object with `read`, and refuses the entries that it didn't take.
+/// Parses an object with `read`, and rejects the entries that `read` did not consume.
 pub(crate) fn object<'a, T>(
     value: &'a Value,
     path: &str,
@@ -23,7 +23,7 @@ pub(crate) fn object<'a, T>(
 ) -> Result<T, EsError> {
     let entries = value
         .as_object()
-        .ok_or_else(|| EsError::new(path, format!("is {}: expected an object", short(value))))?;
+        .ok_or_else(|| EsError::new(path, format!("invalid value {}: expected an object", short(value))))?;
     let left = entries.iter().map(|(name, value)| (name.as_str(), value)).collect();
     let mut object = Object { path: path.to_owned(), left, known: Vec::new() };
     let read = read(&mut object)?;
@@ -32,46 +32,46 @@ pub(crate) fn object<'a, T>(
         Some((name, _)) => {
             let known = object.known.join(", ");
             let expected = if known.is_empty() { "nothing".to_owned() } else { known };
-            Err(EsError::new(&object.at(name), format!("is not known here: expected {expected}")))
+            Err(EsError::new(&object.at(name), format!("unsupported option: expected {expected}")))
         }
     }
 }
 
 impl<'a> Object<'a> {
-    /// Where this object is.
+    /// Returns the path of this object.
     pub(crate) fn path(&self) -> &str {
         &self.path
     }
 
-    /// The path of an entry with this name.
+    /// Returns the path of the entry with this name.
     pub(crate) fn at(&self, name: &str) -> String {
         if self.path.is_empty() { name.to_owned() } else { format!("{}.{name}", self.path) }
     }
 
-    /// Takes the entry with this name. `null` counts as missing.
+    /// Consumes the entry with this name. `null` counts as missing.
     pub(crate) fn take(&mut self, name: &'static str) -> Option<&'a Value> {
         self.known.push(name);
         self.take_any(name)
     }
 
-    /// Takes an entry with any name.
+    /// Consumes an entry whose name is not a fixed option.
     pub(crate) fn take_any(&mut self, name: &str) -> Option<&'a Value> {
         self.left.remove(name).filter(|value| !value.is_null())
     }
 
-    /// The names of the entries that were not taken yet.
+    /// Returns the names of the unconsumed entries.
     pub(crate) fn names(&self) -> Vec<&'a str> {
         self.left.keys().copied().collect()
     }
 
-    /// Accepts entries that have no effect here, because the answer is the same for all their values.
+    /// Accepts and ignores entries whose values cannot affect the response.
     pub(crate) fn without_effect(&mut self, names: &[&'static str]) {
         for name in names {
             self.take(name);
         }
     }
 
-    /// Refuses every value except the one that is true here.
+    /// Rejects every value except those that match the actual behavior.
     pub(crate) fn only(
         &mut self,
         name: &'static str,
@@ -85,7 +85,11 @@ impl<'a> Object<'a> {
         }
         Err(EsError::new(
             &self.at(name),
-            format!("is {}: only {} is served here{otherwise}", short(value), served.join(" or ")),
+            format!(
+                "unsupported value {}: only {} is supported{otherwise}",
+                short(value),
+                served.join(" or ")
+            ),
         ))
     }
 
@@ -99,7 +103,7 @@ impl<'a> Object<'a> {
         self.text(name)?.ok_or_else(|| EsError::new(&path, "is missing"))
     }
 
-    /// A whole number from 0.
+    /// Consumes a non-negative integer.
     pub(crate) fn number(&mut self, name: &'static str) -> Result<Option<usize>, EsError> {
         let path = self.at(name);
         let Some(value) = self.take(name) else { return Ok(None) };
@@ -110,11 +114,11 @@ impl<'a> Object<'a> {
         };
         let number = number.filter(|number| i32::try_from(*number).is_ok());
         number.map(Some).ok_or_else(|| {
-            EsError::new(&path, format!("is {}: expected a whole number from 0", short(value)))
+            EsError::new(&path, format!("invalid value {}: expected a non-negative integer", short(value)))
         })
     }
 
-    /// True or false. In a URL, a name without a value is true.
+    /// Consumes a boolean. In a URL, a name without a value is true.
     pub(crate) fn flag(&mut self, name: &'static str) -> Result<Option<bool>, EsError> {
         let path = self.at(name);
         let Some(value) = self.take(name) else { return Ok(None) };
@@ -122,21 +126,24 @@ impl<'a> Object<'a> {
             Value::Bool(flag) => Ok(Some(*flag)),
             Value::String(text) if text == "true" || text.is_empty() => Ok(Some(true)),
             Value::String(text) if text == "false" => Ok(Some(false)),
-            _ => Err(EsError::new(&path, format!("is {}: expected true or false", short(value)))),
+            _ => Err(EsError::new(&path, format!("invalid value {}: expected true or false", short(value)))),
         }
     }
 
-    /// A factor for the score.
+    /// Consumes `boost`, the score multiplier.
     pub(crate) fn boost(&mut self) -> Result<f32, EsError> {
         let Some(value) = self.take("boost") else { return Ok(1.0) };
         let number = value.as_f64().or_else(|| value.as_str()?.parse().ok());
         let number = number.map(|number| number as f32).filter(|number| (0.0..=1e6).contains(number));
         number.ok_or_else(|| {
-            EsError::new(&self.at("boost"), format!("is {}: expected a number from 0", short(value)))
+            EsError::new(
+                &self.at("boost"),
+                format!("invalid value {}: expected a non-negative number", short(value)),
+            )
         })
     }
 
-    /// One text or several, in a list or separated by commas.
+    /// Consumes one or more strings, in an array or separated by commas.
     pub(crate) fn texts(&mut self, name: &'static str) -> Result<Option<Vec<String>>, EsError> {
         let path = self.at(name);
         let Some(value) = self.take(name) else { return Ok(None) };
@@ -149,17 +156,17 @@ impl<'a> Object<'a> {
     }
 }
 
-/// The parameters of a URL as an object of texts.
+/// Parses URL parameters into an object of strings.
 ///
 /// # Errors
-/// One of them occurs twice.
+/// A parameter occurs twice.
 pub(crate) fn parameters(query: &str) -> Result<Value, EsError> {
     let mut entries = Map::new();
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
         let (name, value) = (unescape(name), unescape(value));
         if entries.insert(name.clone(), Value::String(value)).is_some() {
-            return Err(EsError::new(&name, "is there twice among the parameters"));
+            return Err(EsError::new(&name, "duplicate parameter"));
         }
     }
     Ok(Value::Object(entries))
@@ -187,10 +194,11 @@ fn unescape(text: &str) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// A text, a number, or true and false as text.
+/// Converts a string, number or boolean to a string.
 pub(crate) fn scalar(value: &Value, path: &str) -> Result<String, EsError> {
-    text_of(value)
-        .ok_or_else(|| EsError::new(path, format!("is {}: expected a text or a number", short(value))))
+    text_of(value).ok_or_else(|| {
+        EsError::new(path, format!("invalid value {}: expected a string or a number", short(value)))
+    })
 }
 
 fn text_of(value: &Value) -> Option<String> {
@@ -202,11 +210,11 @@ fn text_of(value: &Value) -> Option<String> {
     }
 }
 
-/// A value for an error, in short.
+/// Abbreviates a value for an error message.
 pub(crate) fn short(value: &Value) -> String {
     match value {
-        Value::Object(_) => "an object".to_owned(),
-        Value::Array(_) => "a list".to_owned(),
+        Value::Object(_) => "(an object)".to_owned(),
+        Value::Array(_) => "(an array)".to_owned(),
         other => other.to_string().chars().take(100).collect(),
     }
 }

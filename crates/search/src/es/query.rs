@@ -12,21 +12,21 @@ use crate::document::PATHS_MAX;
 use crate::query::{Ast, Clauses, Lucene, Target, parse_lucene};
 use crate::time::Zone;
 
-/// Queries within queries, at most.
+/// The maximum nesting depth of queries.
 const DEPTH_MAX: usize = 32;
-/// Queries in one list.
+/// The maximum number of queries in one array.
 const LIST_MAX: usize = 1024;
-/// The name of a field, in bytes.
+/// The maximum length of a field name, in bytes.
 const NAME_BYTES_MAX: usize = 1 << 10;
-/// Memory that a query may take once it is read, in bytes. A few kilobytes of words and fields are millions of pairs.
+/// The memory limit of a parsed query, in bytes. A few kilobytes of words and fields can expand to millions of pairs.
 const BYTES_MAX: usize = 8 << 20;
-/// And while it is answered, in a topic with as many fields as there can be.
+/// The memory limit of a query during execution, on a topic with the maximum number of fields.
 const ANSWERED_BYTES_MAX: usize = 64 << 20;
 
 const KINDS: &str = "match_all, match_none, match, match_phrase, multi_match, term, terms, ids, range, exists, prefix, fuzzy, \
                      bool, constant_score, query_string or simple_query_string";
 
-/// Elasticsearch's own fields that records don't have.
+/// Elasticsearch metadata fields that records do not have.
 const NOT_OURS: &[&str] = &[
     "_index",
     "_type",
@@ -42,14 +42,14 @@ const NOT_OURS: &[&str] = &[
     "_version",
 ];
 
-/// Reads queries. `now` in them is the time of its creation.
+/// The query parser. `now` in queries is the time when the parser was created.
 #[derive(Clone, Copy)]
 pub(crate) struct Queries {
     pub(crate) now_ms: i64,
 }
 
 impl Queries {
-    /// Reads a query.
+    /// Parses a query.
     pub(crate) fn read(self, value: &Value, path: &str, depth: usize) -> Result<Ast, EsError> {
         let ast = self.read_any(value, path, depth)?;
         if ast.bytes(PATHS_MAX) > ANSWERED_BYTES_MAX {
@@ -58,10 +58,10 @@ impl Queries {
         Ok(ast)
     }
 
-    /// Reads a query of any size. Lists are limited while they are read.
+    /// Parses a query without checking its total size. Arrays are limited during parsing.
     fn read_any(self, value: &Value, path: &str, depth: usize) -> Result<Ast, EsError> {
         if depth > DEPTH_MAX {
-            return Err(EsError::new(path, format!("queries may be nested {DEPTH_MAX} deep")));
+            return Err(EsError::new(path, format!("queries are nested deeper than {DEPTH_MAX} levels")));
         }
         let (kind, inner) = only(value, path, &format!("an object with one query: {KINDS}"))?;
         let path = &format!("{path}.{kind}");
@@ -73,12 +73,13 @@ impl Queries {
                 options.without_effect(&["zero_terms_query"]);
                 let slop = options.number("slop")?.unwrap_or(0);
                 let slop = u32::try_from(slop).ok().filter(|slop| *slop <= 100);
-                let slop = slop.ok_or_else(|| EsError::new(&options.at("slop"), "is more than 100"))?;
+                let slop =
+                    slop.ok_or_else(|| EsError::new(&options.at("slop"), "exceeds the limit of 100"))?;
                 Ok(Ast::Phrase(target, text, slop))
             }),
             "multi_match" => object(inner, path, multi_match),
             "term" => of_field(inner, path, "value", |target, text, options| {
-                // Case never matters here.
+                // Matching is always case-insensitive.
                 options.without_effect(&["case_insensitive"]);
                 Ok(Ast::Word(target, text))
             }),
@@ -112,7 +113,7 @@ impl Queries {
             }),
             "query_string" => object(inner, path, query_string),
             "simple_query_string" => object(inner, path, simple_query_string),
-            _ => Err(EsError::new(path, format!("this query is not known here: expected {KINDS}"))),
+            _ => Err(EsError::new(path, format!("unsupported query: expected {KINDS}"))),
         }
     }
 
@@ -139,7 +140,7 @@ impl Queries {
                 let Some(value) = bounds.take(name) else { continue };
                 let side = if is_from { &mut from } else { &mut to };
                 if *side != Bound::Unbounded {
-                    return Err(EsError::new(&at, "this end of the range is there twice"));
+                    return Err(EsError::new(&at, "this bound of the range is set twice"));
                 }
                 *side = dates.bound(&target, &scalar(value, &at)?, &at, is_from, is_included)?;
             }
@@ -179,7 +180,7 @@ impl Queries {
     }
 }
 
-/// The memory that is left for several queries together.
+/// The remaining memory budget that several queries share.
 pub(crate) struct Room(usize);
 
 impl Default for Room {
@@ -189,7 +190,7 @@ impl Default for Room {
 }
 
 impl Room {
-    /// Gives the query back if there is room for it.
+    /// Charges a query against the budget, and returns it if it fits.
     pub(crate) fn take(&mut self, ast: Ast, path: &str) -> Result<Ast, EsError> {
         self.0 = self.0.checked_sub(ast.bytes(1)).ok_or_else(|| too_large(path))?;
         Ok(ast)
@@ -197,7 +198,7 @@ impl Room {
 }
 
 fn too_large(path: &str) -> EsError {
-    EsError::new(path, "is too large: name fewer fields, or search for fewer words")
+    EsError::new(path, "the query is too large: use fewer fields or fewer words")
 }
 
 /// The format of the dates in a range.
@@ -215,7 +216,7 @@ impl Dates {
         Ok(Self { formats, zone, now_ms })
     }
 
-    /// An end of a range, in the form of the index. A date without a time is included or excluded as a whole.
+    /// Converts a range bound to the index's form. A date without a time is included or excluded as a whole.
     fn bound(
         &self,
         target: &Target,
@@ -228,8 +229,7 @@ impl Dates {
             if is_included { Bound::Included(text.to_owned()) } else { Bound::Excluded(text.to_owned()) };
         let is_date = match target {
             Target::Timestamp => true,
-            // Only the nodes with the records know the type of this field. Here only text that must be a date
-            // is read.
+            // Only the nodes that hold the records know this field's type, so parse only text that must be a date.
             Target::Json(_) | Target::Header(_) => {
                 self.formats.is_some()
                     || self.zone.is_some()
@@ -247,14 +247,14 @@ impl Dates {
                 return Ok(plain);
             }
             let expected = match self.formats {
-                Some(_) => "a date in the format that is named",
+                Some(_) => "a date in the specified format",
                 None => crate::time::EXPECTED,
             };
-            return Err(EsError::new(path, format!("is {text:?}: expected {expected}")));
+            return Err(EsError::new(path, format!("invalid value {text:?}: expected {expected}")));
         };
         let millis = if is_from == is_included { time.start_ms } else { time.end_ms };
         let is_number = *target == Target::Timestamp || text.parse::<i64>().is_ok();
-        // A small number would be read as a year.
+        // A small number would be parsed as a year.
         let written = if is_number && (*target == Target::Timestamp || millis.abs() > 9999) {
             millis.to_string()
         } else {
@@ -264,40 +264,43 @@ impl Dates {
     }
 }
 
-/// The entry `time_zone`.
+/// Parses `time_zone`.
 pub(crate) fn zone(entries: &mut Object<'_>) -> Result<Option<Zone>, EsError> {
     let Some(text) = entries.text("time_zone")? else { return Ok(None) };
     let zone = Zone::parse(&text).ok_or_else(|| {
         EsError::new(
             &entries.at("time_zone"),
-            format!("is {text:?}: expected UTC, or a difference such as +01:00; names of places are not known here"),
+            format!(
+                "invalid value {text:?}: expected UTC or an offset such as +01:00; named time zones are \
+                 not supported"
+            ),
         )
     });
     zone.map(Some)
 }
 
-/// The field that a name stands for.
+/// Resolves a field name.
 pub(crate) fn target(name: &str, path: &str) -> Result<Target, EsError> {
     if NOT_OURS.contains(&name) {
         return Err(EsError::new(path, format!("records have no field {name}")));
     }
     if name.len() > NAME_BYTES_MAX {
-        let problem = format!("names a field with {} bytes, the most is {NAME_BYTES_MAX}", name.len());
+        let problem = format!("a field name of {} bytes exceeds the limit of {NAME_BYTES_MAX}", name.len());
         return Err(EsError::new(path, problem));
     }
     if name == "_id" {
-        return Err(EsError::new(path, "_id is served by ids, term, terms, match and exists only"));
+        return Err(EsError::new(path, "_id is supported only in ids, term, terms, match and exists"));
     }
     if name.contains(['*', '?']) && name != "*" {
         return Err(EsError::new(
             path,
-            format!("{name:?} names several fields: expected one by its whole name, or *"),
+            format!("field pattern {name:?} is not supported: expected a full field name, or *"),
         ));
     }
     Ok(Target::of(name))
 }
 
-/// Reads `{field: value}` or `{field: {name: value, …}}`. Every kind of query may have a boost.
+/// Parses `{field: value}` or `{field: {name: value, …}}`. Every query type may have a boost.
 fn of_field(
     value: &Value,
     path: &str,
@@ -324,7 +327,7 @@ fn of_field(
     })
 }
 
-/// The record with this `_id`.
+/// Matches the record with this `_id`.
 fn by_id(id: &str) -> Ast {
     let place = id.split_once('-').and_then(|(partition, offset)| {
         Some((
@@ -355,7 +358,7 @@ fn matching(target: Target, text: String, options: &mut Object<'_>) -> Result<As
         None | Some("none") => Ast::Nothing,
         Some("all") => Ast::All,
         Some(other) => {
-            let problem = format!("is {other:?}: expected none or all");
+            let problem = format!("invalid value {other:?}: expected none or all");
             return Err(EsError::new(&options.at("zero_terms_query"), problem));
         }
     };
@@ -365,12 +368,15 @@ fn matching(target: Target, text: String, options: &mut Object<'_>) -> Result<As
         return Ok(of_nothing);
     }
     if count > LIST_MAX {
-        return Err(EsError::new(&options.at("query"), format!("has {count} words, the most is {LIST_MAX}")));
+        return Err(EsError::new(
+            &options.at("query"),
+            format!("{count} words exceed the limit of {LIST_MAX}"),
+        ));
     }
     Ok(words(&target, &text, all, minimum, fuzziness))
 }
 
-/// Text between two spaces is one word, or several consecutive ones.
+/// Splits a text at whitespace. Each piece matches one word, or several consecutive ones.
 fn words(
     target: &Target,
     text: &str,
@@ -386,7 +392,7 @@ fn words(
     if each.len() == 1 {
         return word(text.trim());
     }
-    // If the field is indexed as one word, only the whole text matches it.
+    // A keyword field matches only the whole text.
     let whole = Ast::Word(target.clone(), text.trim().to_owned());
     let apart = if all {
         Ast::all_of(each)
@@ -396,12 +402,12 @@ fn words(
     Ast::any_of(vec![apart, whole])
 }
 
-/// How much a word may differ.
+/// The allowed edit distance.
 #[derive(Clone, Copy)]
 enum Fuzziness {
-    /// By the length of the word.
+    /// Based on the length of the word.
     Auto,
-    /// This many letters, up to 2.
+    /// This many edits, up to 2.
     Letters(u8),
 }
 
@@ -429,11 +435,14 @@ fn fuzziness(options: &mut Object<'_>) -> Result<Option<Fuzziness>, EsError> {
         "0" | "0.0" => Ok(Some(Fuzziness::Letters(0))),
         "1" | "1.0" => Ok(Some(Fuzziness::Letters(1))),
         "2" | "2.0" => Ok(Some(Fuzziness::Letters(2))),
-        _ => Err(EsError::new(&options.at("fuzziness"), format!("is {text:?}: expected 0, 1, 2 or AUTO"))),
+        _ => Err(EsError::new(
+            &options.at("fuzziness"),
+            format!("invalid value {text:?}: expected 0, 1, 2 or AUTO"),
+        )),
     }
 }
 
-/// How many of `count` queries must match at least: `2`, `-1` for all but one, `75%`, `-25%`.
+/// Parses the minimum number of `count` queries that must match: `2`, `-1` for all but one, `75%`, `-25%`.
 fn minimum(entries: &mut Object<'_>, count: usize) -> Result<Option<usize>, EsError> {
     let Some(text) = entries.text("minimum_should_match")? else { return Ok(None) };
     let all = i64::try_from(count).unwrap_or(i64::MAX);
@@ -449,27 +458,35 @@ fn minimum(entries: &mut Object<'_>, count: usize) -> Result<Option<usize>, EsEr
     let number = number.map(|number| if is_rest { all.saturating_add(number).max(0) } else { number });
     let number = number.and_then(|number| usize::try_from(number).ok());
     number.map(Some).ok_or_else(|| {
-        let problem = format!("is {text:?}: expected a number such as 2 or -1, or a part such as 75%");
+        let problem =
+            format!("invalid value {text:?}: expected a number such as 2 or -1, or a percentage such as 75%");
         EsError::new(&entries.at("minimum_should_match"), problem)
     })
 }
 
-/// True for `and`; the default is `or`.
+/// Returns true for `and`; the default is `or`.
 fn is_and(entries: &mut Object<'_>, name: &'static str) -> Result<bool, EsError> {
     match entries.text(name)?.map(|text| text.to_ascii_lowercase()).as_deref() {
         None | Some("or") => Ok(false),
         Some("and") => Ok(true),
-        Some(other) => Err(EsError::new(&entries.at(name), format!("is {other:?}: expected and, or or"))),
+        Some(other) => {
+            Err(EsError::new(&entries.at(name), format!("invalid value {other:?}: expected AND or OR")))
+        }
     }
 }
 
-/// Fields with their weights: `title^3`.
+/// Parses fields with their boosts, such as `title^3`.
 fn weighted(fields: Option<Vec<String>>, path: &str) -> Result<Vec<(Target, f32)>, EsError> {
     let read = |field: &String| {
         let (name, weight) = field.split_once('^').unwrap_or((field.as_str(), "1"));
         let weight = weight.parse::<f32>().ok().filter(|weight| (0.0..=1e6).contains(weight));
         let weight = weight.ok_or_else(|| {
-            EsError::new(path, format!("{field:?}: expected a field, or one with a number such as title^3"))
+            EsError::new(
+                path,
+                format!(
+                    "invalid field {field:?}: expected a field name with an optional boost, such as title^3"
+                ),
+            )
         })?;
         Ok((target(name, path)?, weight))
     };
@@ -501,7 +518,7 @@ fn multi_match(options: &mut Object<'_>) -> Result<Ast, EsError> {
         }
         Some(other) => Err(EsError::new(
             &options.at("type"),
-            format!("is {other:?}: expected best_fields, most_fields or phrase"),
+            format!("invalid value {other:?}: expected best_fields, most_fields or phrase"),
         )),
     };
     let (mut room, at) = (Room::default(), options.at("fields"));
@@ -520,7 +537,7 @@ fn terms(entries: &mut Object<'_>) -> Result<Ast, EsError> {
     let [field] = names.as_slice() else {
         return Err(EsError::new(
             &entries.at("terms"),
-            format!("names {} fields: expected one", names.len()),
+            format!("found {} fields: expected exactly one", names.len()),
         ));
     };
     let path = entries.at(field);
@@ -555,21 +572,20 @@ fn query_string(options: &mut Object<'_>) -> Result<Ast, EsError> {
     options.only("escape", &["false"], "")?;
     options.only("type", &["best_fields", "most_fields"], "")?;
     if zone(options)?.is_some_and(|zone| zone != Zone(0)) {
-        let problem =
-            "only UTC is served here: write times with their difference, as in 2026-11-25T12:00:00+01:00";
+        let problem = "only UTC is supported: write times with their offset, as in 2026-11-25T12:00:00+01:00";
         return Err(EsError::new(&options.at("time_zone"), problem));
     }
     let found = of_text(&text, all, &fields, &options.at("query"))?;
     Ok(boosted(found, options.boost()?))
 }
 
-/// A query in Lucene's language, also used for the parameter `q`.
+/// Parses a query in Lucene syntax. Also used for the `q` parameter.
 pub(crate) fn of_text(text: &str, all: bool, fields: &[(Target, f32)], path: &str) -> Result<Ast, EsError> {
     let found = parse_lucene(text, Lucene { all }).map_err(|error| EsError::new(path, error.to_string()))?;
     in_fields(found, fields, path)
 }
 
-/// The same query, with these fields for parts that name none.
+/// Applies default fields to the clauses that name none.
 fn in_fields(found: Ast, fields: &[(Target, f32)], path: &str) -> Result<Ast, EsError> {
     match fields {
         [] => Ok(found),
@@ -615,19 +631,19 @@ fn constant(ast: Ast, score: f32) -> Ast {
     Ast::Constant(Box::new(ast), score)
 }
 
-/// The one entry of an object.
+/// Returns the only entry of an object.
 fn only<'a>(value: &'a Value, path: &str, expected: &str) -> Result<(&'a String, &'a Value), EsError> {
     let entries = value.as_object().filter(|entries| entries.len() == 1);
     let entry = entries.and_then(|entries| entries.iter().next());
-    entry.ok_or_else(|| EsError::new(path, format!("is {}: expected {expected}", short(value))))
+    entry.ok_or_else(|| EsError::new(path, format!("invalid value {}: expected {expected}", short(value))))
 }
 
 fn list<'a>(value: &'a Value, path: &str) -> Result<&'a Vec<Value>, EsError> {
     let list = value
         .as_array()
-        .ok_or_else(|| EsError::new(path, format!("is {}: expected a list", short(value))))?;
+        .ok_or_else(|| EsError::new(path, format!("invalid value {}: expected an array", short(value))))?;
     if list.len() > LIST_MAX {
-        return Err(EsError::new(path, format!("has {} entries, the most is {LIST_MAX}", list.len())));
+        return Err(EsError::new(path, format!("{} entries exceed the limit of {LIST_MAX}", list.len())));
     }
     Ok(list)
 }

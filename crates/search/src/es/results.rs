@@ -1,4 +1,4 @@
-//! Converts the index's aggregations to the form of Elasticsearch.
+//! Converts the index's aggregation results to Elasticsearch's format.
 
 use std::collections::BTreeMap;
 
@@ -9,27 +9,27 @@ use super::formats::Formats;
 use crate::document::{Paths, kinds};
 use crate::time::{Zone, iso};
 
-/// How to convert the answer of one aggregation.
+/// How to convert the result of one aggregation.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Plan {
-    /// The full name of its field, if that is one of JSON values or a header.
+    /// The full path of the field, if it is a JSON field or a header.
     pub(crate) path: Option<String>,
     /// The client's name for the aggregation.
     pub(crate) name: String,
     pub(crate) kind: Kind,
-    /// Given back as it came.
+    /// Returned to the client unchanged.
     pub(crate) meta: Option<Value>,
     pub(crate) inner: BTreeMap<String, Plan>,
 }
 
-/// The answer of an aggregation.
+/// The result type of an aggregation.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Kind {
-    /// Buckets by values. Times arrive as texts and become milliseconds.
+    /// Buckets by value. Timestamps arrive as strings and are converted to milliseconds.
     Terms {
         is_time: bool,
     },
-    /// Buckets by numbers or dates; the highest first if requested.
+    /// Buckets by number or date, in descending order if requested.
     Histogram {
         keyed: bool,
         is_down: bool,
@@ -40,26 +40,25 @@ pub(crate) enum Kind {
         keyed: bool,
         asked: Vec<Map<String, Value>>,
     },
-    /// One number. Times arrive in nanoseconds and become milliseconds.
+    /// One number. Timestamps arrive in nanoseconds and are converted to milliseconds.
     Number {
         is_time: bool,
     },
     /// Several numbers.
     Numbers,
-    /// A whole number.
+    /// An integer.
     Count,
     Percentiles,
 }
 
-/// How dates are shown.
+/// How dates are formatted.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Dates {
     pub(crate) formats: Formats,
     pub(crate) zone: Zone,
 }
 
-/// The answers of one level. With `typed`, their names include their type, as clients request with
-/// `typed_keys`.
+/// Converts the results of one level. With `typed`, names include their type, as clients request with `typed_keys`.
 pub(crate) fn finish(plans: &BTreeMap<String, Plan>, found: &Value, typed: bool) -> Map<String, Value> {
     let mut finished = Map::new();
     for (name, plan) in plans {
@@ -74,16 +73,16 @@ pub(crate) fn finish(plans: &BTreeMap<String, Plan>, found: &Value, typed: bool)
     finished
 }
 
-/// Whether an aggregation uses a field of JSON values or headers.
+/// Returns whether any aggregation uses a JSON field or a header.
 pub(crate) fn has_path(plans: &BTreeMap<String, Plan>) -> bool {
     plans.values().any(|plan| plan.path.is_some() || has_path(&plan.inner))
 }
 
-/// Compares the aggregations with the known fields. A known field without suitable values is refused. An
-/// unknown field has no values.
+/// Validates the aggregations against the known fields. A known field without suitable values is rejected. An unknown
+/// field has no values.
 ///
 /// # Errors
-/// The aggregation with the wrong field.
+/// The aggregation whose field is unsuitable.
 pub(crate) fn settle(plans: &mut BTreeMap<String, Plan>, paths: &Paths) -> Result<(), EsError> {
     for (name, plan) in plans {
         settle(&mut plan.inner, paths)?;
@@ -93,7 +92,7 @@ pub(crate) fn settle(plans: &mut BTreeMap<String, Plan>, paths: &Paths) -> Resul
         let field = path.split_once('.').map_or(path.as_str(), |(_, name)| name);
         let has = |kind| bits & kind != 0;
         let expected = match &mut plan.kind {
-            Kind::Histogram { dates: Some(_), .. } if !has(kinds::DATE) => "times as RFC 3339 has them",
+            Kind::Histogram { dates: Some(_), .. } if !has(kinds::DATE) => "RFC 3339 timestamps",
             Kind::Number { is_time } if has(kinds::NUMBER | kinds::DATE) => {
                 *is_time = !has(kinds::NUMBER);
                 continue;
@@ -112,7 +111,7 @@ pub(crate) fn settle(plans: &mut BTreeMap<String, Plan>, paths: &Paths) -> Resul
                 continue;
             }
             Kind::Terms { .. } | Kind::Count if *bits == kinds::TEXT => {
-                "values of one word: search.schema can make it a keyword"
+                "keyword values: use search.schema to make it a keyword"
             }
             _ => continue,
         };
@@ -197,7 +196,7 @@ impl Plan {
         }
     }
 
-    /// A bucket with its inner aggregations.
+    /// Converts a bucket and its sub-aggregations.
     fn bucket(&self, found: &Value, typed: bool) -> Map<String, Value> {
         let mut bucket = Map::new();
         for name in ["key", "key_as_string", "doc_count"] {
@@ -213,7 +212,7 @@ impl Plan {
         bucket
     }
 
-    /// The client's name for the type of an answer.
+    /// Returns Elasticsearch's name for the result type.
     fn type_of(&self, found: &Value) -> &str {
         match &self.kind {
             Kind::Terms { .. } => match found.pointer("/buckets/0/key") {
@@ -227,12 +226,12 @@ impl Plan {
     }
 }
 
-/// Buckets as a list, or by their names.
+/// Returns buckets as an array, or keyed by name.
 fn gathered(buckets: impl Iterator<Item = (String, Map<String, Value>)>, keyed: bool) -> Value {
     if keyed {
         let named: Map<String, Value> = buckets
             .map(|(name, mut bucket)| {
-                // If the key is already the name, it is left out, unless it is a number.
+                // Omit a key that is already the name, unless it is a number.
                 if bucket.get("key").is_some_and(Value::is_string) {
                     bucket.remove("key");
                 }

@@ -1,4 +1,4 @@
-//! The routes of Elasticsearch's API, below `/v1/es`.
+//! The Elasticsearch API routes, under `/v1/es`.
 
 use std::sync::Arc;
 
@@ -20,33 +20,32 @@ use crate::gather::Search;
 
 /// Clients check this header before they continue.
 const PRODUCT: (HeaderName, &str) = (HeaderName::from_static("x-elastic-product"), "Elasticsearch");
-/// The version for clients. A part of it is served.
+/// The Elasticsearch version reported to clients. A subset of it is supported.
 const VERSION: &str = "8.15.0";
-/// The largest body.
+/// The maximum body size.
 const BODY_BYTES_MAX: usize = 1 << 20;
-/// Searches in one `_msearch`.
+/// The maximum number of searches in one `_msearch`.
 const SEARCHES_MAX: usize = 32;
-/// How many of them run at once, so that they don't queue ahead of other requests.
+/// The number of those searches that run concurrently, so that they do not queue ahead of other requests.
 const SEARCHES_AT_ONCE: usize = 2;
 
-const INDEX: &str =
-    "Names of topics between commas, or patterns such as logs-*; _all for every searched topic";
-const REFUSED: &str = "In Elasticsearch's shape: what was wrong, and where";
+const INDEX: &str = "Comma-separated topic names or patterns such as logs-*; _all for every searchable topic";
+const REFUSED: &str = "An error in Elasticsearch's format, with its cause and location";
 
-/// An answer in Elasticsearch's shape.
+/// A JSON object in Elasticsearch's format.
 #[derive(Serialize, JsonSchema)]
 #[serde(transparent)]
 struct Answer(Map<String, Value>);
 
-/// The possible answers of every operation on topics.
+/// Declares the error responses that all topic operations share.
 fn shaped(operation: Operation) -> Operation {
     operation
         .reads_all()
         .body_limit(BODY_BYTES_MAX)
         .refuses_as::<Answer>(400, REFUSED)
-        .refuses_as::<Answer>(404, "There is no such topic")
-        .refuses_as::<Answer>(409, "The topic or the node is not searched")
-        .refuses_as::<Answer>(429, "A limit is in the way: it is named")
+        .refuses_as::<Answer>(404, "The topic does not exist")
+        .refuses_as::<Answer>(409, "Search is disabled for the topic or the node")
+        .refuses_as::<Answer>(429, "A limit was exceeded; the error names it")
         .refuses_as::<Answer>(503, "The index is not ready")
 }
 
@@ -54,20 +53,20 @@ fn of_index(operation: Operation) -> Operation {
     shaped(operation.path::<String>("index", INDEX)).reads("index")
 }
 
-/// The most common parameters of a search. `docs/guides/search.md` has the others.
+/// Declares the most common search parameters. See `docs/guides/search.md` for the others.
 fn search(operation: Operation) -> Operation {
     with_query(operation)
-        .query::<u32>("size", "Hits at most; 10 if it is not said")
-        .query::<u32>("from", "How many hits are left out before")
-        .query::<String>("sort", "Such as @timestamp:desc")
-        .answers::<Answer>("What was found, in Elasticsearch's shape")
+        .query::<u32>("size", "The maximum number of hits (default 10)")
+        .query::<u32>("from", "The number of hits to skip")
+        .query::<String>("sort", "The sort order, such as @timestamp:desc")
+        .answers::<Answer>("The search results, in Elasticsearch's format")
 }
 
 fn with_query(operation: Operation) -> Operation {
     operation
-        .query::<String>("q", "A query in Lucene's language")
-        .query::<String>("df", "The field that it looks into where it names none")
-        .query::<String>("default_operator", "OR, or AND")
+        .query::<String>("q", "A query in Lucene syntax")
+        .query::<String>("df", "The default field of the query")
+        .query::<String>("default_operator", "OR or AND")
 }
 
 fn with_body(operation: Operation) -> Operation {
@@ -78,20 +77,20 @@ fn with_body(operation: Operation) -> Operation {
 
 /// Adds the routes.
 pub(crate) fn add(routes: Routes<Arc<Search>>) -> Routes<Arc<Search>> {
-    let about = "Searches topics as Elasticsearch does";
-    let about_count = "Counts records of topics as Elasticsearch does";
-    let about_fields = "Tells what the fields of topics can be used for";
-    let about_several = "Several searches, each a line of header and one of body";
+    let about = "Searches topics with the Elasticsearch API";
+    let about_count = "Counts matching records with the Elasticsearch API";
+    let about_fields = "Gets the field capabilities of topics";
+    let about_several = "Runs several searches, each a header line and a body line";
     let lines = |operation: Operation| {
         shaped(operation)
-            .body_as::<Answer>("application/x-ndjson", "Lines of JSON")
-            .answers::<Answer>("What each found")
+            .body_as::<Answer>("application/x-ndjson", "Newline-delimited JSON")
+            .answers::<Answer>("The results of each search")
     };
-    let info_about = "Tells Elasticsearch's clients what they talk to";
-    let count = |operation| with_query(operation).answers::<Answer>("How many there are");
+    let info_about = "Gets the cluster information that Elasticsearch clients check";
+    let count = |operation| with_query(operation).answers::<Answer>("The number of matching records");
     let fields = |operation: Operation| {
         operation
-            .query::<String>("fields", "Names of fields between commas, or patterns")
+            .query::<String>("fields", "Comma-separated field names or patterns")
             .answers::<Answer>("The fields, each with its types")
     };
     let routes = routes
@@ -111,13 +110,16 @@ pub(crate) fn add(routes: Routes<Arc<Search>>) -> Routes<Arc<Search>> {
             shaped(Operation::get(
                 "/v1/es/_cluster/health",
                 "es_health",
-                "Tells whether searched topics are well",
+                "Gets the health of the searchable topics",
             ))
             .sees_cluster()
-            .query::<String>("wait_for_status", "green, yellow or red: answer when it is so well")
-            .query::<String>("timeout", "How long to wait for that")
-            .answers::<Answer>("How well they are")
-            .refuses_as::<Answer>(408, "They did not get as well as that"),
+            .query::<String>(
+                "wait_for_status",
+                "Wait until the status is at least this good: green, yellow or red",
+            )
+            .query::<String>("timeout", "How long to wait for the status")
+            .answers::<Answer>("The health status")
+            .refuses_as::<Answer>(408, "The requested status was not reached before the timeout"),
             health,
         );
     let routes = routes
@@ -141,7 +143,7 @@ pub(crate) fn add(routes: Routes<Arc<Search>>) -> Routes<Arc<Search>> {
             count(with_body(of_index(Operation::post("/v1/es/{index}/_count", "es_count", about_count)))),
             count_index,
         );
-    let by_get = |operation: Operation| shaped(operation).answers::<Answer>("What each found");
+    let by_get = |operation: Operation| shaped(operation).answers::<Answer>("The results of each search");
     routes
         .add(by_get(Operation::get("/v1/es/_msearch", "es_get_msearch", about_several)), several)
         .add(
@@ -156,12 +158,8 @@ pub(crate) fn add(routes: Routes<Arc<Search>>) -> Routes<Arc<Search>> {
             several_of_index,
         )
         .add(
-            of_index(Operation::get(
-                "/v1/es/{index}/_mapping",
-                "es_mapping",
-                "Names the fields that are known",
-            ))
-            .answers::<Answer>("The fields and their types"),
+            of_index(Operation::get("/v1/es/{index}/_mapping", "es_mapping", "Lists the known fields"))
+                .answers::<Answer>("The fields and their types"),
             mapping,
         )
         .add(
@@ -275,7 +273,7 @@ async fn several_of_index(
 }
 
 impl Search {
-    /// Answers an `_msearch`: pairs of lines, with the answers in the same order.
+    /// Handles `_msearch`: pairs of lines, with the responses in the same order.
     pub(crate) async fn es_msearch(
         self: &Arc<Self>,
         index: &str,
@@ -292,7 +290,7 @@ impl Search {
         }
         if lines.is_empty() || !lines.len().is_multiple_of(2) || lines.len() > 2 * SEARCHES_MAX {
             return Err(Refusal::of_argument(format!(
-                "{} lines: expected pairs of a header and a body, up to {SEARCHES_MAX}",
+                "found {} lines: expected up to {SEARCHES_MAX} pairs of a header and a body",
                 lines.len()
             )));
         }
@@ -305,8 +303,8 @@ impl Search {
                 let asked = match bytes < bytes_max {
                     true => header_of(header, index, &common).and_then(|header| Ok((header, read(body)?))),
                     false => Err(Refusal::of_limit(format!(
-                        "the earlier responses of this _msearch have more than {bytes_max} bytes (search.answer.max.bytes): \
-                         send this search separately"
+                        "the earlier responses of this _msearch exceed {bytes_max} bytes \
+                         (search.answer.max.bytes): send this search separately"
                     ))),
                 };
                 let search = self.clone();
@@ -335,7 +333,7 @@ impl Search {
         let failed = Refusal {
             status: 500,
             kind: "exception",
-            reason: "the search ended in the middle".to_owned(),
+            reason: "the search terminated unexpectedly".to_owned(),
             index: None,
         };
         for response in responses.iter_mut().filter(|response| response.is_null()) {
@@ -346,13 +344,13 @@ impl Search {
     }
 }
 
-/// The index of a header, and its other entries as the parameters of a search.
+/// Parses a header line into its index and, from the other entries, the search parameters.
 fn header_of(line: &[u8], index: &str, common: &Map<String, Value>) -> Result<(String, Value), Refusal> {
     let header = read(line)?;
     let mut parameters = common.clone();
     let index = object(&header, "header", |header| {
         let named = header.take("index").or_else(|| header.take("indices")).map(names);
-        // They are checked like those of a URL.
+        // These are validated like URL parameters.
         for name in header.names() {
             if let Some(value) = header.take_any(name) {
                 parameters.insert(name.to_owned(), value.clone());
@@ -367,7 +365,7 @@ fn is_blank(bytes: &[u8]) -> bool {
     bytes.iter().all(u8::is_ascii_whitespace)
 }
 
-/// Reads a body. A missing one counts as an empty one.
+/// Parses a body. A missing body counts as an empty object.
 fn read(body: &[u8]) -> Result<Value, Refusal> {
     if is_blank(body) {
         return Ok(json!({}));
@@ -375,7 +373,7 @@ fn read(body: &[u8]) -> Result<Value, Refusal> {
     serde_json::from_slice(body).map_err(|error| Refusal {
         status: 400,
         kind: "parsing_exception",
-        reason: format!("the body is no JSON: {error}"),
+        reason: format!("the body is not valid JSON: {error}"),
         index: None,
     })
 }

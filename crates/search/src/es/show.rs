@@ -1,4 +1,4 @@
-//! The visible parts of a hit: its source or a part of it, and single fields.
+//! The returned parts of a hit: its source, possibly filtered, and individual fields.
 
 use serde_json::{Map, Value, json};
 
@@ -8,23 +8,24 @@ use super::highlight::Highlight;
 use super::object::{object, scalar, short};
 use crate::time::{Zone, parse_date};
 
-/// The most single fields in a request.
+/// The maximum number of individual fields in a request.
 const FIELDS_MAX: usize = 100;
 
-/// The most names and patterns in `_source`, or in `highlight`. Each is compared with each field of each hit.
+/// The maximum number of names and patterns in `_source` or `highlight`. Each is compared with every field of every
+/// hit.
 pub(crate) const NAMES_MAX: usize = 1024;
 
-/// What a client wants to see.
+/// The parts of each hit that a client requests.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Shown {
     pub(crate) source: Source,
     pub(crate) fields: Vec<Field>,
     pub(crate) highlight: Option<Highlight>,
-    /// Show a version for each record. It is always the first.
+    /// Return a version for each record. It is always 1.
     pub(crate) version: bool,
 }
 
-/// The visible part of the source.
+/// The source filter.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) enum Source {
     #[default]
@@ -37,7 +38,7 @@ pub(crate) enum Source {
     },
 }
 
-/// A field that is shown by itself.
+/// An individually requested field.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Field {
     name: String,
@@ -71,12 +72,12 @@ impl Source {
             }),
             other => Err(EsError::new(
                 path,
-                format!("is {}: expected true, false, or names of fields", short(other)),
+                format!("invalid value {}: expected true, false, or field names", short(other)),
             )),
         }
     }
 
-    /// The wanted part of a source; `None` if none is shown.
+    /// Filters a source. Returns `None` if the source is disabled.
     pub(crate) fn of(&self, source: Map<String, Value>) -> Option<Value> {
         match self {
             Source::All => Some(Value::Object(source)),
@@ -88,7 +89,7 @@ impl Source {
     }
 }
 
-/// The entries of an object that are wanted, or that contain a wanted one.
+/// Returns the entries of an object that are included, or that contain an included entry.
 fn part(
     object: Map<String, Value>,
     path: &mut String,
@@ -104,7 +105,7 @@ fn part(
         path.push_str(&name);
         let is_in = |patterns: &[String]| patterns.iter().any(|pattern| matches(pattern, path));
         if !is_in(excludes) {
-            // Everything inside of a wanted object is wanted.
+            // Everything inside an included object is included.
             let includes = if includes.is_empty() || is_in(includes) { &[] } else { includes };
             if let Some(value) = part_of_value(value, path, includes, excludes) {
                 left.insert(name, value);
@@ -133,13 +134,16 @@ fn part_of_value(value: Value, path: &mut String, includes: &[String], excludes:
 }
 
 impl Shown {
-    /// Takes names of fields, or objects with a name and a format.
+    /// Adds field names, or objects with a name and a format.
     pub(crate) fn add_fields(&mut self, value: &Value, path: &str) -> Result<(), EsError> {
         let list = match value {
             Value::Array(list) => list.clone(),
             Value::String(names) => names.split(',').map(|name| json!(name)).collect(),
             other => {
-                return Err(EsError::new(path, format!("is {}: expected a list of fields", short(other))));
+                return Err(EsError::new(
+                    path,
+                    format!("invalid value {}: expected an array of fields", short(other)),
+                ));
             }
         };
         for (index, one) in list.iter().enumerate() {
@@ -155,24 +159,24 @@ impl Shown {
             };
             self.fields.push(field);
             if self.fields.len() > FIELDS_MAX {
-                return Err(EsError::new(&path, format!("there are more than {FIELDS_MAX} fields")));
+                return Err(EsError::new(&path, format!("exceeds the limit of {FIELDS_MAX} fields")));
             }
         }
         Ok(())
     }
 
-    /// The requested single fields, each with a list of its values.
+    /// Returns the requested fields, each with an array of its values.
     pub(crate) fn fields_of(&self, source: &Map<String, Value>) -> Map<String, Value> {
         let mut found = Map::new();
         for field in &self.fields {
-            // A field that several patterns match is returned once, as the last of them wants it.
+            // A field that matches several patterns is returned once, in the format of the last one.
             let mut of_field = Map::new();
             let name = field.name.strip_suffix(".keyword").unwrap_or(&field.name);
             each_leaf(source, &mut String::new(), &mut |path, value| {
                 if !matches(name, path) {
                     return;
                 }
-                // A name is returned as it was requested, a pattern as the field that it found.
+                // A name is returned as requested, and a pattern as the field that it matched.
                 let shown = if name.contains('*') { path } else { &field.name };
                 let formatted = field.formats.as_ref().and_then(|formats| reformat(value, formats));
                 let values = of_field.entry(shown.to_owned()).or_insert_with(|| json!([]));
@@ -208,13 +212,13 @@ fn leaves_of(value: &Value, path: &mut String, found: &mut impl FnMut(&str, &Val
     }
 }
 
-/// A date in another format; `None` if the value isn't a date.
+/// Reformats a date. Returns `None` if the value is not a date.
 fn reformat(value: &Value, formats: &Formats) -> Option<Value> {
     let text = scalar(value, "").ok()?;
     Some(json!(formats.write(parse_date(&text, 0)?.start_ms, Zone(0))))
 }
 
-/// Whether a text matches a pattern, in which `*` stands for any text.
+/// Returns whether a string matches a pattern, in which `*` matches any text.
 pub(crate) fn matches(pattern: &str, text: &str) -> bool {
     let mut parts = pattern.split('*');
     let first = parts.next().unwrap_or_default();

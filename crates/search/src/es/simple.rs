@@ -1,27 +1,27 @@
-//! The language of `simple_query_string`, in which every text is valid: `+` for and, `|` for or, `-` for not,
-//! `"…"`, `(…)`, `word*`, `word~1`.
+//! The `simple_query_string` syntax, in which every input is valid: `+` for AND, `|` for OR, `-` for NOT, `"…"`, `(…)`,
+//! `word*`, `word~1`.
 
 use crate::query::{Ast, Clauses, Target};
 
-/// A text, at most.
+/// The maximum query size.
 const BYTES_MAX: usize = 16 << 10;
-/// Parentheses within parentheses, at most.
+/// The maximum nesting depth of parentheses.
 const DEPTH_MAX: usize = 32;
-/// Words and phrases, at most.
+/// The maximum number of words and phrases.
 const WORDS_MAX: usize = 256;
 
-/// Reads a query. Parts without an operator between them are alternatives, or with `all` they must all match.
+/// Parses a query. The default operator is OR, or AND with `all`.
 ///
 /// # Errors
-/// It is too long or nested too deep.
+/// The query is too long or too deeply nested.
 pub(crate) fn parse(text: &str, all: bool) -> Result<Ast, String> {
     if text.len() > BYTES_MAX {
-        return Err(format!("has {} bytes, the most is {BYTES_MAX}", text.len()));
+        return Err(format!("{} bytes exceed the limit of {BYTES_MAX}", text.len()));
     }
     let mut parser = SimpleParser { chars: text.chars().collect(), at: 0, all, words: 0 };
     let found = parser.sequence(0)?;
     if parser.words > WORDS_MAX {
-        return Err(format!("has {} words, the most is {WORDS_MAX}", parser.words));
+        return Err(format!("{} words exceed the limit of {WORDS_MAX}", parser.words));
     }
     Ok(found.unwrap_or(Ast::Nothing))
 }
@@ -44,10 +44,10 @@ impl SimpleParser {
         is
     }
 
-    /// Reads up to the end, or to the closing parenthesis. Operators apply from left to right.
+    /// Parses up to the end or the closing parenthesis. Operators apply from left to right.
     fn sequence(&mut self, depth: usize) -> Result<Option<Ast>, String> {
         if depth > DEPTH_MAX {
-            return Err(format!("parentheses may be nested {DEPTH_MAX} deep"));
+            return Err(format!("parentheses are nested deeper than {DEPTH_MAX} levels"));
         }
         // The parts so far, and whether all of them are required.
         let (mut found, mut together): (Option<Vec<Ast>>, bool) = (None, self.all);
@@ -55,7 +55,7 @@ impl SimpleParser {
         while let Some(next) = self.peek() {
             let one = match next {
                 ')' => {
-                    // A parenthesis that closes nothing is ignored.
+                    // An unmatched closing parenthesis is ignored.
                     if depth > 0 {
                         break;
                     }
@@ -145,7 +145,7 @@ impl SimpleParser {
         next
     }
 
-    /// The number behind `~`; 2 without one.
+    /// Parses the number after `~`, which defaults to 2.
     fn letters(&mut self) -> Option<u32> {
         if !self.eat('~') {
             return None;

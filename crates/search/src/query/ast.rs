@@ -1,4 +1,4 @@
-//! A query as it is understood, whichever language it was written in.
+//! The syntax tree of a query, independent of its source language.
 
 use std::ops::Bound;
 
@@ -6,57 +6,57 @@ use serde::{Deserialize, Serialize};
 
 use super::target::Target;
 
-/// Bytes that each part of a query takes beside its texts, roughly.
+/// The approximate size of a query node, excluding its strings.
 const PART_BYTES: usize = 100;
 
-/// What records have to be like.
+/// A query.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Ast {
-    /// Every record.
+    /// Matches every record.
     All,
-    /// None.
+    /// Matches no record.
     Nothing,
-    /// The text is in the field: as its whole value, or as consecutive words.
+    /// The field contains the text, as its whole value or as consecutive words.
     Word(Target, String),
-    /// These words are in the field in this order, with at most this many other words in between.
+    /// The field contains these words in order, with at most this many other words in between.
     Phrase(Target, String, u32),
-    /// A word of the field begins like this.
+    /// A word of the field has this prefix.
     Prefix(Target, String),
-    /// A word of the field differs from this one by at most this many letters, 1 or 2.
+    /// A word of the field is within this edit distance, 1 or 2.
     Fuzzy(Target, String, u8),
-    /// The field's value lies between the two.
+    /// The field's value is between the bounds.
     Range(Target, Bound<String>, Bound<String>),
     /// The record has the field.
     Exists(Target),
-    /// Several at once.
+    /// A boolean combination of queries.
     Bool(Clauses),
     /// Multiplies the score.
     Boost(Box<Ast>, f32),
-    /// Counts so much for the score, whatever was found.
+    /// Gives every match this score.
     Constant(Box<Ast>, f32),
 }
 
-/// How several queries go together.
+/// The clauses of a boolean query.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Clauses {
-    /// All of these.
+    /// All of these must match.
     pub must: Vec<Ast>,
-    /// Without `must`, at least one of these has to match. Otherwise they only add to the score, unless
-    /// [`Clauses::minimum`] has a number.
+    /// Without `must`, at least one of these must match. Otherwise they only add to the score, unless
+    /// [`Clauses::minimum`] is set.
     pub should: Vec<Ast>,
-    /// None of these.
+    /// None of these may match.
     pub must_not: Vec<Ast>,
-    /// How many of `should` at least.
+    /// The minimum number of `should` clauses that must match.
     pub minimum: Option<usize>,
 }
 
 impl Ast {
-    /// All of these.
+    /// Matches records that match all of these queries.
     pub(crate) fn all_of(must: Vec<Ast>) -> Ast {
         Ast::Bool(Clauses { must, ..Clauses::default() })
     }
 
-    /// Any of these; of none, no record.
+    /// Matches records that match any of these queries; none if the list is empty.
     pub(crate) fn any_of(should: Vec<Ast>) -> Ast {
         if should.is_empty() {
             return Ast::Nothing;
@@ -64,10 +64,9 @@ impl Ast {
         Ast::Bool(Clauses { should, ..Clauses::default() })
     }
 
-    /// Roughly how many bytes of memory the query takes. A part that names no field counts once for each of
-    /// `fields`.
+    /// Estimates the query's memory use, in bytes. A clause that names no field counts once for each of `fields`.
     pub(crate) fn bytes(&self, fields: usize) -> usize {
-        // The index looks for each word of a text by itself.
+        // The index looks up each word separately.
         let size = |text: &str| {
             let ends = text.bytes().filter(|byte| byte.is_ascii() && !byte.is_ascii_alphanumeric());
             text.len() + PART_BYTES * ends.count()
@@ -99,7 +98,7 @@ impl Ast {
         }
     }
 
-    /// The same query, with these fields for parts that name none. Each field has its weight.
+    /// Applies default fields, each with its boost, to the clauses that name none.
     pub(crate) fn in_fields(self, fields: &[(Target, f32)]) -> Ast {
         let any = |make: &dyn Fn(Target) -> Ast| {
             let one = |(target, weight): &(Target, f32)| match make(target.clone()) {
@@ -122,7 +121,7 @@ impl Ast {
         }
     }
 
-    /// The same query without the parts that only add to the score, for hits in another order.
+    /// Removes the clauses that only affect the score, for searches that are not sorted by score.
     pub(crate) fn without_scores(self) -> Ast {
         match self {
             Ast::Boost(ast, _) | Ast::Constant(ast, _) => ast.without_scores(),
@@ -130,7 +129,7 @@ impl Ast {
         }
     }
 
-    /// Changes the queries that this one is made of.
+    /// Transforms the subqueries.
     fn map(self, change: &dyn Fn(Ast) -> Ast) -> Ast {
         let all = |list: Vec<Ast>| list.into_iter().map(change).collect();
         match self {

@@ -1,4 +1,4 @@
-//! Translates a parsed query to one for the index.
+//! Compiles a parsed query to an index query.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -17,11 +17,11 @@ use crate::document::{PATHS_MAX, Paths, kinds};
 use crate::fields::{EXACT, Fields, HEADERS_ROOT, VALUE_ROOT, WORD_BYTES_MAX, key_term, lower_cases, words};
 use crate::time::{self, Time, Zone};
 
-/// Why a query that is well written can't be answered.
+/// Why a syntactically valid query cannot be executed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CompileError {
-    /// A value does not fit its field.
-    #[error("{field} is compared with {value:?}: expected {expected}")]
+    /// A value is invalid for its field.
+    #[error("invalid value {value:?} for {field}: expected {expected}")]
     Value {
         /// The field.
         field: &'static str,
@@ -30,26 +30,26 @@ pub enum CompileError {
         /// The allowed values.
         expected: &'static str,
     },
-    /// The index can't do that.
+    /// The index does not support the query.
     #[error("{0}")]
     Unsupported(String),
 }
 
 type Compiled = Result<Box<dyn Query>, CompileError>;
 
-/// Makes queries for the index of one topic.
+/// Compiles queries for the index of one topic.
 pub(crate) struct Compiler<'a> {
     pub(crate) fields: &'a Fields,
     pub(crate) paths: &'a Paths,
-    /// The time, for `now` in queries: ms since the Unix epoch.
+    /// The value of `now` in queries, in ms since the Unix epoch.
     pub(crate) now_ms: i64,
 }
 
-/// A place where words can be.
+/// An index field that can contain words.
 enum Place {
     Key,
     Value,
-    /// A field by its full name, and the kinds of values that it has.
+    /// A field's full path, and its value types.
     Path(String, u8),
 }
 
@@ -107,7 +107,7 @@ impl Compiler<'_> {
         }
     }
 
-    /// Any of the places that a name stands for.
+    /// Matches in any of the index fields that a name stands for.
     fn everywhere(
         &self,
         target: &Target,
@@ -134,7 +134,8 @@ impl Compiler<'_> {
             Target::Header(name) => self.named(HEADERS_ROOT, name),
             Target::Timestamp | Target::Partition | Target::Offset => {
                 return Err(CompileError::Unsupported(
-                    "timestamp, partition and offset are numbers: they have a value or a range, no words"
+                    "timestamp, partition and offset are numeric: they support values and ranges, not \
+                     text queries"
                         .to_owned(),
                 ));
             }
@@ -145,7 +146,7 @@ impl Compiler<'_> {
         let path = format!("{root}.{name}");
         match self.paths.get(&path) {
             Some(bits) => vec![Place::Path(path, *bits)],
-            // It may be a field that has no place of its own in the index.
+            // The field may exceed the path limit, and be indexed only as words of the value.
             None if self.paths.len() >= PATHS_MAX => vec![Place::Value],
             None => Vec::new(),
         }
@@ -166,7 +167,7 @@ impl Compiler<'_> {
                 for term in self.exact_terms(path, *bits, text) {
                     any.push(Box::new(TermQuery::new(term, IndexRecordOption::Basic)));
                 }
-                // A day is all of it. A year alone is a number among words.
+                // A date matches the whole day. A bare year is treated as a number.
                 if bits & kinds::DATE != 0 && text.contains('-') && time::iso(text, Zone::default()).is_some()
                 {
                     let day = Bound::Included(text.to_owned());
@@ -180,7 +181,7 @@ impl Compiler<'_> {
         }
     }
 
-    /// What the text may be as a whole.
+    /// Returns the exact terms that the whole text may stand for.
     fn exact_terms(&self, path: &str, bits: u8, text: &str) -> Vec<Term> {
         let base = || Term::from_field_json_path(self.fields.exact, path, true);
         let mut terms = Vec::new();
@@ -208,7 +209,7 @@ impl Compiler<'_> {
         terms
     }
 
-    /// The words of a text, one after the other.
+    /// Builds a query for the words of a text, in sequence.
     fn in_order(&self, text: &str, slop: u32, term: impl Fn(&str) -> Term) -> Option<Box<dyn Query>> {
         let mut terms: Vec<Term> = words(text).iter().map(|(word, _)| term(word)).collect();
         match terms.len() {
@@ -281,7 +282,7 @@ impl Compiler<'_> {
                     let millis = if end { end_ms } else { start_ms };
                     Ok(Term::from_field_date(self.fields.timestamp, DateTime::from_timestamp_millis(millis)))
                 };
-                // A time that is a whole day or second lies between its ends.
+                // A time that names a whole day or second covers that span.
                 let from = match from {
                     Bound::Included(text) => Bound::Included(time(text, false)?),
                     Bound::Excluded(text) => Bound::Excluded(time(text, true)?),
@@ -309,7 +310,7 @@ impl Compiler<'_> {
                 };
                 Ok(between(bound(from, term)?, bound(to, term)?))
             }
-            // The index has no query for a range without ends. What has a value is in it.
+            // The index has no unbounded range query. Any record with a value matches.
             Target::Key | Target::Json(_) | Target::Header(_)
                 if matches!((from, to), (Bound::Unbounded, Bound::Unbounded)) =>
             {
@@ -323,7 +324,7 @@ impl Compiler<'_> {
                 self.everywhere(target, |place| Ok(self.range_at(place, from, to)))
             }
             Target::Any | Target::Value => Err(CompileError::Unsupported(
-                "a range needs a field that it is of, such as latency:[10 TO 20]".to_owned(),
+                "a range requires a field, such as latency:[10 TO 20]".to_owned(),
             )),
         }
     }
@@ -375,8 +376,8 @@ impl Compiler<'_> {
         any
     }
 
-    /// The first millisecond of a range that begins with a date, which may be a whole day; `None` if it is
-    /// not a date.
+    /// Returns the first millisecond of a range that starts with a date, which may be a whole day. Returns `None` if
+    /// the bound is not a date.
     fn begin(&self, from: &Bound<String>) -> Option<Bound<i64>> {
         let time = |text: &String| time::parse_date(text, self.now_ms);
         Some(match from {
@@ -386,7 +387,7 @@ impl Compiler<'_> {
         })
     }
 
-    /// The first millisecond after a range that ends with a date. Dates are finer than milliseconds.
+    /// Returns the first millisecond after a range that ends with a date. Dates are finer than milliseconds.
     fn end(&self, to: &Bound<String>) -> Option<Bound<i64>> {
         let time = |text: &String| time::parse_date(text, self.now_ms);
         Some(match to {
@@ -442,7 +443,7 @@ fn between(from: Bound<Term>, to: Bound<Term>) -> Box<dyn Query> {
     }
 }
 
-/// Terms that begin with this one.
+/// Matches the terms with this prefix.
 fn starts_with(term: Term) -> Box<dyn Query> {
     let (from, to) = span(term);
     Box::new(InvertedIndexRangeQuery::new(from, to))
@@ -450,7 +451,7 @@ fn starts_with(term: Term) -> Box<dyn Query> {
 
 fn span(term: Term) -> (Bound<Term>, Bound<Term>) {
     let mut end = term.serialized_value_bytes().to_vec();
-    // No byte of UTF-8 or of a type's code is the highest one.
+    // The byte 0xFF occurs neither in UTF-8 nor in type codes.
     match end.last_mut() {
         Some(last) => *last = last.saturating_add(1),
         None => return (Bound::Included(term), Bound::Unbounded),
@@ -471,7 +472,7 @@ fn bound(
     })
 }
 
-/// `None` if the value is not of that kind.
+/// Converts a bound to a term. Returns `None` if the value is not of that type.
 fn bound_of(bound: &Bound<String>, term: impl Fn(&String) -> Option<Term>) -> Option<Bound<Term>> {
     Some(match bound {
         Bound::Included(text) => Bound::Included(term(text)?),
@@ -480,7 +481,7 @@ fn bound_of(bound: &Bound<String>, term: impl Fn(&String) -> Option<Term>) -> Op
     })
 }
 
-/// Converts two bounds to numbers with a fraction, unless both are whole numbers.
+/// Converts both bounds to floats, unless both are integers.
 fn alike(from: Bound<Term>, to: Bound<Term>, float: &dyn Fn(f64) -> Term) -> (Bound<Term>, Bound<Term>) {
     let kind = |bound: &Bound<Term>| match bound {
         Bound::Included(term) | Bound::Excluded(term) => term.value().json_path_type(),
@@ -499,7 +500,7 @@ fn alike(from: Bound<Term>, to: Bound<Term>, float: &dyn Fn(f64) -> Term) -> (Bo
     }
 }
 
-/// The number of a term that ends with one.
+/// Returns the number at the end of a numeric term.
 fn value_of(term: &Term) -> f64 {
     let bytes = term.serialized_value_bytes();
     let start = bytes.len().saturating_sub(8);
@@ -517,7 +518,7 @@ enum Number {
     F64(f64),
 }
 
-/// A number as terms have it: whole where it is.
+/// Parses a number as terms store it: as an integer where possible.
 fn number(text: &str) -> Option<Number> {
     if let Ok(value) = text.parse::<i64>() {
         return Some(Number::I64(value));
@@ -533,5 +534,5 @@ fn number(text: &str) -> Option<Number> {
 }
 
 fn wrong_number(field: &'static str, value: &str) -> CompileError {
-    CompileError::Value { field, value: value.to_owned(), expected: "a whole number" }
+    CompileError::Value { field, value: value.to_owned(), expected: "an integer" }
 }

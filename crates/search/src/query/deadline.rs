@@ -1,4 +1,4 @@
-//! Queries with a time limit: the answer has everything that was found until then.
+//! Queries with a deadline. The result has everything that matched until then.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,10 +8,10 @@ use std::time::Instant;
 use tantivy::query::{EmptyScorer, EnableScoring, Explanation, Query, Scorer, Weight};
 use tantivy::{COLLECT_BLOCK_BUFFER_LEN, DocId, DocSet, Score, SegmentReader, TERMINATED};
 
-/// How often the clock is looked at, in documents.
+/// The number of documents between clock checks.
 const LOOK_EVERY: u32 = 1024;
 
-/// When a query ends, and whether it had to.
+/// A query's deadline, and whether the query hit it.
 #[derive(Debug)]
 pub(crate) struct Cut {
     at: Instant,
@@ -23,7 +23,7 @@ impl Cut {
         Arc::new(Self { at, cut: AtomicBool::new(false) })
     }
 
-    /// True, from then on, once the time is over.
+    /// Returns true once the deadline has passed.
     pub(crate) fn is_over(&self) -> bool {
         if self.was_cut() {
             return true;
@@ -35,13 +35,13 @@ impl Cut {
         over
     }
 
-    /// True if the query was cut off.
+    /// Returns whether the query timed out.
     pub(crate) fn was_cut(&self) -> bool {
         self.cut.load(Ordering::Relaxed)
     }
 }
 
-/// A query that finds nothing more once its time is over.
+/// A query that stops matching at its deadline.
 #[derive(Clone)]
 pub(crate) struct Limited {
     pub(crate) query: Arc<dyn Query>,
@@ -87,7 +87,7 @@ struct LimitedScorer {
 }
 
 impl LimitedScorer {
-    /// Counts documents, and looks at the clock now and then.
+    /// Counts documents, and checks the clock periodically.
     fn count(&mut self, documents: u32) -> bool {
         self.seen += documents;
         if self.seen >= LOOK_EVERY {

@@ -1,4 +1,4 @@
-//! What a query excludes, looked up from the first document to the last.
+//! A forward-only wrapper for excluded queries.
 
 use std::fmt;
 use std::sync::Arc;
@@ -6,8 +6,8 @@ use std::sync::Arc;
 use tantivy::query::{EnableScoring, Explanation, Query, Scorer, Weight};
 use tantivy::{DocId, DocSet, Score, SeekDangerResult, SegmentReader};
 
-/// A query whose documents are excluded. The index may ask it for documents before its current one. Some
-/// kinds of queries can't answer that after they have looked ahead, so this one answers instead.
+/// Wraps a query whose documents are excluded. The index may seek it to documents before its current one. Some query
+/// types cannot handle that after looking ahead, so the wrapper handles those seeks.
 #[derive(Clone)]
 pub(crate) struct Forward(pub(crate) Arc<dyn Query>);
 
@@ -39,9 +39,9 @@ impl Weight for ForwardWeight {
 
 struct ForwardScorer {
     scorer: Box<dyn Scorer>,
-    /// No document before this one is left.
+    /// No matches remain before this document.
     next: DocId,
-    /// Whether this one is found.
+    /// Whether that document matches.
     is_there: bool,
 }
 

@@ -1,63 +1,62 @@
-//! The query language, in the syntax of Lucene's: `level:error AND user.id:42`.
+//! The query language, with Lucene's syntax: `level:error AND user.id:42`.
 //!
 //! ```text
 //! query   = or
 //! or      = and (("OR" | "||") and)*
-//! and     = (clause (("AND" | "&&")? clause)*            without an operator between them: all of them
+//! and     = (clause (("AND" | "&&")? clause)*            the default operator is AND
 //! clause  = ("NOT" | "!" | "-" | "+")? primary ("^" number)?
 //! primary = "(" query ")" | field ":" value | value
 //! value   = word | word"*" | word"~"n? | "phrase" ("~"n)? | range | compare word | "(" query ")" | "*"
 //! compare = ">" | ">=" | "<" | "<="
 //! range   = ("[" | "{") bound "TO" bound ("]" | "}")
 //! ```
-//! After a backslash a character stands for itself.
+//! A backslash escapes the next character.
 //!
-//! Elasticsearch's clients use the same syntax with Lucene's rules ([`Lucene`]): parts without an operator
-//! between them are alternatives.
+//! Elasticsearch clients use the same syntax with Lucene's rules ([`Lucene`]), where the default operator is OR.
 
 use std::ops::Bound;
 
 use super::ast::{Ast, Clauses};
 use super::target::Target;
 
-/// A query's text, at most.
+/// The maximum query size.
 pub const QUERY_BYTES_MAX: usize = 16 << 10;
-/// Parentheses within parentheses, at most.
+/// The maximum nesting depth of parentheses.
 const DEPTH_MAX: usize = 32;
-/// Words, phrases and ranges of one query, at most.
+/// The maximum number of words, phrases and ranges in one query.
 const CLAUSES_MAX: usize = 256;
 
-/// What is wrong with a query.
+/// A syntax error in a query.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("at character {position} of the query: expected {expected}, found {found}")]
 pub struct ParseError {
-    /// Where, in characters from 0.
+    /// The position, in characters from 0.
     pub position: usize,
-    /// What could stand there.
+    /// The expected input.
     pub expected: String,
-    /// What does.
+    /// The actual input.
     pub found: String,
 }
 
 /// Lucene's rules, where they differ from ours.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Lucene {
-    /// Whether what has no operator between it has to be there together.
+    /// Whether the default operator is AND.
     pub(crate) all: bool,
 }
 
-/// Reads a query. An empty one matches every record.
+/// Parses a query. An empty query matches every record.
 ///
 /// # Errors
-/// The first position with a mistake, and what was expected there.
+/// The position of the first error, and what was expected there.
 pub fn parse(text: &str) -> Result<Ast, ParseError> {
     read(text, None)
 }
 
-/// Reads a query by Lucene's rules. An empty one matches no record.
+/// Parses a query by Lucene's rules. An empty query matches no record.
 ///
 /// # Errors
-/// As [`parse`]; regular expressions and wildcards for single letters are refused too.
+/// As for [`parse`]. Regular expressions and single-character wildcards are also rejected.
 pub(crate) fn parse_lucene(text: &str, lucene: Lucene) -> Result<Ast, ParseError> {
     read(text, Some(lucene))
 }
@@ -89,7 +88,7 @@ struct Parser {
     lucene: Option<Lucene>,
 }
 
-/// How a part of a query counts in Lucene's rules.
+/// How a clause counts under Lucene's rules.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Occur {
     Must,
@@ -100,9 +99,9 @@ enum Occur {
 /// A word as it was written.
 struct Word {
     text: String,
-    /// Ended by a `*` that was not escaped.
+    /// Whether the word ends with an unescaped `*`.
     prefix: bool,
-    /// Anything in it was escaped: it is no operator.
+    /// Whether the word contains an escape, and so cannot be an operator.
     escaped: bool,
 }
 
@@ -127,7 +126,7 @@ impl Parser {
         is
     }
 
-    /// Takes an operator that is a word by itself, or two signs.
+    /// Consumes an operator, written as a separate word or as two symbols.
     fn eat_operator(&mut self, word: &str, sign: &str) -> bool {
         for (text, is_word) in [(word, true), (sign, false)] {
             let length = text.chars().count();
@@ -158,8 +157,8 @@ impl Parser {
         ParseError { position, expected: expected.to_owned(), found }
     }
 
-    /// Each operator applies to its two neighbours, without precedence: in `a OR b AND c`, `b` and `c` are
-    /// required.
+    /// Parses by Lucene's rules. Each operator applies to its two adjacent clauses, without precedence: in `a OR b AND
+    /// c`, `b` and `c` are required.
     fn classic(&mut self, target: &Target, depth: usize, all: bool) -> Result<Ast, ParseError> {
         let mut parts: Vec<(Occur, Ast)> = Vec::new();
         let (mut after_and, mut after_or) = (false, false);
@@ -264,7 +263,7 @@ impl Parser {
             let start = self.at;
             let number: f32 = self.number_text().parse().unwrap_or(0.0);
             if !(number > 0.0 && number <= 1000.0) {
-                return Err(self.expected_at(start, "a number above 0, up to 1000"));
+                return Err(self.expected_at(start, "a positive number, up to 1000"));
             }
             ast = Ast::Boost(Box::new(ast), number);
         }
@@ -289,14 +288,14 @@ impl Parser {
                     return self.value(&Target::Any, depth);
                 }
                 if word.prefix {
-                    return Err(self.expected_at(start, "the whole name of a field before \":\""));
+                    return Err(self.expected_at(start, "a full field name before \":\""));
                 }
                 self.at += 1;
                 self.skip_space();
                 if self.lucene.is_some() && word.text == "_exists_" {
                     let start = self.at;
                     let name = self.word(false)?.filter(|name| !name.prefix && !name.text.is_empty());
-                    let name = name.ok_or_else(|| self.expected_at(start, "the whole name of a field"))?;
+                    let name = name.ok_or_else(|| self.expected_at(start, "a full field name"))?;
                     return Ok(Ast::Exists(Target::of(&name.text)));
                 }
                 let target = Target::of(&word.text);
@@ -327,10 +326,9 @@ impl Parser {
             return Err(self.expected(&format!("at most {CLAUSES_MAX} words, phrases and ranges")));
         }
         match self.peek() {
-            Some('/') if self.lucene.is_some() => {
-                Err(self
-                    .expected("no regular expression, which are not served here; \"\\/\" is the sign itself"))
-            }
+            Some('/') if self.lucene.is_some() => Err(self.expected(
+                "a value (regular expressions are not supported; write \"\\/\" for a literal slash)",
+            )),
             Some('"') => self.phrase(target),
             Some('[' | '{') => self.range(target),
             Some('>' | '<') => self.comparison(target),
@@ -348,7 +346,7 @@ impl Parser {
         if operator && !word.escaped && !word.prefix {
             return Err(self.expected_at(
                 start,
-                &format!("a word, a \"phrase\", a range, or \"(\" where {} stands", word.text),
+                &format!("a word, a \"phrase\", a range, or \"(\" instead of {}", word.text),
             ));
         }
         if word.prefix {
@@ -371,7 +369,7 @@ impl Parser {
                 "0" => return Ok(Ast::Word(target.clone(), word.text)),
                 "1" => 1,
                 "2" => 2,
-                _ => return Err(self.expected_at(start, "0, 1 or 2 letters of difference")),
+                _ => return Err(self.expected_at(start, "an edit distance of 0, 1 or 2")),
             };
             return Ok(Ast::Fuzzy(target.clone(), word.text, distance));
         }
@@ -437,7 +435,7 @@ impl Parser {
         Ok(Ast::Range(target.clone(), bound(from, inclusive), bound(to, to_inclusive)))
     }
 
-    /// One end of a range; `None` for `*`.
+    /// Parses one bound of a range; `None` for `*`.
     fn bound(&mut self) -> Result<Option<String>, ParseError> {
         self.skip_space();
         let bound = if self.peek() == Some('"') {
@@ -449,7 +447,7 @@ impl Parser {
             {
                 if next == '\\' {
                     self.at += 1;
-                    next = self.peek().ok_or_else(|| self.expected("a character behind \"\\\""))?;
+                    next = self.peek().ok_or_else(|| self.expected("a character after \"\\\""))?;
                     escaped = true;
                 }
                 text.push(next);
@@ -487,7 +485,7 @@ impl Parser {
         Ok(Ast::Range(target.clone(), from, to))
     }
 
-    /// The word that begins here; with `is_name`, a colon ends it.
+    /// Parses the word at this position. With `is_name`, a colon ends it.
     fn word(&mut self, is_name: bool) -> Result<Option<Word>, ParseError> {
         let mut word = Word { text: String::new(), prefix: false, escaped: false };
         let start = self.at;
@@ -496,7 +494,7 @@ impl Parser {
                 '\\' => {
                     let Some(second) = self.second() else {
                         self.at += 1;
-                        return Err(self.expected("a character behind \"\\\""));
+                        return Err(self.expected("a character after \"\\\""));
                     };
                     word.text.push(second);
                     word.escaped = true;
@@ -509,16 +507,16 @@ impl Parser {
                         .peek()
                         .is_none_or(|next| next.is_whitespace() || matches!(next, ')' | ':' | '^'));
                     if !ends {
-                        return Err(
-                            self.expected("the end of the word: \"*\" stands at the end of a prefix only")
-                        );
+                        return Err(self
+                            .expected("the end of the word (\"*\" is allowed only at the end of a prefix)"));
                     }
                     word.prefix = true;
                     break;
                 }
                 '?' if self.lucene.is_some() => {
                     return Err(self.expected(
-                        "no sign for any letter, which is not served here; \"\\?\" is the sign itself",
+                        "a literal character (single-character wildcards are not supported; write \
+                         \"\\?\" to escape one)",
                     ));
                 }
                 ':' if is_name => break,

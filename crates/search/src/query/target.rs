@@ -1,11 +1,11 @@
-//! What the name of a field in a query stands for.
+//! Resolves field names in queries.
 
 use serde::{Deserialize, Serialize};
 
-/// What is looked at.
+/// The part of a record that a clause searches.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Target {
-    /// The key and everything in the value; where no field is named.
+    /// The key and the whole value; the default if no field is named.
     Any,
     /// The record's key, as a whole.
     Key,
@@ -24,8 +24,7 @@ pub enum Target {
 }
 
 impl Target {
-    /// Fields of the record are used by their names. So are fields of a JSON value, which may also have
-    /// `value.` in front.
+    /// Resolves a name. Record fields and JSON fields are both used by name; JSON fields may have the prefix `value.`.
     pub(crate) fn of(name: &str) -> Target {
         match name {
             "key" | "_key" => Target::Key,
@@ -43,7 +42,7 @@ impl Target {
     }
 }
 
-/// Elasticsearch's clients write `field.keyword` for a field as one word.
+/// Strips `.keyword`, which Elasticsearch clients append for exact matches.
 fn without_suffix(name: &str) -> String {
     name.strip_suffix(".keyword").unwrap_or(name).to_owned()
 }

@@ -1,4 +1,4 @@
-//! The words that a query searches for, to mark them in the hits.
+//! The terms of a query, for highlighting hits.
 
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
@@ -7,14 +7,14 @@ use super::ast::Ast;
 use super::target::Target;
 use crate::fields::{lower_cases, words};
 
-/// How found words are marked.
+/// Highlighting options.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Marks {
-    /// Before what was found, and behind it.
+    /// The tags before and after a match.
     pub(crate) tags: (String, String),
-    /// A shown part of a text, in bytes.
+    /// The size of a fragment, in bytes.
     pub(crate) fragment_bytes: usize,
-    /// Parts shown of one field.
+    /// The maximum number of fragments per field.
     pub(crate) fragments_max: usize,
 }
 
@@ -24,19 +24,19 @@ impl Default for Marks {
     }
 }
 
-/// What a query looks for.
+/// The terms that a query searches for.
 #[derive(Debug, Default)]
 pub(crate) struct Wanted {
     words: Places,
-    /// What words begin with.
+    /// Word prefixes.
     prefixes: Places,
 }
 
-/// Where each is looked for.
+/// The fields in which each term is searched.
 type Places = HashMap<String, HashSet<Target>>;
 
 impl Wanted {
-    /// The words of a query, without the excluded ones.
+    /// Collects the terms of a query, except the excluded ones.
     pub(crate) fn of(ast: &Ast) -> Self {
         let mut wanted = Self::default();
         wanted.add(ast);
@@ -55,7 +55,7 @@ impl Wanted {
                     self.prefixes.entry(lower).or_default().insert(target.clone());
                 }
             }
-            // A similar spelling probably begins in the same way.
+            // A fuzzy match probably has the same prefix.
             Ast::Fuzzy(target, text, _) => {
                 let begin: String =
                     text.to_lowercase().chars().take(text.chars().count().max(3) - 2).collect();
@@ -71,8 +71,8 @@ impl Wanted {
         self.words.is_empty() && self.prefixes.is_empty()
     }
 
-    /// Parts of a field's text with the found words marked. The text is not escaped: escape it before you
-    /// show it as HTML.
+    /// Returns fragments of a field's text with the matches marked. The text is not escaped: escape it before rendering
+    /// it as HTML.
     pub(crate) fn fragments(&self, field: &Target, text: &str, marks: &Marks) -> Vec<String> {
         let has_field = |places: &Places, word: &str| {
             places.get(word).is_some_and(|targets| {
@@ -108,7 +108,7 @@ impl Wanted {
     }
 }
 
-/// Words that are marked in one field. The tags of each can be far longer than the word.
+/// The maximum number of marked words in one field. The tags can be far longer than the word.
 const MARKS_MAX: usize = 1_000;
 
 fn floor(text: &str, mut at: usize) -> usize {
