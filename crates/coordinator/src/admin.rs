@@ -16,9 +16,9 @@ use crate::response::{
     MemberDescription, Response,
 };
 
-/// From this version on DescribeGroups answers an unknown group with an error (KIP-1043).
+/// The first DescribeGroups version that returns an error for an unknown group (KIP-1043).
 const GROUP_ID_NOT_FOUND_FROM: i16 = 6;
-/// The type of all groups here, as ListGroups names it (KIP-848).
+/// The group type that ListGroups reports for all groups (KIP-848).
 const GROUP_TYPE: &str = "classic";
 
 impl GroupCoordinator {
@@ -42,7 +42,7 @@ impl GroupCoordinator {
         let matches = |filter: &[Arc<str>], name: &str| {
             filter.is_empty() || filter.iter().any(|requested| requested.eq_ignore_ascii_case(name))
         };
-        // Once for all groups: a filter may be as long as a request.
+        // Evaluate the filter once rather than per group: it may be as long as the request.
         let matches_filter = |state: &GroupState| matches(&request.states_filter, state.name());
         let states: Vec<GroupState> = match matches(&request.types_filter, GROUP_TYPE) {
             true => GroupState::ALL.into_iter().filter(matches_filter).collect(),
@@ -93,8 +93,8 @@ impl GroupCoordinator {
     }
 }
 
-/// Closes a group without members. The returned records remove it from the log; write them with the next
-/// token.
+/// Starts deleting a group without members. Returns the tombstones that remove it from the log, which the caller must
+/// write with the next token.
 pub(crate) fn begin_deletion(group: &mut Group, ctx: &mut GroupContext) -> Vec<Record> {
     group.state = GroupState::Dead;
     for (_, (timer, _)) in std::mem::take(&mut group.pending_joins) {

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-/// The most entries that are kept in a vector.
+/// The maximum number of entries stored in a vector.
 const SMALL_MAX: usize = 64;
 
 #[derive(Debug)]
@@ -53,7 +53,7 @@ impl<K: Ord, V> CompactMap<K, V> {
         }
     }
 
-    /// Returns the value that the key had before.
+    /// Inserts an entry and returns the key's previous value.
     pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
         let entries = match self {
             Self::Small(entries) => entries,
@@ -87,7 +87,7 @@ impl<K: Ord, V> CompactMap<K, V> {
         }
     }
 
-    /// The entries in the order of their keys, from `first` on if it is given.
+    /// Iterates over the entries in key order, starting at `first` if it is given.
     pub(crate) fn iter_from<'a>(
         &'a self,
         first: Option<&K>,

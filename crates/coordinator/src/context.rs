@@ -1,4 +1,4 @@
-//! What the handlers of all groups share: time, timers, unfinished writes, and the actions that they cause.
+//! State shared by the handlers of all groups: the time, timers, in-flight writes and the resulting actions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::timers::{Timer, TimerQueue};
 use crate::transactional_offsets::TransactionalOffsets;
 use crate::transactions::ProducerIdAndEpoch;
 
-/// One offset of one group.
+/// Identifies one offset of one group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct OffsetKey {
     pub(crate) group: Arc<str>,
@@ -27,14 +27,14 @@ pub(crate) struct OffsetKey {
     pub(crate) partition: i32,
 }
 
-/// What to do when records are safely in the log, or when the write failed.
+/// The work to do when a write's records are durable in the log, or when the write has failed.
 #[derive(Debug)]
 pub(crate) enum WriteCompletion {
-    /// A group without members: no request waits.
+    /// The group became empty. No request is waiting.
     EmptyGroup,
     /// The leader's assignment for each member of a generation.
     Assignment { group: Arc<str>, generation: i32, assignment: BTreeMap<Arc<str>, Bytes> },
-    /// A static member came back with a new id and waits for the answer.
+    /// A static member rejoined with a new member id and is waiting for the response.
     StaticMember {
         group: Arc<str>,
         generation: i32,
@@ -42,7 +42,7 @@ pub(crate) enum WriteCompletion {
         request: RequestId,
         response: JoinGroupResponse,
     },
-    /// Offsets were committed or removed.
+    /// Offsets were committed or deleted.
     Offsets { offsets: Vec<(OffsetKey, Option<OffsetCommitRecord>)>, reply: Option<(RequestId, Response)> },
     /// Offsets that a transaction will commit.
     InTransaction {
@@ -50,12 +50,13 @@ pub(crate) enum WriteCompletion {
         offsets: Vec<(OffsetKey, OffsetCommitRecord)>,
         reply: Option<(RequestId, Response)>,
     },
-    /// Groups were removed.
+    /// Groups were deleted.
     DeleteGroups { groups: Vec<Arc<str>>, reply: Option<(RequestId, Response)> },
 }
 
 impl WriteCompletion {
-    /// The answer that waits for the write. A static member's join is answered through its member instead.
+    /// Returns the response that is waiting for the write. A static member's JoinGroup response is sent through the
+    /// member instead.
     pub(crate) fn into_reply(self) -> Option<(RequestId, Response)> {
         match self {
             WriteCompletion::Offsets { reply, .. }
@@ -68,17 +69,17 @@ impl WriteCompletion {
     }
 }
 
-/// A write, and its result if it has ended.
+/// An in-flight write, and its result once it has completed.
 #[derive(Debug)]
 pub(crate) struct PendingWrite {
     pub(crate) write: WriteCompletion,
     pub(crate) result: Option<Result<(), ErrorCode>>,
-    /// Fetches of offsets that came after it. A client that sends a commit and then a fetch, without waiting
-    /// in between, gets what it committed.
+    /// OffsetFetch requests that arrived after the write. A client that pipelines a commit and a fetch reads its own
+    /// commit.
     pub(crate) fetches: Vec<(RequestId, OffsetFetchRequest)>,
 }
 
-/// What the handlers of all groups share.
+/// State shared by the handlers of all groups.
 #[derive(Debug)]
 pub(crate) struct GroupContext {
     pub(crate) config: CoordinatorConfig,
@@ -86,9 +87,9 @@ pub(crate) struct GroupContext {
     pub(crate) timers: TimerQueue,
     pub(crate) writes: BTreeMap<WriteToken, PendingWrite>,
     pub(crate) actions: Vec<Action>,
-    /// Groups that have offsets of a topic, committed or not.
+    /// For each topic, the groups that have offsets for it, committed or not.
     pub(crate) groups_by_topic: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
-    /// What transactions will commit.
+    /// The pending offsets of open transactions.
     pub(crate) transactional: TransactionalOffsets,
     next_token: WriteToken,
 }
@@ -107,7 +108,7 @@ impl GroupContext {
         }
     }
 
-    /// Forgets everything except the settings and the tokens that were given out.
+    /// Resets everything except the settings and the write token counter.
     pub(crate) fn clear(&mut self) {
         self.timers.clear();
         self.writes.clear();
@@ -115,15 +116,15 @@ impl GroupContext {
         self.transactional = TransactionalOffsets::default();
     }
 
-    /// The monotonic time in `ms` milliseconds.
+    /// Returns the monotonic time `ms` milliseconds from now.
     pub(crate) fn after(&self, ms: u64) -> u64 {
         self.now.monotonic_ms.saturating_add(ms)
     }
 
-    /// Checks that the node has room for what a request adds to a group, and reports it if not.
+    /// Checks that the state a request adds to a group fits the node's limits, and reports the violation if not.
     pub(crate) fn admit(&mut self, group: &Arc<str>, growth: &[(Resource, usize)]) -> Result<(), ErrorCode> {
         self.config.limits.check(group, growth).map_err(|exceeded| {
-            // Once for a request, however many of its partitions are rejected.
+            // Report once per request, however many of its partitions are rejected.
             if !matches!(self.actions.last(), Some(Action::LimitExceeded(_))) {
                 self.actions.push(Action::LimitExceeded(exceeded));
             }
@@ -131,7 +132,7 @@ impl GroupContext {
         })
     }
 
-    // Answers.
+    // Responses.
 
     pub(crate) fn reply(&mut self, request: RequestId, response: Response) {
         self.actions.push(Action::Reply { request, response });
@@ -141,7 +142,7 @@ impl GroupContext {
         self.reply(request, Response::JoinGroup(response));
     }
 
-    /// Refuses a join; `member_id` is what Kafka sends back with this error.
+    /// Rejects a JoinGroup request. `member_id` is the id that Kafka returns with this error.
     pub(crate) fn reject_join(&mut self, request: RequestId, error: ErrorCode, member_id: Arc<str>) {
         self.reply_join(request, JoinGroupResponse::refusal(error, member_id));
     }
@@ -160,12 +161,12 @@ impl GroupContext {
 
     // Writes.
 
-    /// The token of the next write.
+    /// Returns the token of the next write.
     pub(crate) fn next_token(&self) -> WriteToken {
         self.next_token
     }
 
-    /// Writes records. `write` says what to do after that.
+    /// Writes records. `write` describes what to do on completion.
     pub(crate) fn persist(&mut self, records: Vec<Record>, write: WriteCompletion) -> WriteToken {
         let token = self.begin_write(write);
         self.actions.push(Action::Persist { token, records });
@@ -206,8 +207,7 @@ impl GroupContext {
     pub(crate) fn start_session(&mut self, group: &Arc<str>, member: &mut Member, ms: u64) {
         member.session_deadline = self.after(ms);
         match member.session_timer {
-            // A timer that fires too early is set again. So a heartbeat costs no work on the ordered
-            // timers.
+            // A timer that fires too early is rearmed, so a heartbeat never has to touch the ordered timer queue.
             Some(timer) if timer.deadline() <= member.session_deadline => {}
             timer => {
                 self.timers.cancel(timer);
@@ -216,7 +216,7 @@ impl GroupContext {
         }
     }
 
-    /// A member sent a request, so it is alive.
+    /// Extends the session of a member that sent a request.
     pub(crate) fn keep_session(&mut self, group: &Arc<str>, member: &mut Member) {
         self.start_session(group, member, member.session_timeout_ms);
     }
@@ -232,7 +232,7 @@ impl GroupContext {
 
     // Offsets.
 
-    /// Changes the entry of one partition in a group, and keeps [`Self::groups_by_topic`] up to date.
+    /// Updates the entry of one partition in a group, and keeps [`Self::groups_by_topic`] up to date.
     pub(crate) fn update_offset(
         &mut self,
         group: &mut Group,
@@ -267,7 +267,7 @@ impl OffsetKey {
         Self { group: group.clone(), topic: partition.topic.clone(), partition: partition.partition }
     }
 
-    /// The record that sets the offset, or removes it.
+    /// Returns the record that sets or deletes the offset.
     pub(crate) fn record(&self, value: Option<OffsetCommitRecord>) -> Record {
         Record::OffsetCommit {
             group: self.group.clone(),
@@ -278,7 +278,7 @@ impl OffsetKey {
     }
 }
 
-/// The error for clients when the log refuses a write.
+/// Maps the error of a failed log write to the error returned to clients.
 pub(crate) fn client_error(log_error: ErrorCode) -> ErrorCode {
     match log_error {
         ErrorCode::UnknownTopicOrPartition

@@ -1,4 +1,4 @@
-//! The coordinator of all groups of one partition of `__consumer_offsets`.
+//! The coordinator for all groups in one partition of `__consumer_offsets`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,23 +28,23 @@ enum CoordinatorState {
     Resigned,
 }
 
-/// The coordinator of all groups of one partition of `__consumer_offsets`.
+/// The coordinator for all groups in one partition of `__consumer_offsets`.
 ///
-/// It begins by loading: pass the partition's records in order to [`load_record`](Self::load_record), then
-/// call [`loaded`](Self::loaded). Until then it answers `COORDINATOR_LOAD_IN_PROGRESS`, but heartbeats
-/// without an error, as Kafka does.
+/// It starts in the loading state: pass the partition's records in order to [`load_record`](Self::load_record), then
+/// call [`loaded`](Self::loaded). Until then, requests get `COORDINATOR_LOAD_IN_PROGRESS`, except that heartbeats
+/// succeed, as in Kafka.
 #[derive(Debug)]
 pub struct GroupCoordinator {
     state: CoordinatorState,
     /// Boxed, because about half of a tree's slots are empty.
     pub(crate) groups: BTreeMap<Arc<str>, Box<Group>>,
     pub(crate) ctx: GroupContext,
-    /// The last group that the search for expired offsets has looked at; `None` between two searches.
+    /// The last group visited by the current scan for expired offsets; `None` between scans.
     pub(crate) expiry_cursor: Option<Arc<str>>,
 }
 
 impl GroupCoordinator {
-    /// A coordinator that waits to be loaded.
+    /// Creates a coordinator in the loading state.
     pub fn new(config: CoordinatorConfig) -> Self {
         Self {
             state: CoordinatorState::Loading,
@@ -54,7 +54,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Takes an event. Returns the actions to carry out, in order.
+    /// Handles an event and returns the actions to perform, in order.
     pub fn handle(&mut self, now: Now, event: Event) -> Vec<Action> {
         self.ctx.now = now;
         match event {
@@ -63,7 +63,8 @@ impl GroupCoordinator {
             Event::TransactionEnded { producer_id, next_epoch, is_committed } => {
                 let end = EndOfTransaction { producer_id, next_epoch, is_committed };
                 match self.state {
-                    // Its offsets may be yet to be loaded, and its marker behind what is read.
+                    // The transaction's offsets may not be loaded yet, and its marker may lie beyond the range being
+                    // loaded.
                     CoordinatorState::Loading => self.ctx.transactional.ended_early.push(end),
                     _ => self.transaction_ended(end),
                 }
@@ -83,13 +84,13 @@ impl GroupCoordinator {
         std::mem::take(&mut self.ctx.actions)
     }
 
-    /// When the next [`Event::Tick`] is due, on the monotonic clock. It may change with every event. An early
-    /// tick does no harm.
+    /// Returns when the next [`Event::Tick`] is due, on the monotonic clock. Any event may change this. An early tick
+    /// is harmless.
     pub fn next_deadline(&self) -> Option<u64> {
         self.ctx.timers.next_deadline()
     }
 
-    /// Takes a record of the log. Ignored after [`loaded`](Self::loaded).
+    /// Applies a record from the log. Ignored after [`loaded`](Self::loaded).
     pub fn load_record(&mut self, record: Record) {
         if !self.is_loading() {
             return;
@@ -107,8 +108,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// All records are loaded: from now on the groups are served. Members that the log names have one session
-    /// timeout to find the coordinator.
+    /// Finishes loading and starts serving the groups. Members restored from the log have one session timeout to find
+    /// the coordinator.
     pub fn loaded(&mut self, now: Now) -> Vec<Action> {
         if self.state == CoordinatorState::Loading {
             self.ctx.now = now;
@@ -132,8 +133,8 @@ impl GroupCoordinator {
         std::mem::take(&mut self.ctx.actions)
     }
 
-    /// This node no longer leads the partition. All requests that wait, and all that come later, are answered
-    /// `NOT_COORDINATOR`. The groups are forgotten, and results of writes that come later are ignored.
+    /// Resigns because this node no longer leads the partition. All pending and future requests get `NOT_COORDINATOR`.
+    /// The groups are unloaded, and late write results are ignored.
     pub fn resign(&mut self) -> Vec<Action> {
         self.state = CoordinatorState::Resigned;
         let error = ErrorCode::NotCoordinator;
@@ -162,35 +163,36 @@ impl GroupCoordinator {
         std::mem::take(&mut self.ctx.actions)
     }
 
-    /// This node leads the partition again after [`resign`](Self::resign). Load its records again.
+    /// Returns to the loading state when this node leads the partition again after [`resign`](Self::resign). The caller
+    /// must reload its records.
     pub fn start_loading(&mut self) {
         if self.state == CoordinatorState::Resigned {
             self.state = CoordinatorState::Loading;
         }
     }
 
-    /// True while writes are under way. If you can, wait for them before [`resign`](Self::resign): otherwise
-    /// clients are told that a write failed which may succeed.
+    /// Returns true while writes are in flight. If possible, wait for them before calling [`resign`](Self::resign);
+    /// otherwise clients get an error for a write that may still succeed.
     pub fn has_writes(&self) -> bool {
         !self.ctx.writes.is_empty()
     }
 
-    /// The state of a group, if there is one of this id.
+    /// Returns the state of a group, if it exists.
     pub fn group_state(&self, group_id: &str) -> Option<GroupState> {
         self.groups.get(group_id).map(|group| group.state)
     }
 
-    /// The generation of a group, if there is one of this id.
+    /// Returns the generation of a group, if it exists.
     pub fn group_generation(&self, group_id: &str) -> Option<i32> {
         self.groups.get(group_id).map(|group| group.generation)
     }
 
-    /// How many groups are in each state, in the order of [`GroupState::ALL`]. Looks at every group.
+    /// Counts the groups in each state, in the order of [`GroupState::ALL`]. Scans all groups.
     pub fn groups_by_state(&self) -> [(GroupState, usize); 5] {
         GroupState::ALL.map(|state| (state, self.groups.values().filter(|group| group.is(state)).count()))
     }
 
-    /// Every committed offset: group, topic, partition, and the commit. Looks at every group.
+    /// Iterates over all committed offsets as group, topic, partition and commit. Scans all groups.
     pub fn committed_offsets(
         &self,
     ) -> impl Iterator<Item = (&Arc<str>, &Arc<str>, i32, OffsetCommitRecord)> + '_ {
@@ -202,8 +204,8 @@ impl GroupCoordinator {
         })
     }
 
-    /// The topics that some group has offsets for, also in an open transaction. Compare them with the existing
-    /// topics after [`loaded`](Self::loaded): a topic may have been deleted, and created again, while no
+    /// Returns the topics for which any group has offsets, including offsets in open transactions. Compare them with
+    /// the existing topics after [`loaded`](Self::loaded): a topic may have been deleted and recreated while no
     /// coordinator was running.
     pub fn topics(&self) -> impl Iterator<Item = &Arc<str>> + '_ {
         self.ctx.groups_by_topic.keys()
@@ -214,8 +216,7 @@ impl GroupCoordinator {
             CoordinatorState::Serving => {}
             CoordinatorState::Loading => {
                 return match &request {
-                    // It is not known yet whether this is still a member. An error would make the client
-                    // leave its session.
+                    // Membership is not known yet, and an error would make the client abandon its session.
                     Request::Heartbeat(request) if !request.group_id.is_empty() => {
                         self.ctx.reply_heartbeat(id, ErrorCode::None);
                     }
@@ -290,8 +291,8 @@ impl GroupCoordinator {
         if member.session_deadline > ctx.now.monotonic_ms {
             ctx.set_session_timer(&group_id, member);
         } else if member.is_new || (member.join.is_none() && member.sync.is_none()) {
-            // A member that waits for others is alive, and its session restarts when it is answered. A new
-            // member has no session yet: its limit is the wait for its first rebalance.
+            // A member that is waiting for other members counts as alive, and its session restarts with the response. A
+            // new member has no session yet: its limit is the timeout for its first rebalance.
             let limit =
                 if member.is_new { ctx.config.new_member_join_timeout_ms } else { member.session_timeout_ms };
             rebalance::remove_and_rebalance(group, ctx, member_id, DepartureReason::Silent(limit));
@@ -308,7 +309,7 @@ impl GroupCoordinator {
         self.state == CoordinatorState::Loading
     }
 
-    /// Creates a group if it does not exist and the node has room for it.
+    /// Creates a group if it does not exist and the node's limits allow it.
     pub(crate) fn create_group(&mut self, id: &Arc<str>) -> Result<(), ErrorCode> {
         if !self.groups.contains_key(id) {
             self.ctx.admit(id, &[(Resource::Groups, 1), (Resource::GroupBytes, id.len())])?;
@@ -318,7 +319,7 @@ impl GroupCoordinator {
         Ok(())
     }
 
-    /// Applies an offset record of the log. One with a value creates its group.
+    /// Applies an offset record from the log. A record with a value creates its group.
     pub(crate) fn load_offset(
         &mut self,
         key: &OffsetKey,
@@ -341,7 +342,7 @@ impl GroupCoordinator {
         let id = earlier.as_ref().map_or(id, |earlier| earlier.id.clone());
         let mut group = Group::new(id.clone(), None, limits);
         if let Some(earlier) = earlier {
-            // Offsets have records of their own and outlive this one.
+            // Offsets have their own records and outlive the group metadata record.
             group.offsets = earlier.offsets;
         }
         if let Some(record) = value {

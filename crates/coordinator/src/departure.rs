@@ -1,4 +1,4 @@
-//! Members that left their groups, and why. The broker logs and counts them.
+//! Members that left their groups, with the reason. The broker logs and counts these departures.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,37 +12,36 @@ pub struct Departure {
     pub group: Arc<str>,
     /// The member's id.
     pub member: Arc<str>,
-    /// The client id of the member's join.
+    /// The client id from the member's JoinGroup request.
     pub client_id: Arc<str>,
     /// The address that the member joined from.
     pub client_host: Arc<str>,
     /// The group's generation.
     pub generation: i32,
-    /// Why it is gone.
+    /// The reason the member was removed.
     pub why: DepartureReason,
 }
 
-/// Why a member left. `Display` names the setting behind it.
+/// The reason a member left. `Display` names the relevant setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DepartureReason {
-    /// The member itself or an administrator asked for it. The text is their reason, if they gave one
-    /// (KIP-800).
+    /// The member or an administrator sent LeaveGroup, optionally with a reason (KIP-800).
     Left(Option<Arc<str>>),
-    /// It sent nothing for this many milliseconds.
+    /// The session timed out: the member sent nothing for this many milliseconds.
     Silent(u64),
-    /// It did not join the new generation within this many milliseconds.
+    /// The member did not rejoin within this many milliseconds.
     NotRejoined(u64),
-    /// It did not fetch its assignment within this many milliseconds.
+    /// The member did not fetch its assignment within this many milliseconds.
     NotSynced(u64),
-    /// The group is full: it has this many members.
+    /// The group has reached this maximum size.
     GroupFull(usize),
 }
 
 impl DepartureReason {
-    /// The kinds of reasons, in the order of [`DepartureReason::kind`].
+    /// The labels of the reasons, indexed by [`DepartureReason::kind`].
     pub const KINDS: [&'static str; 5] = ["left", "silent", "not_rejoined", "not_synced", "group_full"];
 
-    /// Which of [`DepartureReason::KINDS`] it is.
+    /// Returns the reason's index in [`DepartureReason::KINDS`].
     pub const fn kind(&self) -> usize {
         match self {
             DepartureReason::Left(_) => 0,
@@ -58,7 +57,7 @@ impl fmt::Display for DepartureReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             DepartureReason::Left(None) => f.write_str("the member left the group"),
-            // Written as a literal, so that a client's text can't look like a line of the log.
+            // Quote and escape the client's text, so that it cannot forge a log line.
             DepartureReason::Left(Some(reason)) => write!(f, "the member left the group: {reason:?}"),
             DepartureReason::Silent(ms) => {
                 write!(f, "session timed out: no heartbeat for {ms} ms (the client's session.timeout.ms)")

@@ -1,4 +1,4 @@
-//! The events that a coordinator takes, and the actions that it returns.
+//! The group coordinator's input events and output actions.
 
 use std::sync::Arc;
 
@@ -13,92 +13,92 @@ use crate::response::Response;
 /// The time of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Now {
-    /// Milliseconds on a clock that never goes back. Sessions and rebalances are timed by it.
+    /// Milliseconds on a monotonic clock, used to time sessions and rebalances.
     pub monotonic_ms: u64,
-    /// Milliseconds since the Unix epoch. It goes into records and decides when offsets expire.
+    /// Milliseconds since the Unix epoch, stored in records and used for offset expiry.
     pub wall_ms: Timestamp,
 }
 
-/// Identifies a request. It comes back in exactly one [`Action::Reply`]. Never use one twice.
+/// Identifies a request. It is returned in exactly one [`Action::Reply`], and must never be reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub u64);
 
-/// Identifies a write. Tokens rise by one from write to write.
+/// Identifies a write. Tokens increase by one with each write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WriteToken(pub u64);
 
-/// Something that happened.
+/// An input to the coordinator.
 #[derive(Clone, Debug)]
 pub enum Event {
     /// A client's request arrived.
     Request {
-        /// Identifies the answer.
+        /// Correlates the response with the request.
         id: RequestId,
-        /// What is asked.
+        /// The request.
         request: Request,
     },
-    /// The records of an [`Action::Persist`] are safely in the log, or will never be.
+    /// The write of an [`Action::Persist`] completed: its records are durable in the log, or never will be.
     Persisted {
-        /// Which write.
+        /// Identifies the write.
         token: WriteToken,
-        /// The log's error, if it failed. Clients get the error that Kafka would send.
+        /// The log's error, if the write failed. Clients get the error that Kafka would send.
         result: Result<(), ErrorCode>,
     },
     /// A producer's transaction has ended in the coordinator's partition: its marker is in the log.
     TransactionEnded {
         /// The producer.
         producer_id: i64,
-        /// What it wrote with this epoch or a later one belongs to its next transaction: a report may come
-        /// late, or twice.
+        /// Records written with this epoch or a later one belong to the producer's next transaction. This matters
+        /// because the event may be late or duplicated.
         next_epoch: i16,
-        /// Whether it was committed.
+        /// Whether the transaction was committed.
         is_committed: bool,
     },
-    /// A topic was deleted: its offsets are no longer needed.
+    /// A topic was deleted, so its offsets are no longer needed.
     TopicDeleted {
         /// The topic's name.
         topic: Arc<str>,
     },
-    /// A topic has this id now. Offsets that were committed for an earlier topic of the same name are removed.
+    /// Reports a topic's current id. Offsets committed for an earlier topic of the same name are deleted.
     TopicIdentified {
         /// The topic's name.
         topic: Arc<str>,
-        /// Its current id.
+        /// The topic's current id.
         topic_id: TopicId,
     },
-    /// The time of [`GroupCoordinator::next_deadline`](crate::GroupCoordinator::next_deadline) has come.
+    /// The deadline from [`GroupCoordinator::next_deadline`](crate::GroupCoordinator::next_deadline) was reached.
     Tick,
 }
 
-/// An action to carry out, in the given order.
+/// An action for the caller to perform. Actions must be performed in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Answer a request.
+    /// Send the response to a request.
     Reply {
         /// The id of the request.
         request: RequestId,
-        /// The answer.
+        /// The response.
         response: Response,
     },
-    /// Append records to the coordinator's partition, after those of all earlier tokens, and as one batch if
-    /// they fit. Report [`Event::Persisted`] when they are as safe as `acks=all` makes them.
+    /// Append records to the coordinator's partition, after those of all earlier tokens, and as one batch if they fit.
+    /// Report [`Event::Persisted`] once they are durable to the level of `acks=all`.
     Persist {
-        /// The name of this write.
+        /// Identifies the write.
         token: WriteToken,
         /// The records, never empty.
         records: Vec<Record>,
     },
-    /// The same for records that belong to a transaction: append them as one batch of it.
+    /// Like `Persist`, for records that belong to a transaction. Append them as one transactional batch.
     PersistInTransaction {
-        /// The name of this write.
+        /// Identifies the write.
         token: WriteToken,
         /// The transaction.
         transaction: InTransaction,
         /// The records, never empty.
         records: Vec<Record>,
     },
-    /// Report that a member left its group. Needs no reaction.
+    /// Reports that a member left its group. Informational only.
     MemberLeft(Departure),
-    /// Report that a request was rejected at a limit. Needs no reaction.
+    /// Reports that a request was rejected because it exceeded a limit. Informational only.
     LimitExceeded(LimitExceeded),
 }

@@ -1,6 +1,6 @@
-//! Removes expired offsets (KIP-211), and groups that have nothing left.
+//! Deletes expired offsets (KIP-211), and groups that have nothing left.
 //!
-//! The search looks at a few groups at a time, so that requests in between never wait for it.
+//! The scan visits a few groups per step, so that it never delays requests.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -15,11 +15,12 @@ use crate::offsets::OffsetWrites;
 use crate::records::OffsetCommitRecord;
 use crate::timers::Timer;
 
-/// Groups that one step of the search looks at.
+/// The number of groups visited in one step of the scan.
 const GROUPS_PER_STEP: Capacity = Capacity::new(100, 1);
 
 impl GroupCoordinator {
-    /// Searches the next groups. The search goes on after a millisecond, or starts again after the interval.
+    /// Scans the next groups. The scan continues after a millisecond or, once complete, restarts after the check
+    /// interval.
     pub(crate) fn on_expiry_timer(&mut self) {
         let start = match &self.expiry_cursor {
             Some(last) => Bound::Excluded(last.clone()),
@@ -72,7 +73,7 @@ fn expire(group: &mut Group, ctx: &mut GroupContext) {
 
 fn offsets_can_expire(group: &Group) -> bool {
     match (&group.protocol_type, group.state) {
-        // The group never had members: a client only stores offsets in it.
+        // The group never had members: a client uses it only to store offsets.
         (None, state) => state != GroupState::Dead,
         (Some(_), GroupState::Empty) => true,
         // Members may have stopped consuming a topic.
@@ -87,7 +88,7 @@ fn has_expired(group: &Group, committed: &OffsetCommitRecord, ctx: &GroupContext
         return now >= expires;
     }
     let unused_since: Timestamp = match group.state_since {
-        // Administrators, and consumers that choose their partitions themselves, commit as no members.
+        // Administrators and consumers with manual assignment commit without being members.
         Some(since) if group.protocol_type.is_some() && group.is(GroupState::Empty) => {
             since.max(committed.commit_timestamp_ms)
         }

@@ -1,4 +1,4 @@
-//! The state of one group. Nothing here sends answers or sets timers.
+//! The state of one group. Nothing in this module sends responses or sets timers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -19,17 +19,17 @@ use crate::timers::TimerHandle;
 
 /// The protocol type of Kafka's consumers.
 pub(crate) const CONSUMER: &str = "consumer";
-/// The memory of an entry in a set of names, apart from the name itself, in bytes.
+/// The memory overhead of an entry in a set of names, excluding the name, in bytes.
 const NAME_OVERHEAD: usize = 64;
 
 /// The state of a classic group. `Display` gives Kafka's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum GroupState {
-    /// It has no members. It may have offsets.
+    /// The group has no members, but may have offsets.
     Empty,
-    /// A rebalance began: members have to join again.
+    /// A rebalance has started, and members must rejoin.
     PreparingRebalance,
-    /// All have joined; the leader computes the assignment.
+    /// All members have joined, and the leader is computing the assignment.
     CompletingRebalance,
     /// Every member has an assignment, or can fetch it.
     Stable,
@@ -47,7 +47,7 @@ impl GroupState {
         GroupState::Dead,
     ];
 
-    /// Kafka's name, for example `PreparingRebalance`.
+    /// Returns Kafka's name for the state, for example `PreparingRebalance`.
     pub const fn name(self) -> &'static str {
         match self {
             GroupState::Empty => "Empty",
@@ -65,12 +65,12 @@ impl fmt::Display for GroupState {
     }
 }
 
-/// The wait of an empty group's first rebalance for more members.
+/// The delay during which an empty group's first rebalance waits for more members.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct InitialDelay {
-    /// A member has joined since the timer was last set.
+    /// Whether a member has joined since the timer was last set.
     pub(crate) new_member: bool,
-    /// The latest end of the wait, on the monotonic clock.
+    /// The latest time at which the delay ends, on the monotonic clock.
     pub(crate) limit: u64,
 }
 
@@ -79,7 +79,7 @@ pub(crate) struct InitialDelay {
 pub(crate) struct Group {
     pub(crate) id: Arc<str>,
     pub(crate) state: GroupState,
-    /// When the group entered its state, by the wall clock. Records of an old version don't say.
+    /// The wall-clock time at which the group entered its state. Old record versions lack it.
     pub(crate) state_since: Option<Timestamp>,
     pub(crate) generation: i32,
     pub(crate) protocol_type: Option<Arc<str>>,
@@ -88,13 +88,13 @@ pub(crate) struct Group {
     members: BTreeMap<Arc<str>, Box<Member>>,
     /// Member id by instance id.
     static_members: BTreeMap<Arc<str>, Arc<str>>,
-    /// Ids that were given to new members (KIP-394) and have not joined yet.
+    /// Member ids that were issued to new members (KIP-394) and have not been used to join yet.
     pub(crate) pending_joins: BTreeMap<Arc<str>, (TimerHandle, Charge)>,
-    /// Members of this generation that have not asked for their assignment.
+    /// Members of this generation that have not yet sent SyncGroup.
     pub(crate) pending_syncs: BTreeSet<Arc<str>>,
-    /// How many members support a protocol.
+    /// The number of members that support each protocol.
     supported: BTreeMap<Arc<str>, usize>,
-    /// How many members wait for the rebalance to end.
+    /// The number of members waiting for the rebalance to complete.
     awaiting_join: usize,
     pub(crate) join_timer: Option<TimerHandle>,
     pub(crate) sync_timer: Option<TimerHandle>,
@@ -102,15 +102,15 @@ pub(crate) struct Group {
     pub(crate) initial_delay: Option<InitialDelay>,
     /// The write of this generation's assignment, once the leader has sent it.
     pub(crate) assignment_write: Option<WriteToken>,
-    /// Topics that the members consume; `None` if that is not known.
+    /// The topics that the members subscribe to; `None` if unknown.
     pub(crate) subscribed: Option<BTreeSet<Arc<str>>>,
     pub(crate) offsets: GroupOffsets,
-    /// The last write that changes the offsets; it may have ended.
+    /// The last write that changes the offsets. It may have completed.
     pub(crate) offset_write: Option<WriteToken>,
-    /// The log has records of the group. So the group stays until it is deleted or expires, even without
+    /// Whether the log has records of the group. If so, the group remains until it is deleted or expires, even without
     /// members and offsets.
     pub(crate) in_log: bool,
-    /// For the group itself. Members and offsets have their own.
+    /// The charge for the group itself. Members and offsets have their own.
     charge: Charge,
 }
 
@@ -212,7 +212,7 @@ impl Group {
         self.members.insert(member.id.clone(), Box::new(member));
     }
 
-    /// Removes a member. If it was the leader, another one takes over.
+    /// Removes a member. If it was the leader, another member takes over.
     pub(crate) fn remove(&mut self, id: &str) -> Option<Member> {
         let member = self.members.remove(id)?;
         self.count_protocols(&member, false);
@@ -235,13 +235,13 @@ impl Group {
         Some(*member)
     }
 
-    /// Remembers a member id that was handed out (KIP-394).
+    /// Records a newly issued member id (KIP-394).
     pub(crate) fn add_pending_join(&mut self, id: Arc<str>, timer: TimerHandle) {
         let charge = self.charge.limits().charge([Resource::Members, Resource::GroupBytes], [1, id.len()]);
         self.pending_joins.insert(id, (timer, charge));
     }
 
-    /// Forgets a member id that was handed out. Returns its timer.
+    /// Removes a pending member id and returns its timer.
     pub(crate) fn remove_pending_join(&mut self, id: &str) -> Option<TimerHandle> {
         let (timer, _) = self.pending_joins.remove(id)?;
         if self.pending_joins.is_empty() {
@@ -251,7 +251,7 @@ impl Group {
         Some(timer)
     }
 
-    /// Gives a static member a new id; everything else stays as it is.
+    /// Gives a static member a new member id, leaving the rest of its state unchanged.
     pub(crate) fn rename(&mut self, old: &str, new: Arc<str>) {
         let Some(mut member) = self.members.remove(old) else { return };
         member.id = new.clone();
@@ -267,8 +267,8 @@ impl Group {
         self.members.insert(new, member);
     }
 
-    /// Updates a member from its join. `join` is answered when the rebalance ends. Returns the member's
-    /// earlier join, if one was waiting.
+    /// Updates a member from its JoinGroup request. `join` gets its response when the rebalance completes. Returns the
+    /// member's earlier JoinGroup request, if one was pending.
     pub(crate) fn update(
         &mut self,
         id: &str,
@@ -285,7 +285,7 @@ impl Group {
         earlier
     }
 
-    /// Takes a member's waiting join, to answer it.
+    /// Takes a member's pending JoinGroup request, in order to respond to it.
     pub(crate) fn take_join(&mut self, id: &str) -> Option<RequestId> {
         let join = self.members.get_mut(id)?.join.take()?;
         self.awaiting_join -= 1;
@@ -296,12 +296,12 @@ impl Group {
         self.awaiting_join
     }
 
-    /// True if every member that has an id has joined.
+    /// Returns true if every member that was issued an id has joined.
     pub(crate) fn all_joined(&self) -> bool {
         self.awaiting_join == self.members.len() && self.pending_joins.is_empty()
     }
 
-    /// The longest time that any member may take to rejoin.
+    /// Returns the longest rebalance timeout of any member.
     pub(crate) fn rebalance_timeout_ms(&self) -> u64 {
         self.members.values().map(|member| member.rebalance_timeout_ms).max().unwrap_or(0)
     }
@@ -318,7 +318,7 @@ impl Group {
         if self.has_member(id) { Ok(()) } else { Err(ErrorCode::UnknownMemberId) }
     }
 
-    /// Makes sure that the leader is a member that has rejoined. False if there is none.
+    /// Ensures that the leader is a member that has rejoined. Returns false if no member has.
     pub(crate) fn elect_joined_leader(&mut self) -> bool {
         let leader_joined = self
             .leader
@@ -349,7 +349,7 @@ impl Group {
         }
     }
 
-    /// True if a member with these protocols would have one in common with all members.
+    /// Returns true if at least one of these protocols is supported by all members.
     pub(crate) fn supports(&self, protocol_type: &str, protocols: &[(Arc<str>, Bytes)]) -> bool {
         if self.is(GroupState::Empty) {
             return !protocol_type.is_empty() && !protocols.is_empty();
@@ -360,8 +360,8 @@ impl Group {
                 .any(|(name, _)| self.supported.get(name).copied().unwrap_or(0) == self.members.len())
     }
 
-    /// The protocol with the most votes among those that every member supports. Among equals, the leader's
-    /// favourite.
+    /// Selects the protocol with the most votes among those that every member supports. The leader's preference breaks
+    /// ties.
     pub(crate) fn select_protocol(&self) -> Option<Arc<str>> {
         let candidates: BTreeSet<Arc<str>> = self
             .supported
@@ -383,8 +383,8 @@ impl Group {
             .or_else(|| tied.first().cloned())
     }
 
-    /// Finds out which topics the members consume. If the node has no room for their names, they count as
-    /// unknown.
+    /// Determines the topics that the members subscribe to. If their names would exceed the node's limits, the
+    /// subscriptions are treated as unknown.
     pub(crate) fn read_subscriptions(&mut self) {
         self.subscribed = match (&self.protocol_type, &self.protocol) {
             (Some(protocol_type), _) if **protocol_type != *CONSUMER => None,
@@ -407,8 +407,8 @@ impl Group {
         self.protocol_type.as_deref() == Some(CONSUMER)
     }
 
-    /// True if the members consume the topic, or might: a consumer group whose subscriptions can't be read
-    /// counts.
+    /// Returns true if the members subscribe to the topic, or might: a consumer group with unreadable subscriptions
+    /// counts as subscribed.
     pub(crate) fn is_subscribed(&self, topic: &str) -> bool {
         match &self.subscribed {
             Some(topics) => topics.contains(topic),
@@ -418,7 +418,7 @@ impl Group {
 
     // Views.
 
-    /// The members as the leader sees them.
+    /// Returns the member list for the leader's JoinGroup response.
     pub(crate) fn members_for_leader(&self) -> Vec<JoinGroupMember> {
         let protocol = self.protocol.as_deref().unwrap_or_default();
         self.members
@@ -431,7 +431,7 @@ impl Group {
             .collect()
     }
 
-    /// The group as a record. `assignment` gives the assignment of each member.
+    /// Returns the group's metadata record. `assignment` provides each member's assignment.
     pub(crate) fn record(&self, assignment: impl Fn(&Member) -> Bytes) -> GroupMetadataRecord {
         let protocol = self.protocol.as_deref().unwrap_or_default();
         GroupMetadataRecord {
@@ -448,8 +448,7 @@ impl Group {
         }
     }
 
-    /// True if nothing of the group is worth keeping: it has no members, no offsets, and never had records in
-    /// the log.
+    /// Returns true if the group can be discarded: it has no members and no offsets, and never had records in the log.
     pub(crate) fn is_unused(&self) -> bool {
         self.is(GroupState::Empty)
             && !self.in_log
@@ -459,7 +458,7 @@ impl Group {
     }
 }
 
-/// The memory of a set of names, in bytes.
+/// Returns the memory used by a set of names, in bytes.
 fn bytes_of(names: &BTreeSet<Arc<str>>) -> usize {
     names.iter().map(|name| name.len() + NAME_OVERHEAD).sum()
 }

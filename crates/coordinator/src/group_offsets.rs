@@ -1,4 +1,4 @@
-//! The offsets of one group: those that are committed, being written, or part of an open transaction.
+//! The offsets of one group: committed, being written, or part of an open transaction.
 
 use std::sync::Arc;
 
@@ -10,26 +10,27 @@ use crate::limits::{Charge, Limits, Resource};
 use crate::records::OffsetCommitRecord;
 use crate::transactions::ProducerIdAndEpoch;
 
-/// Where a record is in the log, compared with others. What was loaded comes before what was written since.
+/// The relative position of a record in the log. Loaded records precede those written since.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct LogOrder(i64);
 
 impl LogOrder {
-    /// The record of a write.
+    /// Returns the position of a write's record.
     pub(crate) fn written(token: WriteToken) -> Self {
         Self(i64::try_from(token.0).unwrap_or(i64::MAX))
     }
 
-    /// The record number `number` that was loaded.
+    /// Returns the position of the loaded record with this `number`.
     pub(crate) fn loaded(number: u64) -> Self {
         Self(i64::MIN.saturating_add_unsigned(number))
     }
 }
 
-/// The state of one partition in one group. A node holds millions, so what most of them lack is boxed.
+/// The state of one partition in one group. A node holds millions of these, so rarely used fields are boxed.
 #[derive(Debug, Default)]
 pub(crate) struct OffsetEntry {
-    /// Whether the next five fields hold an offset that is safely in the log. Only that is shown to clients.
+    /// Whether the next five fields hold an offset that is durable in the log. Only such offsets are visible to
+    /// clients.
     is_committed: bool,
     offset: i64,
     leader_epoch: i32,
@@ -46,23 +47,23 @@ struct OptionalOffsetFields {
     expire_timestamp_ms: Option<Timestamp>,
 }
 
-/// What may still change an offset. Writes end in the order of their tokens, so only the last is remembered.
+/// Pending changes to an offset. Writes complete in token order, so only the last one is tracked.
 #[derive(Debug, Default)]
 struct PendingOffsetChanges {
-    /// The last unfinished write.
+    /// The last in-flight write.
     write: Option<WriteToken>,
-    /// The last unfinished write that is not a tombstone, and the longest metadata among such writes.
+    /// The last in-flight write that is not a tombstone, and the length of the longest metadata among such writes.
     commit: Option<(WriteToken, usize)>,
-    /// What open transactions have in the log.
+    /// The offsets that open transactions have written to the log.
     transactions: CompactMap<ProducerIdAndEpoch, (LogOrder, OffsetCommitRecord)>,
-    /// The length of their metadata.
+    /// The total length of their metadata.
     transaction_bytes: usize,
-    /// Where the committed offset is in the log; `None` if it precedes every open transaction.
+    /// The log position of the committed offset; `None` if it precedes every open transaction.
     committed_order: Option<LogOrder>,
 }
 
 impl OffsetEntry {
-    /// The committed offset.
+    /// Returns the committed offset.
     pub(crate) fn committed(&self) -> Option<OffsetCommitRecord> {
         self.is_committed.then(|| OffsetCommitRecord {
             offset: self.offset,
@@ -74,13 +75,13 @@ impl OffsetEntry {
         })
     }
 
-    /// The committed offset, if no write or transaction is about to change it.
+    /// Returns the committed offset, unless a write or transaction is about to change it.
     pub(crate) fn settled(&self) -> Option<OffsetCommitRecord> {
         if self.pending.is_none() { self.committed() } else { None }
     }
 
-    /// True if the log holds an offset or may soon hold one. Any unfinished write may still fail, a tombstone
-    /// too.
+    /// Returns true if the log holds an offset or may soon hold one. Any in-flight write may still fail, including a
+    /// tombstone.
     pub(crate) fn may_exist(&self) -> bool {
         self.is_committed || self.is_committing() || self.is_in_transaction()
     }
@@ -89,25 +90,25 @@ impl OffsetEntry {
         self.pending.as_ref().is_some_and(|pending| pending.commit.is_some())
     }
 
-    /// True if an open transaction may still change the offset.
+    /// Returns true if an open transaction may still change the offset.
     pub(crate) fn is_in_transaction(&self) -> bool {
         self.pending.as_ref().is_some_and(|pending| !pending.transactions.is_empty())
     }
 
-    /// The offsets of open transactions, by producer.
+    /// Iterates over the offsets of open transactions, by producer.
     pub(crate) fn transactions(&self) -> impl Iterator<Item = (ProducerIdAndEpoch, &OffsetCommitRecord)> {
         let open = self.pending.iter().flat_map(|pending| pending.transactions.iter_from(None));
         open.map(|(producer, (_, value))| (*producer, value))
     }
 
-    /// True if no offset here, committed or not, can belong to the topic with this id.
+    /// Returns true if none of the entry's offsets, committed or not, can belong to the topic with this id.
     pub(crate) fn is_stale(&self, topic_id: TopicId) -> bool {
         !self.is_committing()
             && !self.committed().is_some_and(|value| value.is_for(topic_id))
             && !self.transactions().any(|(_, value)| value.is_for(topic_id))
     }
 
-    /// A write has begun: of a value, or of a tombstone.
+    /// Records the start of a write of a value or a tombstone.
     pub(crate) fn begin_write(&mut self, token: WriteToken, value: Option<&OffsetCommitRecord>) {
         let pending = self.pending.get_or_insert_default();
         pending.write = Some(token);
@@ -117,7 +118,7 @@ impl OffsetEntry {
         }
     }
 
-    /// A write has succeeded or failed.
+    /// Records that a write has succeeded or failed.
     pub(crate) fn end_write(&mut self, token: WriteToken) {
         if let Some(pending) = &mut self.pending {
             pending.write = pending.write.filter(|last| *last > token);
@@ -125,8 +126,8 @@ impl OffsetEntry {
         }
     }
 
-    /// Applies a record of the log that is not part of a transaction. A tombstone also cancels what open
-    /// transactions wrote before it.
+    /// Applies a non-transactional record from the log. A tombstone also cancels the offsets that open transactions
+    /// wrote before it.
     pub(crate) fn apply(&mut self, order: LogOrder, value: Option<OffsetCommitRecord>) {
         let Some(value) = value else {
             (self.is_committed, self.extras) = (false, None);
@@ -152,7 +153,7 @@ impl OffsetEntry {
         }
     }
 
-    /// Applies a record of the log that is part of a transaction.
+    /// Applies a transactional record from the log.
     pub(crate) fn apply_in_transaction(
         &mut self,
         producer: ProducerIdAndEpoch,
@@ -166,7 +167,7 @@ impl OffsetEntry {
         }
     }
 
-    /// A transaction has ended. If it was committed, its offset counts unless the log has a later one.
+    /// Ends a transaction. If it was committed, its offset takes effect unless the log has a later one.
     pub(crate) fn end_transaction(&mut self, producer: ProducerIdAndEpoch, is_committed: bool) {
         let Some(pending) = &mut self.pending else { return };
         let Some((order, value)) = pending.transactions.remove(&producer) else { return };
@@ -176,8 +177,8 @@ impl OffsetEntry {
         }
     }
 
-    /// The offsets and bytes that count against the limits. An offset that is about to replace the committed
-    /// one shares its place, so a group at the limit can go on committing, also in transactions.
+    /// Returns the offsets and bytes that count against the limits. An offset that is about to replace the committed
+    /// one shares its slot, so a group at the limit can keep committing, also in transactions.
     fn usage(&self) -> [usize; 2] {
         let count = usize::from(self.may_exist());
         let bytes = self.extras.as_ref().map_or(0, |extras| extras.metadata.len());
@@ -186,7 +187,8 @@ impl OffsetEntry {
         [count.max(pending.transactions.len()), bytes.max(writing).max(pending.transaction_bytes)]
     }
 
-    /// What a commit with `bytes` of metadata adds to [`Self::usage`]; `producer` if it is transactional.
+    /// Returns how much a commit with `bytes` of metadata adds to [`Self::usage`]. `producer` is set for a
+    /// transactional commit.
     fn growth(&self, producer: Option<ProducerIdAndEpoch>, bytes: usize) -> [usize; 2] {
         let (mut count, mut bytes) = (1, bytes);
         if let (Some(producer), Some(pending)) = (producer, &self.pending) {
@@ -198,7 +200,7 @@ impl OffsetEntry {
         [count.saturating_sub(used_count), bytes.saturating_sub(used_bytes)]
     }
 
-    /// Frees what is no longer needed. False if nothing is left.
+    /// Frees state that is no longer needed. Returns false if the entry is now empty.
     fn tidy(&mut self) -> bool {
         self.pending.take_if(|pending| pending.write.is_none() && pending.transactions.is_empty());
         self.is_committed || self.pending.is_some()
@@ -226,23 +228,23 @@ impl GroupOffsets {
         self.entries.get(&TopicPartition::new(topic.clone(), partition))
     }
 
-    /// All entries, by topic and partition.
+    /// Iterates over all entries, ordered by topic and partition.
     pub(crate) fn entries(&self) -> impl Iterator<Item = (&TopicPartition, &OffsetEntry)> {
         self.entries.iter_from(None)
     }
 
-    /// The entries of one topic.
+    /// Iterates over the entries of one topic.
     pub(crate) fn of_topic(&self, topic: &Arc<str>) -> impl Iterator<Item = (&TopicPartition, &OffsetEntry)> {
         let first = TopicPartition::new(topic.clone(), i32::MIN);
         self.entries.iter_from(Some(&first)).take_while(move |(key, _)| key.topic == *topic)
     }
 
-    /// All committed offsets, by topic and partition.
+    /// Iterates over all committed offsets, ordered by topic and partition.
     pub(crate) fn committed(&self) -> impl Iterator<Item = (&Arc<str>, i32, OffsetCommitRecord)> {
         self.entries().filter_map(|(key, entry)| Some((&key.topic, key.partition, entry.committed()?)))
     }
 
-    /// What a commit would add; `producer` if it is transactional.
+    /// Returns the usage that a commit would add. `producer` is set for a transactional commit.
     pub(crate) fn growth(
         &self,
         key: &TopicPartition,
@@ -254,7 +256,7 @@ impl GroupOffsets {
         [(Resource::Offsets, count), (Resource::GroupBytes, bytes)]
     }
 
-    /// Changes an entry, which is created and removed as needed. Returns whether it exists afterwards.
+    /// Updates an entry, creating or removing it as needed. Returns whether it exists afterwards.
     pub(crate) fn update(&mut self, key: TopicPartition, change: impl FnOnce(&mut OffsetEntry)) -> bool {
         let mut new = OffsetEntry::default();
         let existing = self.entries.get_mut(&key);

@@ -1,4 +1,4 @@
-//! Heartbeat: keeps a member's session alive, and tells the member when it has to join again.
+//! Heartbeat: keeps a member's session alive, and notifies the member when it must rejoin.
 
 use chronik_base::ErrorCode;
 

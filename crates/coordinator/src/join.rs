@@ -1,4 +1,4 @@
-//! JoinGroup: a member wants to be in the next generation.
+//! JoinGroup: a member joins the next generation.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,11 +17,11 @@ use crate::request::JoinGroupRequest;
 use crate::subscription::subscribed_topics;
 use crate::timers::Timer;
 
-/// From this version on a dynamic member first gets its id, and then joins with it (KIP-394).
+/// The first version in which a dynamic member is issued an id before it joins with that id (KIP-394).
 const MEMBER_ID_REQUIRED_FROM: i16 = 4;
-/// From this version on a leader can be told to skip the assignment (KIP-814).
+/// The first version in which a leader can be instructed to skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT_FROM: i16 = 9;
-/// What a member id adds to its prefix: a hyphen and a UUID.
+/// The length of a member id's suffix: a hyphen and a UUID.
 const ID_SUFFIX_BYTES: usize = 37;
 
 impl GroupCoordinator {
@@ -69,15 +69,15 @@ impl GroupCoordinator {
     }
 }
 
-/// The member that a join comes from, if it is in the group already.
+/// Returns the member that sent a JoinGroup request, if it is already in the group.
 fn known_member<'a>(group: &'a Group, request: &JoinGroupRequest) -> Option<&'a Member> {
-    // A static member that comes back without its id takes the place that it has.
+    // A static member that rejoins without a member id reuses its existing slot.
     let instance_id = request.group_instance_id.as_deref().filter(|_| request.member_id.is_empty());
     let known = instance_id.and_then(|instance_id| group.static_member(instance_id));
     group.member(known.as_ref().unwrap_or(&request.member_id))
 }
 
-/// What a join adds to the state of the node.
+/// Returns the usage that a JoinGroup request adds to the node.
 fn growth(group: &Group, request: &JoinGroupRequest) -> [(Resource, usize); 2] {
     let protocols = protocol_bytes(&request.protocols);
     let instance_id = request.group_instance_id.as_deref().map_or(0, str::len);
@@ -87,7 +87,7 @@ fn growth(group: &Group, request: &JoinGroupRequest) -> [(Resource, usize); 2] {
         Some(member) => (0, protocols.saturating_sub(protocol_bytes(&member.protocols))),
         None if request.member_id.is_empty() => (1, new + id_prefix(request).len() + ID_SUFFIX_BYTES),
         None if group.pending_joins.contains_key(&request.member_id) => (0, new),
-        // It is rejected as unknown.
+        // The request will be rejected because the member is unknown.
         None => (0, 0),
     };
     [(Resource::Members, members), (Resource::GroupBytes, bytes)]
@@ -97,8 +97,8 @@ fn id_prefix(request: &JoinGroupRequest) -> &str {
     request.group_instance_id.as_ref().unwrap_or(&request.client_id)
 }
 
-/// True if the group has room for this member. During a rebalance only members that have already joined
-/// count: a group that became too large drops those that come last.
+/// Returns true if the group has room for this member. During a rebalance, only members that have already rejoined
+/// count, so an oversized group drops the members that rejoin last.
 fn has_room(group: &Group, request: &JoinGroupRequest, max_size: usize) -> bool {
     let member = known_member(group, request);
     match group.state {
@@ -110,7 +110,8 @@ fn has_room(group: &Group, request: &JoinGroupRequest, max_size: usize) -> bool 
     }
 }
 
-/// A join was refused for good: if its id had only been handed out, the others need not wait for it any more.
+/// Handles a permanently rejected JoinGroup request. If its member id was still pending, the other members stop waiting
+/// for it.
 fn stop_waiting_for(group: &mut Group, ctx: &mut GroupContext, member_id: &str) {
     ctx.timers.cancel(group.remove_pending_join(member_id));
     rebalance::complete_if_all_joined(group, ctx);
@@ -148,13 +149,12 @@ fn join_with_id(group: &mut Group, ctx: &mut GroupContext, id: RequestId, reques
     let leads = group.is_leader(member_id);
     match group.state {
         GroupState::PreparingRebalance => update_member(group, ctx, id, request),
-        // The answer to its first join may have been lost, so it is sent again.
+        // The response to the member's first JoinGroup request may have been lost, so send it again.
         GroupState::CompletingRebalance if same => {
             let members = if leads { group.members_for_leader() } else { Vec::new() };
             ctx.reply_join(id, rebalance::joined(group, member_id, members));
         }
-        // A leader joins again when the basis of its assignment has changed, for example a topic's
-        // partitions.
+        // A leader rejoins when the inputs of its assignment have changed, for example a topic's partitions.
         GroupState::Stable if same && !leads => {
             ctx.reply_join(id, rebalance::joined(group, member_id, Vec::new()));
         }
@@ -177,8 +177,8 @@ fn add_member(
     }
     let mut member = Member::joining(member_id, request, &ctx.config.limits);
     member.join = Some(id);
-    // The session can't end yet: the client sends no heartbeats before this join is answered. It can't be
-    // seen whether the client is still there either, so this wait has a limit.
+    // The session must not expire yet, because the client sends no heartbeats until it gets this response. There is
+    // also no way to know whether the client is still alive, so the wait is bounded.
     ctx.start_session(&group.id, &mut member, ctx.config.new_member_join_timeout_ms);
     group.add(member, &request.protocol_type);
     rebalance::begin_or_complete(group, ctx);
@@ -191,7 +191,7 @@ fn update_member(group: &mut Group, ctx: &mut GroupContext, id: RequestId, reque
     rebalance::begin_or_complete(group, ctx);
 }
 
-/// A static member came back and does not know its id. It replaces its former self, which is fenced.
+/// Handles a static member that rejoins without a member id. It replaces its previous incarnation, which is fenced.
 fn replace_static_member(
     group: &mut Group,
     ctx: &mut GroupContext,
@@ -209,7 +209,7 @@ fn replace_static_member(
         if let Some(sync) = old.sync.take() {
             ctx.reject_sync(sync, ErrorCode::FencedInstanceId);
         }
-        // While it waits for a rebalance, its session does not end.
+        // The session does not expire while the member waits for a rebalance.
         old.is_new = false;
         ctx.end_session(old);
     }
@@ -222,8 +222,8 @@ fn replace_static_member(
     let has_other_topics = topics_of(group, &new_id) != topics;
     match group.state {
         GroupState::Stable if group.select_protocol() == group.protocol && !has_other_topics => {
-            // The assignment stays the same, so there is no rebalance. But the log must have the new id
-            // before the client gets it.
+            // The assignment is unchanged, so no rebalance is needed. But the new id must be in the log before the
+            // client receives it.
             let leads = group.is_leader(&new_id);
             let response = if request.api_version >= SKIP_ASSIGNMENT_FROM {
                 let members = if leads { group.members_for_leader() } else { Vec::new() };
@@ -231,7 +231,7 @@ fn replace_static_member(
                 response.skip_assignment = leads;
                 response
             } else {
-                // Older clients would compute an assignment if they were told that they are the leader.
+                // Older clients would compute an assignment if the response named them as the leader.
                 let mut response = rebalance::joined(group, &new_id, Vec::new());
                 response.leader = led_by.unwrap_or_default();
                 response
@@ -251,14 +251,14 @@ fn replace_static_member(
     }
 }
 
-/// The topics that a member consumes, if they are known.
+/// Returns the topics that a member subscribes to, if they are known.
 fn topics_of(group: &Group, member_id: &str) -> Option<BTreeSet<Arc<str>>> {
     let metadata = group.member(member_id)?.metadata(group.protocol.as_deref()?);
     let mut topics = BTreeSet::new();
     (group.is_consumer_group() && subscribed_topics(&metadata, &mut topics)).then_some(topics)
 }
 
-/// An id like Kafka's: a prefix that people recognise and 36 characters of a random UUID.
+/// Creates a member id in Kafka's format: a recognisable prefix and a random 36-character UUID.
 fn new_member_id(prefix: &str, random: [u8; 16]) -> Arc<str> {
     let hex = Uuid::from_random(random).to_hex();
     let mut id = String::with_capacity(prefix.len() + ID_SUFFIX_BYTES);

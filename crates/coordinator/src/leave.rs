@@ -1,7 +1,7 @@
 //! LeaveGroup: members leave, or an administrator removes them.
 //!
-//! The answer does not wait for the log. If the log still has such a member after a restart, its session
-//! times out.
+//! The response does not wait for the log. If the log still contains such a member after a restart, its session times
+//! out.
 
 use std::sync::Arc;
 

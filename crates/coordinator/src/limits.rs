@@ -1,23 +1,23 @@
-//! Limits on the state that clients can make the coordinators of one node hold.
+//! Limits on the state that clients can create in the coordinators of one node.
 //!
-//! Every piece of state owns a [`Charge`], which returns its share when it is dropped. A request is checked
-//! only for what it adds. So stored state always loads, and above a limit clients can still update and delete
-//! what exists. Coordinators check and charge without a common lock: requests that are in flight together can
-//! exceed a limit by their own size.
+//! Every piece of state owns a [`Charge`], which releases its share when dropped. A request is checked only for the
+//! state that it adds. So stored state always loads, and clients can still update and delete existing state above a
+//! limit. Coordinators check and charge without a shared lock, so concurrent requests can exceed a limit by their own
+//! size.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use chronik_base::ErrorCode;
 
-/// Something that coordinators hold a limited amount of.
+/// A kind of coordinator state that has a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Resource {
     /// Groups, with or without members.
     Groups,
     /// Committed offsets, and those of open transactions.
     Offsets,
-    /// Group members, and member ids that were handed out and not yet used.
+    /// Group members, and member ids that were issued but not yet used.
     Members,
     /// Bytes of group and member ids, subscriptions, assignments and offset metadata.
     GroupBytes,
@@ -44,14 +44,14 @@ impl Resource {
 pub struct LimitExceeded {
     /// The group or transactional id of the request.
     pub name: Arc<str>,
-    /// The resource that ran out.
+    /// The exhausted resource.
     pub resource: Resource,
     /// How much the request would have added.
     pub requested: usize,
 }
 
 impl LimitExceeded {
-    /// The error that the client gets.
+    /// The error returned to the client.
     pub const ERROR: ErrorCode = ErrorCode::PolicyViolation;
 }
 
@@ -76,30 +76,30 @@ impl Limits {
         &self.0[resource as usize]
     }
 
-    /// Sets a limit. State above it stays.
+    /// Sets a limit. Existing state above it is kept.
     pub fn set_max(&self, resource: Resource, max: usize) {
-        // Called for every request, on any core: write only when it changes.
+        // This runs for every request, on any core, so write only if the value changes.
         if self.max(resource) != max {
             self.account(resource).max.store(max, Ordering::Relaxed);
         }
     }
 
-    /// The limit.
+    /// Returns the limit.
     pub fn max(&self, resource: Resource) -> usize {
         self.account(resource).max.load(Ordering::Relaxed)
     }
 
-    /// How much is in use.
+    /// Returns the current usage.
     pub fn used(&self, resource: Resource) -> usize {
         self.account(resource).used.load(Ordering::Relaxed)
     }
 
-    /// Whether `amount` more is within the limit. Zero always is.
+    /// Returns true if adding `amount` stays within the limit. Adding zero always does.
     pub(crate) fn has_room(&self, resource: Resource, amount: usize) -> bool {
         amount == 0 || self.used(resource).saturating_add(amount) <= self.max(resource)
     }
 
-    /// Checks that there is room for what a request about `name` adds.
+    /// Checks that the state added by a request for `name` fits the limits.
     pub(crate) fn check(&self, name: &Arc<str>, growth: &[(Resource, usize)]) -> Result<(), LimitExceeded> {
         match growth.iter().find(|(resource, amount)| !self.has_room(*resource, *amount)) {
             Some(&(resource, requested)) => Err(LimitExceeded { name: name.clone(), resource, requested }),
@@ -107,7 +107,7 @@ impl Limits {
         }
     }
 
-    /// Charges two resources until the result is dropped, even above their limits.
+    /// Charges two resources until the result is dropped, even if that exceeds their limits.
     pub(crate) fn charge(&self, resources: [Resource; 2], amounts: [usize; 2]) -> Charge {
         let mut charge = Charge { limits: self.clone(), resources, amounts: [0; 2] };
         charge.set(amounts);

@@ -11,7 +11,7 @@ use crate::records::MemberRecord;
 use crate::request::JoinGroupRequest;
 use crate::timers::TimerHandle;
 
-/// The memory of a member's protocol, apart from its name and metadata, in bytes.
+/// The memory overhead of one of a member's protocols, excluding its name and metadata, in bytes.
 const PROTOCOL_OVERHEAD: usize = 160;
 
 /// A member of a group.
@@ -23,25 +23,25 @@ pub(crate) struct Member {
     pub(crate) client_host: Arc<str>,
     pub(crate) session_timeout_ms: u64,
     pub(crate) rebalance_timeout_ms: u64,
-    /// Supported protocols with their metadata, the preferred first.
+    /// The supported protocols with their metadata, in order of preference.
     pub(crate) protocols: Vec<(Arc<str>, Bytes)>,
     /// Set with [`Member::assign`].
     pub(crate) assignment: Bytes,
     /// The member has never completed a rebalance, so its client cannot send heartbeats yet.
     pub(crate) is_new: bool,
-    /// The join that waits for the rebalance to end.
+    /// The JoinGroup request that is waiting for the rebalance to complete.
     pub(crate) join: Option<RequestId>,
-    /// The sync that waits for the leader's assignment.
+    /// The SyncGroup request that is waiting for the leader's assignment.
     pub(crate) sync: Option<RequestId>,
-    /// When the session ends. The timer may be set earlier: a heartbeat only changes this field, and a timer
-    /// that fires too early is set again.
+    /// When the session expires. The timer may be set earlier: a heartbeat only updates this field, and a timer that
+    /// fires too early is rearmed.
     pub(crate) session_deadline: u64,
     pub(crate) session_timer: Option<TimerHandle>,
     charge: Charge,
 }
 
 impl Member {
-    /// A member that joins for the first time.
+    /// Creates a member that joins for the first time.
     pub(crate) fn joining(id: Arc<str>, request: &JoinGroupRequest, limits: &Limits) -> Self {
         let mut member = Self {
             id,
@@ -63,7 +63,7 @@ impl Member {
         member
     }
 
-    /// A member of a stable group, read from the log.
+    /// Restores a member of a stable group from the log.
     pub(crate) fn loaded(record: MemberRecord, protocol: Arc<str>, limits: &Limits) -> Self {
         let session_timeout_ms = millis(record.session_timeout_ms);
         let mut member = Self {
@@ -101,14 +101,14 @@ impl Member {
         self.charge.set([1, names + protocol_bytes(&self.protocols) + self.assignment.len()]);
     }
 
-    /// Updates timeouts and protocols from a join.
+    /// Updates the timeouts and protocols from a JoinGroup request.
     pub(crate) fn update(&mut self, request: &JoinGroupRequest) {
         self.session_timeout_ms = millis(request.session_timeout_ms);
         self.rebalance_timeout_ms = match request.rebalance_timeout_ms {
             ..0 => self.session_timeout_ms,
             timeout => millis(timeout),
         };
-        // A protocol that is named twice must not count twice among those that the members have in common.
+        // A protocol that is listed twice must count only once towards the members' common protocols.
         let mut seen = BTreeSet::new();
         self.protocols = request
             .protocols
@@ -119,12 +119,12 @@ impl Member {
         self.recharge();
     }
 
-    /// True if a join has the same protocols as the member.
+    /// Returns true if `protocols` equals the member's protocols.
     pub(crate) fn matches(&self, protocols: &[(Arc<str>, Bytes)]) -> bool {
         self.protocols == protocols
     }
 
-    /// The metadata that the member sent for a protocol.
+    /// Returns the metadata that the member sent for a protocol.
     pub(crate) fn metadata(&self, protocol: &str) -> Bytes {
         self.protocols
             .iter()
@@ -133,12 +133,12 @@ impl Member {
             .unwrap_or_default()
     }
 
-    /// The member's favourite among the candidates.
+    /// Returns the member's preferred protocol among the candidates.
     pub(crate) fn vote(&self, candidates: &BTreeSet<Arc<str>>) -> Option<Arc<str>> {
         self.protocols.iter().map(|(name, _)| name).find(|name| candidates.contains(*name)).cloned()
     }
 
-    /// The member as a record of the group's metadata.
+    /// Returns the member's entry in the group metadata record.
     pub(crate) fn record(&self, protocol: &str, assignment: Bytes) -> MemberRecord {
         MemberRecord {
             member_id: self.id.clone(),
@@ -153,13 +153,12 @@ impl Member {
     }
 }
 
-/// The memory of a member's protocols, in bytes.
+/// Returns the memory used by a member's protocols, in bytes.
 pub(crate) fn protocol_bytes(protocols: &[(Arc<str>, Bytes)]) -> usize {
     protocols.iter().map(|(name, metadata)| name.len() + metadata.len() + PROTOCOL_OVERHEAD).sum()
 }
 
-/// A copy of its own, so that the request's whole frame doesn't stay in memory for as long as the member
-/// lives.
+/// Copies the bytes, so that the member does not keep the request's whole frame alive.
 pub(crate) fn owned(bytes: &Bytes) -> Bytes {
     Bytes::copy_from_slice(bytes)
 }

@@ -1,4 +1,4 @@
-//! OffsetCommit, OffsetFetch and OffsetDelete, and the removal of a deleted topic's offsets.
+//! OffsetCommit, OffsetFetch and OffsetDelete, and the cleanup of a deleted topic's offsets.
 
 use std::sync::Arc;
 
@@ -16,25 +16,25 @@ use crate::response::{
 };
 use crate::transactions::ProducerIdAndEpoch;
 
-/// From this version on a member of an unknown group is told that the group is unknown (KIP-848).
+/// The first version in which a member of an unknown group gets `GROUP_ID_NOT_FOUND` (KIP-848).
 const GROUP_ID_NOT_FOUND_FROM: i16 = 9;
-/// The most that one request may have written, in bytes: 64 MiB.
+/// The maximum number of bytes that one request may write to the log: 64 MiB.
 const WRITTEN_BYTES_MAX: usize = 64 << 20;
-/// What the record of an offset takes beside the names in it, about.
+/// The approximate size of an offset record, excluding the names in it.
 const RECORD_BYTES: usize = 64;
 
-/// Commits and removals to write.
+/// Offset commits and deletions to write.
 #[derive(Default)]
 pub(crate) struct OffsetWrites(Vec<(OffsetKey, Option<OffsetCommitRecord>)>);
 
 impl OffsetWrites {
-    /// Adds the removal of an offset.
+    /// Adds the deletion of an offset.
     pub(crate) fn remove(&mut self, ctx: &mut GroupContext, group: &mut Group, key: OffsetKey) {
         begin_write(ctx, group, &key, None);
         self.0.push((key, None));
     }
 
-    /// Writes the records. Without any, the answer is sent at once.
+    /// Writes the records. If there are none, the response is sent immediately.
     pub(crate) fn write(self, ctx: &mut GroupContext, reply: Option<(RequestId, Response)>) {
         if !self.0.is_empty() {
             let records = self.0.iter().map(|(key, value)| key.record(value.clone())).collect();
@@ -45,7 +45,7 @@ impl OffsetWrites {
     }
 }
 
-/// Notes that the next write changes an offset. Later fetches of the group wait for it.
+/// Records that the next write changes an offset. The group's later OffsetFetch requests wait for it.
 fn begin_write(
     ctx: &mut GroupContext,
     group: &mut Group,
@@ -57,8 +57,8 @@ fn begin_write(
     group.offset_write = Some(token);
 }
 
-/// Validates each partition of a commit; `producer` if it is transactional. Returns the accepted offsets, which
-/// must go into the next write, and the response for when that has succeeded.
+/// Validates each partition of a commit. `producer` is set for a transactional commit. Returns the accepted offsets,
+/// which must go into the next write, and the response to send if that write succeeds.
 pub(crate) fn begin_commit(
     ctx: &mut GroupContext,
     group: &mut Group,
@@ -112,7 +112,7 @@ impl GroupCoordinator {
             }
         };
         let now = ctx.now;
-        // A commit also shows that the member is alive.
+        // A commit also counts as a heartbeat.
         if matches!(group.state, GroupState::Stable | GroupState::PreparingRebalance) {
             let group_id = group.id.clone();
             if let Some(member) = group.member_mut(&request.member_id) {
@@ -126,8 +126,8 @@ impl GroupCoordinator {
         writes.write(ctx, Some((id, response)));
     }
 
-    /// The group of a commit, if the sender may commit to it. A client that is not a member creates the group;
-    /// a member of a group that does not exist gets the error `unknown`.
+    /// Returns the group of a commit, if the sender may commit to it. A commit by a non-member creates the group. A
+    /// member of a nonexistent group gets the error `unknown`.
     pub(crate) fn group_to_commit(
         &mut self,
         request: &OffsetCommitRequest,
@@ -242,8 +242,8 @@ impl GroupCoordinator {
         writes.write(ctx, Some((id, Response::OffsetDelete(response))));
     }
 
-    /// Removes the selected offsets of a topic from all groups, including those that are being written or are
-    /// part of an open transaction.
+    /// Deletes the selected offsets of a topic from all groups, including those that are being written or are part of
+    /// an open transaction.
     pub(crate) fn remove_offsets_of(&mut self, topic: &Arc<str>, is_selected: impl Fn(&OffsetEntry) -> bool) {
         let ctx = &mut self.ctx;
         let mut keys = Vec::new();
@@ -263,14 +263,13 @@ impl GroupCoordinator {
     }
 }
 
-/// Whether the sender may commit. With a transaction, its coordinator has seen to it that only one producer
-/// does: so a client that does not name its member is taken at its word.
+/// Checks whether the sender may commit. For a transactional commit, the transaction coordinator already ensures that
+/// only one producer does, so a client that omits its member id is trusted.
 fn check_commit(group: &Group, request: &OffsetCommitRequest, in_transaction: bool) -> Result<(), ErrorCode> {
     if group.is(GroupState::Dead) {
         return Err(ErrorCode::CoordinatorNotAvailable);
     }
-    // A client that is not a member (an administrator, or a consumer with assigned partitions) may commit
-    // while the group has no members.
+    // A non-member (an administrator, or a consumer with manual assignment) may commit while the group is empty.
     if request.generation < 0 && group.is(GroupState::Empty) {
         return Ok(());
     }
@@ -288,8 +287,8 @@ fn check_commit(group: &Group, request: &OffsetCommitRequest, in_transaction: bo
     Ok(())
 }
 
-/// Whether there may be a record for each of so many partitions of these topics. Each repeats the names of its group
-/// and its topic, and a request may name a partition again and again.
+/// Checks that one record for each of these topics' partitions stays within the write limit. Every record repeats the
+/// group and topic names, and a request may list a partition any number of times.
 fn fits_log<'a>(group: &str, topics: impl Iterator<Item = (&'a Arc<str>, usize)>) -> Result<(), ErrorCode> {
     let bytes = topics.fold(0usize, |bytes, (topic, partitions)| {
         bytes.saturating_add(partitions.saturating_mul(group.len() + topic.len() + RECORD_BYTES))
@@ -298,6 +297,6 @@ fn fits_log<'a>(group: &str, topics: impl Iterator<Item = (&'a Arc<str>, usize)>
 }
 
 fn metadata_fits(partition: &OffsetCommitPartition, max: usize) -> bool {
-    // A text never has more UTF-16 units than bytes.
+    // A string never has more UTF-16 code units than bytes.
     partition.metadata.as_deref().is_none_or(|text| text.len() <= max || text.encode_utf16().count() <= max)
 }

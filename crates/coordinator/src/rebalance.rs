@@ -1,4 +1,4 @@
-//! The steps of a rebalance: it begins, members join, the generation changes, members fetch their
+//! The phases of a rebalance: it starts, members rejoin, the generation is incremented, and members fetch their
 //! assignments.
 
 use std::sync::Arc;
@@ -14,12 +14,12 @@ use crate::group::{Group, GroupState, InitialDelay};
 use crate::response::{JoinGroupMember, JoinGroupResponse};
 use crate::timers::Timer;
 
-/// If only absent static members are left, a rebalance looks for them no more often than this, in
-/// milliseconds. Their rebalance timeout may be close to 0, and their sessions long.
+/// The minimum interval, in milliseconds, at which a rebalance rechecks when only absent static members remain. Their
+/// rebalance timeout may be close to 0 while their sessions are long.
 const ABSENT_MEMBERS_WAIT_MIN_MS: u64 = 1_000;
 
-/// A member joined or changed. Begins a rebalance, or completes the current one if this was the last missing
-/// member.
+/// Handles a member that joined or changed. Starts a rebalance, or completes the current one if this was the last
+/// missing member.
 pub(crate) fn begin_or_complete(group: &mut Group, ctx: &mut GroupContext) {
     match group.state {
         GroupState::Empty | GroupState::CompletingRebalance | GroupState::Stable => begin(group, ctx),
@@ -28,7 +28,7 @@ pub(crate) fn begin_or_complete(group: &mut Group, ctx: &mut GroupContext) {
     }
 }
 
-/// Begins a rebalance. Members hear of it in their heartbeats and have to join again.
+/// Starts a rebalance. Members learn of it from their heartbeat responses and must rejoin.
 pub(crate) fn begin(group: &mut Group, ctx: &mut GroupContext) {
     if group.is(GroupState::CompletingRebalance) {
         drop_assignments(group, ctx, ErrorCode::RebalanceInProgress);
@@ -53,15 +53,15 @@ pub(crate) fn begin(group: &mut Group, ctx: &mut GroupContext) {
     }
 }
 
-/// Ends the joining phase if every member has joined. The first rebalance of an empty group goes on waiting,
-/// as more members may come.
+/// Completes the join phase if every member has joined. The first rebalance of an empty group keeps waiting, because
+/// more members may arrive.
 pub(crate) fn complete_if_all_joined(group: &mut Group, ctx: &mut GroupContext) {
     if group.is(GroupState::PreparingRebalance) && group.initial_delay.is_none() && group.all_joined() {
         complete(group, ctx);
     }
 }
 
-/// The time to join is over.
+/// Handles the timeout of the join phase.
 pub(crate) fn on_join_timer(group: &mut Group, ctx: &mut GroupContext) {
     group.join_timer = None;
     if !group.is(GroupState::PreparingRebalance) {
@@ -78,7 +78,7 @@ pub(crate) fn on_join_timer(group: &mut Group, ctx: &mut GroupContext) {
     }
 }
 
-/// The time to fetch assignments is over. Members that did not are removed.
+/// Handles the timeout of the sync phase. Members that have not fetched their assignment are removed.
 pub(crate) fn on_sync_timer(group: &mut Group, ctx: &mut GroupContext) {
     group.sync_timer = None;
     let in_generation = matches!(group.state, GroupState::CompletingRebalance | GroupState::Stable);
@@ -92,7 +92,7 @@ pub(crate) fn on_sync_timer(group: &mut Group, ctx: &mut GroupContext) {
     begin(group, ctx);
 }
 
-/// Removes a member. The others take over its partitions.
+/// Removes a member and rebalances, so that the others take over its partitions.
 pub(crate) fn remove_and_rebalance(
     group: &mut Group,
     ctx: &mut GroupContext,
@@ -107,7 +107,7 @@ pub(crate) fn remove_and_rebalance(
     }
 }
 
-/// Removes a member. Its waiting requests are refused, so that its client joins again if it is alive.
+/// Removes a member. Its pending requests are rejected, so that its client rejoins if it is alive.
 pub(crate) fn remove_member(group: &mut Group, ctx: &mut GroupContext, member: &str, why: DepartureReason) {
     let Some(mut member) = group.remove(member) else { return };
     ctx.actions.push(Action::MemberLeft(Departure::new(&group.id, group.generation, &member, why)));
@@ -120,7 +120,7 @@ pub(crate) fn remove_member(group: &mut Group, ctx: &mut GroupContext, member: &
     }
 }
 
-/// Discards all assignments, and refuses the members that wait for theirs.
+/// Discards all assignments, and rejects the pending SyncGroup requests.
 pub(crate) fn drop_assignments(group: &mut Group, ctx: &mut GroupContext, error: ErrorCode) {
     let id = group.id.clone();
     for member in group.members_mut() {
@@ -132,7 +132,7 @@ pub(crate) fn drop_assignments(group: &mut Group, ctx: &mut GroupContext, error:
     }
 }
 
-/// The answer to a member's join, for the current generation.
+/// Builds a member's JoinGroup response for the current generation.
 pub(crate) fn joined(group: &Group, member: &Arc<str>, members: Vec<JoinGroupMember>) -> JoinGroupResponse {
     JoinGroupResponse {
         error: ErrorCode::None,
@@ -146,8 +146,8 @@ pub(crate) fn joined(group: &Group, member: &Arc<str>, members: Vec<JoinGroupMem
     }
 }
 
-/// Ends the joining phase. Members that did not join are removed, but static members stay until their session
-/// ends.
+/// Completes the join phase. Members that did not rejoin are removed, but static members remain until their session
+/// expires.
 fn complete(group: &mut Group, ctx: &mut GroupContext) {
     ctx.timers.cancel(group.join_timer.take());
     let missing: Vec<Arc<str>> = group
@@ -160,7 +160,7 @@ fn complete(group: &mut Group, ctx: &mut GroupContext) {
         remove_member(group, ctx, &member, DepartureReason::NotRejoined(within));
     }
     if group.size() > 0 && !group.elect_joined_leader() {
-        // Only static members are left, and none has come back yet.
+        // Only static members remain, and none has rejoined yet.
         let timeout = group.rebalance_timeout_ms().max(ABSENT_MEMBERS_WAIT_MIN_MS);
         set_join_timer(group, ctx, timeout);
         return;

@@ -1,4 +1,4 @@
-//! The records of `__consumer_offsets`, as values. The broker translates them from and to bytes.
+//! The records of `__consumer_offsets`, in decoded form. The broker serializes and deserializes them.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use chronik_base::{Timestamp, TopicId};
 /// One record of `__consumer_offsets`: a key and, unless it is a tombstone, a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {
-    /// An offset committed by a group (key version 1 in Kafka's schema), or its removal.
+    /// An offset committed by a group (key version 1 in Kafka's schema), or its deletion.
     OffsetCommit {
         /// The group's id.
         group: Arc<str>,
@@ -16,10 +16,10 @@ pub enum Record {
         topic: Arc<str>,
         /// The partition's index.
         partition: i32,
-        /// What was committed; `None` is a tombstone.
+        /// The committed offset; `None` is a tombstone.
         value: Option<OffsetCommitRecord>,
     },
-    /// A group's generation and members (key version 2 in Kafka's schema), or the group's removal.
+    /// A group's generation and members (key version 2 in Kafka's schema), or the group's deletion.
     GroupMetadata {
         /// The group's id.
         group: Arc<str>,
@@ -35,18 +35,19 @@ pub struct OffsetCommitRecord {
     pub offset: i64,
     /// The leader epoch of the last record read, or -1.
     pub leader_epoch: i32,
-    /// The topic's id, zero if it was not known. An offset is not valid for a topic of another id (KIP-848).
+    /// The topic's id, zero if it was unknown. An offset is not valid for a topic with a different id (KIP-848).
     pub topic_id: TopicId,
-    /// The client's own text, empty if it gave none.
+    /// The client-defined metadata, empty if there is none.
     pub metadata: Arc<str>,
-    /// When it was committed, by the coordinator's wall clock.
+    /// The commit time, by the coordinator's wall clock.
     pub commit_timestamp_ms: Timestamp,
-    /// When it expires, if the client asked for a retention time (OffsetCommit versions 2 to 4).
+    /// The expiry time, if the client requested a retention time (OffsetCommit versions 2 to 4).
     pub expire_timestamp_ms: Option<Timestamp>,
 }
 
 impl OffsetCommitRecord {
-    /// False if the offset was committed for another topic of the same name. An unknown id matches any.
+    /// Returns false if the offset was committed for a different topic of the same name. An unknown id matches any
+    /// topic.
     pub fn is_for(&self, topic_id: TopicId) -> bool {
         self.topic_id == topic_id || self.topic_id.is_zero() || topic_id.is_zero()
     }
@@ -63,7 +64,7 @@ pub struct GroupMetadataRecord {
     pub protocol: Option<Arc<str>>,
     /// The leader's member id; `None` in a group without members.
     pub leader: Option<Arc<str>>,
-    /// When the group entered its present state; `None` in records of an old version.
+    /// When the group entered its current state; `None` in old record versions.
     pub state_timestamp_ms: Option<Timestamp>,
     /// The members with their assignments.
     pub members: Vec<MemberRecord>,
@@ -76,16 +77,16 @@ pub struct MemberRecord {
     pub member_id: Arc<str>,
     /// The member's `group.instance.id`, if it is static (KIP-345).
     pub group_instance_id: Option<Arc<str>>,
-    /// The client id of the member's join.
+    /// The client id from the member's JoinGroup request.
     pub client_id: Arc<str>,
     /// The address that the member joined from.
     pub client_host: Arc<str>,
-    /// How long the member may take to rejoin, in milliseconds; -1 in records of an old version.
+    /// How long the member may take to rejoin, in milliseconds; -1 in old record versions.
     pub rebalance_timeout_ms: i32,
-    /// How long the member may be silent, in milliseconds.
+    /// How long the member may go without a heartbeat, in milliseconds.
     pub session_timeout_ms: i32,
     /// The metadata that the member sent for the chosen protocol.
     pub subscription: Bytes,
-    /// What the leader assigned to the member.
+    /// The member's assignment from the leader.
     pub assignment: Bytes,
 }

@@ -1,12 +1,11 @@
-//! The requests that a group coordinator serves. They show a wire version only where Kafka's behaviour
-//! depends on it.
+//! The requests that a group coordinator serves. They carry a wire version only where Kafka's behaviour depends on it.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_base::TopicId;
 
-/// Any request.
+/// A request to the group coordinator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "each variant is documented by its type")]
 pub enum Request {
@@ -15,7 +14,7 @@ pub enum Request {
     Heartbeat(HeartbeatRequest),
     LeaveGroup(LeaveGroupRequest),
     OffsetCommit(OffsetCommitRequest),
-    /// Commits offsets with a transaction. The answer is that of a commit.
+    /// Commits offsets as part of a transaction. The response is an OffsetCommit response.
     TxnOffsetCommit(TxnOffsetCommitRequest),
     OffsetFetch(OffsetFetchRequest),
     OffsetDelete(OffsetDeleteRequest),
@@ -24,11 +23,11 @@ pub enum Request {
     DeleteGroups(DeleteGroupsRequest),
 }
 
-/// A member wants to be in the next generation.
+/// Joins a member to the next generation.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct JoinGroupRequest {
-    /// The request's version. From 4 on a new dynamic member first gets its id (KIP-394). From 9 on a static
-    /// leader that comes back is told to skip the assignment (KIP-814).
+    /// The request's version. From version 4, a new dynamic member is first issued its id (KIP-394). From version 9, a
+    /// rejoining static leader is instructed to skip the assignment (KIP-814).
     pub api_version: i16,
     /// The group's id.
     pub group_id: Arc<str>,
@@ -36,44 +35,44 @@ pub struct JoinGroupRequest {
     pub member_id: Arc<str>,
     /// The member's `group.instance.id`, if it is static (KIP-345).
     pub group_instance_id: Option<Arc<str>>,
-    /// The client id of the request's header.
+    /// The client id from the request header.
     pub client_id: Arc<str>,
-    /// The client's address, as Kafka writes it (`/10.0.0.1`).
+    /// The client's address, in Kafka's format (`/10.0.0.1`).
     pub client_host: Arc<str>,
-    /// How long the member may be silent, in milliseconds.
+    /// How long the member may go without a heartbeat, in milliseconds.
     pub session_timeout_ms: i32,
-    /// How long the member may take to rejoin, in milliseconds; negative (version 0): the session timeout.
+    /// How long the member may take to rejoin, in milliseconds. If negative (version 0), the session timeout applies.
     pub rebalance_timeout_ms: i32,
     /// The members' protocol type, `consumer` for consumers.
     pub protocol_type: Arc<str>,
-    /// The protocols (assignors) that the member supports, the preferred first, each with its metadata.
+    /// The protocols (assignors) that the member supports, in order of preference, each with its metadata.
     pub protocols: Vec<(Arc<str>, Bytes)>,
-    /// 16 random bytes, from which the id of a new member is made.
+    /// 16 random bytes, used to generate a new member's id.
     pub random: [u8; 16],
 }
 
-/// A member fetches its assignment. The leader also sends the assignments of all.
+/// Fetches a member's assignment. The leader also sends the assignments of all members.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct SyncGroupRequest {
-    /// The request's version. From 5 on protocol type and name are mandatory (KIP-559).
+    /// The request's version. From version 5, the protocol type and name are mandatory (KIP-559).
     pub api_version: i16,
     /// The group's id.
     pub group_id: Arc<str>,
-    /// The generation in the answer to the member's join.
+    /// The generation from the member's JoinGroup response.
     pub generation: i32,
     /// The member's id.
     pub member_id: Arc<str>,
     /// The member's `group.instance.id`, if it is static.
     pub group_instance_id: Option<Arc<str>>,
-    /// The protocol type in the answer to the member's join.
+    /// The protocol type from the member's JoinGroup response.
     pub protocol_type: Option<Arc<str>>,
-    /// The protocol in the answer to the member's join.
+    /// The protocol name from the member's JoinGroup response.
     pub protocol_name: Option<Arc<str>>,
-    /// From the leader: each member's assignment.
+    /// Each member's assignment. Sent only by the leader.
     pub assignments: Vec<(Arc<str>, Bytes)>,
 }
 
-/// A member is alive.
+/// Keeps a member's session alive.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct HeartbeatRequest {
     /// The group's id.
@@ -86,7 +85,7 @@ pub struct HeartbeatRequest {
     pub group_instance_id: Option<Arc<str>>,
 }
 
-/// Says that members leave.
+/// Removes members from a group.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct LeaveGroupRequest {
     /// The group's id.
@@ -95,21 +94,21 @@ pub struct LeaveGroupRequest {
     pub members: Vec<MemberIdentity>,
 }
 
-/// A member by its id, or a static one by its instance id alone.
+/// Identifies a member by its member id, or a static member by its instance id alone.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct MemberIdentity {
     /// The member's id. Empty to remove a static member with any id (KIP-345).
     pub member_id: Arc<str>,
     /// The member's `group.instance.id`, if it is static.
     pub group_instance_id: Option<Arc<str>>,
-    /// Why it leaves, as its client says (KIP-800).
+    /// The client-supplied reason for leaving (KIP-800).
     pub reason: Option<Arc<str>>,
 }
 
 /// Commits offsets.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct OffsetCommitRequest {
-    /// The request's version. From 9 on a member of an unknown group is told `GROUP_ID_NOT_FOUND` (KIP-848).
+    /// The request's version. From version 9, a member of an unknown group gets `GROUP_ID_NOT_FOUND` (KIP-848).
     pub api_version: i16,
     /// The group's id; may be empty.
     pub group_id: Arc<str>,
@@ -119,18 +118,18 @@ pub struct OffsetCommitRequest {
     pub member_id: Arc<str>,
     /// The member's `group.instance.id`, if it is static.
     pub group_instance_id: Option<Arc<str>>,
-    /// How long to keep the offsets, in milliseconds (versions 2 to 4). Negative: the broker's setting.
+    /// How long to retain the offsets, in milliseconds (versions 2 to 4). If negative, the broker's setting applies.
     pub retention_time_ms: i64,
     /// The topics.
     pub topics: Vec<OffsetCommitTopic>,
 }
 
-/// Commits offsets with a transaction (KIP-98, KIP-447): they count if the transaction is committed.
+/// Commits offsets as part of a transaction (KIP-98, KIP-447). They take effect if the transaction commits.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct TxnOffsetCommitRequest {
-    /// The offsets. Retention time and version have no meaning here.
+    /// The offsets. The retention time and version are ignored.
     pub commit: OffsetCommitRequest,
-    /// The transaction, which has the coordinator's partition already.
+    /// The transaction, to which the coordinator's partition has already been added.
     pub transaction: InTransaction,
 }
 
@@ -141,7 +140,8 @@ pub struct InTransaction {
     pub producer_id: i64,
     /// The producer's epoch.
     pub producer_epoch: i16,
-    /// What the log wants to see with the transaction's first write (KIP-890). It has no meaning here.
+    /// The verification guard that the log requires with the transaction's first write (KIP-890). Opaque to the
+    /// coordinator.
     pub guard: Option<u64>,
 }
 
@@ -150,7 +150,7 @@ pub struct InTransaction {
 pub struct OffsetCommitTopic {
     /// The topic's name.
     pub topic: Arc<str>,
-    /// The topic's id, zero if it is not known.
+    /// The topic's id, zero if unknown.
     pub topic_id: TopicId,
     /// Its partitions.
     pub partitions: Vec<OffsetCommitPartition>,
@@ -165,18 +165,18 @@ pub struct OffsetCommitPartition {
     pub offset: i64,
     /// The leader epoch of the last record read, or -1.
     pub leader_epoch: i32,
-    /// The client's own text.
+    /// The client-defined metadata.
     pub metadata: Option<Arc<str>>,
 }
 
-/// Asks for a group's committed offsets.
+/// Fetches a group's committed offsets.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct OffsetFetchRequest {
     /// The group's id; may be empty.
     pub group_id: Arc<str>,
     /// Topics with their partitions; `None` for all offsets of the group.
     pub topics: Option<Vec<TopicPartitions>>,
-    /// Say of which offsets an open transaction may still change them (KIP-447).
+    /// Whether to report the offsets that an open transaction may still change (KIP-447).
     pub require_stable: bool,
 }
 
@@ -185,38 +185,37 @@ pub struct OffsetFetchRequest {
 pub struct TopicPartitions {
     /// The topic's name.
     pub topic: Arc<str>,
-    /// The topic's id, zero if it does not matter. OffsetFetch leaves out offsets of a topic with another id.
+    /// The topic's id, or zero to match any. OffsetFetch omits the offsets of a topic with a different id.
     pub topic_id: TopicId,
     /// Indexes of its partitions.
     pub partitions: Vec<i32>,
 }
 
-/// Removes committed offsets of a group that does not consume the topic (KIP-496).
+/// Deletes committed offsets of topics that the group does not subscribe to (KIP-496).
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct OffsetDeleteRequest {
     /// The group's id.
     pub group_id: Arc<str>,
-    /// The offsets to remove.
+    /// The offsets to delete.
     pub topics: Vec<TopicPartitions>,
 }
 
-/// Asks for descriptions of groups.
+/// Describes groups.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct DescribeGroupsRequest {
-    /// The request's version. From 6 on an unknown group is an error; before that it is a dead group
+    /// The request's version. From version 6, an unknown group is an error; earlier versions report it as dead
     /// (KIP-1043).
     pub api_version: i16,
     /// Ids of the groups.
     pub groups: Vec<Arc<str>>,
 }
 
-/// Asks for the list of groups.
+/// Lists groups.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct ListGroupsRequest {
-    /// Only groups in one of these states, in upper or lower case; all if empty (KIP-518).
+    /// Selects groups in one of these states, case-insensitively; all if empty (KIP-518).
     pub states_filter: Vec<Arc<str>>,
-    /// Only groups of one of these types, in upper or lower case; all if empty (KIP-848). All groups here are
-    /// `classic`.
+    /// Selects groups of one of these types, case-insensitively; all if empty (KIP-848). All groups here are `classic`.
     pub types_filter: Vec<Arc<str>>,
 }
 

@@ -1,4 +1,4 @@
-//! The answers of a group coordinator.
+//! The responses of a group coordinator.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use crate::group::GroupState;
 use crate::records::OffsetCommitRecord;
 use crate::request::{OffsetCommitRequest, Request};
 
-/// Any answer.
+/// A response from the group coordinator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "each variant is documented by its type")]
 pub enum Response {
@@ -25,10 +25,10 @@ pub enum Response {
     DeleteGroups(DeleteGroupsResponse),
 }
 
-/// The answer to a join: the new generation, or an error.
+/// The JoinGroup response: the new generation, or an error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinGroupResponse {
-    /// What went wrong.
+    /// The error code.
     pub error: ErrorCode,
     /// The generation, or -1.
     pub generation: i32,
@@ -38,11 +38,11 @@ pub struct JoinGroupResponse {
     pub protocol_name: Option<Arc<str>>,
     /// The leader's member id, or empty.
     pub leader: Arc<str>,
-    /// The leader need not compute an assignment (KIP-814).
+    /// Whether the leader should skip computing an assignment (KIP-814).
     pub skip_assignment: bool,
     /// The member's id.
     pub member_id: Arc<str>,
-    /// For the leader: all members.
+    /// All members. Sent only to the leader.
     pub members: Vec<JoinGroupMember>,
 }
 
@@ -53,52 +53,52 @@ pub struct JoinGroupMember {
     pub member_id: Arc<str>,
     /// The member's `group.instance.id`, if it is static.
     pub group_instance_id: Option<Arc<str>>,
-    /// The metadata that it sent for the chosen protocol.
+    /// The member's metadata for the chosen protocol.
     pub metadata: Bytes,
 }
 
-/// Answers a sync with the member's assignment.
+/// The SyncGroup response, with the member's assignment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SyncGroupResponse {
-    /// What went wrong.
+    /// The error code.
     pub error: ErrorCode,
     /// The members' protocol type.
     pub protocol_type: Option<Arc<str>>,
     /// The chosen protocol.
     pub protocol_name: Option<Arc<str>>,
-    /// What the leader assigned.
+    /// The member's assignment from the leader.
     pub assignment: Bytes,
 }
 
-/// Answers a heartbeat.
+/// The Heartbeat response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeartbeatResponse {
-    /// What went wrong.
+    /// The error code.
     pub error: ErrorCode,
 }
 
-/// Answers a leave.
+/// The LeaveGroup response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaveGroupResponse {
-    /// What went wrong with the request as a whole. Below version 3 the answer has a single error: this one
-    /// or, if there is none, that of the only member.
+    /// The top-level error. Below version 3, the response has a single error: this one or, if there is none, that of
+    /// the only member.
     pub error: ErrorCode,
     /// The result for each member.
     pub members: Vec<LeaveGroupMember>,
 }
 
-/// The result for one member that had to leave.
+/// The result for one leaving member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaveGroupMember {
-    /// The member's id, as the request gave it.
+    /// The member's id, as given in the request.
     pub member_id: Arc<str>,
-    /// The member's `group.instance.id`, as the request gave it.
+    /// The member's `group.instance.id`, as given in the request.
     pub group_instance_id: Option<Arc<str>>,
-    /// What went wrong.
+    /// The error code.
     pub error: ErrorCode,
 }
 
-/// The answer to a commit, with an error for each partition.
+/// The OffsetCommit response, with an error code for each partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OffsetCommitResponse {
     /// The request's topics.
@@ -114,10 +114,10 @@ pub struct TopicErrors {
     pub partitions: Vec<(i32, ErrorCode)>,
 }
 
-/// The answer with committed offsets.
+/// The OffsetFetch response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OffsetFetchResponse {
-    /// The error for the group as a whole.
+    /// The group-level error.
     pub error: ErrorCode,
     /// The requested topics, or all.
     pub topics: Vec<OffsetFetchTopic>,
@@ -130,35 +130,35 @@ pub struct OffsetFetchTopic {
     pub topic: Arc<str>,
     /// Partitions and their commits. On the wire `None` is offset -1, epoch -1 and empty metadata.
     pub partitions: Vec<(i32, Option<OffsetCommitRecord>)>,
-    /// Those of them whose offset may change with a transaction that is open, where only stable ones were
-    /// asked for (KIP-447).
+    /// The partitions whose offset an open transaction may still change, if the request required stable offsets
+    /// (KIP-447).
     pub unstable: Vec<i32>,
 }
 
-/// The answer to a removal of offsets.
+/// The OffsetDelete response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OffsetDeleteResponse {
-    /// The error for the request as a whole.
+    /// The top-level error.
     pub error: ErrorCode,
     /// The request's topics; empty if the whole request failed.
     pub topics: Vec<TopicErrors>,
 }
 
-/// The answer with descriptions of groups.
+/// The DescribeGroups response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribeGroupsResponse {
     /// The groups, in the order of the request.
     pub groups: Vec<GroupDescription>,
 }
 
-/// What a group is like.
+/// The description of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupDescription {
-    /// What went wrong.
+    /// The error code.
     pub error: ErrorCode,
     /// The group's id.
     pub group_id: Arc<str>,
-    /// Its state. On the wire `None` is an empty text.
+    /// The group's state. `None` is encoded as an empty string.
     pub state: Option<GroupState>,
     /// The members' protocol type, or empty.
     pub protocol_type: Arc<str>,
@@ -168,33 +168,33 @@ pub struct GroupDescription {
     pub members: Vec<MemberDescription>,
 }
 
-/// What a member is like.
+/// The description of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberDescription {
     /// The member's id.
     pub member_id: Arc<str>,
     /// The member's `group.instance.id`, if it is static.
     pub group_instance_id: Option<Arc<str>>,
-    /// The client id of the member's join.
+    /// The client id from the member's JoinGroup request.
     pub client_id: Arc<str>,
     /// The address that the member joined from.
     pub client_host: Arc<str>,
-    /// The metadata that it sent for the chosen protocol; empty unless the group is stable.
+    /// The member's metadata for the chosen protocol; empty unless the group is stable.
     pub metadata: Bytes,
-    /// What the leader assigned.
+    /// The member's assignment from the leader.
     pub assignment: Bytes,
 }
 
-/// The answer with the list of groups.
+/// The ListGroups response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListGroupsResponse {
-    /// What went wrong.
+    /// The error code.
     pub error: ErrorCode,
     /// The groups, by id.
     pub groups: Vec<GroupListing>,
 }
 
-/// A group in a list.
+/// One group in a ListGroups response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupListing {
     /// The group's id.
@@ -205,7 +205,7 @@ pub struct GroupListing {
     pub state: GroupState,
 }
 
-/// The answer to a removal of groups.
+/// The DeleteGroups response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeleteGroupsResponse {
     /// Group and error, in the order of the request.
@@ -213,7 +213,7 @@ pub struct DeleteGroupsResponse {
 }
 
 impl JoinGroupResponse {
-    /// A join that failed.
+    /// Builds an error response.
     pub(crate) fn refusal(error: ErrorCode, member_id: Arc<str>) -> Self {
         Self {
             error,
@@ -229,21 +229,21 @@ impl JoinGroupResponse {
 }
 
 impl SyncGroupResponse {
-    /// A sync that failed.
+    /// Builds an error response.
     pub(crate) fn refusal(error: ErrorCode) -> Self {
         Self { error, protocol_type: None, protocol_name: None, assignment: Bytes::new() }
     }
 }
 
 impl LeaveGroupResponse {
-    /// A leave that failed as a whole.
+    /// Builds a response with a top-level error.
     pub(crate) fn refusal(error: ErrorCode) -> Self {
         Self { error, members: Vec::new() }
     }
 }
 
 impl OffsetCommitResponse {
-    /// A commit that failed for every partition.
+    /// Builds a response with the same error for every partition.
     pub(crate) fn refusal(error: ErrorCode, request: &OffsetCommitRequest) -> Self {
         let topics = request.topics.iter().map(|topic| TopicErrors {
             topic: topic.topic.clone(),
@@ -254,14 +254,14 @@ impl OffsetCommitResponse {
 }
 
 impl OffsetDeleteResponse {
-    /// A removal that failed as a whole.
+    /// Builds a response with a top-level error.
     pub(crate) fn refusal(error: ErrorCode) -> Self {
         Self { error, topics: Vec::new() }
     }
 }
 
 impl GroupDescription {
-    /// A group that can't be described, or a dead one (without an `error`).
+    /// Describes a group that failed with `error` or, if there is no error, a dead group.
     pub(crate) fn without_members(error: ErrorCode, group_id: Arc<str>, state: Option<GroupState>) -> Self {
         Self {
             error,
@@ -275,7 +275,7 @@ impl GroupDescription {
 }
 
 impl Response {
-    /// The answer to a request that fails as a whole.
+    /// Builds the response to a request that fails as a whole.
     pub fn refusal(error: ErrorCode, request: &Request) -> Self {
         match request {
             Request::JoinGroup(request) => {
@@ -306,7 +306,7 @@ impl Response {
         }
     }
 
-    /// Changes an answer that was to report a successful write into one that reports its failure.
+    /// Turns a response that was prepared for a successful write into one that reports the write's failure.
     pub(crate) fn fail(&mut self, error: ErrorCode) {
         fn fail_topics(topics: &mut [TopicErrors], error: ErrorCode) {
             for (_, result) in topics.iter_mut().flat_map(|topic| &mut topic.partitions) {

@@ -1,16 +1,16 @@
-//! Reads the topics from a consumer's metadata.
+//! Parses the subscribed topics from a consumer's metadata.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The most topic names that are read. Each takes many times more memory than it does in the request.
+/// The maximum number of topic names to parse. Each takes many times more memory than it does in the request.
 const TOPICS_MAX: usize = 100_000;
 
-/// Adds the topics of a consumer's subscription to `topics`. False if the bytes are not a subscription, or if
-/// that makes more than [`TOPICS_MAX`] topics.
+/// Adds the topics of a consumer's subscription to `topics`. Returns false if the bytes are not a subscription, or if
+/// the total would exceed [`TOPICS_MAX`] topics.
 ///
-/// The layout (`ConsumerProtocolSubscription`) is a version, then a list of topic names. Later versions only
-/// add fields at the end, so the first ones can be read in all versions.
+/// The layout (`ConsumerProtocolSubscription`) is a version followed by a list of topic names. Later versions only
+/// append fields, so this prefix can be parsed in every version.
 pub(crate) fn subscribed_topics(metadata: &[u8], topics: &mut BTreeSet<Arc<str>>) -> bool {
     read(metadata, topics).is_some()
 }

@@ -16,7 +16,7 @@ use crate::rebalance;
 use crate::request::SyncGroupRequest;
 use crate::response::SyncGroupResponse;
 
-/// From this version on the request must name protocol type and protocol (KIP-559).
+/// The first version in which the request must include the protocol type and name (KIP-559).
 const PROTOCOL_REQUIRED_FROM: i16 = 5;
 
 impl GroupCoordinator {
@@ -41,7 +41,7 @@ impl GroupCoordinator {
             if let Some(response) = assignment_of(group, &request.member_id) {
                 ctx.reply_sync(id, response);
             }
-            // Its next heartbeat comes an interval after the answer.
+            // The member's next heartbeat comes one interval after this response.
             let group_id = group.id.clone();
             if let Some(member) = group.member_mut(&request.member_id) {
                 ctx.keep_session(&group_id, member);
@@ -82,7 +82,7 @@ fn check(group: &Group, request: &SyncGroupRequest) -> Result<(), ErrorCode> {
     }
 }
 
-/// A member asked for its assignment. When all members have, the wait for them is over.
+/// Records that a member has sent SyncGroup. Once all members have, the sync phase is complete.
 fn note_sync(group: &mut Group, ctx: &mut GroupContext, member: &str) {
     group.pending_syncs.remove(member);
     if group.pending_syncs.is_empty() {
@@ -110,7 +110,7 @@ fn write_assignment(group: &mut Group, ctx: &mut GroupContext, request: &SyncGro
     group.assignment_write = Some(ctx.persist_group(&group.id, record, write));
 }
 
-/// The generation's assignment is in the log. Every member that waits gets its own.
+/// Sends each waiting member its assignment, once the generation's assignment is in the log.
 pub(crate) fn on_assignment_written(
     group: &mut Group,
     ctx: &mut GroupContext,
@@ -127,7 +127,7 @@ pub(crate) fn on_assignment_written(
         if let Some(response) = assignment_of(group, &member_id) {
             ctx.reply_sync(sync, response);
         }
-        // A session that ended while the member waited was not counted, so it restarts now.
+        // A session timeout was ignored while the member was waiting, so restart the session now.
         if let Some(member) = group.member_mut(&member_id) {
             ctx.keep_session(&id, member);
         }

@@ -1,22 +1,22 @@
-//! Timers, ordered by time.
+//! A queue of timers, ordered by deadline.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What a timer is about.
+/// The purpose of a timer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Timer {
-    /// The session of a member, or the time in which a new member id has to be used.
+    /// A member's session timeout, or the deadline for using a newly issued member id.
     Session { group: Arc<str>, member: Arc<str> },
-    /// The time in which members may join.
+    /// The timeout of the join phase.
     Join { group: Arc<str> },
-    /// The time in which members must fetch their assignment.
+    /// The deadline for members to fetch their assignment.
     Sync { group: Arc<str> },
-    /// The next step of the search for expired offsets.
+    /// The next step of the scan for expired offsets.
     Expiry,
 }
 
-/// A timer that is set: its deadline, and a number that orders timers with the same deadline.
+/// A handle to an armed timer: its deadline, and a sequence number that orders timers with the same deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TimerHandle {
     deadline: u64,
@@ -24,7 +24,7 @@ pub(crate) struct TimerHandle {
 }
 
 impl TimerHandle {
-    /// When it fires, on the monotonic clock.
+    /// Returns when the timer fires, on the monotonic clock.
     pub(crate) fn deadline(self) -> u64 {
         self.deadline
     }
@@ -53,12 +53,12 @@ impl TimerQueue {
         }
     }
 
-    /// The next deadline.
+    /// Returns the next deadline.
     pub(crate) fn next_deadline(&self) -> Option<u64> {
         self.by_deadline.first_key_value().map(|(handle, _)| handle.deadline)
     }
 
-    /// Takes the earliest timer that is due at `now`.
+    /// Removes and returns the earliest timer that is due at `now`.
     pub(crate) fn pop_due(&mut self, now: u64) -> Option<Timer> {
         if self.next_deadline()? > now {
             return None;
@@ -66,12 +66,12 @@ impl TimerQueue {
         self.by_deadline.pop_first().map(|(_, timer)| timer)
     }
 
-    /// Forgets every timer.
+    /// Cancels all timers.
     pub(crate) fn clear(&mut self) {
         self.by_deadline.clear();
     }
 
-    /// How many timers are set.
+    /// Returns the number of armed timers.
     #[cfg(test)]
     fn len(&self) -> usize {
         self.by_deadline.len()

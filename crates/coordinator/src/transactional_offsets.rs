@@ -1,4 +1,4 @@
-//! TxnOffsetCommit: offsets that are committed with a transaction, or not at all (KIP-98, KIP-447).
+//! TxnOffsetCommit: offsets that are committed atomically with a transaction (KIP-98, KIP-447).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use crate::request::{InTransaction, TxnOffsetCommitRequest};
 use crate::response::{OffsetCommitResponse, Response};
 use crate::transactions::ProducerIdAndEpoch;
 
-/// The end of a producer's transaction, and with it of all that it wrote before `next_epoch`.
+/// The end of a producer's transaction, which covers everything that it wrote before `next_epoch`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct EndOfTransaction {
     pub(crate) producer_id: i64,
@@ -28,32 +28,32 @@ impl EndOfTransaction {
     }
 }
 
-/// Offsets of transactions that are open.
+/// The offsets of open transactions.
 #[derive(Debug, Default)]
 pub(crate) struct TransactionalOffsets {
-    /// The offsets that each producer has in the log. Their values are in the groups.
+    /// The keys of the offsets that each producer has written to the log. The values are stored in the groups.
     open: BTreeMap<ProducerIdAndEpoch, BTreeSet<OffsetKey>>,
-    /// Ends that came before the writes of their transaction were reported, each with the last of these.
+    /// Transaction ends that arrived before their writes completed, each with the token of the last such write.
     ended: Vec<(WriteToken, EndOfTransaction)>,
-    /// Ends that came while the log was read.
+    /// Transaction ends that arrived during loading.
     pub(crate) ended_early: Vec<EndOfTransaction>,
-    /// Offsets that were loaded.
+    /// The number of offsets loaded.
     loaded: u64,
 }
 
 impl TransactionalOffsets {
-    /// The place of the next record that is loaded.
+    /// Returns the log position of the next loaded record.
     pub(crate) fn next_loaded(&mut self) -> LogOrder {
         self.loaded += 1;
         LogOrder::loaded(self.loaded)
     }
 
-    /// A producer's offset is in the log.
+    /// Records that a producer's offset is in the log.
     pub(crate) fn add(&mut self, producer: ProducerIdAndEpoch, key: OffsetKey) {
         self.open.entry(producer).or_default().insert(key);
     }
 
-    /// The log has a tombstone for this entry: what transactions wrote before it will never count.
+    /// Handles a tombstone for this entry: offsets that transactions wrote before it never take effect.
     pub(crate) fn cancel(&mut self, key: &OffsetKey, entry: &OffsetEntry) {
         for (producer, _) in entry.transactions() {
             if self.open.get_mut(&producer).is_some_and(|keys| keys.remove(key) && keys.is_empty()) {
@@ -64,10 +64,10 @@ impl TransactionalOffsets {
 }
 
 impl GroupCoordinator {
-    /// As in Kafka, the commit creates the group, whatever becomes of the transaction.
+    /// Handles TxnOffsetCommit. As in Kafka, this creates the group regardless of the transaction's outcome.
     pub(crate) fn commit_in_transaction(&mut self, id: RequestId, request: &TxnOffsetCommitRequest) {
         let commit = &request.commit;
-        // Unlike with OffsetCommit, there are no old clients that need a group without a name.
+        // Unlike OffsetCommit, this API has no old clients that rely on an empty group id.
         let found = if commit.group_id.is_empty() {
             Err(ErrorCode::InvalidGroupId)
         } else {
@@ -91,7 +91,7 @@ impl GroupCoordinator {
         ctx.persist_in(request.transaction, records, write);
     }
 
-    /// A tombstone for this offset is about to be applied.
+    /// Cancels the transactional commits of an offset whose tombstone is about to be applied.
     pub(crate) fn cancel_transactional(&mut self, key: &OffsetKey) {
         if let Some(entry) =
             self.groups.get(&key.group).and_then(|group| group.offsets.get(&key.topic, key.partition))
@@ -100,7 +100,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// A transaction has ended. Its offsets count from now on, or never.
+    /// Handles the end of a transaction. Its offsets either take effect now or are discarded.
     pub(crate) fn transaction_ended(&mut self, end: EndOfTransaction) {
         let is_of = |write: &WriteCompletion| matches!(write, WriteCompletion::InTransaction { producer, .. } if end.ends(*producer));
         let last = self.ctx.writes.iter().rev().find(|(_, pending)| is_of(&pending.write));
@@ -110,7 +110,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Ends the transactions whose writes have all been reported.
+    /// Ends the transactions whose writes have all completed.
     pub(crate) fn end_transactions(&mut self) {
         if self.ctx.transactional.ended.is_empty() {
             return;
@@ -137,7 +137,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Takes a record of the log that belongs to a transaction, while loading.
+    /// Applies a transactional record from the log during loading.
     pub fn load_record_in_transaction(&mut self, producer: ProducerIdAndEpoch, record: Record) {
         let Record::OffsetCommit { group, topic, partition, value: Some(value) } = record else { return };
         if !self.is_loading() {
@@ -149,9 +149,9 @@ impl GroupCoordinator {
         self.ctx.transactional.add(producer, key);
     }
 
-    /// Takes a marker of the log, while loading.
+    /// Applies a transaction marker from the log during loading.
     pub fn load_end_of_transaction(&mut self, producer_id: i64, is_committed: bool) {
-        // What the log has behind the marker is not loaded yet.
+        // The records after the marker are not loaded yet.
         self.end_transaction(EndOfTransaction { producer_id, next_epoch: i16::MAX, is_committed });
     }
 }

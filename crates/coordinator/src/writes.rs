@@ -1,4 +1,4 @@
-//! What to do when records are safely in the log, or when their write failed.
+//! Handles completed and failed log writes.
 
 use std::sync::Arc;
 
@@ -14,12 +14,12 @@ use crate::response::Response;
 use crate::sync;
 
 impl GroupCoordinator {
-    /// Notes how a write ended. Results take effect in the order of the log, whatever order they are reported
-    /// in.
+    /// Records the result of a write. Results take effect in log order, regardless of the order in which they are
+    /// reported.
     pub(crate) fn persisted(&mut self, token: WriteToken, result: Result<(), ErrorCode>) {
         match self.ctx.writes.get_mut(&token) {
             Some(write) => write.result = Some(result),
-            // A write from before the coordinator resigned. Its request was answered then.
+            // A write from before the coordinator resigned, whose request already got its response.
             None => return,
         }
         while let Some(first) = self.ctx.writes.first_entry() {
@@ -40,7 +40,7 @@ impl GroupCoordinator {
             WriteCompletion::EmptyGroup => {}
             WriteCompletion::Assignment { group, generation, assignment } => {
                 let Some(group) = self.groups.get_mut(&group) else { return };
-                // Another rebalance may have begun. The members that waited have been told.
+                // Another rebalance may have started, in which case the waiting members already got their responses.
                 if group.assignment_write != Some(token)
                     || group.generation != generation
                     || !group.is(GroupState::CompletingRebalance)
@@ -57,7 +57,7 @@ impl GroupCoordinator {
             }
             WriteCompletion::StaticMember { group, generation, member, request, response } => {
                 let Some(group) = self.groups.get_mut(&group) else { return };
-                // A rebalance has begun meanwhile, and answers the join when it ends.
+                // A rebalance has started in the meantime, and responds to the JoinGroup request when it completes.
                 if !group.is(GroupState::Stable)
                     || group.generation != generation
                     || group.member(&member).is_none_or(|member| member.join != Some(request))
@@ -65,15 +65,14 @@ impl GroupCoordinator {
                     return;
                 }
                 group.take_join(&member);
-                // While the member waited, its session may have run out, and its timer with it.
+                // The member's session, and with it its timer, may have expired while it was waiting.
                 let group_id = group.id.clone();
                 if let Some(member) = group.member_mut(&member) {
                     ctx.keep_session(&group_id, member);
                 }
                 match result {
                     Ok(()) => ctx.reply_join(request, response),
-                    // The member keeps its new id, although no client knows it: the client comes again and
-                    // replaces it.
+                    // The member keeps its new id although no client knows it. The client retries and replaces it.
                     Err(error) => ctx.reject_join(request, error, Arc::default()),
                 }
             }
@@ -118,7 +117,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// The write of an offset record has ended. If the record is in the log, `apply` makes it take effect.
+    /// Handles the completed write of an offset record. If the record is in the log, `apply` makes it take effect.
     fn end_offset_write(
         &mut self,
         key: &OffsetKey,

@@ -1,4 +1,4 @@
-//! InitProducerId: a producer begins, or begins anew, and whoever had its id before is fenced.
+//! InitProducerId: initializes or reinitializes a producer, and fences the previous holder of its transactional id.
 
 use std::sync::Arc;
 
@@ -39,7 +39,7 @@ impl TransactionCoordinator {
             return reject(ErrorCode::ProducerFenced);
         }
         if value.state == TransactionState::Ongoing {
-            // Only who has the last epoch may go on with the one that the abort brings.
+            // Only the producer with the current epoch may continue with the epoch that results from the abort.
             let last_epoch = match request.current {
                 Some(current) if current.epoch != value.producer_epoch => {
                     return reject(ErrorCode::ProducerFenced);
@@ -74,8 +74,8 @@ impl TransactionCoordinator {
         self.change(id, value, last_epoch, Some((request_id, TransactionResponse::Init(Ok(producer)))))
     }
 
-    /// Aborts the open transaction, with an epoch that nobody has. `last_epoch` is the epoch of who may go on
-    /// with the new one, if anybody may.
+    /// Aborts the open transaction with an epoch that no producer holds. `last_epoch` is the epoch of the producer, if
+    /// any, that may continue with the new one.
     pub(super) fn abort_and_fence(&mut self, id: &Arc<str>, last_epoch: i16) {
         let Some(transaction) = self.transactions.get(id) else { return };
         let value = TransactionValue {
@@ -90,26 +90,27 @@ impl TransactionCoordinator {
     }
 }
 
-/// What a producer gets next.
+/// The next epoch or id to assign to a producer.
 enum NextEpoch {
     Epoch(i16),
-    /// A new producer id with epoch 0, because the epochs of the old one are used up.
+    /// A new producer id with epoch 0, because the old id's epochs are exhausted.
     ProducerId,
 }
 
-/// Whether a producer has the id that belongs to the transactional id, or had the one before and may not
-/// have heard of the change. One without epoch was just made: it is for whoever asks.
+/// Returns true if the producer holds the transactional id's producer id, or held the previous one and may have missed
+/// the change. An entry without an epoch was just created, and accepts any producer.
 fn is_known(value: &TransactionValue, current: ProducerIdAndEpoch) -> bool {
     value.producer_epoch == NO_PRODUCER_EPOCH
         || current.id == value.producer_id
         || (current.id == value.previous_producer_id && current.epoch >= LAST_EPOCH)
 }
 
-/// The epoch that a producer gets, and the one that it is known by if it asks again; `None` if it is fenced.
+/// Returns the producer's next epoch, and the epoch that identifies a retry of this request. Returns `None` if the
+/// producer is fenced.
 fn next_epoch(transaction: &Transaction, current: Option<ProducerIdAndEpoch>) -> Option<(NextEpoch, i16)> {
     let (epoch, last) = (transaction.value.producer_epoch, transaction.last_epoch);
     let is_new = epoch == NO_PRODUCER_EPOCH;
-    // It asks again for what it did not hear: nobody else has begun since, or there would be no last epoch.
+    // This is a retry after a lost response. No other producer has initialized since, or the last epoch would be unset.
     let is_retry = current.is_some_and(|current| !is_new && current.epoch != epoch && current.epoch == last);
     if current.is_some_and(|current| !is_new && current.epoch != epoch) && !is_retry {
         return None;

@@ -1,4 +1,4 @@
-//! The coordinator of the transactional ids of one partition of `__transaction_state`.
+//! The coordinator for the transactional ids in one partition of `__transaction_state`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -15,16 +15,15 @@ use crate::limits::{LimitExceeded, Limits, Resource};
 /// Settings of a [`TransactionCoordinator`]. `Default` gives Kafka's defaults, and no limits.
 #[derive(Clone, Debug)]
 pub struct TransactionConfig {
-    /// `transaction.max.timeout.ms`: the longest timeout that a producer may ask for.
+    /// `transaction.max.timeout.ms`: the longest transaction timeout that a producer may request.
     pub max_timeout_ms: i32,
-    /// `transactional.id.expiration.ms`: how long an id is kept after its last transaction.
+    /// `transactional.id.expiration.ms`: how long an id is retained after its last transaction.
     pub expiration_ms: i64,
-    /// `transaction.remove.expired.transaction.cleanup.interval.ms`: time from one search for expired ids to
-    /// the next.
+    /// `transaction.remove.expired.transaction.cleanup.interval.ms`: the interval between scans for expired ids.
     pub expiry_interval_ms: u64,
-    /// How long a request waits for the transaction before it to end. Then it is refused with
-    /// `CONCURRENT_TRANSACTIONS`, and the client asks again. Short, because other answers on the same
-    /// connection wait as well.
+    /// How long a request waits for the previous transaction to end. It is then rejected with
+    /// `CONCURRENT_TRANSACTIONS`, and the client retries. The wait is short because it also delays the other responses
+    /// on the same connection.
     pub max_wait_ms: u64,
     /// The limits that all coordinators of the node share.
     pub limits: Limits,
@@ -50,39 +49,39 @@ enum TransactionCoordinatorState {
     Resigned,
 }
 
-/// What to do when records are safely in the log, or when the write failed.
+/// The work to do when a write's records are durable in the log, or when the write has failed.
 #[derive(Debug)]
 pub(super) enum TransactionChange {
-    /// An id stands as `value` says from then on.
+    /// The id's state becomes `value`.
     Next {
         id: Arc<str>,
         value: TransactionValue,
         last_epoch: i16,
         replies: Vec<(RequestId, TransactionResponse)>,
     },
-    /// Markers are everywhere. That counts already.
+    /// All markers are written. This has already taken effect.
     Completed,
-    /// Ids are forgotten.
+    /// These ids are removed.
     Expired(Vec<Arc<str>>),
-    /// Nothing. The coordinator is still in office, and answers a request.
+    /// No state changes. The write confirms that this is still the active coordinator, so the response can be sent.
     Confirmed(RequestId, TransactionResponse),
 }
 
-/// What became of a request.
+/// The outcome of processing a request.
 pub(super) enum RequestOutcome {
     Respond(TransactionResponse),
-    /// It is answered when a write ends.
+    /// The response is sent when a write completes.
     Writing,
-    /// It has to wait until nothing is under way any more for its id.
+    /// The request must wait until its id has no operation in progress.
     Wait,
-    /// It needs a new producer id.
+    /// The request needs a new producer id.
     NeedsProducerId,
 }
 
-/// See the [module's documentation](super).
+/// The transaction coordinator. See the [module documentation](super).
 ///
-/// It begins by loading: pass the partition's records in order to [`load_record`](Self::load_record), then
-/// call [`loaded`](Self::loaded). Until then it answers `COORDINATOR_LOAD_IN_PROGRESS`.
+/// It starts in the loading state: pass the partition's records in order to [`load_record`](Self::load_record), then
+/// call [`loaded`](Self::loaded). Until then, requests get `COORDINATOR_LOAD_IN_PROGRESS`.
 #[derive(Debug)]
 pub struct TransactionCoordinator {
     phase: TransactionCoordinatorState,
@@ -94,18 +93,18 @@ pub struct TransactionCoordinator {
     next_token: u64,
     endings: BTreeMap<EndingId, Arc<str>>,
     next_ending: u64,
-    /// When something is due for an id: its transaction's timeout, or the limit of a request that waits.
+    /// The deadlines of each id: its transaction's timeout, or the timeout of a waiting request.
     pub(super) due: BTreeSet<(u64, Arc<str>)>,
-    /// When the next search for expired ids begins.
+    /// When the next scan for expired ids starts.
     pub(super) next_expiry: u64,
-    /// A producer id that nobody had before.
+    /// A producer id that has never been used.
     pub(super) spare_id: Option<i64>,
-    /// Requests that need one.
+    /// Requests that are waiting for a producer id.
     need_id: VecDeque<WaitingRequest>,
 }
 
 impl TransactionCoordinator {
-    /// A coordinator that waits to be loaded.
+    /// Creates a coordinator in the loading state.
     pub fn new(config: TransactionConfig) -> Self {
         Self {
             phase: TransactionCoordinatorState::Loading,
@@ -124,7 +123,7 @@ impl TransactionCoordinator {
         }
     }
 
-    /// Takes an event. Returns the actions to carry out, in order.
+    /// Handles an event and returns the actions to perform, in order.
     pub fn handle(&mut self, now: Now, event: TransactionEvent) -> Vec<TransactionAction> {
         self.now = now;
         match event {
@@ -150,14 +149,14 @@ impl TransactionCoordinator {
         std::mem::take(&mut self.actions)
     }
 
-    /// When the next [`TransactionEvent::Tick`] is due, on the monotonic clock. It may change with every
-    /// event. An early tick does no harm.
+    /// Returns when the next [`TransactionEvent::Tick`] is due, on the monotonic clock. Any event may change this. An
+    /// early tick is harmless.
     pub fn next_deadline(&self) -> Option<u64> {
         let due = self.due.first().map_or(u64::MAX, |(at, _)| *at);
         Some(due.min(self.next_expiry)).filter(|at| *at != u64::MAX)
     }
 
-    /// Takes a record of the log. Ignored after [`loaded`](Self::loaded).
+    /// Applies a record from the log. Ignored after [`loaded`](Self::loaded).
     pub fn load_record(&mut self, record: TransactionRecord) {
         if self.phase != TransactionCoordinatorState::Loading {
             return;
@@ -173,8 +172,8 @@ impl TransactionCoordinator {
         }
     }
 
-    /// All records are loaded: from now on the ids are served. Ends that the log has a decision for, and no
-    /// completion, go on.
+    /// Finishes loading and starts serving the ids. Transactions that are prepared but not completed in the log are
+    /// resumed.
     pub fn loaded(&mut self, now: Now) -> Vec<TransactionAction> {
         if self.phase == TransactionCoordinatorState::Loading {
             self.now = now;
@@ -186,9 +185,8 @@ impl TransactionCoordinator {
         std::mem::take(&mut self.actions)
     }
 
-    /// This node no longer leads the partition. All requests that wait, and all that come later, are answered
-    /// `NOT_COORDINATOR`. Everything is forgotten, and results that come later are ignored; markers that are
-    /// still to be written are now another node's concern.
+    /// Resigns because this node no longer leads the partition. All pending and future requests get `NOT_COORDINATOR`.
+    /// All state is unloaded, and late results are ignored. The next coordinator writes any outstanding markers.
     pub fn resign(&mut self) -> Vec<TransactionAction> {
         self.phase = TransactionCoordinatorState::Resigned;
         let error = ErrorCode::NotCoordinator;
@@ -205,31 +203,32 @@ impl TransactionCoordinator {
         std::mem::take(&mut self.actions)
     }
 
-    /// This node leads the partition again after [`resign`](Self::resign). Load its records again.
+    /// Returns to the loading state when this node leads the partition again after [`resign`](Self::resign). The caller
+    /// must reload its records.
     pub fn start_loading(&mut self) {
         if self.phase == TransactionCoordinatorState::Resigned {
             self.phase = TransactionCoordinatorState::Loading;
         }
     }
 
-    /// True while writes are under way. If you can, wait for them before [`resign`](Self::resign): otherwise
-    /// clients are told that a write failed which may succeed.
+    /// Returns true while writes are in flight. If possible, wait for them before calling [`resign`](Self::resign);
+    /// otherwise clients get an error for a write that may still succeed.
     pub fn has_writes(&self) -> bool {
         !self.writes.is_empty()
     }
 
-    /// How an id stands, if it is known.
+    /// Returns the state of a transactional id, if it is known.
     pub fn transaction(&self, transactional_id: &str) -> Option<&TransactionValue> {
         self.transactions.get(transactional_id).map(|transaction| &transaction.value)
     }
 
-    /// When the oldest transaction began that has not ended, by the wall clock. Looks at every id.
+    /// Returns the wall-clock start time of the oldest open transaction. Scans all ids.
     pub fn oldest_open(&self) -> Option<Timestamp> {
         let open = self.transactions.values().filter(|transaction| !transaction.value.state.is_idle());
         open.map(|transaction| transaction.value.started_ms).filter(|started| *started >= 0).min()
     }
 
-    /// How many ids are in each state, in the order of [`TransactionState::ALL`]. Looks at every id.
+    /// Counts the ids in each state, in the order of [`TransactionState::ALL`]. Scans all ids.
     pub fn by_state(&self) -> [(TransactionState, usize); 6] {
         TransactionState::ALL
             .map(|state| (state, self.transactions.values().filter(|t| t.value.state == state).count()))
@@ -237,7 +236,7 @@ impl TransactionCoordinator {
 
     // Requests.
 
-    /// Does what a request asks for, now or later.
+    /// Processes a request, or queues it for later.
     pub(super) fn process(&mut self, waiting: WaitingRequest) {
         let step = match &waiting.request {
             TransactionRequest::Init(request) => self.init(waiting.id, request),
@@ -280,7 +279,7 @@ impl TransactionCoordinator {
         }
     }
 
-    /// Goes on with the requests that waited for an id, in their order.
+    /// Resumes the requests that were waiting on an id, in order.
     fn resume(&mut self, id: &Arc<str>) {
         let Some(transaction) = self.transactions.get_mut(id).filter(|t| !t.is_busy()) else { return };
         for waiting in std::mem::take(&mut transaction.waiting) {
@@ -307,7 +306,7 @@ impl TransactionCoordinator {
         self.actions.push(TransactionAction::Reply { request, response });
     }
 
-    /// Checks that the node has room for what a request adds, and reports it if not.
+    /// Checks that the state a request adds fits the node's limits, and reports the violation if not.
     pub(super) fn admit(
         &mut self,
         id: &Arc<str>,
@@ -322,7 +321,7 @@ impl TransactionCoordinator {
 
     // Changes.
 
-    /// Writes how an id is to stand, and answers when that is in the log.
+    /// Writes an id's next state, and responds once it is in the log.
     pub(super) fn change(
         &mut self,
         id: &Arc<str>,
@@ -356,7 +355,7 @@ impl TransactionCoordinator {
     }
 
     fn persisted(&mut self, token: WriteToken, result: Result<(), ErrorCode>) {
-        // Else a write from before the coordinator resigned. Its requests were answered then.
+        // An unknown token is a write from before the coordinator resigned, whose requests already got their responses.
         let Some(change) = self.writes.remove(&token) else { return };
         let result = result.map_err(client_error);
         match &change {
@@ -381,8 +380,8 @@ impl TransactionCoordinator {
         }
     }
 
-    /// Who waited for the write would have it written again at once, and that would fail again at once. So
-    /// clients are told, and come again after their backoff; a timeout that is due is tried again later.
+    /// Handles a failed write. Resuming the waiting requests would repeat the write immediately, and it would fail
+    /// again. So clients get an error and retry after their backoff, and an abort for a due timeout is retried later.
     fn write_failed(&mut self, id: &Arc<str>, error: ErrorCode) {
         let Some(transaction) = self.transactions.get_mut(id) else { return };
         if transaction.value.state == TransactionState::Ongoing && transaction.deadline.is_none() {
@@ -410,13 +409,14 @@ impl TransactionCoordinator {
         }
     }
 
-    /// Brings timers and markers in line with how an id stands, and goes on with who waits.
+    /// Updates the timers and markers to match an id's state, and resumes the waiting requests.
     fn settle(&mut self, id: &Arc<str>) {
         let Some(transaction) = self.transactions.get_mut(id) else { return };
         let value = &transaction.value;
         match value.state {
             TransactionState::Ongoing => {
-                // It may have begun long ago, with another coordinator, whose clock may be ahead of this one.
+                // The transaction may have started long ago on another coordinator, whose clock may be ahead of this
+                // one.
                 let age = self.now.wall_ms.saturating_sub(value.started_ms).max(0);
                 let left = i64::from(value.timeout_ms).saturating_sub(age);
                 let deadline = self.now.monotonic_ms.saturating_add(u64::try_from(left).unwrap_or(0));
@@ -425,7 +425,7 @@ impl TransactionCoordinator {
                     self.due.insert((deadline, id.clone()));
                 }
             }
-            // What is due would else be kept until the timeout is over, for each transaction since.
+            // Otherwise every finished transaction would keep its deadline entry until its timeout passes.
             _ => {
                 if let Some(deadline) = transaction.deadline.take()
                     && transaction.waiting.iter().all(|waiting| waiting.until != deadline)
@@ -446,7 +446,7 @@ impl TransactionCoordinator {
             }
             self.actions.push(TransactionAction::WriteMarkers { ending, marker, partitions });
         }
-        // A producer id that was never in the log, and that nobody asks for any more.
+        // Drop a producer id that never reached the log and that no request is waiting for.
         if value_is_unwritten(transaction) {
             self.transactions.remove(id);
             return;
@@ -454,7 +454,7 @@ impl TransactionCoordinator {
         self.resume(id);
     }
 
-    /// Markers of an end are in the logs of these partitions.
+    /// Records that a transaction's markers are in the logs of these partitions.
     fn marked(&mut self, ending: EndingId, partitions: &[TopicPartition]) {
         let Some(id) = self.endings.get(&ending).cloned() else { return };
         let Some(transaction) = self.transactions.get_mut(&id) else { return };

@@ -8,13 +8,13 @@ use super::record::{TransactionState, TransactionValue};
 use super::{LAST_EPOCH, NO_PRODUCER_ID};
 use crate::event::RequestId;
 
-/// What an EndTxn leads to.
+/// The result of validating an EndTxn request.
 #[derive(Debug, PartialEq, Eq)]
 enum EndTxnVerdict {
     Reject(ErrorCode),
-    /// It was done before: the producer asks again because it did not hear of it.
+    /// The request is a retry of a completed EndTxn whose response was lost.
     Retry,
-    /// The transaction before, or a write, is under way.
+    /// The previous transaction or a write is still in progress.
     Wait,
     Decide,
 }
@@ -32,7 +32,8 @@ impl TransactionCoordinator {
         let value = &transaction.value;
         match classify_end(value, request, transaction.is_changing) {
             EndTxnVerdict::Reject(error) => return respond(Err(error)),
-            // A transaction of the last epoch took too long. The epoch that it was aborted with is no client's.
+            // A transaction in the last epoch timed out. The epoch that it was aborted with must not be given to a
+            // client.
             EndTxnVerdict::Retry if value.producer_epoch > LAST_EPOCH => {
                 let Some(new) = self.spare_id.take() else { return RequestOutcome::NeedsProducerId };
                 let next = TransactionValue {
@@ -73,19 +74,19 @@ impl TransactionCoordinator {
     }
 }
 
-/// What to do with an EndTxn. Where epochs change with each transaction, the producer's epoch tells whether
-/// it asks again for the last end, or ends the next one (the table in KIP-890):
+/// Classifies an EndTxn request. When the epoch is bumped with each transaction, the producer's epoch shows whether the
+/// request retries the last EndTxn or ends the next transaction (the table in KIP-890):
 ///
-/// | transaction | abort again | abort | commit again | commit |
+/// | state | abort retry | abort | commit retry | commit |
 /// |---|---|---|---|---|
-/// | Empty | fenced | done | fenced | refused |
-/// | CompleteAbort | as before | done | fenced | refused |
-/// | CompleteCommit | refused | done | as before | refused |
+/// | Empty | fenced | executed | fenced | rejected |
+/// | CompleteAbort | same response | executed | fenced | rejected |
+/// | CompleteCommit | rejected | executed | same response | rejected |
 fn classify_end(value: &TransactionValue, request: &EndRequest, is_changing: bool) -> EndTxnVerdict {
     let producer = request.producer;
     let is_current = producer == value.producer();
-    // The next epoch came with the end of its transaction. If the last one ended without, by a client that
-    // keeps its epoch, that client has fenced this one.
+    // The epoch was bumped by the end of this producer's transaction. If the last transaction instead ended without a
+    // bump, by a client that keeps its epoch, that client has fenced this one.
     let next_epoch = value.client_version >= 2 && producer.epoch.checked_add(1) == Some(value.producer_epoch);
     let ends_last = request.bumps_epoch && producer.id == value.producer_id && next_epoch;
     let is_retry = ends_last
@@ -109,8 +110,8 @@ fn classify_end(value: &TransactionValue, request: &EndRequest, is_changing: boo
     if !is_valid {
         return EndTxnVerdict::Reject(ErrorCode::ProducerFenced);
     }
-    // Who has the next epoch already ends the next transaction. Kafka takes it for fenced until this one is
-    // over.
+    // A producer that already has the next epoch is ending the next transaction. Kafka treats it as fenced until the
+    // current one completes.
     if is_changing || (value.state.is_ending() && request.bumps_epoch && is_current) {
         return EndTxnVerdict::Wait;
     }
@@ -134,13 +135,13 @@ fn classify_end(value: &TransactionValue, request: &EndRequest, is_changing: boo
 }
 
 impl TransactionValue {
-    /// The producer as clients know it.
+    /// Returns the producer id and epoch as clients know them.
     pub fn producer(&self) -> ProducerIdAndEpoch {
         ProducerIdAndEpoch { id: self.producer_id, epoch: self.producer_epoch }
     }
 
-    /// The producer that the next transaction is of. While one ends, its client has heard of a new id
-    /// already.
+    /// Returns the producer of the next transaction. While a transaction is ending, its client may already have
+    /// received a new producer id.
     pub(super) fn next_producer(&self) -> ProducerIdAndEpoch {
         match self.next_producer_id {
             NO_PRODUCER_ID => self.producer(),
@@ -148,7 +149,7 @@ impl TransactionValue {
         }
     }
 
-    /// What ends the transaction in its partitions.
+    /// Returns the marker that ends the transaction in its partitions.
     pub(super) fn marker(&self) -> Marker {
         Marker {
             producer: self.producer(),
@@ -157,7 +158,7 @@ impl TransactionValue {
         }
     }
 
-    /// How it stands when every partition has its marker.
+    /// Returns the state after every partition has its marker.
     pub(super) fn completed(&self, now_ms: Timestamp) -> Self {
         let has_next = self.next_producer_id != NO_PRODUCER_ID;
         Self {

@@ -1,9 +1,9 @@
-//! Answers that only the coordinator in office may give.
+//! The coordinator epoch check, for responses that only the active coordinator may send.
 //!
-//! A coordinator that was replaced, and does not know it yet, lacks what its successor has decided. If it
-//! answered on its own, a producer that did nothing wrong might have to give up, or one might hear that its
-//! transaction is committed because the last one was. So these answers wait for a write, which only the
-//! coordinator in office can make.
+//! A coordinator that has been replaced without knowing it lacks its successor's decisions. If it responded from
+//! memory, a well-behaved producer might get a fatal error, or a producer might see its transaction reported as
+//! committed because the previous one was. So these responses wait for a write, which only the active coordinator can
+//! complete.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use super::record::TransactionRecord;
 use crate::event::RequestId;
 
 impl TransactionCoordinator {
-    /// Answers once it is known that this is still the coordinator.
+    /// Sends the response once a write has confirmed that this is still the active coordinator.
     pub(super) fn confirm(&mut self, id: RequestId, response: TransactionResponse) {
         // No producer has an empty id, so the record changes nothing.
         let nothing = TransactionRecord { transactional_id: Arc::default(), value: None };
@@ -24,15 +24,15 @@ impl TransactionCoordinator {
 }
 
 impl TransactionRecord {
-    /// Whether it is written only to learn whether this is still the coordinator. Who has nobody that could
-    /// replace it need not write it.
+    /// Returns true if the record is written only to confirm that this is still the active coordinator. A coordinator
+    /// that no other node could replace may skip the write.
     pub fn changes_nothing(&self) -> bool {
         self.transactional_id.is_empty()
     }
 }
 
 impl TransactionResponse {
-    /// Whether a producer acts on the answer, and can't get over a wrong one by asking again.
+    /// Returns true if a producer acts on the response and cannot recover from a wrong one by retrying.
     pub(super) fn is_final(&self) -> bool {
         match self {
             TransactionResponse::AddPartitions(Ok(()))

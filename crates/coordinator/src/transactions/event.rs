@@ -1,4 +1,4 @@
-//! The events that a transaction coordinator takes, and the actions that it returns.
+//! The transaction coordinator's input events and output actions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,21 +23,21 @@ pub struct ProducerIdAndEpoch {
 pub struct InitRequest {
     /// The transactional id.
     pub transactional_id: Arc<str>,
-    /// How long a transaction may take, in milliseconds.
+    /// The transaction timeout, in milliseconds.
     pub timeout_ms: i32,
-    /// What the producer has already, if it only wants a new epoch after an error (KIP-360).
+    /// The producer's current id and epoch, if it only needs an epoch bump after an error (KIP-360).
     pub current: Option<ProducerIdAndEpoch>,
 }
 
-/// AddPartitionsToTxn; AddOffsetsToTxn with the partition of the group's offsets; and a partition's leader
-/// that was written to (KIP-890).
+/// AddPartitionsToTxn. Also used for AddOffsetsToTxn, with the group's offsets partition, and by a partition leader
+/// that received a transactional write (KIP-890).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AddPartitionsRequest {
     /// The transactional id.
     pub transactional_id: Arc<str>,
     /// The producer.
     pub producer: ProducerIdAndEpoch,
-    /// The partitions that are to join.
+    /// The partitions to add.
     pub partitions: Vec<TopicPartition>,
 }
 
@@ -48,70 +48,70 @@ pub struct EndRequest {
     pub transactional_id: Arc<str>,
     /// The producer.
     pub producer: ProducerIdAndEpoch,
-    /// Whether to commit; else to abort.
+    /// True to commit, false to abort.
     pub commit: bool,
-    /// Whether the client takes a new epoch with the answer (EndTxn from version 5 on, KIP-890).
+    /// Whether the client accepts a new epoch in the response (EndTxn version 5 and later, KIP-890).
     pub bumps_epoch: bool,
 }
 
-/// What ListTransactions asks for. Empty sets ask for everything.
+/// The filter of a ListTransactions request. An empty set matches everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ListFilter {
     /// Only these states.
     pub states: BTreeSet<TransactionState>,
-    /// Only these producers. There may be millions, and every coordinator is asked.
+    /// Only these producers. The set is shared, because it may have millions of entries and goes to every coordinator.
     pub producer_ids: Arc<BTreeSet<i64>>,
-    /// Only transactions that began longer ago than this, in milliseconds.
+    /// Only transactions that have been running for longer than this, in milliseconds.
     pub longer_than_ms: Option<i64>,
 }
 
-/// A client's request, or that of a partition's leader.
+/// A request from a client or from a partition leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TransactionRequest {
-    /// A producer begins or begins anew.
+    /// Initializes or reinitializes a producer.
     Init(InitRequest),
-    /// Partitions join.
+    /// Adds partitions to the transaction.
     AddPartitions(AddPartitionsRequest),
-    /// Have these partitions joined? Nothing changes.
+    /// Verifies that partitions are in the transaction, without changing anything.
     Verify(AddPartitionsRequest),
-    /// Commit or abort.
+    /// Commits or aborts the transaction.
     End(EndRequest),
-    /// How does this id stand?
+    /// Describes a transactional id.
     Describe(Arc<str>),
-    /// Which ids are there?
+    /// Lists transactional ids.
     List(ListFilter),
 }
 
-/// One transactional id of a list.
+/// One entry of a ListTransactions response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionListing {
     /// The transactional id.
     pub transactional_id: Arc<str>,
     /// The producer's id.
     pub producer_id: i64,
-    /// Where it is.
+    /// The transaction's state.
     pub state: TransactionState,
 }
 
-/// The answer to a request of the same name.
+/// The response to the request variant of the same name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TransactionResponse {
     /// The producer's id and epoch.
     Init(Result<ProducerIdAndEpoch, ErrorCode>),
-    /// Whether all of them joined.
+    /// Whether all partitions were added.
     AddPartitions(Result<(), ErrorCode>),
-    /// Whether each has joined, in the order of the request.
+    /// Whether each partition is in the transaction, in request order.
     Verify(Result<Vec<(TopicPartition, ErrorCode)>, ErrorCode>),
-    /// The decision is made. The producer's id and epoch for the next transaction.
+    /// The outcome is decided. Carries the producer's id and epoch for the next transaction.
     End(Result<ProducerIdAndEpoch, ErrorCode>),
-    /// How the id stands.
+    /// The id's state.
     Describe(Result<TransactionValue, ErrorCode>),
-    /// The ids that were asked for.
+    /// The ids that match the filter.
     List(Result<Vec<TransactionListing>, ErrorCode>),
 }
 
 impl TransactionResponse {
-    /// Refuses a request.
+    /// Builds the error response to a request.
     pub fn refusal(request: &TransactionRequest, error: ErrorCode) -> Self {
         match request {
             TransactionRequest::Init(_) => TransactionResponse::Init(Err(error)),
@@ -123,7 +123,7 @@ impl TransactionResponse {
         }
     }
 
-    /// The error, if the whole request was refused.
+    /// Returns the error, if the whole request was rejected.
     pub fn error(&self) -> Option<ErrorCode> {
         match self {
             TransactionResponse::Init(Err(error))
@@ -137,93 +137,93 @@ impl TransactionResponse {
     }
 }
 
-/// Names one end of one transaction. Never used twice by a coordinator.
+/// Identifies the commit or abort of one transaction. A coordinator never reuses it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EndingId(pub u64);
 
-/// What ends a transaction in a partition.
+/// The control record that ends a transaction in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Marker {
-    /// The producer. Where [`Marker::bumps_epoch`], its epoch is above that of the transaction's records.
+    /// The producer. If [`Marker::bumps_epoch`] is set, its epoch is above that of the transaction's records.
     pub producer: ProducerIdAndEpoch,
-    /// Whether the transaction is committed; else it is aborted.
+    /// True for a commit, false for an abort.
     pub commit: bool,
-    /// Whether the producer's epoch changed with this end.
+    /// Whether ending the transaction bumped the producer's epoch.
     pub bumps_epoch: bool,
 }
 
-/// Something that happened.
+/// An input to the transaction coordinator.
 #[derive(Clone, Debug)]
 pub enum TransactionEvent {
     /// A request arrived.
     Request {
-        /// Identifies the answer.
+        /// Correlates the response with the request.
         id: RequestId,
-        /// What is asked.
+        /// The request.
         request: TransactionRequest,
     },
-    /// The records of a [`TransactionAction::Persist`] are safely in the log, or may never be.
+    /// The write of a [`TransactionAction::Persist`] completed: its records are durable in the log, or may never be.
     Persisted {
-        /// Which write.
+        /// Identifies the write.
         token: WriteToken,
-        /// The log's error, if it failed.
+        /// The log's error, if the write failed.
         result: Result<(), ErrorCode>,
     },
-    /// The markers of these partitions are safely in their logs, or the partitions no longer exist.
+    /// The markers are durable in the logs of these partitions, or the partitions no longer exist.
     Marked {
-        /// Which end.
+        /// Identifies the commit or abort.
         ending: EndingId,
         /// The partitions.
         partitions: Vec<TopicPartition>,
     },
-    /// The answer to [`TransactionAction::NeedProducerId`].
+    /// The result of [`TransactionAction::NeedProducerId`].
     ProducerId(Result<i64, ErrorCode>),
-    /// The time of [`TransactionCoordinator::next_deadline`](super::TransactionCoordinator::next_deadline)
-    /// has come.
+    /// The deadline from [`TransactionCoordinator::next_deadline`](super::TransactionCoordinator::next_deadline) was
+    /// reached.
     Tick,
 }
 
-/// An action to carry out, in the given order.
+/// An action for the caller to perform. Actions must be performed in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TransactionAction {
-    /// Answer a request.
+    /// Send the response to a request.
     Reply {
         /// The id of the request.
         request: RequestId,
-        /// The answer.
+        /// The response.
         response: TransactionResponse,
     },
     /// Append records to the coordinator's partition, after those of all earlier tokens. Report
-    /// [`TransactionEvent::Persisted`] when they are as safe as `acks=all` makes them.
+    /// [`TransactionEvent::Persisted`] once they are durable to the level of `acks=all`.
     Persist {
-        /// The name of this write.
+        /// Identifies the write.
         token: WriteToken,
         /// The records, never empty.
         records: Vec<TransactionRecord>,
-        /// Whether somebody waits for them to be safe.
+        /// Whether anything is waiting for the records to become durable.
         is_awaited: bool,
     },
-    /// Write the marker into the logs of these partitions, again and again until each has it, and report
+    /// Write the marker to the logs of these partitions, retrying until each has it. Report
     /// [`TransactionEvent::Marked`] for those that do.
     WriteMarkers {
-        /// Which end.
+        /// Identifies the commit or abort.
         ending: EndingId,
         /// The marker.
         marker: Marker,
         /// The partitions, never empty.
         partitions: Vec<TopicPartition>,
     },
-    /// Report a producer id that nobody had before with [`TransactionEvent::ProducerId`].
+    /// Allocate an unused producer id and report it with [`TransactionEvent::ProducerId`].
     NeedProducerId,
-    /// A request was rejected at a limit. Needs no reaction.
+    /// A request was rejected because it exceeded a limit. Informational only.
     LimitExceeded(LimitExceeded),
-    /// A transaction took longer than its timeout, and is aborted. Needs no reaction.
+    /// A transaction exceeded its timeout and is being aborted. Informational only.
     TimedOut {
         /// The transactional id.
         transactional_id: Arc<str>,
-        /// When it began, by the wall clock.
+        /// The transaction's start time, by the wall clock.
         started_ms: Timestamp,
-        /// Its timeout, in milliseconds.
+        /// The transaction's timeout, in milliseconds.
         timeout_ms: i32,
     },
 }

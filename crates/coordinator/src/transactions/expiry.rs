@@ -1,5 +1,4 @@
-//! What happens after a time: transactions that take too long, requests that waited long enough, and ids that
-//! nobody used for long.
+//! Timeouts of transactions and waiting requests, and the expiry of unused transactional ids.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,7 +9,7 @@ use super::coordinator::{TransactionChange, TransactionCoordinator};
 use super::event::{TransactionAction, TransactionResponse};
 use super::record::{TransactionRecord, TransactionState};
 
-/// Ids that are removed with one write.
+/// The maximum number of ids removed by one write.
 const EXPIRY_BATCH_SIZE: Capacity = Capacity::new(1_000, 1);
 
 impl TransactionCoordinator {
@@ -29,7 +28,7 @@ impl TransactionCoordinator {
         }
     }
 
-    /// Refuses the requests that have waited long enough.
+    /// Rejects the waiting requests that have timed out.
     fn reject_timed_out(&mut self, id: &Arc<str>) {
         let now = self.now.monotonic_ms;
         let Some(transaction) = self.transactions.get_mut(id) else { return };
@@ -42,7 +41,7 @@ impl TransactionCoordinator {
         }
     }
 
-    /// Aborts a transaction that has taken longer than its timeout.
+    /// Aborts a transaction that has exceeded its timeout.
     fn abort_timed_out(&mut self, id: &Arc<str>) {
         let now = self.now.monotonic_ms;
         let Some(transaction) = self.transactions.get_mut(id) else { return };
@@ -50,7 +49,7 @@ impl TransactionCoordinator {
             return;
         }
         transaction.deadline = None;
-        // What is being decided is decided. If the write fails, the deadline is set again.
+        // Do not interfere with a decision in progress. If its write fails, the deadline is set again.
         if transaction.is_changing || transaction.value.state != TransactionState::Ongoing {
             return;
         }
@@ -59,7 +58,7 @@ impl TransactionCoordinator {
             started_ms: transaction.value.started_ms,
             timeout_ms: transaction.value.timeout_ms,
         });
-        // The producer may abort what was aborted, and go on (KIP-890).
+        // The producer may abort the already aborted transaction and continue (KIP-890).
         let epoch = transaction.value.producer_epoch;
         self.abort_and_fence(id, epoch);
     }
@@ -84,7 +83,7 @@ impl TransactionCoordinator {
         }
     }
 
-    /// The tombstones of these ids are in the log, or not.
+    /// Handles the result of writing the tombstones of these ids.
     pub(super) fn expired(&mut self, ids: &[Arc<str>], is_ok: bool) {
         for id in ids {
             let Some(transaction) = self.transactions.get_mut(id) else { continue };
@@ -99,7 +98,7 @@ impl TransactionCoordinator {
 }
 
 impl TransactionResponse {
-    /// The same answer where the write that it waited for failed.
+    /// Converts the response into an error, because the write that it was waiting for failed.
     pub(super) fn failed(self, error: ErrorCode) -> Self {
         match self {
             TransactionResponse::Init(_) => TransactionResponse::Init(Err(error)),

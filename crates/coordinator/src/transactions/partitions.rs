@@ -1,4 +1,4 @@
-//! Partitions join a transaction, or are asked for.
+//! Adds partitions to a transaction, and verifies that they were added.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,7 @@ impl TransactionCoordinator {
         let id = &request.transactional_id;
         let is_busy = self.transactions.get(id).is_some_and(|transaction| transaction.is_busy());
         if is_busy {
-            // Several partitions that are written to at once are one write.
+            // Coalesce concurrently added partitions into one write.
             return if self.join_unsent(request_id, request) {
                 RequestOutcome::Writing
             } else {
@@ -48,7 +48,7 @@ impl TransactionCoordinator {
         self.change(id, next, last_epoch, Some((request_id, TransactionResponse::AddPartitions(Ok(())))))
     }
 
-    /// Checks that the node has room for the partitions that are new to the transaction.
+    /// Checks that the partitions that are new to the transaction fit the node's limits.
     fn admit_partitions(&mut self, request: &AddPartitionsRequest) -> Result<(), ErrorCode> {
         let value = self.value_of(request)?;
         if value.state.is_ending() {
@@ -60,8 +60,8 @@ impl TransactionCoordinator {
         self.admit(&request.transactional_id, Resource::TransactionPartitions, count)
     }
 
-    /// Adds partitions to those of a write of the same producer that was not handed out yet. False if there
-    /// is none.
+    /// Merges the partitions into a write of the same producer that has not been returned to the caller yet. Returns
+    /// false if there is no such write.
     fn join_unsent(&mut self, request_id: RequestId, request: &AddPartitionsRequest) -> bool {
         for action in self.actions.iter_mut().rev() {
             let TransactionAction::Persist { token, records, .. } = action else { continue };
@@ -84,8 +84,8 @@ impl TransactionCoordinator {
         false
     }
 
-    /// Whether partitions have joined, for their leader that is about to open the transaction there
-    /// (KIP-890).
+    /// Verifies that partitions are in the transaction, for a partition leader that is about to open the transaction in
+    /// its log (KIP-890).
     pub(super) fn verify(&self, request: &AddPartitionsRequest) -> TransactionResponse {
         TransactionResponse::Verify(self.value_of(request).and_then(|value| {
             if value.state.is_ending() {
@@ -94,7 +94,7 @@ impl TransactionCoordinator {
             let is_changing = self.transactions.get(&request.transactional_id).is_some_and(|t| t.is_changing);
             let joined = |partition| match value.partitions.contains(partition) {
                 true => ErrorCode::None,
-                // It may be joining.
+                // The in-flight write may be adding this partition.
                 false if is_changing => ErrorCode::ConcurrentTransactions,
                 false => ErrorCode::TransactionAbortable,
             };
@@ -102,7 +102,7 @@ impl TransactionCoordinator {
         }))
     }
 
-    /// How the id of a request stands, if the producer has its last epoch.
+    /// Returns the state of the request's transactional id, if the producer holds its current epoch.
     fn value_of(&self, request: &AddPartitionsRequest) -> Result<&TransactionValue, ErrorCode> {
         if request.transactional_id.is_empty() {
             return Err(ErrorCode::InvalidRequest);

@@ -1,4 +1,4 @@
-//! The records of `__transaction_state`, as values. The broker translates them from and to bytes.
+//! The records of `__transaction_state`, in decoded form. The broker serializes and deserializes them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,25 +7,25 @@ use chronik_base::{Timestamp, TopicPartition};
 
 use super::{LAST_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID};
 
-/// One record: a transactional id and, unless it is a tombstone, how it stands.
+/// One record: a transactional id and, unless it is a tombstone, its state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionRecord {
     /// The transactional id.
     pub transactional_id: Arc<str>,
-    /// How it stands; `None` is a tombstone.
+    /// The id's state; `None` is a tombstone.
     pub value: Option<TransactionValue>,
 }
 
-/// Where a transactional id is, with Kafka's names and numbers.
+/// The state of a transactional id, with Kafka's names and codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TransactionState {
     /// No transaction since the producer was initialised.
     Empty = 0,
-    /// Partitions have joined.
+    /// Partitions have been added.
     Ongoing = 1,
-    /// It will be committed, whatever happens.
+    /// The decision to commit is final.
     PrepareCommit = 2,
-    /// It will be aborted, whatever happens.
+    /// The decision to abort is final.
     PrepareAbort = 3,
     /// Committed, and every partition has its marker.
     CompleteCommit = 4,
@@ -34,7 +34,7 @@ pub enum TransactionState {
 }
 
 impl TransactionState {
-    /// Every state, by its number.
+    /// All states, ordered by code.
     pub const ALL: [TransactionState; 6] = [
         TransactionState::Empty,
         TransactionState::Ongoing,
@@ -44,7 +44,7 @@ impl TransactionState {
         TransactionState::CompleteAbort,
     ];
 
-    /// Kafka's name.
+    /// Returns Kafka's name for the state.
     pub const fn name(self) -> &'static str {
         match self {
             TransactionState::Empty => "Empty",
@@ -56,22 +56,22 @@ impl TransactionState {
         }
     }
 
-    /// The number in the log.
+    /// Returns the code stored in the log.
     pub const fn code(self) -> i8 {
         self as i8
     }
 
-    /// The state with this number. 6 and 7 (`Dead`, `PrepareEpochFence`) are never in a log.
+    /// Returns the state with this code. 6 and 7 (`Dead`, `PrepareEpochFence`) never appear in a log.
     pub fn from_code(code: i8) -> Option<Self> {
         Self::ALL.get(usize::try_from(code).ok()?).copied()
     }
 
-    /// Whether a decision was made, and markers are still to be written.
+    /// Returns true if the outcome is decided but markers are still to be written.
     pub const fn is_ending(self) -> bool {
         matches!(self, TransactionState::PrepareCommit | TransactionState::PrepareAbort)
     }
 
-    /// Whether there is no transaction at the moment.
+    /// Returns true if no transaction is in progress.
     pub const fn is_idle(self) -> bool {
         matches!(
             self,
@@ -80,34 +80,34 @@ impl TransactionState {
     }
 }
 
-/// How a transactional id stands (`TransactionLogValue`).
+/// The persisted state of a transactional id (`TransactionLogValue`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionValue {
     /// The producer's id.
     pub producer_id: i64,
-    /// The id before the last change of ids, by which a request that comes again is known; -1 without one.
+    /// The producer id before the last id change, used to recognise a retried request; -1 if there is none.
     pub previous_producer_id: i64,
-    /// The id that the producer gets when the transaction has ended, because its epochs are used up; -1
-    /// otherwise.
+    /// The id that the producer gets once the transaction has ended, if its epochs are exhausted; otherwise -1.
     pub next_producer_id: i64,
-    /// The producer's epoch. While a transaction ends it is already the next one, if epochs change with each.
+    /// The producer's epoch. If the epoch is bumped with each transaction, this is already the next one while a
+    /// transaction is ending.
     pub producer_epoch: i16,
-    /// How long a transaction may take, in milliseconds.
+    /// The transaction timeout, in milliseconds.
     pub timeout_ms: i32,
-    /// Where it is.
+    /// The transaction's state.
     pub state: TransactionState,
-    /// The partitions that the transaction wrote to; empty where there is none.
+    /// The partitions that the transaction wrote to; empty if there is no transaction.
     pub partitions: BTreeSet<TopicPartition>,
-    /// When this record was made, by the wall clock.
+    /// When this record was created, by the wall clock.
     pub updated_ms: Timestamp,
-    /// When the first partition joined the last transaction; -1 if there was none.
+    /// When the first partition was added to the last transaction; -1 if there was none.
     pub started_ms: Timestamp,
-    /// The client's transaction version: 2 if epochs change with each transaction.
+    /// The client's transaction version: 2 if the epoch is bumped with each transaction.
     pub client_version: i16,
 }
 
 impl TransactionValue {
-    /// A transactional id that nobody used before. Its first epoch will be 0.
+    /// Creates the state of a new transactional id. Its first epoch will be 0.
     pub(super) fn new(producer_id: i64, timeout_ms: i32, now_ms: Timestamp) -> Self {
         Self {
             producer_id,
@@ -123,7 +123,7 @@ impl TransactionValue {
         }
     }
 
-    /// Whether no further epoch can be given out with this producer id.
+    /// Returns true if this producer id has no epochs left.
     pub(super) fn is_exhausted(&self) -> bool {
         self.producer_epoch >= LAST_EPOCH
     }

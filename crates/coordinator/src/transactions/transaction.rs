@@ -1,4 +1,4 @@
-//! One transactional id in memory.
+//! The in-memory state of one transactional id.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -10,18 +10,18 @@ use super::record::TransactionValue;
 use crate::event::RequestId;
 use crate::limits::{Charge, Limits, Resource};
 
-/// How often a transactional id counts against its limit: once for every 256 bytes, so that the limit bounds
+/// Returns the weight of a transactional id against its limit: one for every 256 bytes, so that the limit bounds
 /// memory.
 pub(super) fn weight(id: &str) -> usize {
     id.len().div_ceil(256)
 }
 
-/// A request that waits for the transaction before it to end, or for a write.
+/// A request that is waiting for the previous transaction to end, or for a write.
 #[derive(Debug)]
 pub(super) struct WaitingRequest {
     pub(super) id: RequestId,
     pub(super) request: TransactionRequest,
-    /// When it is refused, on the monotonic clock.
+    /// When the request times out, on the monotonic clock.
     pub(super) until: u64,
 }
 
@@ -30,15 +30,15 @@ pub(super) struct WaitingRequest {
 pub(super) struct Transaction {
     /// Set with [`Transaction::set_value`].
     pub(super) value: TransactionValue,
-    /// The epoch before the producer's last one, if it asked for a new one itself: a request that comes again
-    /// has it. In memory only, as in Kafka.
+    /// The producer's previous epoch, if the producer itself requested the bump. A retried request carries this epoch.
+    /// Kept in memory only, as in Kafka.
     pub(super) last_epoch: i16,
-    /// A change is being written. Nothing else changes meanwhile.
+    /// Whether a state change is being written. No other change happens in the meantime.
     pub(super) is_changing: bool,
-    /// The end that is under way, and the partitions that have no marker yet.
+    /// The commit or abort in progress, and the partitions that have no marker yet.
     pub(super) ending: Option<(EndingId, BTreeSet<TopicPartition>)>,
     pub(super) waiting: VecDeque<WaitingRequest>,
-    /// When the transaction has to have ended, on the monotonic clock.
+    /// When the transaction times out, on the monotonic clock.
     pub(super) deadline: Option<u64>,
     charge: Charge,
 }
@@ -63,7 +63,7 @@ impl Transaction {
         self.value = value;
     }
 
-    /// Whether requests that change something have to wait.
+    /// Returns true if requests that change state must wait.
     pub(super) fn is_busy(&self) -> bool {
         self.is_changing || self.value.state.is_ending()
     }
