@@ -60,11 +60,11 @@ impl Broken {
     /// In words, for a message.
     pub const fn reason(self) -> &'static str {
         match self {
-            Broken::Head => "a frame's head is cut short",
-            Broken::Marker => "there is no frame",
-            Broken::Empty => "a frame is empty",
-            Broken::Payload => "a frame is cut short",
-            Broken::Crc => "a frame's CRC is wrong",
+            Broken::Head => "incomplete frame header",
+            Broken::Marker => "missing frame marker",
+            Broken::Empty => "empty frame",
+            Broken::Payload => "incomplete frame payload",
+            Broken::Crc => "frame CRC mismatch",
         }
     }
 }

@@ -53,7 +53,7 @@ impl Host {
     /// # Errors
     /// The disk can't tell.
     pub fn exists(&self, path: &Path) -> Result<bool, FileError> {
-        self.disk.exists(path).map_err(error("find", path))
+        self.disk.exists(path).map_err(error("stat", path))
     }
 
     /// Reads a whole file; `None` if it is missing.
@@ -121,7 +121,7 @@ impl Host {
     /// # Errors
     /// Those of the disk.
     pub fn make_folder(&self, path: &Path, flush: bool) -> Result<(), FileError> {
-        self.disk.create_dir_all(path).map_err(error("make", path))?;
+        self.disk.create_dir_all(path).map_err(error("create", path))?;
         folder_of(path).filter(|_| flush).map_or(Ok(()), |folder| self.flush_folder(folder))
     }
 
@@ -130,7 +130,7 @@ impl Host {
     /// # Errors
     /// Those of the disk.
     pub fn flush_folder(&self, folder: &Path) -> Result<(), FileError> {
-        self.disk.sync_dir(folder).map_err(error("flush", folder))
+        self.disk.sync_dir(folder).map_err(error("fsync", folder))
     }
 
     /// Starts a worker that passes its jobs to `handle`, in order. `handle` may take further jobs from the queue

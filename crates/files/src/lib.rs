@@ -36,7 +36,7 @@ pub struct FileError {
 
 impl fmt::Display for FileError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "can't {} {}: {}", self.action, self.path.display(), self.source)
+        write!(f, "cannot {} {}: {}", self.action, self.path.display(), self.source)
     }
 }
 
@@ -104,7 +104,7 @@ pub fn replace_on(disk: &dyn Steps, path: &Path, bytes: &[u8], flush: bool) -> R
     disk.write(&beside, bytes, flush).map_err(error("write", &beside))?;
     disk.rename(&beside, path).map_err(error("rename to", path))?;
     match folder_of(path) {
-        Some(folder) if flush => disk.flush_folder(folder).map_err(error("flush", folder)),
+        Some(folder) if flush => disk.flush_folder(folder).map_err(error("fsync", folder)),
         _ => Ok(()),
     }
 }
@@ -135,7 +135,7 @@ pub fn is_blank(bytes: &[u8]) -> bool {
 pub fn make_folder(path: &Path, flush: bool) -> Result<(), FileError> {
     let missing = path.ancestors().take_while(|folder| !folder.as_os_str().is_empty() && !folder.exists());
     let missing: Vec<&Path> = missing.collect();
-    fs::create_dir_all(path).map_err(error("make", path))?;
+    fs::create_dir_all(path).map_err(error("create", path))?;
     for above in missing.into_iter().filter(|_| flush).filter_map(folder_of) {
         flush_folder(above)?;
     }
@@ -147,7 +147,7 @@ pub fn make_folder(path: &Path, flush: bool) -> Result<(), FileError> {
 /// # Errors
 /// Those of the operating system.
 pub fn flush_folder(folder: &Path) -> Result<(), FileError> {
-    System.flush_folder(folder).map_err(error("flush", folder))
+    System.flush_folder(folder).map_err(error("fsync", folder))
 }
 
 fn error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> FileError {

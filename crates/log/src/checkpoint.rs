@@ -415,9 +415,8 @@ impl CheckpointFile {
             loaded.read(&(file, length))
         });
         match read {
-            Ok(known) => known.map_err(|Newer(at)| {
-                LogError::newer(&path, at as u64, "what is known of partitions has a form")
-            })?,
+            Ok(known) => known
+                .map_err(|Newer(at)| LogError::newer(&path, at as u64, "unsupported checkpoint format"))?,
             Err(e) if e.kind() == io::ErrorKind::NotFound => {}
             Err(e) => return Err(LogError::io("read", path)(e)),
         }

@@ -53,7 +53,7 @@ pub fn read_file(disk: &dyn Disk, path: &Path, limit: u64) -> io::Result<Vec<u8>
     if length > limit {
         return Err(io::Error::new(
             io::ErrorKind::InvalidData,
-            format!("{} has {length} bytes; at most {limit} make sense", path.display()),
+            format!("{} has {length} bytes, which exceeds the limit of {limit}", path.display()),
         ));
     }
     let mut contents = vec![0; length as usize];
@@ -65,7 +65,7 @@ pub fn read_file(disk: &dyn Disk, path: &Path, limit: u64) -> io::Result<Vec<u8>
 /// Flushes a file. A failure never passes as [`is_full`] says, whatever the operating system calls it: what
 /// was written before may be lost, and a later flush would not tell.
 pub fn flush(file: &dyn DiskFile) -> io::Result<()> {
-    file.sync_data().map_err(|e| io::Error::other(format!("a flush failed: {e}")))
+    file.sync_data().map_err(|e| io::Error::other(format!("fsync failed: {e}")))
 }
 
 /// True for errors that pass: no space is left, or no file can be opened because too many are. What was

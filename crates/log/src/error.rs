@@ -13,7 +13,7 @@ use crate::producers::transactions::TransactionError;
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
     /// The operating system said no.
-    #[error("{action} {path}: {source}")]
+    #[error("cannot {action} {path}: {source}")]
     Io {
         /// What was tried.
         action: &'static str,
@@ -24,7 +24,8 @@ pub enum LogError {
     },
     /// A file holds what nobody wrote.
     #[error(
-        "{path} is damaged at byte {position}: {what}; the partition stays offline until the file is restored from a replica or a backup, or the topic is deleted"
+        "{path} is corrupt at byte {position}: {what}; the partition stays offline until the file is \
+         restored from a replica or a backup, or the topic is deleted"
     )]
     Damaged {
         /// The file.
@@ -36,7 +37,8 @@ pub enum LogError {
     },
     /// The scrubber found these records damaged. The rest of the log is readable.
     #[error(
-        "the records from offset {first} up to {next} are damaged in {path}; unless another replica repairs them, seek to offset {next}"
+        "corrupt records from offset {first} up to {next} in {path}; unless another replica repairs \
+         them, seek to offset {next}"
     )]
     Corrupt {
         /// The segment's file.
@@ -48,7 +50,8 @@ pub enum LogError {
     },
     /// A file holds what a later version wrote.
     #[error(
-        "{path}, byte {position}: {what} that this version doesn't know, of data format {DATA_FORMAT_VERSION}: run the version that wrote it, or a newer one"
+        "{path}, byte {position}: {what}; this version supports data formats up to \
+         {DATA_FORMAT_VERSION}: run the version that wrote the file, or a newer one"
     )]
     Newer {
         /// The file.
@@ -59,7 +62,7 @@ pub enum LogError {
         what: String,
     },
     /// A batch's CRC is right, and yet it can't be read.
-    #[error("a batch of partition {partition} can't be decoded: {what}")]
+    #[error("cannot decode a batch of partition {partition}: {what}")]
     Undecodable {
         /// The partition.
         partition: crate::ids::PartitionKey,
@@ -76,7 +79,7 @@ pub enum LogError {
     #[error("{0}")]
     Repair(String),
     /// No space on the disk, or an earlier failure.
-    #[error("the node's storage takes no writes: {0}")]
+    #[error("storage is rejecting writes: {0}")]
     Refused(String),
 }
 
@@ -116,7 +119,7 @@ pub enum AppendError {
         limit: u64,
     },
     /// The batch is larger than a segment may be.
-    #[error("a batch of {size} bytes is larger than segment.bytes ({limit})")]
+    #[error("batch of {size} bytes exceeds segment.bytes ({limit})")]
     LargerThanSegment {
         /// Bytes of the batch.
         size: u64,
@@ -124,7 +127,7 @@ pub enum AppendError {
         limit: u64,
     },
     /// A follower's append does not continue its log.
-    #[error("the batch begins at offset {found}; the log ends at {expected}")]
+    #[error("batch base offset {found} does not follow log end offset {expected}")]
     NotContiguous {
         /// The log end offset.
         expected: i64,
@@ -132,7 +135,10 @@ pub enum AppendError {
         found: i64,
     },
     /// A follower was sent a batch of a later leader epoch than its leader's.
-    #[error("the batch at offset {base_offset} is of leader epoch {found}; the leader's is {leaders}")]
+    #[error(
+        "batch at offset {base_offset} has leader epoch {found}, which is newer than the leader's epoch \
+         {leaders}"
+    )]
     LaterEpoch {
         /// The batch's base offset.
         base_offset: i64,
@@ -145,7 +151,7 @@ pub enum AppendError {
     #[error(transparent)]
     Batch(#[from] BatchError),
     /// The bytes are not one batch.
-    #[error("a record batch states {stated} bytes and comes as {found}")]
+    #[error("record batch declares {stated} bytes but has {found}")]
     Length {
         /// Bytes that its header states.
         stated: usize,
@@ -153,13 +159,13 @@ pub enum AppendError {
         found: usize,
     },
     /// There is no batch.
-    #[error("there is no record batch to append")]
+    #[error("no record batch to append")]
     Empty,
     /// An offset that the log does not reach.
     #[error(transparent)]
     OutOfRange(OffsetOutOfRange),
     /// No space on the disk, or an earlier failure.
-    #[error("the node's storage takes no writes: {0}")]
+    #[error("storage is rejecting writes: {0}")]
     Storage(String),
     /// The partition itself can't be used.
     #[error(transparent)]
@@ -186,7 +192,7 @@ impl AppendError {
 
 /// The offset asked for is not in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("offset {offset} is outside of the log, which holds {log_start} to {log_end}")]
+#[error("offset {offset} is out of range: the log covers {log_start} to {log_end}")]
 pub struct OffsetOutOfRange {
     /// What was asked for.
     pub offset: i64,

@@ -7,7 +7,7 @@ use chronik_base::DATA_FORMAT_VERSION;
 
 /// What to do when such a test fails.
 pub(crate) const HOW: &str =
-    "what earlier builds can't read takes a new data format: CONTRIBUTING.md says how";
+    "a change that older versions cannot read requires a new data format: see CONTRIBUTING.md";
 
 /// What the formats up to today's brought of some sort, in the order of `fixtures/format-*/brought.txt`.
 pub(crate) fn brought(sort: &str) -> Vec<String> {

@@ -201,11 +201,15 @@ pub(crate) fn rebuild(
     let mut scanner = Scanner::new(log, 0, size);
     while let Some((position, header)) = scanner.next_header()? {
         if header.base_offset < next_offset {
-            let what = format!("offset {} after {}", header.base_offset, next_offset - 1);
+            let what =
+                format!("offset {} is out of order after offset {}", header.base_offset, next_offset - 1);
             return Err(ScanFault::Bad { position, what });
         }
         if header.last_offset() >= end {
-            let what = format!("a batch ends at offset {}, its segment before {end}", header.last_offset());
+            let what = format!(
+                "batch ends at offset {}, but its segment must end before {end}",
+                header.last_offset()
+            );
             return Err(ScanFault::Bad { position, what });
         }
         cursor.batch(base, header.base_offset, position, header.max_timestamp, interval, &mut out);

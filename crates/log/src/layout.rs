@@ -26,7 +26,8 @@ pub enum LayoutError {
     },
     /// A newer version wrote it.
     #[error(
-        "data directory {path} has storage format {found}; this version understands formats up to {DATA_FORMAT_VERSION}: use the version that wrote it, or a newer one"
+        "data directory {path} has storage format {found}; this version supports formats up to \
+         {DATA_FORMAT_VERSION}: use the version that wrote it, or a newer one"
     )]
     NewerFormat {
         /// The directory.
@@ -36,7 +37,8 @@ pub enum LayoutError {
     },
     /// The operating system said no.
     #[error(
-        "can't {action} {path}: {source}; check that the directory exists, is writable by this user, and has space"
+        "cannot {action} {path}: {source}; check that the directory exists, is writable by this user, \
+         and has free space"
     )]
     Io {
         /// What was tried.

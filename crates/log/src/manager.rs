@@ -66,7 +66,7 @@ impl LogManager {
                 start("log-bulk-flush", &dir, journal, Journal::run_bulk_flusher)?,
             ],
             keepers: vec![
-                start("log-keeper", &dir, &house, Housekeeping::run_keeper)?,
+                start("log-checkpoint", &dir, &house, Housekeeping::run_keeper)?,
                 start("log-cleaner", &dir, &cleaner, Cleaner::run)?,
                 start("log-scrubber", &dir, &scrubber, Scrubber::run)?,
             ],
@@ -243,7 +243,7 @@ impl LogManager {
         let result = if flushed {
             self.house.checkpoint(true)
         } else {
-            Err(LogError::Refused("what was appended can't be flushed".to_owned()))
+            Err(LogError::Refused("failed to fsync pending appends".to_owned()))
         };
         self.end();
         // Whoever still has a handle of a closed log keeps nobody from opening the directory.

@@ -35,9 +35,7 @@ pub struct OfflineLogs {
 #[derive(Debug, thiserror::Error)]
 pub enum OfflineError {
     /// No node ever used it, so that it is another directory than was meant.
-    #[error(
-        "{0} is no data directory of a node: neither the file `format` nor the folder `journal` is in it"
-    )]
+    #[error("{0} is not a data directory: it contains neither a `format` file nor a `journal` directory")]
     NoDataDir(PathBuf),
     /// There is no such directory, a node holds it, or a newer version wrote it.
     #[error(transparent)]
@@ -49,7 +47,7 @@ pub enum OfflineError {
     #[error(transparent)]
     Read(#[from] ReadError),
     /// There is no such partition.
-    #[error("there is no log of partition {0} in the data directory")]
+    #[error("the data directory has no log for partition {0}")]
     NoPartition(PartitionKey),
 }
 
@@ -159,7 +157,7 @@ impl OfflineLogs {
                     let damaged = |what: String| {
                         ReadError::Log(LogError::Damaged { path: log.dir(), position: 0, what })
                     };
-                    let at = |e: String| damaged(format!("the batch at or after offset {offset}: {e}"));
+                    let at = |e: String| damaged(format!("batch at or after offset {offset}: {e}"));
                     let batch = Batch::parse(&rest).map_err(|e| at(e.to_string()))?;
                     batch.verify_crc().map_err(|e| at(e.to_string()))?;
                     let header: BatchHeader = *batch.header();

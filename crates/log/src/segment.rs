@@ -75,11 +75,11 @@ impl<'a> Scanner<'a> {
             .map_err(|e| ScanFault::Bad { position, what: e.to_string() })?;
         let size = header.total_size() as u64;
         if position + size > self.end {
-            let what = format!("a batch of {size} bytes where {} are left", self.end - position);
+            let what = format!("batch of {size} bytes exceeds the {} remaining bytes", self.end - position);
             return Err(ScanFault::Bad { position, what });
         }
         if header.base_offset < 0 || header.last_offset_delta < 0 {
-            let what = format!("offsets {} + {}", header.base_offset, header.last_offset_delta);
+            let what = format!("invalid offsets {} + {}", header.base_offset, header.last_offset_delta);
             return Err(ScanFault::Bad { position, what });
         }
         self.position += size;
@@ -99,7 +99,7 @@ impl<'a> Scanner<'a> {
         let bytes = self.bytes(size)?;
         let bad = |what: String| ScanFault::Bad { position, what };
         if bytes.len() < size {
-            return Err(bad(format!("a batch of {size} bytes where {} are left", bytes.len())));
+            return Err(bad(format!("batch of {size} bytes exceeds the {} remaining bytes", bytes.len())));
         }
         // A second look-up of what is in the window now, for the borrow checker's sake.
         self.position = position + size as u64;

@@ -24,7 +24,7 @@ pub(crate) fn in_shares<T: Sync, R: Send>(
             let do_it = move || work(some);
             helpers.push(Builder::new().spawn_scoped(scope, do_it).map_err(|_| do_it));
         }
-        let ended = || LogError::Refused("a thread that flushed segments ended early".to_owned());
+        let ended = || LogError::Refused("a segment fsync thread panicked".to_owned());
         let results = helpers.into_iter().map(|helper| match helper {
             Ok(helper) => helper.join().unwrap_or_else(|_| Err(ended())),
             // The system gives no more threads.

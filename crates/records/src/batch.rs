@@ -127,7 +127,7 @@ impl BatchRef {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BatchScanError {
     /// The last batch is incomplete: a torn write, or a buffer that ends within a batch.
-    #[error("the batch at byte {position} is cut short: {have} bytes of {need}")]
+    #[error("incomplete batch at byte {position}: {have} of {need} bytes")]
     TornTail {
         /// Where the batch begins, in bytes from the start of the buffer.
         position: usize,

@@ -54,7 +54,7 @@ impl Default for BatchOptions {
 #[derive(Debug, thiserror::Error)]
 pub enum BuildError {
     /// A part of a record, or the batch, has more bytes than its length field can express.
-    #[error("{what} of {size} bytes: the format's limit is {}", i32::MAX)]
+    #[error("{what} of {size} bytes exceeds the format's limit of {}", i32::MAX)]
     TooLarge {
         /// What is too large.
         what: &'static str,
@@ -62,7 +62,7 @@ pub enum BuildError {
         size: usize,
     },
     /// Offset deltas have to rise.
-    #[error("offset delta {delta} after {last}: the deltas of a batch have to rise")]
+    #[error("offset delta {delta} follows {last}: the deltas in a batch must increase")]
     OffsetDelta {
         /// The delta that was given.
         delta: i32,

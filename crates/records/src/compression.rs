@@ -92,7 +92,7 @@ impl fmt::Display for Compression {
 
 /// A text that isn't the name of a codec.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("{0:?} is no compression type: expected none (or uncompressed), gzip, snappy, lz4 or zstd")]
+#[error("invalid compression type {0:?}: expected none (or uncompressed), gzip, snappy, lz4 or zstd")]
 pub struct UnknownCompression(pub String);
 
 impl FromStr for Compression {
@@ -130,15 +130,15 @@ impl From<Compression> for Encoding {
 pub enum CompressionError {
     /// The output would be larger than allowed.
     #[error(
-        "records decompress to more than {limit} bytes, the limit that {MAX_DECOMPRESSED_BYTES_KEY} sets: \
-         send smaller batches or raise it"
+        "decompressed records exceed the limit of {limit} bytes ({MAX_DECOMPRESSED_BYTES_KEY}): send \
+         smaller batches or raise the setting"
     )]
     Limit {
         /// The limit in force, in bytes.
         limit: usize,
     },
     /// The input is not valid for the codec.
-    #[error("{compression} data is damaged: {reason}")]
+    #[error("corrupt {compression} data: {reason}")]
     Corrupt {
         /// The codec.
         compression: Compression,

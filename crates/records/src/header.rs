@@ -158,7 +158,7 @@ pub struct BatchHeader {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BatchError {
     /// The bytes end before the batch does.
-    #[error("record batch cut short: {have} bytes of {need}")]
+    #[error("incomplete record batch: {have} of {need} bytes")]
     CutShort {
         /// Bytes that are there.
         have: usize,
@@ -166,10 +166,10 @@ pub enum BatchError {
         need: usize,
     },
     /// Not format v2.
-    #[error("record batch has magic {0}: only format v2 (magic 2) is understood")]
+    #[error("record batch has magic {0}: only format v2 (magic 2) is supported")]
     Magic(i8),
     /// A length that no batch can have.
-    #[error("record batch states a length of {length} bytes: a batch has at least {minimum}")]
+    #[error("invalid record batch length of {length} bytes: the minimum is {minimum}")]
     Length {
         /// The length that the batch states.
         length: i32,
@@ -177,7 +177,7 @@ pub enum BatchError {
         minimum: usize,
     },
     /// The bytes don't match the CRC.
-    #[error("record batch has CRC-32C {computed:#010x} but states {stored:#010x}: its bytes were altered")]
+    #[error("corrupt record batch: computed CRC-32C {computed:#010x} does not match stored {stored:#010x}")]
     Crc {
         /// The CRC in the header.
         stored: u32,

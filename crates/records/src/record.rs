@@ -12,7 +12,7 @@ use crate::source::{SliceSource, Source, SourceError};
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RecordFault {
     /// The bytes end in the middle of it.
-    #[error("its bytes are cut short")]
+    #[error("the record is incomplete")]
     CutShort,
     /// A varint with more bits than its type has.
     #[error("a varint has more than {bits} bits")]
@@ -21,7 +21,7 @@ pub enum RecordFault {
         bits: u32,
     },
     /// A length below zero, or below -1 where -1 means null.
-    #[error("the length of its {field} is {length}")]
+    #[error("invalid {field} length {length}")]
     Length {
         /// What the length is of.
         field: &'static str,
@@ -29,7 +29,7 @@ pub enum RecordFault {
         length: i32,
     },
     /// The fields take more or fewer bytes than the record says.
-    #[error("it states {stated} bytes but its fields take {actual}")]
+    #[error("the record declares {stated} bytes but its fields have {actual}")]
     Size {
         /// The record's own length field.
         stated: u64,
@@ -37,7 +37,7 @@ pub enum RecordFault {
         actual: u64,
     },
     /// An offset that cannot follow the one before.
-    #[error("its offset delta is {found}, expected {lowest} to {highest}")]
+    #[error("invalid offset delta {found}, expected {lowest} to {highest}")]
     OffsetDelta {
         /// The delta in the record.
         found: i32,
@@ -47,7 +47,7 @@ pub enum RecordFault {
         highest: i32,
     },
     /// The timestamp does not fit into 64 bits.
-    #[error("its timestamp delta {delta} on base timestamp {base} is out of range")]
+    #[error("timestamp delta {delta} is out of range for base timestamp {base}")]
     Timestamp {
         /// The batch's base timestamp in milliseconds.
         base: Timestamp,
@@ -55,7 +55,7 @@ pub enum RecordFault {
         delta: i64,
     },
     /// More bytes follow after the last record.
-    #[error("bytes are left after the last record that the batch counts")]
+    #[error("trailing bytes after the last record of the batch")]
     TrailingBytes,
 }
 
@@ -73,7 +73,7 @@ pub enum RecordsError {
         fault: RecordFault,
     },
     /// The number of records is below zero.
-    #[error("the batch at offset {base_offset} counts {count} records")]
+    #[error("the batch at offset {base_offset} has invalid record count {count}")]
     Count {
         /// Base offset of the batch.
         base_offset: i64,

@@ -82,7 +82,8 @@ pub(crate) fn scan<S: Source>(
             scan.max_timestamp_delta = index;
         }
         if rules.compacted && shape.key.is_none() {
-            let message = || "a record of a compacted topic (cleanup.policy=compact) needs a key".to_owned();
+            let message =
+                || "a record in a compacted topic (cleanup.policy=compact) must have a key".to_owned();
             scan.issues.add(index, ErrorCode::InvalidRecord, message);
         } else if check_timestamps
             && (timestamp < earliest || timestamp > latest)

@@ -198,7 +198,7 @@ pub fn validate_produce(
 fn one_batch(records: &Bytes) -> Result<Batch<'_>, RecordError> {
     if records.is_empty() {
         return Err(RecordError::invalid(
-            "no records: a Produce request carries one batch for each partition",
+            "no records: a Produce request must contain one batch per partition",
         ));
     }
     let batch = Batch::parse(records).map_err(|error| {
@@ -206,7 +206,7 @@ fn one_batch(records: &Bytes) -> Result<Batch<'_>, RecordError> {
             BatchError::Magic(0..MAGIC_V2) => {
                 return RecordError::new(
                     ErrorCode::UnsupportedForMessageFormat,
-                    format!("{error}; use a client that speaks Kafka 0.11 or later"),
+                    format!("{error}; use a client that supports Kafka 0.11 or later"),
                 );
             }
             BatchError::CutShort { .. } => ErrorCode::InvalidRecord,
@@ -217,7 +217,8 @@ fn one_batch(records: &Bytes) -> Result<Batch<'_>, RecordError> {
     let extra = records.len() - batch.bytes().len();
     if extra > 0 {
         return Err(RecordError::invalid(format!(
-            "{extra} bytes follow the record batch: a Produce request carries exactly one batch for each partition"
+            "{extra} bytes follow the record batch: a Produce request must contain exactly one batch \
+             per partition"
         )));
     }
     Ok(batch)
@@ -228,7 +229,8 @@ fn check_size(size: usize, rules: &ProduceRules) -> Result<(), RecordError> {
         return Err(RecordError::new(
             ErrorCode::MessageTooLarge,
             format!(
-                "record batch of {size} bytes: max.message.bytes allows {}; send smaller batches or raise it",
+                "record batch of {size} bytes exceeds max.message.bytes ({}); send smaller batches or \
+                 raise the setting",
                 rules.max_message_bytes
             ),
         ));
@@ -236,10 +238,7 @@ fn check_size(size: usize, rules: &ProduceRules) -> Result<(), RecordError> {
     if size > rules.segment_bytes {
         return Err(RecordError::new(
             ErrorCode::RecordListTooLarge,
-            format!(
-                "record batch of {size} bytes does not fit into a segment of segment.bytes={}",
-                rules.segment_bytes
-            ),
+            format!("record batch of {size} bytes exceeds segment.bytes ({})", rules.segment_bytes),
         ));
     }
     Ok(())
@@ -251,14 +250,17 @@ fn check_header(header: &BatchHeader, rules: &ProduceRules) -> Result<Compressio
     let Some(codec) = attributes.compression() else {
         return Err(RecordError::new(
             ErrorCode::UnsupportedCompressionType,
-            format!("compression type {}: known are 0 (none) to 4 (zstd)", attributes.compression_id()),
+            format!(
+                "unsupported compression type {}: expected 0 (none) to 4 (zstd)",
+                attributes.compression_id()
+            ),
         ));
     };
     if codec == Compression::Zstd && rules.produce_version < ZSTD_SINCE_PRODUCE {
         return Err(RecordError::new(
             ErrorCode::UnsupportedCompressionType,
             format!(
-                "zstd in a Produce request of version {}: it needs version {ZSTD_SINCE_PRODUCE} or later",
+                "Produce version {} does not support zstd: use version {ZSTD_SINCE_PRODUCE} or later",
                 rules.produce_version
             ),
         ));
@@ -266,8 +268,8 @@ fn check_header(header: &BatchHeader, rules: &ProduceRules) -> Result<Compressio
     let (count, last) = (header.record_count, header.last_offset_delta);
     if count <= 0 || i64::from(last) != i64::from(count) - 1 {
         return Err(RecordError::invalid(format!(
-            "batch of {count} records with last offset delta {last}: a producer's batch has at least one record and \
-             no gaps"
+            "batch of {count} records with last offset delta {last}: a produced batch must have at \
+             least one record and no offset gaps"
         )));
     }
     if attributes.is_control() {
@@ -275,20 +277,21 @@ fn check_header(header: &BatchHeader, rules: &ProduceRules) -> Result<Compressio
     }
     if attributes.unused_bits() != 0 || attributes.has_delete_horizon() {
         return Err(RecordError::invalid(format!(
-            "attributes {:#06x}: a producer may set bits 0 to 4 only",
+            "invalid attributes {:#06x}: a producer may only set bits 0 to 4",
             attributes.0
         )));
     }
     if attributes.timestamp_type() == TimestampType::LogAppendTime {
         return Err(RecordError::new(
             ErrorCode::InvalidTimestamp,
-            "timestamp type LogAppendTime: it is the broker's to set, a producer sends CreateTime",
+            "invalid timestamp type LogAppendTime: only the broker may set it, and producers must use \
+             CreateTime",
         ));
     }
     if header.has_producer_id() {
         if header.base_sequence < 0 || header.producer_epoch < 0 {
             return Err(RecordError::invalid(format!(
-                "producer id {} with epoch {} and sequence {}: both have to be 0 or more",
+                "producer id {} with epoch {} and sequence {}: epoch and sequence must not be negative",
                 header.producer_id, header.producer_epoch, header.base_sequence
             )));
         }
@@ -330,7 +333,7 @@ fn refuse_issues(issues: &Issues) -> Result<(), RecordError> {
     Err(RecordError {
         code,
         message: format!(
-            "{} records refused, the first at index {}: {}",
+            "{} records rejected, the first at index {}: {}",
             issues.total, first.batch_index, first.message
         ),
         records: issues.listed.clone(),
@@ -365,7 +368,7 @@ fn rewrite(
             return Err(RecordError::new(
                 ErrorCode::MessageTooLarge,
                 format!(
-                    "records of {} bytes without compression: max.decompressed.bytes allows {}",
+                    "uncompressed records of {} bytes exceed max.decompressed.bytes ({})",
                     plain.len(),
                     rules.max_decompressed_bytes
                 ),

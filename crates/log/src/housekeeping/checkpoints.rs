@@ -35,14 +35,14 @@ impl Housekeeping {
 
     fn checkpoint_all(&self, file: &mut CheckpointFile, clean: bool) -> Result<(), LogError> {
         if self.storage.is_poisoned() {
-            return Err(LogError::Refused("an earlier write or flush failed".to_owned()));
+            return Err(LogError::Refused("an earlier write or fsync failed".to_owned()));
         }
         // All that was ever appended to these is written below, and the folders that it may make again can go. Where
         // one is deleted from here on, more may come.
         let silent = self.partitions.deleted();
         let replay_from = self.journal.begin_checkpoint();
         if !self.journal.write_and_wait() {
-            return Err(LogError::Refused("what was appended can't be written".to_owned()));
+            return Err(LogError::Refused("failed to write pending appends".to_owned()));
         }
         let all = self.wants_all(file);
         // They stay on the list until their folders are gone: one that comes back has to wait for that.

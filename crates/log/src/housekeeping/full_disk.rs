@@ -52,12 +52,7 @@ impl Housekeeping {
         if !outage.is_logged && full.logged_at.is_none_or(|at| now >= at + LOG_INTERVAL) {
             (outage.is_logged, full.logged_at) = (true, Some(now));
             let (shortage, cause) = self.storage.shortage();
-            tracing::error!(
-                %shortage,
-                %cause,
-                remedy = shortage.remedy(),
-                "the disk is full: rejecting writes until there is room; reads continue"
-            );
+            tracing::error!(%shortage, %cause, remedy = shortage.remedy(), "the disk is full: rejecting writes until space is freed; reads continue");
         }
         let has_freed = self.free_deleted(outage, wants_checkpoint, now);
         let checkpoint_now = is_new || has_freed || (wants_checkpoint && !outage.needs_checkpoint);
@@ -65,7 +60,7 @@ impl Housekeeping {
             if self.has_recovered(outage, checkpoint_now) {
                 self.journal.space_is_back();
                 if outage.is_logged {
-                    tracing::info!("the disk has room again: accepting writes");
+                    tracing::info!("disk space is available again: accepting writes");
                 }
                 full.outage = None;
                 return;
@@ -114,7 +109,7 @@ impl Housekeeping {
             && outage.is_logged
             && !outage.needs_checkpoint
         {
-            tracing::warn!(%error, "checkpoint failed; retrying when the disk has more room");
+            tracing::warn!(%error, "checkpoint failed; retrying when more disk space is available");
         }
         outage.needs_checkpoint = made.is_err();
         outage.deleted = self.partitions.deleted().len();

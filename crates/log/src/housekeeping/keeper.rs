@@ -42,7 +42,7 @@ impl Housekeeping {
                 && let Err(e) = self.checkpoint(false)
                 && !e.is_full()
             {
-                tracing::warn!("no checkpoint could be made, the journal grows on: {e}");
+                tracing::warn!(error = %e, "checkpoint failed; the journal keeps growing");
             }
             self.journal.drop_idle_spares(now);
             if now.saturating_sub(last_retention) >= self.shared.options.retention_check_ms {
@@ -71,7 +71,7 @@ impl Housekeeping {
     pub(super) fn remove_folder(&self, name: &str) {
         let dir = crate::segment::partition_dir(&self.shared.root, name);
         if let Err(e) = self.shared.disk.remove_dir_all(&dir) {
-            tracing::warn!("can't remove {}: {e}; it is tried again at the next start", dir.display());
+            tracing::warn!(path = %dir.display(), error = %e, "failed to remove partition directory; retrying at the next startup");
         }
     }
 }

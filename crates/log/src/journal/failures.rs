@@ -15,12 +15,13 @@ impl Journal {
     /// is not flushed is failed.
     pub(crate) fn poison(&self, what: &str) {
         let reason = format!(
-            "{what}; what was not flushed before may be lost, so this node acknowledges nothing more: check the disk, then start the node again"
+            "{what}; data that was not yet fsynced may be lost, so this node no longer acknowledges \
+             writes: check the disk, then restart the node"
         );
         let poisoned = StorageState::Poisoned(reason.clone());
         let refuse = || self.shared.queue.refuse(reason.as_str().into());
         let Some((_, waiting)) = self.storage.change(poisoned, refuse) else { return };
-        tracing::error!("storage takes no more writes: {reason}");
+        tracing::error!(error = %reason, "storage failed; rejecting all writes");
         let mut failed: Vec<Progress> = Vec::new();
         for progress in self.flush.fail() {
             let from = progress.0.flushed_offset();

@@ -41,10 +41,7 @@ impl Journal {
             let path = self.path(number);
             let gone = if for_good { self.shared.disk.remove(&path) } else { self.retire_journal(number) };
             if let Err(e) = gone {
-                tracing::warn!(
-                    "can't remove {}: {e}; it is tried again at the next checkpoint",
-                    path.display()
-                );
+                tracing::warn!(path = %path.display(), error = %e, "failed to remove journal file; retrying at the next checkpoint");
             }
         }
     }

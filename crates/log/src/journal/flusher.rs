@@ -29,7 +29,7 @@ const EARLY: u64 = 64;
 const OPEN_AGAIN: Duration = Duration::from_millis(20);
 
 /// What is said to those whose records a failure left unflushed, if it was told of before.
-const EARLIER: &str = "an earlier flush of the node's storage failed";
+const EARLIER: &str = "an earlier fsync failed";
 
 /// A segment that was written to directly.
 pub(crate) struct DirtySegment {
@@ -497,10 +497,10 @@ impl Journal {
     fn sync(&self, unflushed: &Unflushed) -> Result<(), String> {
         let journal = || {
             unflushed.journals.iter().try_for_each(|(number, file)| {
-                file.sync_data().map_err(|e| format!("flushing journal file {number} failed: {e}"))?;
+                file.sync_data().map_err(|e| format!("fsync of journal file {number} failed: {e}"))?;
                 if self.flush.is_new_journal(*number) {
                     self.sync_names(|| self.shared.disk.sync_dir(&self.dir()))
-                        .map_err(|e| format!("flushing the journal's folder failed: {e}"))?;
+                        .map_err(|e| format!("fsync of the journal directory failed: {e}"))?;
                 }
                 Ok(())
             })
@@ -534,7 +534,7 @@ impl Journal {
                 // Its folder may be gone by now, and nobody waits for it.
                 Err(_) if s.partition.lock().deleted => Ok(()),
                 Err(e) => Err(format!(
-                    "flushing segment {} of partition {} failed: {e}",
+                    "fsync of segment {} of partition {} failed: {e}",
                     s.segment,
                     s.partition.key()
                 )),
@@ -553,7 +553,7 @@ impl Journal {
             for helper in helpers {
                 let theirs = match helper {
                     Ok(helper) => {
-                        helper.join().unwrap_or_else(|_| Err("a flush helper ended early".to_owned()))
+                        helper.join().unwrap_or_else(|_| Err("an fsync thread panicked".to_owned()))
                     }
                     // The system gives no more threads.
                     Err(flush) => flush(),

@@ -86,7 +86,7 @@ impl Journal {
         match begin() {
             Ok(reused) => Some(reused),
             Err(e) => {
-                tracing::warn!("can't write over {}: {e}; a new journal file is made", spare.path.display());
+                tracing::warn!(path = %spare.path.display(), error = %e, "failed to recycle spare journal file; creating a new file");
                 let _ = self.shared.disk.remove(&spare.path);
                 None
             }
@@ -98,10 +98,7 @@ impl Journal {
         let files = std::mem::take(&mut self.spares.kept.hold().files);
         for spare in &files {
             if let Err(e) = self.shared.disk.remove(&spare.path) {
-                tracing::warn!(
-                    "can't remove {}: {e}; it is tried again at the next start",
-                    spare.path.display()
-                );
+                tracing::warn!(path = %spare.path.display(), error = %e, "failed to remove spare journal file; retrying at the next startup");
             }
         }
         !files.is_empty()
@@ -124,7 +121,7 @@ impl Journal {
         for name in names.iter().filter(|n| n.ends_with(&suffix)) {
             let path = self.dir().join(name);
             if let Err(e) = self.shared.disk.remove(&path) {
-                tracing::warn!("can't remove {}: {e}; it is tried again at the next start", path.display());
+                tracing::warn!(path = %path.display(), error = %e, "failed to remove spare journal file; retrying at the next startup");
             }
         }
     }

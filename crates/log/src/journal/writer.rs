@@ -18,7 +18,7 @@ use crate::queue::{AppendGroup, Direct};
 use crate::sync::Lock;
 
 /// What is said of appends that came after the storage failed.
-const TOO_LATE: &str = "the node's storage takes no more writes after an earlier failure";
+const TOO_LATE: &str = "storage is rejecting writes after an earlier failure";
 
 /// A batch that went straight to its segment is checked by a start after a kill, and not written again: so
 /// many bytes of it take about as long as one byte of journal.

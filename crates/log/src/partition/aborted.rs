@@ -113,7 +113,7 @@ impl PartitionLog {
                     return Ok(all);
                 }
                 Err(error) if attempts == ATTEMPTS || is_of_the_system(&error) => {
-                    return Err(LogError::io("read what was aborted in", self.dir())(error));
+                    return Err(LogError::io("read the aborted transaction index in", self.dir())(error));
                 }
                 // Retention or compaction took a file meanwhile, or it is damaged.
                 Err(_) => self.mend_aborted(&files)?,
@@ -146,7 +146,7 @@ impl PartitionLog {
         if bad.is_empty() {
             return Ok(());
         }
-        tracing::warn!("partition {}: its batches are read to know again what was aborted", self.key());
+        tracing::warn!(partition = %self.key(), "rebuilding the aborted transaction index from the segments");
         let learned = self.read_transactions().map_err(|e| self.damage(e))?;
         for file in bad {
             let markers = file.first_marker..=file.last_marker;

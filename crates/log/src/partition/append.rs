@@ -286,7 +286,7 @@ impl LogState {
     /// Fails while the log's end is being cut back: what is queued then would tell of an end that is gone.
     fn not_cutting(&self) -> Result<(), AppendError> {
         if self.cutting.is_some() {
-            return Err(AppendError::Storage("the log's end is being cut back; try again".to_owned()));
+            return Err(AppendError::Storage("the log is being truncated; retry".to_owned()));
         }
         Ok(())
     }

@@ -188,7 +188,7 @@ impl PartitionLog {
         if let Err(e) = disk.sync_dir(&dir) {
             // Left there, it would take the place of whatever the log has by the next start.
             let _ = disk.remove(swap);
-            return Err(LogError::io("flush", &dir)(e));
+            return Err(LogError::io("fsync", &dir)(e));
         }
         {
             let mut state = self.lock();
@@ -232,7 +232,7 @@ impl PartitionLog {
         if let Some(last) = old.last() {
             self.evict(last.end);
         }
-        finished.map_err(LogError::io("exchange segments in", &dir))?;
+        finished.map_err(LogError::io("swap segments in", &dir))?;
         Ok(true)
     }
 }

@@ -272,7 +272,7 @@ impl PartitionLog {
         if state.offline.is_some() || state.deleted {
             return;
         }
-        tracing::error!("partition {} is offline: {why}", self.key);
+        tracing::error!(partition = %self.key, error = %why, "partition is offline");
         state.offline = Some(why.into());
         drop(state);
         if let Ok(housekeeper) = self.shared.housekeeper() {

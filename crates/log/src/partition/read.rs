@@ -250,9 +250,9 @@ impl PartitionLog {
             }
         }
         // Somebody cut the file: what is promised here must be there when it is sent.
-        let length = file.len().map_err(LogError::io("look at", &path))?;
+        let length = file.len().map_err(LogError::io("stat", &path))?;
         if length < end {
-            let what = format!("the file ends at byte {length}, and batches reach to byte {end}");
+            let what = format!("the file ends at byte {length}, but its batches extend to byte {end}");
             return Err(LogError::Damaged { path, position: length, what });
         }
         self.check_range(segment, version, &*file, start, end, next_offset)?;
@@ -307,7 +307,7 @@ impl PartitionLog {
                     return Ok(());
                 }
                 Err(format!(
-                    "a batch ends at offset {}, its segment before {}",
+                    "batch ends at offset {}, but its segment must end before {}",
                     header.last_offset(),
                     segment.end
                 ))

@@ -57,7 +57,7 @@ impl PartitionLog {
         self.remove_thrown_away().map_err(LogError::io("remove old segments in", self.dir()))?;
         let path = self.segment_path(segment);
         if self.shared.disk.file_len(&path).is_ok_and(|length| length > position) {
-            self.cut_segment(segment, position).map_err(LogError::io("cut", path))?;
+            self.cut_segment(segment, position).map_err(LogError::io("truncate", path))?;
             self.lock().note_unsettled(segment);
         }
         self.remove_stale(segment, i64::MAX).map_err(LogError::io("remove old segments in", self.dir()))
@@ -120,7 +120,7 @@ impl PartitionLog {
             stored.end = stored.end.max(base);
             let path = self.segment_path(base);
             let file = self.segment_file(base, OpenMode::Read).map_err(LogError::io("open", &path))?;
-            let length = file.len().map_err(LogError::io("look at", &path))?;
+            let length = file.len().map_err(LogError::io("stat", &path))?;
             let told = journalled && base == before.segment;
             let length = if told { before.position } else { length };
             let mut entries = Vec::new();
@@ -131,7 +131,7 @@ impl PartitionLog {
                     Ok(Some((position, header, batch))) => {
                         if header.base_offset < stored.end {
                             let what =
-                                format!("offset {} where {} comes next", header.base_offset, stored.end);
+                                format!("found offset {}, expected {}", header.base_offset, stored.end);
                             break Some(ScanFault::Bad { position, what });
                         }
                         // As with an append: it may have begun in the gap before.
@@ -155,12 +155,13 @@ impl PartitionLog {
                 Some(ScanFault::Bad { position, what }) if decide(flaw, extent, false) == Decision::Cut => {
                     let left = length - position;
                     cut = Some(format!(
-                        "partition {} was cut at offset {}: {left} bytes of {} from byte {position} on: {what}",
+                        "partition {} was truncated at offset {}: dropped {left} bytes of {} from byte \
+                         {position}: {what}",
                         self.key(),
                         stored.end,
                         path.display()
                     ));
-                    self.cut_segment(base, position).map_err(LogError::io("cut", &path))?;
+                    self.cut_segment(base, position).map_err(LogError::io("truncate", &path))?;
                 }
                 Some(fault) => return Err(fault.into_error(&path)),
                 None => {}
@@ -232,7 +233,7 @@ impl PartitionLog {
         let mut kept = Vec::with_capacity(left);
         for base in bases.drain(..) {
             let path = self.segment_path(base);
-            let length = self.shared.disk.file_len(&path).map_err(LogError::io("look at", &path))?;
+            let length = self.shared.disk.file_len(&path).map_err(LogError::io("stat", &path))?;
             if length == 0 && left > 1 && named != Some(base) {
                 self.remove_segment(base).map_err(LogError::io("remove", path))?;
                 left -= 1;
@@ -262,7 +263,7 @@ impl PartitionLog {
                 self.segment_file(segment, OpenMode::Read)?.sync_data()?;
                 self.sync_new_files(segment)
             };
-            sync().map_err(LogError::io("flush", path))?;
+            sync().map_err(LogError::io("fsync", path))?;
         }
         Ok(())
     }

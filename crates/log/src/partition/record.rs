@@ -42,7 +42,7 @@ impl PartitionLog {
             };
             if let Err(e) = sync() {
                 self.lock().dirty_segments.extend(segments);
-                return Err(LogError::io("flush", path)(e));
+                return Err(LogError::io("fsync", path)(e));
             }
         }
         Ok(())

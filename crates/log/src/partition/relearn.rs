@@ -25,7 +25,7 @@ impl PartitionLog {
         if !is_unsure {
             return if unknown.is_empty() { Ok(()) } else { self.find_last_records(unknown) };
         }
-        tracing::info!("partition {}: its batches are read to know which transactions are open", self.key());
+        tracing::info!(partition = %self.key(), "rebuilding open transaction state from the segments");
         let _io = self.lock_io();
         self.spill_locked().map_err(LogError::io("write segments of", self.dir()))?;
         self.ensure_listed_locked()?;

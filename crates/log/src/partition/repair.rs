@@ -109,7 +109,7 @@ impl PartitionLog {
                 Ok(Some(next)) => next,
                 Err(ScanFault::Io(error)) => return Err(LogError::io("read", path)(error)),
                 Err(ScanFault::Bad { position, what }) if piece.is_empty() => {
-                    return Err(refused(format!("{} is damaged at byte {position}: {what}", path.display())));
+                    return Err(refused(format!("{} is corrupt at byte {position}: {what}", path.display())));
                 }
                 Ok(None) | Err(_) => return Ok(piece),
             };
@@ -162,7 +162,7 @@ impl PartitionLog {
             let is_last = bytes.is_empty() || offset == range.next_offset;
             if end > range.bytes.end || (is_last && end != range.bytes.end) {
                 return Err(refused(
-                    "the replica's batches differ in size: it has compacted or deleted others",
+                    "the replica's batches differ in size: it has compacted or deleted different records",
                 ));
             }
             patch.pieces.extend((!bytes.is_empty()).then_some(piece));
@@ -220,7 +220,7 @@ impl PartitionLog {
             file.write_at(&mut [IoSlice::new(bytes)], position).map_err(failed("write"))?;
             file
         };
-        if let Err(error) = file.sync_data().map_err(failed("flush")) {
+        if let Err(error) = file.sync_data().map_err(failed("fsync")) {
             // The flush covered recent appends too, and a later one would not report the error again.
             if !error.is_full() {
                 self.shared.housekeeper()?.storage_failed(&error.to_string());
@@ -230,7 +230,9 @@ impl PartitionLog {
         let mut written = vec![0; bytes.len()];
         let read = file.read_at(&mut written, position).map_err(failed("read"))?;
         if read != bytes.len() || written != bytes {
-            return Err(failed("verify")(io::Error::other("the file does not hold what was written")));
+            return Err(failed("verify")(io::Error::other(
+                "the data read back differs from the data written",
+            )));
         }
         Ok(())
     }

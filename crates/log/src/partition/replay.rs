@@ -120,11 +120,7 @@ impl PartitionLog {
         let place = self.lock().replay_place(header, roll);
         let path = self.segment_path(place.segment);
         let fault = |e: &dyn std::fmt::Display| {
-            format!(
-                "the batch that belongs to {} at byte {} is not there: {e}",
-                path.display(),
-                place.position
-            )
+            format!("missing batch in {} at byte {}: {e}", path.display(), place.position)
         };
         let read = || {
             let file = self.segment_file(place.segment, OpenMode::Read)?;
@@ -139,7 +135,7 @@ impl PartitionLog {
             Err(e) => return Err(LogError::io("read", &path)(e)),
         };
         if bytes.get(..head.len()) != Some(&head[..]) {
-            return Ok(Some(fault(&"other bytes are")));
+            return Ok(Some(fault(&"the header does not match the journal marker")));
         }
         let checked = Batch::parse(&bytes).and_then(|batch| batch.verify_crc());
         Ok(checked.err().map(|e| fault(&e)))
@@ -177,7 +173,7 @@ impl PartitionLog {
     pub(crate) fn begins_with_hole(&self, segment: i64) -> Result<bool, LogError> {
         let path = self.segment_path(segment);
         if self.lock().usable().is_err()
-            || !self.shared.disk.exists(&path).map_err(LogError::io("find", &path))?
+            || !self.shared.disk.exists(&path).map_err(LogError::io("stat", &path))?
         {
             return Ok(false);
         }

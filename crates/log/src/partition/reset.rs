@@ -49,14 +49,14 @@ impl PartitionLog {
         let is_anew = matches!(state.cutting, Some(Cutting::Anew { is_first: true, .. }));
         // Once the journal has the reset, the records are gone, or the storage takes no more writes.
         if is_anew && self.log_start_offset() < state.end {
-            tracing::warn!("partition {}: this node leads it now, so its log does not begin anew", self.key);
+            tracing::warn!(partition = %self.key, "cancelling the pending log reset because this node is now the leader");
             state.cutting = None;
         }
         state.cutting.is_none()
     }
 
     pub(super) fn begin_anew(self: &Arc<Self>, offset: i64) -> Result<(), AppendError> {
-        let failed = || AppendError::Storage("what was appended before can't be written".to_owned());
+        let failed = || AppendError::Storage("failed to write pending appends".to_owned());
         let housekeeper = self.shared.housekeeper()?;
         if !housekeeper.write_and_wait() {
             return Err(failed());

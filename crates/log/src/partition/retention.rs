@@ -79,10 +79,9 @@ impl PartitionLog {
         }
         if start > log_start {
             match self.delete_records(start) {
-                Ok(_) => tracing::debug!(
-                    "partition {}: retention moves its start from {log_start} to {start}",
-                    self.key
-                ),
+                Ok(_) => {
+                    tracing::debug!(partition = %self.key, from = log_start, to = start, "retention advanced the log start offset")
+                }
                 // The storage takes no writes: the next pass tries again.
                 Err(AppendError::Log(e)) => return Err(e),
                 Err(_) => return Ok(false),
@@ -111,7 +110,7 @@ impl PartitionLog {
         let mut newest = self.max_timestamp_of(segment)?;
         if newest < 0 {
             let path = self.segment_path(segment.base);
-            newest = self.shared.disk.modified_ms(&path).map_err(LogError::io("look at", path))?;
+            newest = self.shared.disk.modified_ms(&path).map_err(LogError::io("stat", path))?;
         }
         Ok(now_ms.saturating_sub(newest) > retention_ms)
     }
@@ -202,7 +201,7 @@ impl PartitionLog {
             }
             state.stored
         };
-        self.seal_stored(stored).map_err(LogError::io("end a segment of", self.dir()))
+        self.seal_stored(stored).map_err(LogError::io("seal a segment of", self.dir()))
     }
 }
 

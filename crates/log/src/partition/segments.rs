@@ -142,7 +142,7 @@ impl PartitionLog {
         for base in self.shared.disk.list(&dir).map_err(io)?.iter().filter_map(|n| parse_log_name(n)) {
             if base < active {
                 let path = self.segment_path(base);
-                let size = self.shared.disk.file_len(&path).map_err(LogError::io("look at", path))?;
+                let size = self.shared.disk.file_len(&path).map_err(LogError::io("stat", path))?;
                 found.push(Sealed { base, size, max_timestamp: None });
             }
         }
@@ -152,11 +152,7 @@ impl PartitionLog {
         let older: u64 = found.iter().map(|s| s.size).sum();
         if older + newer != known {
             // Compaction or retention changed them after the last checkpoint.
-            tracing::debug!(
-                "partition {}: its older segments have {} bytes where {known} were noted",
-                self.key,
-                older + newer
-            );
+            tracing::debug!(partition = %self.key, bytes = older + newer, expected = known, "size of sealed segments differs from the checkpoint");
             state.stored.sealed_bytes = older + newer;
             self.recount(&state);
         }
@@ -202,7 +198,7 @@ impl PartitionLog {
                 Err(_) => self.rebuild_index(segment.base)?,
             }
         }
-        let source = io::Error::new(io::ErrorKind::InvalidData, "it does not match its segment");
+        let source = io::Error::new(io::ErrorKind::InvalidData, "the index does not match its segment");
         Err(LogError::Io { action: "use", path, source })
     }
 
@@ -253,7 +249,7 @@ impl PartitionLog {
                 None => return Ok(()),
             }
         };
-        tracing::warn!("making the index of {} again", path.display());
+        tracing::warn!(path = %path.display(), "rebuilding segment index");
         let log = self.segment_file(base, OpenMode::Read).map_err(LogError::io("open", &path))?;
         let (bytes, cursor) =
             index::rebuild(&*log, base, segment.end, segment.size, interval, segment.sealed)
@@ -291,7 +287,7 @@ impl PartitionLog {
             return error;
         }
         if self.changed_since(version) {
-            let source = io::Error::other("segments were exchanged while they were read; try again");
+            let source = io::Error::other("segments were replaced during the read; retry");
             return LogError::Io { action: "read", path: self.dir(), source };
         }
         self.damage(error)

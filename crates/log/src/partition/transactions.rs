@@ -75,7 +75,7 @@ impl PartitionLog {
     /// # Errors
     /// INVALID_PRODUCER_EPOCH if the producer has a later epoch in this log, TRANSACTION_COORDINATOR_FENCED
     /// if a later coordinator wrote for it. Else as [`PartitionLog::append_leader`].
-    #[allow(clippy::too_many_arguments, reason = "what a request for a marker has")]
+    #[allow(clippy::too_many_arguments, reason = "mirrors the fields of a WriteTxnMarkers request")]
     pub fn append_marker(
         self: &Arc<Self>,
         producer_id: i64,

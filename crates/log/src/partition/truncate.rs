@@ -72,7 +72,7 @@ impl PartitionLog {
 
     /// With `may_leave_segment`, the next batch begins another segment where that saves a checkpoint.
     fn truncate(self: &Arc<Self>, end: i64, may_leave_segment: bool) -> Result<(), AppendError> {
-        let failed = || AppendError::Storage("what was appended before can't be written".to_owned());
+        let failed = || AppendError::Storage("failed to write pending appends".to_owned());
         let housekeeper = self.shared.housekeeper()?;
         if !housekeeper.write_and_wait() {
             return Err(failed());
@@ -97,8 +97,8 @@ impl PartitionLog {
             self.remove_segment(segment).map_err(LogError::io("remove", self.segment_path(segment)))?;
         }
         let path = self.segment_path(cut.segment);
-        if self.shared.disk.exists(&path).map_err(LogError::io("find", &path))? {
-            self.cut_segment(cut.segment, cut.position).map_err(LogError::io("cut", path))?;
+        if self.shared.disk.exists(&path).map_err(LogError::io("stat", &path))? {
+            self.cut_segment(cut.segment, cut.position).map_err(LogError::io("truncate", path))?;
         }
         self.lock().leaves_segment |= leaves_segment;
         drop(io);
@@ -234,7 +234,7 @@ impl PartitionLog {
         self.publish_unstable(state);
         let start = self.log_start.fetch_min(end, Ordering::AcqRel);
         if start > end {
-            tracing::warn!("partition {}: its log is cut to {end}, below its start {start}", self.key);
+            tracing::warn!(partition = %self.key, offset = end, log_start = start, "truncating log below its log start offset");
         }
         self.recount(state);
     }

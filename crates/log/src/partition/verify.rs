@@ -60,10 +60,7 @@ impl PartitionLog {
             part.next = expected;
         }
         if expected > next_offset {
-            return Err(bad(
-                to,
-                format!("batches reach to offset {expected}, where {next_offset} comes next"),
-            ));
+            return Err(bad(to, format!("batches end at offset {expected}, expected {next_offset}")));
         }
         if let Some(part) = part {
             let mut state = self.lock();
@@ -84,14 +81,14 @@ impl PartitionLog {
         let header = header.map_err(|e| damaged(e.to_string()))?;
         if (header.base_offset, header.total_size()) != (batch.base_offset, batch.size as usize) {
             return Err(damaged(format!(
-                "a batch of {} bytes at offset {} where one of {} bytes at offset {} was written",
+                "found a batch of {} bytes at offset {}, expected {} bytes at offset {}",
                 header.total_size(),
                 header.base_offset,
                 batch.size,
                 batch.base_offset
             )));
         }
-        let length = file.len().map_err(|e| LogError::io("look at", path())(e))?;
+        let length = file.len().map_err(|e| LogError::io("stat", path())(e))?;
         if length < batch.end_position() {
             return Err(damaged(format!("the file ends at byte {length}, in the middle of a batch")));
         }
@@ -102,7 +99,7 @@ impl PartitionLog {
 /// Whether a batch may come where `expected` is the next offset. Compaction leaves gaps.
 pub(crate) fn follows(header: &BatchHeader, expected: i64) -> Result<(), String> {
     if header.base_offset < expected {
-        return Err(format!("a batch begins at offset {} where {expected} comes next", header.base_offset));
+        return Err(format!("batch has base offset {}, expected at least {expected}", header.base_offset));
     }
     Ok(())
 }
@@ -126,7 +123,7 @@ impl LogState {
                 || part.to == known.from && known.first < part.next;
             if parts_ways {
                 return Err(format!(
-                    "batches of offsets {}..{} and {}..{} lie side by side",
+                    "adjacent batches have inconsistent offsets {}..{} and {}..{}",
                     known.first, known.next, part.first, part.next
                 ));
             }

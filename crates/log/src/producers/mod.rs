@@ -38,7 +38,7 @@ pub struct ProducerInfo {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SequenceError {
     /// There is a gap, or it is older than what is remembered.
-    #[error("producer {producer_id} sent sequence {found} where {expected} comes next")]
+    #[error("out of order sequence: producer {producer_id} sent sequence {found}, expected {expected}")]
     OutOfOrder {
         /// The producer.
         producer_id: i64,
@@ -48,7 +48,7 @@ pub enum SequenceError {
         found: i32,
     },
     /// A newer instance of the producer has written already.
-    #[error("producer {producer_id} has epoch {current}; this batch is of epoch {found}")]
+    #[error("producer {producer_id} has epoch {current}, but the batch has epoch {found}")]
     OldEpoch {
         /// The producer.
         producer_id: i64,
@@ -59,7 +59,8 @@ pub enum SequenceError {
     },
     /// The batch before it was refused for a reason that passes, and is still to be sent again.
     #[error(
-        "producer {producer_id} sent sequence {found} before {expected}, which was refused with {refused:?}, came again"
+        "producer {producer_id} sent sequence {found} before retrying sequence {expected}, which was \
+         rejected with {refused:?}"
     )]
     AfterRefused {
         /// The producer.
@@ -72,7 +73,7 @@ pub enum SequenceError {
         refused: ErrorCode,
     },
     /// It is in the log already, longer ago than single batches are remembered.
-    #[error("producer {producer_id} sent sequence {found} again, which is in the log since long ago")]
+    #[error("producer {producer_id} sent duplicate sequence {found}, which is older than the cached batches")]
     LongAgo {
         /// The producer.
         producer_id: i64,
@@ -85,7 +86,8 @@ pub enum SequenceError {
     /// it has aborted with a batch whose answer it never got. Taken for a repetition, the records would be
     /// missing from a transaction that commits.
     #[error(
-        "producer {producer_id} sent sequence {found}, which an aborted transaction of it has used: abort, and go on with a new epoch"
+        "producer {producer_id} sent sequence {found}, which one of its aborted transactions already \
+         used: abort, and continue with a new epoch"
     )]
     OfAbortedTransaction {
         /// The producer.
@@ -96,7 +98,8 @@ pub enum SequenceError {
     /// This node leads since a moment ago and lacks what the producer sent before: that may still be on its
     /// way, to the leader before.
     #[error(
-        "producer {producer_id} sent sequence {found}, and this log lacks what comes before it: that may still be under way to the leader before"
+        "producer {producer_id} sent sequence {found}, but this log lacks the preceding batches, which \
+         may still be in flight to the previous leader"
     )]
     BeforeMissing {
         /// The producer.

@@ -26,7 +26,8 @@ pub enum TransactionError {
     /// The batch would open a transaction, and its coordinator has not said that there is one, or has ended
     /// it since (KIP-890).
     #[error(
-        "producer {producer_id} has no open transaction of epoch {epoch} in this partition, and its coordinator knows of none"
+        "producer {producer_id} has no open transaction with epoch {epoch} in this partition, and its \
+         coordinator has not verified one"
     )]
     NotOpen {
         /// The producer.
@@ -35,14 +36,15 @@ pub enum TransactionError {
         epoch: i16,
     },
     /// The producer has an open transaction, and the batch belongs to none.
-    #[error("producer {producer_id} sent a batch without a transaction while one of it is open")]
+    #[error("producer {producer_id} sent a non-transactional batch while it has an open transaction")]
     Outside {
         /// The producer.
         producer_id: i64,
     },
     /// Another coordinator has written markers for the producer since.
     #[error(
-        "a marker for producer {producer_id} comes from coordinator epoch {found}; epoch {current} has written since"
+        "marker for producer {producer_id} has coordinator epoch {found}, which is fenced by epoch \
+         {current}"
     )]
     OldCoordinator {
         /// The producer.

@@ -82,9 +82,9 @@ fn recover(
     let root = dir.path().to_owned();
     let journal_dir = root.join("journal");
     for folder in [&journal_dir, &root.join("partitions")] {
-        if !disk.exists(folder).map_err(LogError::io("find", folder))? {
-            disk.create_dir_all(folder).map_err(LogError::io("make", folder))?;
-            disk.sync_dir(&root).map_err(LogError::io("flush", &root))?;
+        if !disk.exists(folder).map_err(LogError::io("stat", folder))? {
+            disk.create_dir_all(folder).map_err(LogError::io("create", folder))?;
+            disk.sync_dir(&root).map_err(LogError::io("fsync", &root))?;
         }
     }
     let names = disk.list(&journal_dir).map_err(LogError::io("list", &journal_dir))?;
@@ -126,7 +126,9 @@ fn recover(
     let replayed = Replay::new(&house, partitions, lost, &mut summary).run(&files)?;
     partitions = replayed.partitions;
     if lost && (had_journal || loaded.broken || has_partitions(&house)?) {
-        tracing::warn!("the checkpoint is lost: every segment is read again, which takes its time");
+        tracing::warn!(
+            "checkpoint is missing or corrupt; rebuilding it from all segments, which may take a long time"
+        );
         rebuild_all(&house, &mut partitions, &mut summary)?;
     }
     odd.iter().try_for_each(OddSegment::settle)?;
@@ -158,10 +160,10 @@ fn recover(
     {
         // Where the disk has no room for it, nothing is appended until it has.
         journal.owe_checkpoint();
-        tracing::warn!("no checkpoint could be made after the recovery: {e}");
+        tracing::warn!(error = %e, "checkpoint after recovery failed");
         if !e.is_full() {
             // Nor after another failure, which need not pass.
-            journal.poison(&format!("noting where the logs end failed: {e}"));
+            journal.poison(&format!("checkpointing the log end offsets failed: {e}"));
         }
     }
     if had_journal {
@@ -170,7 +172,7 @@ fn recover(
     }
     summary.elapsed_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
     for cut in &summary.cut {
-        tracing::warn!("recovery: {cut}");
+        tracing::warn!(detail = %cut, "recovery skipped or truncated unreadable data");
     }
     Ok((house, summary))
 }
@@ -220,7 +222,8 @@ impl OddSegment {
                 log.tidy()?;
             }
             Decision::Offline => log.take_offline(&format!(
-                "its last segment's file is shorter than it was when all below offset {end} was flushed to it; restore it from a replica or a backup, or delete the topic"
+                "the last segment file is shorter than when it was fsynced up to offset {end}; restore \
+                 it from a replica or a backup, or delete the topic"
             )),
         }
         Ok(())
@@ -248,9 +251,9 @@ fn flush_sources(house: &Housekeeping, has_checkpoint: bool, files: &[u64]) -> R
     let (disk, root) = (&house.shared.disk, &house.shared.root);
     let flush = |path: &Path| {
         let file = disk.open(path, OpenMode::Write).map_err(LogError::io("open", path))?;
-        file.sync_data().map_err(LogError::io("flush", path))
+        file.sync_data().map_err(LogError::io("fsync", path))
     };
-    let flush_names = |dir: &Path| disk.sync_dir(dir).map_err(LogError::io("flush", dir));
+    let flush_names = |dir: &Path| disk.sync_dir(dir).map_err(LogError::io("fsync", dir));
     if has_checkpoint {
         flush(&root.join("checkpoint"))?;
         flush_names(root)?;
@@ -290,9 +293,9 @@ fn settle_all(partitions: &[Arc<PartitionLog>]) -> Result<(), LogError> {
     in_shares(partitions, FLUSHERS, |some| some.iter().try_for_each(one))?;
     if began.elapsed() > TELL_AFTER {
         tracing::info!(
-            "recovery: {} partitions flushed in {} ms",
-            partitions.len(),
-            began.elapsed().as_millis()
+            partitions = partitions.len(),
+            elapsed_ms = began.elapsed().as_millis(),
+            "recovery fsynced partitions"
         );
     }
     Ok(())
@@ -308,8 +311,10 @@ fn checkpoint_after_faults(house: &Housekeeping, damaged: &[u64]) -> Result<(), 
         let copied = disk::read_file(&*house.shared.disk, &path, 1 << 30)
             .and_then(|bytes| disk::replace_file(&*house.shared.disk, &copy, &bytes, false));
         match copied {
-            Ok(()) => tracing::warn!("the damaged journal file is kept as {}", copy.display()),
-            Err(e) => tracing::warn!("the damaged {} can't be kept: {e}", path.display()),
+            Ok(()) => tracing::warn!(path = %copy.display(), "saved a copy of the corrupt journal file"),
+            Err(e) => {
+                tracing::warn!(path = %path.display(), error = %e, "failed to save a copy of the corrupt journal file")
+            }
         }
     }
     house.checkpoint(false)
@@ -352,7 +357,11 @@ fn rebuild_all(
         }
         summary.rebuilt += 1;
         if (done + 1) % 100 == 0 {
-            tracing::info!("recovery: {} of {all} partitions read", done + 1);
+            tracing::info!(
+                done = done + 1,
+                total = all,
+                "recovery is rebuilding partitions from their segments"
+            );
         }
     }
     Ok(())

@@ -141,11 +141,11 @@ impl<'a> Replay<'a> {
             return Ok(());
         }
         if found == Opening::Newer {
-            return Err(LogError::newer(&path, 0, "it has a form"));
+            return Err(LogError::newer(&path, 0, "unsupported journal file format"));
         }
         if found != Opening::Number(number) {
             if length > 0 {
-                self.fault(number, 0, None, "the file's header can't be read");
+                self.fault(number, 0, None, "unreadable file header");
                 self.gap = true;
             }
             // With another number's header nothing in it is of this file; with a torn one there is nothing.
@@ -163,7 +163,7 @@ impl<'a> Replay<'a> {
                     return Err(LogError::newer(
                         &path,
                         reader.at,
-                        format!("an entry of kind {kind} is there"),
+                        format!("unsupported journal entry kind {kind}"),
                     ));
                 }
                 Found::Need(_) | Found::Nothing => {
@@ -171,7 +171,7 @@ impl<'a> Replay<'a> {
                     if !self.resync(&mut reader, number).map_err(io)? {
                         break;
                     }
-                    let what = format!("{} bytes are not what was written", reader.at - from);
+                    let what = format!("{} invalid bytes", reader.at - from);
                     self.fault(number, from, None, &what);
                     self.gap = true;
                     continue;
@@ -179,7 +179,7 @@ impl<'a> Replay<'a> {
             };
             if !reader.need(ENTRY_HEADER + length).map_err(io)? {
                 let partition = slots.get(&slot).cloned();
-                self.fault(number, reader.at, partition, "the file ends within an entry");
+                self.fault(number, reader.at, partition, "the file ends in the middle of an entry");
                 break;
             }
             if kind == Kind::End {
@@ -206,7 +206,7 @@ impl<'a> Replay<'a> {
         // Zeros are what space that was reserved holds, or what a power loss left of a write that nobody was
         // told of.
         if !zeros {
-            let what = format!("{} bytes at the end of the file are not what was written", reader.at - from);
+            let what = format!("{} invalid bytes at the end of the file", reader.at - from);
             self.fault(number, from, None, &what);
         }
         Ok(false)
@@ -244,7 +244,7 @@ impl<'a> Replay<'a> {
             _ => {}
         }
         let Some(partition) = slots.get(&slot).cloned() else {
-            self.fault(at.file, at.position, None, "an entry of a partition that is not named before");
+            self.fault(at.file, at.position, None, "entry for an undefined partition");
             return Ok(());
         };
         let key = partition.key();
@@ -267,7 +267,7 @@ impl<'a> Replay<'a> {
                     let log_end = partition.log_end_offset();
                     partition.replay_log_start(start.min(log_end));
                     if start > log_end {
-                        let what = format!("its start moves up to offset {start} where it ends at {log_end}");
+                        let what = format!("log start offset {start} exceeds log end offset {log_end}");
                         self.misses(&partition, at, &what);
                         return Ok(());
                     }
@@ -279,7 +279,7 @@ impl<'a> Replay<'a> {
                     if cut.end > log_end {
                         // What it left was lost: the log ends before it, and must not be said to reach up to
                         // there.
-                        let what = format!("it is cut back to offset {} where it ends at {log_end}", cut.end);
+                        let what = format!("truncation offset {} exceeds log end offset {log_end}", cut.end);
                         self.misses(&partition, at, &what);
                         return Ok(());
                     }
@@ -341,7 +341,7 @@ impl<'a> Replay<'a> {
             self.taken_back = true;
         }
         if d.end_offset > end {
-            let what = format!("its log goes on at offset {} where it ended at {end}", d.end_offset);
+            let what = format!("the log continues at offset {} but ended at {end}", d.end_offset);
             self.misses(&partition, at, &what);
         } else {
             self.cut.remove(&d.key);
@@ -373,7 +373,7 @@ impl<'a> Replay<'a> {
         if offset == end || (offset > end && !self.gap) {
             return true;
         }
-        let what = format!("a batch begins at offset {offset} where the log ends at {end}");
+        let what = format!("batch base offset {offset} does not follow log end offset {end}");
         self.misses(partition, at, &what);
         false
     }
@@ -395,7 +395,7 @@ impl<'a> Replay<'a> {
         let checked = Batch::parse(&payload).and_then(|b| b.verify_crc().map(|()| *b.header()));
         let header = match checked {
             Ok(header) if header.total_size() == payload.len() => header,
-            Ok(_) => return self.give_up(partition, at, "a batch states another length than its entry"),
+            Ok(_) => return self.give_up(partition, at, "batch length differs from the length of its entry"),
             Err(e) => return self.give_up(partition, at, &e.to_string()),
         };
         if self.continues(partition, header.base_offset, at) {
@@ -493,7 +493,7 @@ impl<'a> Replay<'a> {
                 partition.evict(i64::MAX);
             }
             if house.storage.is_poisoned() {
-                return Err(LogError::Refused("the segments can't be written".to_owned()));
+                return Err(LogError::Refused("failed to write segments".to_owned()));
             }
             // A full disk may have taken nothing. To try again with each entry would take very long.
             self.relieve_at = 2 * unspilled();
@@ -502,9 +502,9 @@ impl<'a> Replay<'a> {
         if done >= self.next_progress {
             self.next_progress = done + PROGRESS;
             tracing::info!(
-                "recovery: {} MiB of the journal read, {} batches",
-                done >> 20,
-                self.summary.batches
+                mib = done >> 20,
+                batches = self.summary.batches,
+                "recovery is replaying the journal"
             );
         }
         Ok(())
@@ -533,14 +533,16 @@ impl<'a> Replay<'a> {
             match fault.partition {
                 Some(partition) if is_damage => {
                     let why = format!(
-                        "the journal is damaged in {place}, where it had been flushed: {}; the partition ends at offset {} until it is restored from a replica or a backup, or the topic is deleted",
+                        "the journal is corrupt in {place}, which had been fsynced: {}; the partition \
+                         ends at offset {} until it is restored from a replica or a backup, or the \
+                         topic is deleted",
                         fault.what,
                         partition.log_end_offset()
                     );
                     partition.take_offline(&why);
                 }
                 Some(partition) => self.summary.cut.push(format!(
-                    "partition {} was cut at offset {}: {place}: {}",
+                    "partition {} was truncated at offset {}: {place}: {}",
                     partition.key(),
                     partition.log_end_offset(),
                     fault.what
@@ -548,9 +550,11 @@ impl<'a> Replay<'a> {
                 None if is_damage => {
                     self.summary
                         .cut
-                        .push(format!("damage in {place}, where it had been flushed: {}", fault.what));
+                        .push(format!("corruption in {place}, which had been fsynced: {}", fault.what));
                 }
-                None => self.summary.cut.push(format!("the journal was cut in {place}: {}", fault.what)),
+                None => {
+                    self.summary.cut.push(format!("the journal was truncated in {place}: {}", fault.what))
+                }
             }
         }
         damaged

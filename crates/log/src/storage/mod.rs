@@ -45,7 +45,8 @@ impl Shortage {
                 "delete topics (`chronik topic delete`) or records (`chronik topic empty`), lower retention.ms or retention.bytes, or raise the quota"
             }
             Shortage::OpenFiles => {
-                "raise the node's limit of open files (`ulimit -n`), or lower max.open.files or max.connections"
+                "raise the node's open file limit (`ulimit -n`), or lower max.open.files or \
+                 max.connections"
             }
         }
     }

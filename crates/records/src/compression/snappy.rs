@@ -64,11 +64,11 @@ impl<'a> Decoder<'a> {
             return Ok(None);
         }
         let Some((length, rest)) = self.rest.split_first_chunk::<4>() else {
-            return Err(corrupt("a block's length is cut short"));
+            return Err(corrupt("incomplete block length"));
         };
         let length = u32::from_be_bytes(*length) as usize;
         let Some((block, rest)) = rest.split_at_checked(length) else {
-            return Err(corrupt("a block is cut short"));
+            return Err(corrupt("incomplete block"));
         };
         self.rest = rest;
         Ok(Some(block))
@@ -77,7 +77,7 @@ impl<'a> Decoder<'a> {
     fn decode(&mut self, block: &[u8]) -> Result<(), CompressionError> {
         let size = snap::raw::decompress_len(block).map_err(|e| corrupt(&e.to_string()))?;
         if size > block.len().saturating_mul(EXPANSION_MAX) {
-            return Err(corrupt("a block states a size that its bytes cannot give"));
+            return Err(corrupt("a block declares an impossible decompressed size"));
         }
         if size > self.limit {
             return Err(CompressionError::Limit { limit: self.limit });

@@ -66,7 +66,7 @@ impl Read for Decoder<'_> {
                 return Ok(count);
             }
             if at_end && !self.frame_done {
-                return Err(io::Error::new(ErrorKind::UnexpectedEof, "the frame is cut short"));
+                return Err(io::Error::new(ErrorKind::UnexpectedEof, "incomplete frame"));
             }
         }
     }

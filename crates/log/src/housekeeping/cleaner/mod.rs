@@ -279,11 +279,7 @@ impl Cleaner {
             state.cleaned = cleaned;
             partition.mark_dirty(&mut state);
         }
-        tracing::info!(
-            "cleaner: partition {}: {before} bytes became {after}, up to offset {}",
-            partition.key(),
-            cleaned.to
-        );
+        tracing::info!(partition = %partition.key(), bytes_before = before, bytes_after = after, offset = cleaned.to, "log cleaner compacted partition");
         Ok(true)
     }
 }
@@ -291,9 +287,5 @@ impl Cleaner {
 /// Leaves a log that can't be cleaned alone for a while.
 fn set_aside(partition: &PartitionLog, now_ms: i64, error: &LogError) {
     partition.lock().set_aside_until_ms = now_ms.saturating_add(SET_ASIDE_MS);
-    tracing::warn!(
-        "cleaner: partition {} can't be compacted, and grows until it can; it is tried again in {} minutes: {error}",
-        partition.key(),
-        SET_ASIDE_MS / 60_000
-    );
+    tracing::warn!(partition = %partition.key(), %error, retry_minutes = SET_ASIDE_MS / 60_000, "log cleaner failed to compact partition; the log grows until a retry succeeds");
 }

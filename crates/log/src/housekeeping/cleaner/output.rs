@@ -64,7 +64,7 @@ impl Output {
             disk.remove(&path)?;
             disk.open(&path, OpenMode::Create)
         };
-        let file = open().map_err(LogError::io("make", &path))?;
+        let file = open().map_err(LogError::io("create", &path))?;
         Ok(Self {
             shared: shared.clone(),
             path,
@@ -131,13 +131,13 @@ impl Output {
         if self.index.max_timestamp < 0 {
             // Retention then goes by the file's last change, and compaction is none.
             let path = partition.segment_path(last.base);
-            let changed = self.shared.disk.modified_ms(&path).map_err(LogError::io("look at", path))?;
+            let changed = self.shared.disk.modified_ms(&path).map_err(LogError::io("stat", path))?;
             self.shared
                 .disk
                 .set_modified_ms(&self.path, changed)
-                .map_err(LogError::io("date", &self.path))?;
+                .map_err(LogError::io("set the modification time of", &self.path))?;
         }
-        self.file.sync_data().map_err(LogError::io("flush", &self.path))?;
+        self.file.sync_data().map_err(LogError::io("fsync", &self.path))?;
         count(&self.shared.counters.segment_bytes, self.written);
         let size = self.written;
         if size > 0 {

@@ -110,7 +110,7 @@ impl Scrubber {
             }
         }
         if let Some(error) = first_failure {
-            tracing::warn!(%error, "the scrubber skipped logs that it could not read");
+            tracing::warn!(%error, "scrubber skipped unreadable logs");
         }
         count(&self.shared.counters.scrub_passes, 1);
     }
@@ -134,16 +134,7 @@ impl Scrubber {
                 self.listener.on_damage(log.key());
                 let Some(first) = new.first() else { continue };
                 count(&self.shared.counters.scrub_damaged_ranges, new.len() as u64);
-                tracing::error!(
-                    partition = %log.key(),
-                    path = %first.path.display(),
-                    position = first.bytes.start,
-                    first_offset = first.first_offset,
-                    last_offset = first.next_offset - 1,
-                    ranges = new.len(),
-                    cause = scan.cause.as_deref(),
-                    "the scrubber found damaged records; `chronik cluster status` shows what to do"
-                );
+                tracing::error!(partition = %log.key(), path = %first.path.display(), position = first.bytes.start, first_offset = first.first_offset, last_offset = first.next_offset - 1, ranges = new.len(), cause = scan.cause.as_deref(), "scrubber found corrupt records; run `chronik cluster status` for the remedy");
             }
         }
         Ok(true)

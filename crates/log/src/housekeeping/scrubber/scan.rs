@@ -111,7 +111,7 @@ impl Scan {
         // The CRC does not cover the base offset.
         if first < self.expected || first >= self.segment.end || last >= self.segment.end {
             let (from, to) = (self.expected, self.segment.end - 1);
-            return Err(bad(format!("a batch has offsets {first} to {last}, outside of {from} to {to}")));
+            return Err(bad(format!("batch offsets {first} to {last} are outside the range {from} to {to}")));
         }
         *read += size;
         if last >= self.log_start && size <= STEP.get() {
@@ -119,14 +119,14 @@ impl Scan {
             scanner.next_batch()?;
         } else if last >= self.log_start && crc_of(file, position, size).map_err(ScanFault::Io)? != header.crc
         {
-            return Err(bad("a batch fails its CRC check".to_owned()));
+            return Err(bad("batch CRC mismatch".to_owned()));
         }
         // Compaction leaves gaps, and so does a base offset that has grown. Only the latter overlaps the next batch.
         if first > self.expected {
             let overlaps = matches!(scanner.next_header(), Ok(Some((_, next))) if next.base_offset <= last);
             scanner.back_to(position + size);
             if overlaps {
-                return Err(bad(format!("the batch at offset {first} overlaps the next one")));
+                return Err(bad(format!("batch at offset {first} overlaps the next batch")));
             }
         }
         Ok(header)
