@@ -68,7 +68,7 @@ struct Model {
 }
 
 impl Model {
-    fn answer(&mut self, request: Request) -> Answer {
+    fn expected(&mut self, request: Request) -> Answer {
         match request {
             Request::Register { subject, schema } => self.register(subject, schema),
             Request::DeleteVersion { subject, version, permanent } => {
@@ -212,7 +212,7 @@ fn simulate(seed: u64, mutant: Mutant) -> Result<(), String> {
             node.decide(&log, request)?;
             continue;
         }
-        let expected = model.answer(request);
+        let expected = model.expected(request);
         if answer != expected {
             return Err(format!("step {step}: {request:?} gave {answer:?}, and {expected:?} is right"));
         }

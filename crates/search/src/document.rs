@@ -211,21 +211,21 @@ impl<'a> Documents<'a> {
         self.rest.clear();
         let whole = self.open(Node::Object(0));
         let value = match meaning {
-            Meaning::Schema(value) => Some(Value::of_schema(value)),
-            Meaning::Plain | Meaning::Later(_) => record.value.map(Value::of),
+            Meaning::Schema(value) => Some(RecordValue::of_schema(value)),
+            Meaning::Plain | Meaning::Later(_) => record.value.map(RecordValue::of),
         };
         match value {
-            Some(Value::Object(entries)) => {
+            Some(RecordValue::Object(entries)) => {
                 let root = self.open_root(VALUE_ROOT);
                 self.object(entries, 0);
                 self.close_root(root);
             }
-            Some(Value::Text(value)) => {
+            Some(RecordValue::Text(value)) => {
                 let value = self.arena.text(cut(value));
                 self.arena.add(fields.value, value);
             }
-            Some(Value::Other(value)) => self.words_of(&value),
-            Some(Value::Bytes) | None => {}
+            Some(RecordValue::Other(value)) => self.words_of(&value),
+            Some(RecordValue::Bytes) | None => {}
         }
         if !record.headers.is_empty() {
             let root = self.open_root(HEADERS_ROOT);
@@ -420,7 +420,7 @@ impl<'a> Documents<'a> {
 const MILLIS_MAX: i64 = i64::MAX / 1_000_000;
 
 /// A record's parsed value.
-enum Value<'a> {
+enum RecordValue<'a> {
     Object(Entries<'a>),
     Text(&'a str),
     /// A schema-decoded value that is neither an object nor text.
@@ -428,12 +428,12 @@ enum Value<'a> {
     Bytes,
 }
 
-impl<'a> Value<'a> {
+impl<'a> RecordValue<'a> {
     fn of_schema(value: &'a serde_json::Value) -> Self {
         match value {
-            serde_json::Value::Object(entries) => Value::Object(entries_of(entries)),
-            serde_json::Value::String(text) => Value::Text(text),
-            other => Value::Other(Json::of(other)),
+            serde_json::Value::Object(entries) => RecordValue::Object(entries_of(entries)),
+            serde_json::Value::String(text) => RecordValue::Text(text),
+            other => RecordValue::Other(Json::of(other)),
         }
     }
 
@@ -443,9 +443,9 @@ impl<'a> Value<'a> {
             && !chronik_http::has_too_many_values(bytes)
             && let Ok(Json::Object(entries)) = serde_json::from_slice(bytes)
         {
-            return Value::Object(entries);
+            return RecordValue::Object(entries);
         }
-        std::str::from_utf8(bytes).map_or(Value::Bytes, Value::Text)
+        std::str::from_utf8(bytes).map_or(RecordValue::Bytes, RecordValue::Text)
     }
 }
 

@@ -7,7 +7,7 @@ use chronik_http::axum::response::Response;
 use chronik_http::{Operation, Routes};
 use serde_json::Value;
 
-use super::{Asked, answers, common};
+use super::{Asked, common, with_response};
 use crate::registry::Registry;
 
 /// Adds the routes.
@@ -16,8 +16,9 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
     const OF_ID: &str = "/associations/resources/{resource}";
     const OF_SUBJECT: &str = "/associations/subjects/{subject}";
     let about = "Lists the subjects associated with a topic (always empty)";
-    let get =
-        |path, id, about| answers::<Vec<Value>>(common(Operation::get(path, id, about)), "An empty list");
+    let get = |path, id, about| {
+        with_response::<Vec<Value>>(common(Operation::get(path, id, about)), "An empty list")
+    };
     routes
         .add(
             get(OF_RESOURCE, "associations_list", about)
@@ -34,5 +35,5 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
 }
 
 async fn list(asked: Asked) -> Response {
-    asked.answer(Ok([(); 0]))
+    asked.respond(Ok([(); 0]))
 }

@@ -9,7 +9,7 @@ use chronik_http::{Json, Operation, Query, Routes};
 
 use super::answer::Fit;
 use super::options::{Options, of_subject, of_version, with_schema};
-use super::{Asked, aliased, answers};
+use super::{Asked, aliased, with_response};
 use crate::decide::{self, SchemaRequest};
 use crate::parser::Parser;
 use crate::refusal::Refusal;
@@ -21,7 +21,7 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
     const ALL: &str = "/compatibility/subjects/{subject}/versions";
     const ONE: &str = "/compatibility/subjects/{subject}/versions/{version}";
     let fit = |operation: Operation| {
-        answers::<Fit>(
+        with_response::<Fit>(
             with_schema(operation).query::<bool>("verbose", "Include the reasons for an incompatibility"),
             "Whether the schema is compatible",
         )
@@ -73,5 +73,5 @@ async fn fits(
         };
         Ok(Fit { is_compatible: problems.is_empty(), messages: verbose.then_some(problems) })
     };
-    asked.answer(registry.read(look).await)
+    asked.respond(registry.read(look).await)
 }

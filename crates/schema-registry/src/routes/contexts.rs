@@ -9,7 +9,7 @@ use chronik_http::axum::response::{IntoResponse, Response};
 use chronik_http::{Operation, Query, Routes};
 
 use super::options::{Options, paged};
-use super::{Asked, answers, common};
+use super::{Asked, common, with_response};
 use crate::decide;
 use crate::names::DEFAULT_CONTEXT;
 use crate::parser::Parser;
@@ -21,7 +21,7 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
     let delete_about = "Deletes an empty context";
     routes
         .add(
-            answers::<Vec<String>>(
+            with_response::<Vec<String>>(
                 paged(common(Operation::get("/contexts", "contexts_list", "Lists contexts")))
                     .query::<String>("contextPrefix", "Filter by context name prefix"),
                 "The context names",
@@ -47,7 +47,7 @@ async fn list(
         let shown = state.contexts().filter(|name| name.starts_with(&options.context_prefix));
         Ok(options.page().of(shown.map(str::to_owned), usize::MAX))
     };
-    asked.answer(registry.read(look).await)
+    asked.respond(registry.read(look).await)
 }
 
 async fn delete(Shared(registry): Shared<Arc<Registry>>, asked: Asked) -> Response {

@@ -61,13 +61,14 @@ fn common(operation: Operation) -> Operation {
 }
 
 /// Declares an operation's response body, in each content type.
-fn answers<T: JsonSchema>(operation: Operation, about: &'static str) -> Operation {
+fn with_response<T: JsonSchema>(operation: Operation, about: &'static str) -> Operation {
     TYPES.into_iter().fold(operation, |operation, media_type| operation.answers_as::<T>(media_type, about))
 }
 
 /// Declares a response of schema text, which is JSON except for Protobuf.
 fn text(operation: Operation) -> Operation {
-    answers::<serde_json::Value>(operation, "The schema text").answers_as::<String>(PLAIN, "The schema text")
+    with_response::<serde_json::Value>(operation, "The schema text")
+        .answers_as::<String>(PLAIN, "The schema text")
 }
 
 /// Declares an operation's request body, in each content type.
@@ -140,7 +141,7 @@ impl Asked {
         number.ok_or_else(|| Refusal::version(written))
     }
 
-    fn answer(&self, found: Result<impl Serialize, Refusal>) -> Response {
+    fn respond(&self, found: Result<impl Serialize, Refusal>) -> Response {
         match found.map(|answer| serde_json::to_vec(&answer)) {
             Ok(Ok(json)) => ([(header::CONTENT_TYPE, self.media_type)], json).into_response(),
             Ok(Err(error)) => refused(&Refusal::store(error)),
@@ -165,7 +166,7 @@ impl Asked {
             Ok((_, what)) => What::This(what.clone()),
             Err(refusal) => refusal.recorded(),
         };
-        let mut response = self.answer(found.map(|(answer, _)| answer));
+        let mut response = self.respond(found.map(|(answer, _)| answer));
         response.extensions_mut().insert(what);
         response
     }

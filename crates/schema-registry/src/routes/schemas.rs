@@ -11,7 +11,7 @@ use serde::Deserialize;
 
 use super::answer::{ContextId, SchemaAnswer, SubjectVersion};
 use super::options::{DELETED, FORMAT, Options, paged};
-use super::{Asked, Page, aliased, answers, common, flag, text};
+use super::{Asked, Page, aliased, common, flag, text, with_response};
 use crate::names::{Prefix, seen_from, split};
 use crate::parser::{Age, Parser};
 use crate::refusal::Refusal;
@@ -91,7 +91,7 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
     let by_guid = |path, id, about| get(path, id, about).path::<String>("guid", "The schema GUID");
     routes
         .add(
-            answers::<Vec<SchemaAnswer>>(
+            with_response::<Vec<SchemaAnswer>>(
                 listed(get("/schemas", "schemas_list", "Lists schemas"))
                     .query::<String>("subjectPrefix", "Filter by subject prefix")
                     .query::<bool>("latestOnly", "Return only the latest version of each subject")
@@ -101,14 +101,14 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
             list,
         )
         .add(
-            answers::<Vec<String>>(
+            with_response::<Vec<String>>(
                 get("/schemas/types", "schemas_types", "Lists the supported schema types"),
                 "The schema types",
             ),
             types,
         )
         .add(
-            answers::<SchemaAnswer>(
+            with_response::<SchemaAnswer>(
                 by_id("/schemas/ids/{id}", "schemas_get", "Gets a schema by id")
                     .query::<String>("format", FORMAT)
                     .query::<String>("referenceFormat", "`qualified`: qualify references with their contexts")
@@ -125,7 +125,7 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
             get_text,
         )
         .add(
-            answers::<Vec<String>>(
+            with_response::<Vec<String>>(
                 listed(by_id(
                     "/schemas/ids/{id}/subjects",
                     "schemas_subjects",
@@ -136,7 +136,7 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
             subjects,
         )
         .add(
-            answers::<Vec<SubjectVersion>>(
+            with_response::<Vec<SubjectVersion>>(
                 listed(by_id(
                     "/schemas/ids/{id}/versions",
                     "schemas_versions",
@@ -147,7 +147,7 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
             versions,
         )
         .add(
-            answers::<SchemaAnswer>(
+            with_response::<SchemaAnswer>(
                 by_guid("/schemas/guids/{guid}", "schemas_get_by_guid", "Gets a schema by GUID")
                     .query::<String>("format", FORMAT)
                     .refuses(404, "Schema not found (40403)"),
@@ -156,7 +156,7 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
             get_by_guid,
         )
         .add(
-            answers::<Vec<ContextId>>(
+            with_response::<Vec<ContextId>>(
                 by_guid("/schemas/guids/{guid}/ids", "schemas_ids", "Gets the ids of a schema by GUID"),
                 "The id in each context",
             ),
@@ -235,11 +235,11 @@ async fn list(
         }
         Ok(schemas.map(|(subject, version)| SchemaAnswer::of_version(subject, version)).collect::<Vec<_>>())
     });
-    asked.answer(found.await)
+    asked.respond(found.await)
 }
 
 async fn types(asked: Asked) -> Response {
-    asked.answer(Ok(["JSON", "PROTOBUF", "AVRO"]))
+    asked.respond(Ok(["JSON", "PROTOBUF", "AVRO"]))
 }
 
 async fn get_by_id(
@@ -262,7 +262,7 @@ async fn get_by_id(
         qualify(&mut answer, subject, &query.reference_format);
         Ok(answer)
     };
-    asked.answer(registry.read_lasting(look).await)
+    asked.respond(registry.read_lasting(look).await)
 }
 
 async fn get_text(
@@ -307,7 +307,7 @@ async fn subjects(
     Query(query): Query<Uses>,
 ) -> Response {
     let found = uses(&registry, &asked, id, query, |subject, _| subject.to_owned()).await;
-    asked.answer(found.map(|mut subjects| {
+    asked.respond(found.map(|mut subjects| {
         subjects.dedup();
         subjects
     }))
@@ -323,7 +323,7 @@ async fn versions(
         subject: subject.to_owned(),
         version: version.version,
     };
-    asked.answer(uses(&registry, &asked, id, query, shown).await)
+    asked.respond(uses(&registry, &asked, id, query, shown).await)
 }
 
 /// Finds a schema by GUID in each context, under a subject that is visible to the caller.
@@ -351,7 +351,7 @@ async fn get_by_guid(
         answer.schema = formatted(state, parser, subject, &version.schema, &query.format)?;
         Ok(answer)
     };
-    asked.answer(registry.read_lasting(look).await)
+    asked.respond(registry.read_lasting(look).await)
 }
 
 async fn ids(
@@ -368,5 +368,5 @@ async fn ids(
         };
         Ok(seen.map(id).collect::<Vec<_>>())
     };
-    asked.answer(registry.read(look).await)
+    asked.respond(registry.read(look).await)
 }

@@ -11,7 +11,7 @@ use chronik_http::{Json, Operation, Query, Routes};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::{Asked, answers, common, flag, takes};
+use super::{Asked, common, flag, takes, with_response};
 use crate::decide;
 use crate::names::topic;
 use crate::parser::Parser;
@@ -70,7 +70,7 @@ pub(super) fn add(mut routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
         };
         routes = routes
             .add(
-                answers::<Config>(
+                with_response::<Config>(
                     of(Method::GET, config, ["config_get", "config_get_subject"], "Gets the schema config")
                         .query::<bool>("defaultToGlobal", OR_GLOBAL),
                     "The config",
@@ -78,7 +78,7 @@ pub(super) fn add(mut routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
                 get_config,
             )
             .add(
-                answers::<ConfigRequest>(
+                with_response::<ConfigRequest>(
                     takes::<ConfigRequest>(
                         of(
                             Method::PUT,
@@ -94,7 +94,7 @@ pub(super) fn add(mut routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
                 set_config,
             )
             .add(
-                answers::<Config>(
+                with_response::<Config>(
                     of(
                         Method::DELETE,
                         config,
@@ -107,7 +107,7 @@ pub(super) fn add(mut routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
                 delete_config,
             )
             .add(
-                answers::<ModeAnswer>(
+                with_response::<ModeAnswer>(
                     of(Method::GET, mode, ["mode_get", "mode_get_subject"], "Gets the registry mode")
                         .query::<bool>("defaultToGlobal", OR_GLOBAL),
                     "The mode",
@@ -115,7 +115,7 @@ pub(super) fn add(mut routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
                 get_mode,
             )
             .add(
-                answers::<ModeBody>(
+                with_response::<ModeBody>(
                     takes::<ModeBody>(
                         of(Method::PUT, mode, ["mode_set", "mode_set_subject"], "Sets the registry mode")
                             .query::<bool>("force", "Enter IMPORT mode even if subjects exist"),
@@ -127,7 +127,7 @@ pub(super) fn add(mut routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
                 set_mode,
             )
             .add(
-                answers::<ModeAnswer>(
+                with_response::<ModeAnswer>(
                     of(
                         Method::DELETE,
                         mode,
@@ -162,7 +162,7 @@ async fn get_config(
             false => state.config(&name).ok_or_else(|| Refusal::no_config(&name)),
         }
     };
-    asked.answer(registry.read(look).await)
+    asked.respond(registry.read(look).await)
 }
 
 async fn set_config(
@@ -201,7 +201,7 @@ async fn get_mode(
             if options.default_to_global { Some(state.mode_in_scope(&name)) } else { state.mode(&name) };
         mode.map(|mode| ModeAnswer { mode: Some(mode) }).ok_or_else(|| Refusal::no_mode(&name))
     };
-    asked.answer(registry.read(look).await)
+    asked.respond(registry.read(look).await)
 }
 
 async fn set_mode(

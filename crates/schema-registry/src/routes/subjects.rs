@@ -10,7 +10,7 @@ use chronik_http::{Json, Operation, Query, Routes};
 use super::answer::SchemaAnswer;
 use super::options::{DELETED, DELETED_ONLY, FORMAT, Options, deletes, of_subject, paged, with_schema};
 use super::schemas::shown;
-use super::{Asked, aliased, answers, common};
+use super::{Asked, aliased, common, with_response};
 use crate::decide::{self, SchemaRequest};
 use crate::names::Prefix;
 use crate::parser::Parser;
@@ -24,7 +24,7 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
     let metadata_about = "Gets the latest version with the given metadata";
     routes
         .add(
-            answers::<Vec<String>>(
+            with_response::<Vec<String>>(
                 paged(common(Operation::get("/subjects", "subjects_list", "Lists subjects")))
                     .query::<bool>("deleted", DELETED)
                     .query::<bool>("deletedOnly", DELETED_ONLY)
@@ -37,7 +37,7 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
             list,
         )
         .add(
-            answers::<SchemaAnswer>(
+            with_response::<SchemaAnswer>(
                 with_schema(of_subject(Operation::post(
                     "/subjects/{subject}",
                     "subjects_lookup",
@@ -50,14 +50,14 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
             lookup,
         )
         .add(
-            answers::<Vec<i32>>(
+            with_response::<Vec<i32>>(
                 of_subject(deletes("/subjects/{subject}", "subjects_delete", "Deletes a subject")),
                 "The deleted versions",
             ),
             delete,
         )
         .add(
-            answers::<SchemaAnswer>(
+            with_response::<SchemaAnswer>(
                 of_subject(Operation::get(
                     "/subjects/{subject}/metadata",
                     "subjects_by_metadata",
@@ -90,7 +90,7 @@ async fn list(
         let shown = shown.filter(|(name, _)| rights.sees(name));
         Ok(options.page().of(shown.map(|(name, _)| name.to_owned()), usize::MAX))
     };
-    asked.answer(registry.read(look).await)
+    asked.respond(registry.read(look).await)
 }
 
 async fn lookup(
@@ -107,7 +107,7 @@ async fn lookup(
         let (subject, version) = decide::lookup(state, parser, &name, &request, options.normalize, deleted)?;
         shown(state, parser, &subject, version, &options)
     };
-    asked.answer(registry.read(look).await)
+    asked.respond(registry.read(look).await)
 }
 
 async fn delete(
@@ -150,7 +150,7 @@ async fn by_metadata(
             None => Err(Refusal::no_schema()),
         }
     };
-    asked.answer(registry.read(look).await)
+    asked.respond(registry.read(look).await)
 }
 
 /// Pairs each `key` parameter with the `value` at the same position.

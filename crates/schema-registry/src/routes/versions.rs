@@ -12,7 +12,7 @@ use super::options::{
     DELETED, DELETED_ONLY, FORMAT, Options, deletes, of_subject, of_version, paged, with_schema,
 };
 use super::schemas::{formatted, shown};
-use super::{Asked, aliased, answers, text};
+use super::{Asked, aliased, text, with_response};
 use crate::decide::{self, Decision, SchemaRequest};
 use crate::parser::Parser;
 use crate::refusal::Refusal;
@@ -32,7 +32,7 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
     let get = |path, id, about| of_version(Operation::get(path, id, about)).query::<bool>("deleted", DELETED);
     routes
         .add(
-            answers::<Vec<i32>>(
+            with_response::<Vec<i32>>(
                 paged(of_subject(Operation::get(ALL, "versions_list", "Lists the versions of a subject")))
                     .query::<bool>("deleted", DELETED)
                     .query::<bool>("deletedOnly", DELETED_ONLY)
@@ -45,7 +45,7 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
             list,
         )
         .add(
-            answers::<SchemaAnswer>(
+            with_response::<SchemaAnswer>(
                 with_schema(of_subject(Operation::post(ALL, "versions_register", "Registers a schema")))
                     .query::<String>("format", FORMAT)
                     .query::<bool>("force", "Skip the compatibility check; requires Alter on the topic")
@@ -56,7 +56,7 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
             register,
         )
         .add(
-            answers::<SchemaAnswer>(
+            with_response::<SchemaAnswer>(
                 get(ONE, "versions_get", "Gets a version of a subject")
                     .query::<String>("format", FORMAT)
                     .query::<String>("referenceFormat", "`qualified`: qualify references with their contexts"),
@@ -72,14 +72,14 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
             get_text,
         )
         .add(
-            answers::<Vec<i32>>(
+            with_response::<Vec<i32>>(
                 paged(get(REFERRERS, "versions_referrers", "Lists the schemas that reference a version")),
                 "The schema ids",
             ),
             referrers,
         )
         .add(
-            answers::<i32>(of_version(deletes(ONE, "versions_delete", "Deletes a version")), "The deleted version number"),
+            with_response::<i32>(of_version(deletes(ONE, "versions_delete", "Deletes a version")), "The deleted version number"),
             delete,
         )
 }
@@ -103,7 +103,7 @@ async fn list(
         };
         Ok(options.page().of(versions.map(number), usize::MAX))
     };
-    asked.answer(registry.read(look).await)
+    asked.respond(registry.read(look).await)
 }
 
 async fn register(
@@ -176,7 +176,7 @@ async fn get_one(
         let (subject, version) = find(state, &wanted, options.deleted)?;
         shown(state, parser, &subject, &version, &options)
     };
-    asked.answer(registry.read(look).await)
+    asked.respond(registry.read(look).await)
 }
 
 async fn get_text(
@@ -203,7 +203,7 @@ async fn referrers(
         let ids = state.referrers(&subject, version.version, Deleted::shown(options.deleted));
         Ok(options.page().of(ids.into_iter().map(|(_, id)| id), REFERRERS_MAX))
     };
-    asked.answer(registry.read(look).await)
+    asked.respond(registry.read(look).await)
 }
 
 async fn delete(

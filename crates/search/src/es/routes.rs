@@ -203,7 +203,7 @@ async fn health(State(search): State<Arc<Search>>, RawQuery(query): RawQuery) ->
     match health.await {
         Ok((200, health)) => ok(health),
         Ok((status, health)) => with_status(status, health),
-        Err(refusal) => answer(Err(refusal)),
+        Err(refusal) => respond(Err(refusal)),
     }
 }
 
@@ -218,7 +218,7 @@ async fn search_index(
     body: Bytes,
 ) -> Response {
     let found = async { search.es_search(&index, &read(&body)?, &url(query)?).await };
-    answer(found.await)
+    respond(found.await)
 }
 
 async fn count_all(state: State<Arc<Search>>, query: RawQuery, body: Bytes) -> Response {
@@ -232,7 +232,7 @@ async fn count_index(
     body: Bytes,
 ) -> Response {
     let counted = async { search.es_count(&index, &read(&body)?, &url(query)?).await };
-    answer(counted.await)
+    respond(counted.await)
 }
 
 async fn mapping(
@@ -241,7 +241,7 @@ async fn mapping(
     RawQuery(query): RawQuery,
 ) -> Response {
     let found = async { search.es_mapping(&index, &url(query)?).await };
-    answer(found.await)
+    respond(found.await)
 }
 
 async fn field_caps_all(state: State<Arc<Search>>, query: RawQuery, body: Bytes) -> Response {
@@ -255,7 +255,7 @@ async fn field_caps(
     body: Bytes,
 ) -> Response {
     let found = async { search.es_field_caps(&index, &read(&body)?, &url(query)?).await };
-    answer(found.await)
+    respond(found.await)
 }
 
 async fn several(state: State<Arc<Search>>, query: RawQuery, body: Bytes) -> Response {
@@ -269,7 +269,7 @@ async fn several_of_index(
     body: Bytes,
 ) -> Response {
     let found = async { search.es_msearch(&index, &body, &url(query)?).await };
-    answer(found.await)
+    respond(found.await)
 }
 
 impl Search {
@@ -382,7 +382,7 @@ fn url(query: Option<String>) -> Result<Value, Refusal> {
     Ok(parameters(&query.unwrap_or_default())?)
 }
 
-fn answer(found: Result<Value, Refusal>) -> Response {
+fn respond(found: Result<Value, Refusal>) -> Response {
     match found {
         Ok(found) => ok(found),
         Err(refusal) => with_status(refusal.status, refused(&refusal)),
