@@ -11,11 +11,11 @@ use chronik_schemas::{ParsedSchema, SchemaType};
 
 use crate::contract::Reference;
 use crate::names::{Prefix, split, topic};
-use crate::parser::Age;
+use crate::parser::ParseStrictness;
 use crate::refusal::Refusal;
 use crate::registry::Registry;
-use crate::rights::Rights;
-use crate::state::{State, Version};
+use crate::rights::SubjectAuthorizer;
+use crate::state::{RegistryState, SchemaVersion};
 
 /// A subject with its versions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,14 +68,19 @@ pub enum SchemaScope {
 
 impl SchemaScope {
     /// Finds the schema that a record names, under a subject in scope. `subject` is the subject of the record's topic.
-    fn find<'s>(&self, state: &'s State, name: SchemaName, subject: &str) -> Option<(&'s str, &'s Version)> {
+    fn find<'s>(
+        &self,
+        state: &'s RegistryState,
+        name: SchemaName,
+        subject: &str,
+    ) -> Option<(&'s str, &'s SchemaVersion)> {
         let found = state.by_name(name, subject)?;
-        let is_own = |(other, _): &(&str, &Version)| topic(other) == topic(subject);
+        let is_own = |(other, _): &(&str, &SchemaVersion)| topic(other) == topic(subject);
         match self {
             Self::All => Some(found),
             Self::Topic if is_own(&found) => Some(found),
             Self::Topic => state.uses(found.1.id, split(found.0).0).find(is_own),
-            Self::Principal(asker) => Rights(asker.clone()).visible(state, found).ok(),
+            Self::Principal(asker) => SubjectAuthorizer(asker.clone()).visible(state, found).ok(),
         }
     }
 }
@@ -118,7 +123,7 @@ impl Registry {
         let subject = format!("{topic}-value");
         let found = self.read_often(move |state, parser| {
             let (subject, version) = scope.find(state, schema, &subject).ok_or_else(Refusal::no_schema)?;
-            parser.parse(state, subject, &version.schema, Age::Stored)
+            parser.parse(state, subject, &version.schema, ParseStrictness::Stored)
         });
         match found.await {
             Ok(schema) => Ok(Some(schema)),
@@ -161,7 +166,7 @@ impl Registry {
                 let left = room?;
                 let written = written_by(bytes, header.as_deref())?;
                 let (subject, version) = scope.find(state, written.schema, &subject)?;
-                let schema = parser.parse(state, subject, &version.schema, Age::Stored).ok()?;
+                let schema = parser.parse(state, subject, &version.schema, ParseStrictness::Stored).ok()?;
                 let json = schema.decode(&written.bytes).ok()?.to_string();
                 room = left.checked_sub(json.len());
                 room.map(|_| Decoded { schema_id: version.id, json })
@@ -172,8 +177,8 @@ impl Registry {
     }
 }
 
-fn subject_of(name: &str, versions: &[Version], with_texts: bool) -> Subject {
-    let version = |one: &Version| SubjectVersion {
+fn subject_of(name: &str, versions: &[SchemaVersion], with_texts: bool) -> Subject {
+    let version = |one: &SchemaVersion| SubjectVersion {
         version: one.version,
         id: one.id,
         kind: one.schema.kind,

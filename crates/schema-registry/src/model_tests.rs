@@ -4,11 +4,11 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use crate::decide::{Decision, SchemaRequest, delete_subject, delete_version, register, set_config};
-use crate::parser::Parser;
-use crate::record::Key;
+use crate::decide::{RegistryDecision, SchemaRequest, delete_subject, delete_version, register, set_config};
+use crate::parser::CachingParser;
+use crate::record::RegistryKey;
 use crate::refusal::Refusal;
-use crate::state::{Deleted, State};
+use crate::state::{DeletedFilter, RegistryState};
 
 /// SplitMix64.
 struct Random(u64);
@@ -43,16 +43,16 @@ type Record = (Vec<u8>, Option<Vec<u8>>);
 
 #[derive(Default)]
 struct Node {
-    state: State,
-    parser: Parser,
+    state: RegistryState,
+    parser: CachingParser,
     offset: usize,
     /// What was decided and is not written yet.
-    decided: Option<(Request, Vec<Record>, Answer)>,
+    decided: Option<(Request, Vec<Record>, Outcome)>,
 }
 
 /// Id and version of what was registered, or the versions that were deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Answer {
+enum Outcome {
     Registered(i32, i32),
     Deleted(Vec<i32>),
     Refused(u32),
@@ -68,56 +68,56 @@ struct Model {
 }
 
 impl Model {
-    fn expected(&mut self, request: Request) -> Answer {
+    fn expected(&mut self, request: Request) -> Outcome {
         match request {
             Request::Register { subject, schema } => self.register(subject, schema),
             Request::DeleteVersion { subject, version, permanent } => {
                 let Some(versions) = self.subjects.get_mut(&subject).filter(|all| !all.is_empty()) else {
-                    return Answer::Refused(40401);
+                    return Outcome::Refused(40401);
                 };
                 match (versions.get_mut(&version), permanent) {
-                    (None, _) => return Answer::Refused(40402),
-                    (Some((_, _, true)), false) => return Answer::Refused(40406),
-                    (Some((_, _, false)), true) => return Answer::Refused(40407),
+                    (None, _) => return Outcome::Refused(40402),
+                    (Some((_, _, true)), false) => return Outcome::Refused(40406),
+                    (Some((_, _, false)), true) => return Outcome::Refused(40407),
                     (Some(found), false) => found.2 = true,
                     (Some(_), true) => {
                         versions.remove(&version);
                     }
                 }
-                Answer::Deleted(vec![version])
+                Outcome::Deleted(vec![version])
             }
             Request::DeleteSubject { subject, permanent } => {
                 let Some(versions) = self.subjects.get_mut(&subject).filter(|all| !all.is_empty()) else {
-                    return Answer::Refused(40401);
+                    return Outcome::Refused(40401);
                 };
                 if permanent {
                     if versions.values().any(|version| !version.2) {
-                        return Answer::Refused(40405);
+                        return Outcome::Refused(40405);
                     }
-                    return Answer::Deleted(std::mem::take(versions).into_keys().collect());
+                    return Outcome::Deleted(std::mem::take(versions).into_keys().collect());
                 }
                 let alive: Vec<i32> =
                     versions.iter().filter(|(_, version)| !version.2).map(|(number, _)| *number).collect();
                 versions.values_mut().for_each(|version| version.2 = true);
-                if alive.is_empty() { Answer::Refused(40404) } else { Answer::Deleted(alive) }
+                if alive.is_empty() { Outcome::Refused(40404) } else { Outcome::Deleted(alive) }
             }
         }
     }
 
-    fn register(&mut self, subject: usize, schema: usize) -> Answer {
+    fn register(&mut self, subject: usize, schema: usize) -> Outcome {
         let all = self.subjects.values().flat_map(BTreeMap::values);
         let known = all.clone().find(|version| version.0 == schema).map(|version| version.1);
         let versions = self.subjects.entry(subject).or_default();
         let same = versions.iter().rev().find(|(_, version)| version.0 == schema && !version.2);
         if let Some((number, version)) = same {
-            return Answer::Registered(version.1, *number);
+            return Outcome::Registered(version.1, *number);
         }
         let id = known.unwrap_or(self.last_id + 1);
         self.last_id = self.last_id.max(id);
         let number = versions.keys().last().map_or(1, |last| last + 1);
         versions.retain(|_, version| version.1 != id);
         versions.insert(number, (schema, id, false));
-        Answer::Registered(id, number)
+        Outcome::Registered(id, number)
     }
 }
 
@@ -141,21 +141,21 @@ impl Node {
             Request::Register { subject, schema } => {
                 let request = SchemaRequest { schema: Some(text(schema)), ..SchemaRequest::default() };
                 let decision = register(state, parser, &name(subject), &request, false, false);
-                decision.map(|Decision { answer, records }| {
-                    (Answer::Registered(answer.id, answer.version), records)
+                decision.map(|RegistryDecision { answer, records }| {
+                    (Outcome::Registered(answer.id, answer.version), records)
                 })
             }
             Request::DeleteVersion { subject, version, permanent } => {
                 let decision = delete_version(state, &name(subject), version, permanent);
-                decision.map(|Decision { answer, records }| (Answer::Deleted(vec![answer]), records))
+                decision.map(|RegistryDecision { answer, records }| (Outcome::Deleted(vec![answer]), records))
             }
             Request::DeleteSubject { subject, permanent } => {
                 let decision = delete_subject(state, &name(subject), permanent);
-                decision.map(|Decision { answer, records }| (Answer::Deleted(answer), records))
+                decision.map(|RegistryDecision { answer, records }| (Outcome::Deleted(answer), records))
             }
         };
         let (answer, records) =
-            decided.unwrap_or_else(|refusal: Refusal| (Answer::Refused(refusal.code()), Vec::new()));
+            decided.unwrap_or_else(|refusal: Refusal| (Outcome::Refused(refusal.code()), Vec::new()));
         let written =
             records.iter().map(|(key, value)| (key.write(), value.as_ref().map(|value| value.write())));
         self.decided = Some((request, written.collect(), answer));
@@ -168,7 +168,7 @@ fn compact(log: &[Record], mutant: Mutant) -> Vec<Record> {
     let last: HashMap<&[u8], usize> =
         log.iter().enumerate().map(|(at, (key, _))| (key.as_slice(), at)).collect();
     let kept = log.iter().enumerate().filter(|(at, (key, value))| {
-        let is_lost = mutant == Mutant::ForgetsIds && *key == Key::Noop.write();
+        let is_lost = mutant == Mutant::ForgetsIds && *key == RegistryKey::Noop.write();
         last[key.as_slice()] == *at && value.is_some() && !is_lost
     });
     kept.map(|(_, record)| record.clone()).collect()
@@ -178,18 +178,18 @@ fn simulate(seed: u64, mutant: Mutant) -> Result<(), String> {
     let mut random = Random(seed);
     let mut log: Vec<Record> = Vec::new();
     let none = serde_json::json!({"compatibility": "NONE"});
-    let settings = set_config(&State::default(), "", none.as_object().cloned().unwrap_or_default());
+    let settings = set_config(&RegistryState::default(), "", none.as_object().cloned().unwrap_or_default());
     let settings = settings.map_err(|refusal| refusal.to_string())?.records;
     log.extend(settings.iter().map(|(key, value)| (key.write(), value.as_ref().map(|value| value.write()))));
     let mut nodes = [Node::default(), Node::default()];
     let mut model = Model::default();
-    let (mut whole, mut known_to) = (State::default(), 0);
+    let (mut whole, mut known_to) = (RegistryState::default(), 0);
     let mut schema_of_id: HashMap<i32, usize> = HashMap::new();
     for step in 0..300 {
         let node = &mut nodes[random.below(2)];
         if random.below(40) == 0 {
             // It begins anew: nothing is left of what was deleted for good.
-            let mut state = State::default();
+            let mut state = RegistryState::default();
             for (key, value) in compact(&log, mutant) {
                 state
                     .apply(&key, value.as_deref(), 0)
@@ -217,7 +217,7 @@ fn simulate(seed: u64, mutant: Mutant) -> Result<(), String> {
             return Err(format!("step {step}: {request:?} gave {answer:?}, and {expected:?} is right"));
         }
         log.extend(records);
-        if let (Answer::Registered(id, _), Request::Register { schema, .. }) = (&answer, request)
+        if let (Outcome::Registered(id, _), Request::Register { schema, .. }) = (&answer, request)
             && *schema_of_id.entry(*id).or_insert(schema) != schema
         {
             return Err(format!("step {step}: the id {id} was given twice"));
@@ -238,7 +238,7 @@ fn simulate(seed: u64, mutant: Mutant) -> Result<(), String> {
             }
             for (number, id, _) in right {
                 let by_id = whole.by_id(id, "").map(|(_, version)| version.schema.text.clone());
-                let by_number = whole.version(&name(subject), number, Deleted::Shown);
+                let by_number = whole.version(&name(subject), number, DeletedFilter::Shown);
                 if by_id != by_number.map(|version| version.schema.text.clone()) {
                     return Err(format!("step {step}: the id {id} leads to {by_id:?}"));
                 }

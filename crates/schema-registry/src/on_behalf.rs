@@ -7,13 +7,13 @@ use chronik_http::Asker;
 use chronik_schemas::{ParsedSchema, SchemaType};
 
 use crate::contract::Reference;
-use crate::decide::{self, Decision, SchemaRequest};
-use crate::parser::{Age, Parser};
+use crate::decide::{self, RegistryDecision, SchemaRequest};
+use crate::parser::{CachingParser, ParseStrictness};
 use crate::refusal::Refusal;
 use crate::registry::Registry;
-use crate::rights::Rights;
+use crate::rights::SubjectAuthorizer;
 use crate::routes::aliased;
-use crate::state::{Deleted, State};
+use crate::state::{DeletedFilter, RegistryState};
 
 /// Selects a schema of a subject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -61,23 +61,23 @@ impl Registry {
         subject: &str,
         which: Which,
     ) -> Result<SubjectSchema, Refusal> {
-        let (rights, subject) = (Rights(asker.clone()), subject.to_owned());
-        let look = move |state: &State, parser: &Parser| {
+        let (rights, subject) = (SubjectAuthorizer(asker.clone()), subject.to_owned());
+        let look = move |state: &RegistryState, parser: &CachingParser| {
             let name = aliased(state, subject.clone());
             rights.check(Right::Describe, &name)?;
             let found = match which {
-                Which::Latest => state.version(&name, -1, Deleted::Hidden),
-                Which::Version(version) => state.version(&name, version, Deleted::Hidden),
+                Which::Latest => state.version(&name, -1, DeletedFilter::Hidden),
+                Which::Version(version) => state.version(&name, version, DeletedFilter::Hidden),
                 Which::Id(id) => state.versions(&name).iter().find(|version| version.id == id),
             };
             let found = found.ok_or_else(|| match which {
                 Which::Id(_) => Refusal::no_schema(),
-                Which::Version(version) if state.has_any(&name, Deleted::Hidden) => {
+                Which::Version(version) if state.has_any(&name, DeletedFilter::Hidden) => {
                     Refusal::no_version(version)
                 }
                 _ => Refusal::no_subject(&name),
             })?;
-            let schema = parser.parse(state, &name, &found.schema, Age::Stored)?;
+            let schema = parser.parse(state, &name, &found.schema, ParseStrictness::Stored)?;
             Ok(SubjectSchema { version: found.version, id: found.id, schema, subject: name })
         };
         match which {
@@ -98,11 +98,11 @@ impl Registry {
         subject: &str,
         id: i32,
     ) -> Result<Arc<ParsedSchema>, Refusal> {
-        let (rights, subject) = (Rights(asker.clone()), subject.to_owned());
-        let look = move |state: &State, parser: &Parser| {
+        let (rights, subject) = (SubjectAuthorizer(asker.clone()), subject.to_owned());
+        let look = move |state: &RegistryState, parser: &CachingParser| {
             let found = state.by_id(id, &subject).ok_or_else(Refusal::no_schema)?;
             let (subject, version) = rights.visible(state, found)?;
-            parser.parse(state, subject, &version.schema, Age::Stored)
+            parser.parse(state, subject, &version.schema, ParseStrictness::Stored)
         };
         self.read_lasting(look).await
     }
@@ -141,8 +141,11 @@ fn registration(
     asker: &Asker,
     subject: &str,
     new: NewSchema,
-) -> impl Fn(&State, &Parser) -> Result<Decision<(SubjectSchema, bool)>, Refusal> + Send + Sync + use<> {
-    let (rights, subject) = (Rights(asker.clone()), subject.to_owned());
+) -> impl Fn(&RegistryState, &CachingParser) -> Result<RegistryDecision<(SubjectSchema, bool)>, Refusal>
++ Send
++ Sync
++ use<> {
+    let (rights, subject) = (SubjectAuthorizer(asker.clone()), subject.to_owned());
     let request = SchemaRequest {
         schema_type: Some(new.kind.name().to_owned()),
         schema: Some(new.text),
@@ -152,9 +155,10 @@ fn registration(
     move |state, parser| {
         let name = aliased(state, subject.clone());
         rights.check_schema(Right::Write, &name, &request.references)?;
-        let Decision { answer, records } = decide::register(state, parser, &name, &request, false, false)?;
-        let schema = parser.parse(state, &name, &answer.schema, Age::Stored)?;
+        let RegistryDecision { answer, records } =
+            decide::register(state, parser, &name, &request, false, false)?;
+        let schema = parser.parse(state, &name, &answer.schema, ParseStrictness::Stored)?;
         let found = SubjectSchema { version: answer.version, id: answer.id, schema, subject: name };
-        Ok(Decision { answer: (found, !records.is_empty()), records })
+        Ok(RegistryDecision { answer: (found, !records.is_empty()), records })
     }
 }

@@ -11,7 +11,7 @@ use crate::contract::Reference;
 use crate::names::{seen_from, split};
 use crate::refusal::Refusal;
 use crate::schema::Schema;
-use crate::state::{Deleted, State};
+use crate::state::{DeletedFilter, RegistryState};
 
 /// The limit on schema text in each half of the cache: 4 MiB. A parsed schema takes several times as much memory.
 const HALF_BYTES: usize = 4 << 20;
@@ -22,7 +22,7 @@ const REFERENCES_BYTES_MAX: usize = 16 << 20;
 
 /// How strictly a schema is parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Age {
+pub(crate) enum ParseStrictness {
     /// A schema to register: all rules apply, and it must not reference soft-deleted versions.
     New,
     /// A schema that a registry has already accepted, possibly long ago.
@@ -31,18 +31,18 @@ pub(crate) enum Age {
 
 /// The cache key of a parsed schema: the context that resolves its references, its content, the strictness, and the
 /// number of hard deletes so far.
-type Name = (String, SchemaType, SchemaGuid, Age, u64);
+type ParseCacheKey = (String, SchemaType, SchemaGuid, ParseStrictness, u64);
 
 /// A schema parser with a cache.
 #[derive(Debug, Default)]
-pub(crate) struct Parser(Mutex<Halves>);
+pub(crate) struct CachingParser(Mutex<ParseCache>);
 
 /// A two-generation cache. When the young half is full, it replaces the old half.
 #[derive(Debug, Default)]
-struct Halves {
-    young: HashMap<Name, Parsed>,
+struct ParseCache {
+    young: HashMap<ParseCacheKey, Parsed>,
     young_bytes: usize,
-    old: HashMap<Name, Parsed>,
+    old: HashMap<ParseCacheKey, Parsed>,
 }
 
 #[derive(Clone, Debug)]
@@ -52,8 +52,8 @@ struct Parsed {
     bytes: usize,
 }
 
-impl Halves {
-    fn get(&mut self, name: &Name) -> Option<Arc<ParsedSchema>> {
+impl ParseCache {
+    fn get(&mut self, name: &ParseCacheKey) -> Option<Arc<ParsedSchema>> {
         if let Some(found) = self.young.get(name) {
             return Some(found.schema.clone());
         }
@@ -62,7 +62,7 @@ impl Halves {
         Some(found.schema)
     }
 
-    fn put(&mut self, name: Name, parsed: Parsed) {
+    fn put(&mut self, name: ParseCacheKey, parsed: Parsed) {
         self.young_bytes += parsed.bytes;
         if self.young_bytes > HALF_BYTES {
             self.old = std::mem::take(&mut self.young);
@@ -72,25 +72,25 @@ impl Halves {
     }
 }
 
-impl Parser {
+impl CachingParser {
     /// Parses a schema of a subject.
     pub(crate) fn parse(
         &self,
-        state: &State,
+        state: &RegistryState,
         subject: &str,
         schema: &Schema,
-        age: Age,
+        age: ParseStrictness,
     ) -> Result<Arc<ParsedSchema>, Refusal> {
         let name = (split(subject).0.to_owned(), schema.kind, schema.guid, age, state.removals());
         let halves = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
         // A new schema is checked for references to deleted versions every time.
-        let is_plain = schema.references.is_empty() || age == Age::Stored;
+        let is_plain = schema.references.is_empty() || age == ParseStrictness::Stored;
         if is_plain && let Some(parsed) = halves().get(&name) {
             return Ok(parsed);
         }
         let (deleted, parse): (_, fn(_, &str, &[Referred]) -> _) = match age {
-            Age::New => (Deleted::Hidden, ParsedSchema::parse),
-            Age::Stored => (Deleted::Shown, ParsedSchema::parse_stored),
+            ParseStrictness::New => (DeletedFilter::Hidden, ParsedSchema::parse),
+            ParseStrictness::Stored => (DeletedFilter::Shown, ParsedSchema::parse_stored),
         };
         let references = resolve(state, subject, &schema.references, deleted)?;
         let parsed = Arc::new(parse(schema.kind, &schema.text, &references).map_err(Refusal::invalid)?);
@@ -111,10 +111,10 @@ pub(crate) fn check_reference_count(count: usize) -> Result<(), Refusal> {
 
 /// Returns the texts of all referenced schemas, dependencies first.
 fn resolve(
-    state: &State,
+    state: &RegistryState,
     subject: &str,
     references: &[Reference],
-    deleted: Deleted,
+    deleted: DeletedFilter,
 ) -> Result<Vec<Referred>, Refusal> {
     let mut found: Vec<Referred> = Vec::new();
     // The stack of pending references. A visited reference is pushed again, to be emitted after its dependencies.

@@ -13,7 +13,7 @@ const TENANT: &str = "default";
 
 /// A record key. A later record with the same key replaces the earlier one.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Key {
+pub(crate) enum RegistryKey {
     /// A version of a subject.
     Schema { subject: String, version: i32 },
     /// The config of a subject or context; the global config for an empty name.
@@ -52,39 +52,39 @@ struct WrittenKey<'a> {
 /// Why a record cannot be parsed.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct Unreadable(String);
+pub(crate) struct InvalidRegistryRecord(String);
 
-impl Unreadable {
+impl InvalidRegistryRecord {
     pub(crate) fn new(problem: String) -> Self {
         Self(problem)
     }
 }
 
-impl From<serde_json::Error> for Unreadable {
+impl From<serde_json::Error> for InvalidRegistryRecord {
     fn from(error: serde_json::Error) -> Self {
         Self(error.to_string())
     }
 }
 
-impl Key {
-    pub(crate) fn read(bytes: &[u8]) -> Result<Self, Unreadable> {
+impl RegistryKey {
+    pub(crate) fn read(bytes: &[u8]) -> Result<Self, InvalidRegistryRecord> {
         let WrittenKey { keytype, subject, version, context, .. } = serde_json::from_slice(bytes)?;
         let subject = subject.map(Cow::into_owned).unwrap_or_default();
         Ok(match &*keytype {
             "SCHEMA" => {
                 let version = version.filter(|version| *version > 0);
-                Key::Schema {
+                RegistryKey::Schema {
                     subject,
-                    version: version.ok_or_else(|| Unreadable("missing version".to_owned()))?,
+                    version: version.ok_or_else(|| InvalidRegistryRecord("missing version".to_owned()))?,
                 }
             }
-            "CONFIG" => Key::Config { subject },
-            "MODE" => Key::Mode { subject },
-            "DELETE_SUBJECT" => Key::DeleteSubject { subject },
-            "CLEAR_SUBJECT" => Key::ClearSubject { subject },
-            "CONTEXT" => Key::Context { context: context.map(Cow::into_owned).unwrap_or_default() },
-            "NOOP" => Key::Noop,
-            _ => Key::Other,
+            "CONFIG" => RegistryKey::Config { subject },
+            "MODE" => RegistryKey::Mode { subject },
+            "DELETE_SUBJECT" => RegistryKey::DeleteSubject { subject },
+            "CLEAR_SUBJECT" => RegistryKey::ClearSubject { subject },
+            "CONTEXT" => RegistryKey::Context { context: context.map(Cow::into_owned).unwrap_or_default() },
+            "NOOP" => RegistryKey::Noop,
+            _ => RegistryKey::Other,
         })
     }
 
@@ -92,9 +92,9 @@ impl Key {
         json(&self.written())
     }
 
-    /// Returns whether [`Key::write`] produces exactly these bytes.
+    /// Returns whether [`RegistryKey::write`] produces exactly these bytes.
     pub(crate) fn is_written_as(&self, bytes: &[u8]) -> bool {
-        let mut rest = Rest(bytes);
+        let mut rest = PrefixMatcher(bytes);
         serde_json::to_writer(&mut rest, &self.written()).is_ok() && rest.0.is_empty()
     }
 
@@ -104,25 +104,25 @@ impl Key {
             WrittenKey { keytype: keytype.into(), subject, ..WrittenKey::default() }
         }
         match self {
-            Key::Schema { subject, version } => {
+            RegistryKey::Schema { subject, version } => {
                 WrittenKey { version: Some(*version), magic: 1, ..of("SCHEMA", subject) }
             }
-            Key::Config { subject } => of("CONFIG", subject),
-            Key::Mode { subject } => of("MODE", subject),
-            Key::DeleteSubject { subject } => of("DELETE_SUBJECT", subject),
-            Key::ClearSubject { subject } => of("CLEAR_SUBJECT", subject),
-            Key::Context { context } => {
+            RegistryKey::Config { subject } => of("CONFIG", subject),
+            RegistryKey::Mode { subject } => of("MODE", subject),
+            RegistryKey::DeleteSubject { subject } => of("DELETE_SUBJECT", subject),
+            RegistryKey::ClearSubject { subject } => of("CLEAR_SUBJECT", subject),
+            RegistryKey::Context { context } => {
                 WrittenKey { tenant: Some(TENANT.into()), context: Some(context.into()), ..of("CONTEXT", "") }
             }
-            Key::Noop | Key::Other => of("NOOP", ""),
+            RegistryKey::Noop | RegistryKey::Other => of("NOOP", ""),
         }
     }
 }
 
 /// A writer that accepts only a prefix of these bytes.
-struct Rest<'a>(&'a [u8]);
+struct PrefixMatcher<'a>(&'a [u8]);
 
-impl std::io::Write for Rest<'_> {
+impl std::io::Write for PrefixMatcher<'_> {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
         self.0 = self.0.strip_prefix(bytes).ok_or(std::io::ErrorKind::InvalidData)?;
         Ok(bytes.len())
@@ -135,7 +135,7 @@ impl std::io::Write for Rest<'_> {
 
 /// A record value to write.
 #[derive(Clone, Debug)]
-pub(crate) enum Value {
+pub(crate) enum RegistryValue {
     Schema(SchemaValue),
     Config(ConfigValue),
     Mode(ModeValue),
@@ -145,16 +145,16 @@ pub(crate) enum Value {
     Ids(Ids),
 }
 
-impl Value {
+impl RegistryValue {
     pub(crate) fn write(&self) -> Vec<u8> {
         match self {
-            Value::Schema(value) => json(value),
-            Value::Config(value) => json(value),
-            Value::Mode(value) => json(value),
-            Value::DeleteSubject(value) => json(value),
-            Value::ClearSubject(value) => json(value),
-            Value::Context(value) => json(value),
-            Value::Ids(value) => json(value),
+            RegistryValue::Schema(value) => json(value),
+            RegistryValue::Config(value) => json(value),
+            RegistryValue::Mode(value) => json(value),
+            RegistryValue::DeleteSubject(value) => json(value),
+            RegistryValue::ClearSubject(value) => json(value),
+            RegistryValue::Context(value) => json(value),
+            RegistryValue::Ids(value) => json(value),
         }
     }
 }
@@ -246,29 +246,32 @@ mod tests {
         let (subject, context) = ("a".to_owned(), ".lab".to_owned());
         for (key, bytes) in [
             (
-                Key::Schema { subject: subject.clone(), version: 2 },
+                RegistryKey::Schema { subject: subject.clone(), version: 2 },
                 r#"{"keytype":"SCHEMA","subject":"a","version":2,"magic":1}"#,
             ),
-            (Key::Config { subject: String::new() }, r#"{"keytype":"CONFIG","magic":0}"#),
-            (Key::Mode { subject: subject.clone() }, r#"{"keytype":"MODE","subject":"a","magic":0}"#),
+            (RegistryKey::Config { subject: String::new() }, r#"{"keytype":"CONFIG","magic":0}"#),
+            (RegistryKey::Mode { subject: subject.clone() }, r#"{"keytype":"MODE","subject":"a","magic":0}"#),
             (
-                Key::DeleteSubject { subject: subject.clone() },
+                RegistryKey::DeleteSubject { subject: subject.clone() },
                 r#"{"keytype":"DELETE_SUBJECT","subject":"a","magic":0}"#,
             ),
-            (Key::ClearSubject { subject }, r#"{"keytype":"CLEAR_SUBJECT","subject":"a","magic":0}"#),
+            (RegistryKey::ClearSubject { subject }, r#"{"keytype":"CLEAR_SUBJECT","subject":"a","magic":0}"#),
             (
-                Key::Context { context },
+                RegistryKey::Context { context },
                 r#"{"keytype":"CONTEXT","tenant":"default","context":".lab","magic":0}"#,
             ),
-            (Key::Noop, r#"{"keytype":"NOOP","magic":0}"#),
+            (RegistryKey::Noop, r#"{"keytype":"NOOP","magic":0}"#),
         ] {
             assert_eq!(String::from_utf8(key.write()).unwrap(), bytes);
-            assert_eq!(Key::read(bytes.as_bytes()).unwrap(), key);
+            assert_eq!(RegistryKey::read(bytes.as_bytes()).unwrap(), key);
         }
         let earlier = br#"{"magic":0,"keytype":"CONFIG","subject":null}"#;
-        assert_eq!(Key::read(earlier).unwrap(), Key::Config { subject: String::new() });
-        assert_eq!(Key::read(br#"{"keytype":"ASSOC","guid":"x"}"#).unwrap(), Key::Other);
-        assert!(Key::read(br#"{"keytype":"SCHEMA","subject":"a"}"#).is_err() && Key::read(b"a").is_err());
+        assert_eq!(RegistryKey::read(earlier).unwrap(), RegistryKey::Config { subject: String::new() });
+        assert_eq!(RegistryKey::read(br#"{"keytype":"ASSOC","guid":"x"}"#).unwrap(), RegistryKey::Other);
+        assert!(
+            RegistryKey::read(br#"{"keytype":"SCHEMA","subject":"a"}"#).is_err()
+                && RegistryKey::read(b"a").is_err()
+        );
     }
 
     #[test]
@@ -283,13 +286,13 @@ mod tests {
             ),
         ] {
             let read: SchemaValue = serde_json::from_str(bytes).unwrap();
-            assert_eq!(String::from_utf8(Value::Schema(read).write()).unwrap(), bytes);
+            assert_eq!(String::from_utf8(RegistryValue::Schema(read).write()).unwrap(), bytes);
         }
         let config = r#"{"subject":"a","normalize":true,"compatibilityLevel":"FULL"}"#;
         let read: ConfigValue = serde_json::from_str(config).unwrap();
-        assert_eq!(String::from_utf8(Value::Config(read).write()).unwrap(), config);
+        assert_eq!(String::from_utf8(RegistryValue::Config(read).write()).unwrap(), config);
         let mode = r#"{"subject":"a","mode":"IMPORT"}"#;
         let read: ModeValue = serde_json::from_str(mode).unwrap();
-        assert_eq!(String::from_utf8(Value::Mode(read).write()).unwrap(), mode);
+        assert_eq!(String::from_utf8(RegistryValue::Mode(read).write()).unwrap(), mode);
     }
 }

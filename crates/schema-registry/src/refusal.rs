@@ -5,7 +5,7 @@ use std::fmt::Display;
 
 use chronik_http::What;
 
-use crate::decide::Misfit;
+use crate::decide::Incompatibility;
 
 /// The error code for requests that ACLs deny.
 const DENIED: u32 = 40301;
@@ -122,7 +122,7 @@ impl Refusal {
         )
     }
 
-    pub(crate) fn incompatible(subject: &str, misfit: Misfit) -> Self {
+    pub(crate) fn incompatible(subject: &str, misfit: Incompatibility) -> Self {
         let words = misfit.in_words();
         let details = misfit.messages().join(", ");
         let message =

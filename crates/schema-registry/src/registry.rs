@@ -12,12 +12,12 @@ use chronik_records::{Batch, BatchBuilder, BatchOptions, Batches, DEFAULT_MAX_DE
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use crate::decide::Decision;
+use crate::decide::RegistryDecision;
 use crate::log::{Log, LogError, Position, Read, TOPIC};
-use crate::parser::Parser;
-use crate::record::{Key, Unreadable, Value};
+use crate::parser::CachingParser;
+use crate::record::{InvalidRegistryRecord, RegistryKey, RegistryValue};
 use crate::refusal::Refusal;
-use crate::state::{Change, Skipped, State};
+use crate::state::{RegistryChange, RegistryState, SkipReason};
 
 /// How long a write is retried while the topic has no leader.
 const WRITE_WAIT: Duration = Duration::from_secs(15);
@@ -37,7 +37,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// The registry of one node.
 pub struct Registry {
     log: Box<dyn Log>,
-    known: Arc<Known>,
+    known: Arc<RegistryCache>,
     /// The last completed read of the topic.
     reads: Mutex<LastRead>,
     reads_begun: AtomicU64,
@@ -56,29 +56,29 @@ struct LastRead {
 
 /// The state that requests read. Only blocking tasks access it, because comparing large schemas is slow.
 #[derive(Default)]
-struct Known {
-    loaded: RwLock<Loaded>,
-    parser: Parser,
+struct RegistryCache {
+    loaded: RwLock<LoadedState>,
+    parser: CachingParser,
     /// A copy of the progress in `loaded`, for callers that cannot wait for its lock.
-    place: std::sync::Mutex<Place>,
+    place: std::sync::Mutex<LoadProgress>,
 }
 
 #[derive(Default)]
-struct Loaded {
-    state: State,
-    place: Place,
+struct LoadedState {
+    state: RegistryState,
+    place: LoadProgress,
 }
 
 /// How much of the topic the state reflects.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-struct Place {
+struct LoadProgress {
     /// `None` while the topic does not exist.
     position: Option<Position>,
     /// True once the topic has been read to its end.
     is_whole: bool,
 }
 
-impl Place {
+impl LoadProgress {
     /// Returns the progress after this read.
     fn after(self, read: &Read) -> Self {
         match read {
@@ -92,7 +92,7 @@ impl Place {
 }
 
 /// The result of a state lookup.
-type Found<T> = Result<T, Refusal>;
+type LookupResult<T> = Result<T, Refusal>;
 
 impl Registry {
     /// Creates a registry on this topic. Nothing is read until the first request.
@@ -133,8 +133,8 @@ impl Registry {
     /// Runs a lookup on the latest state, or on the cached state if the topic's leader is unreachable.
     pub(crate) async fn read<T: Send + 'static>(
         &self,
-        look: impl FnOnce(&State, &Parser) -> Found<T> + Send + 'static,
-    ) -> Found<T> {
+        look: impl FnOnce(&RegistryState, &CachingParser) -> LookupResult<T> + Send + 'static,
+    ) -> LookupResult<T> {
         let problem = self.catch_up_soon().await.err();
         self.look(move |loaded, parser| match problem {
             Some(problem) if !loaded.place.is_whole => Err(Refusal::store(problem)),
@@ -152,8 +152,8 @@ impl Registry {
     /// as the schema of an id. A schema that another node hard-deleted may be served a little longer.
     pub(crate) async fn read_lasting<T: Send + 'static>(
         self: &Arc<Self>,
-        look: impl Fn(&State, &Parser) -> Found<T> + Clone + Send + 'static,
-    ) -> Found<T> {
+        look: impl Fn(&RegistryState, &CachingParser) -> LookupResult<T> + Clone + Send + 'static,
+    ) -> LookupResult<T> {
         let first = look.clone();
         let Ok(found) = self.look(move |loaded, parser| first(&loaded.state, parser)).await else {
             return self.read(look).await;
@@ -163,7 +163,7 @@ impl Registry {
     }
 
     /// Runs a lookup on the cached state, unless the state is being updated.
-    pub(crate) fn glance<T>(self: &Arc<Self>, look: impl FnOnce(&State) -> T) -> Option<T> {
+    pub(crate) fn glance<T>(self: &Arc<Self>, look: impl FnOnce(&RegistryState) -> T) -> Option<T> {
         let found = look(&self.known.loaded.try_read().ok()?.state);
         self.look_for_deleted();
         Some(found)
@@ -184,8 +184,8 @@ impl Registry {
     /// miss what other nodes wrote within the last second.
     pub(crate) async fn read_often<T: Send + 'static>(
         self: &Arc<Self>,
-        look: impl Fn(&State, &Parser) -> Found<T> + Clone + Send + 'static,
-    ) -> Found<T> {
+        look: impl Fn(&RegistryState, &CachingParser) -> LookupResult<T> + Clone + Send + 'static,
+    ) -> LookupResult<T> {
         let is_fresh = |last: &LastRead| last.ended.is_some_and(|ended| ended.elapsed() < FRESH);
         if self.reads.try_lock().is_ok_and(|last| is_fresh(&last)) {
             return self.look(move |loaded, parser| look(&loaded.state, parser)).await;
@@ -197,8 +197,11 @@ impl Registry {
     /// conflict.
     pub(crate) async fn write<T: Send + 'static>(
         &self,
-        decide: impl Fn(&State, &Parser) -> Found<Decision<T>> + Send + Sync + 'static,
-    ) -> Found<T> {
+        decide: impl Fn(&RegistryState, &CachingParser) -> LookupResult<RegistryDecision<T>>
+        + Send
+        + Sync
+        + 'static,
+    ) -> LookupResult<T> {
         let decide = Arc::new(decide);
         let deadline = Instant::now() + WRITE_WAIT;
         // Most schemas that clients register already exist, so the first attempt takes no lock.
@@ -230,14 +233,16 @@ impl Registry {
     /// Makes one attempt. Returns `None` if it must be retried.
     async fn try_write<T: Send + 'static>(
         &self,
-        decide: Arc<impl Fn(&State, &Parser) -> Found<Decision<T>> + Send + Sync + 'static>,
+        decide: Arc<
+            impl Fn(&RegistryState, &CachingParser) -> LookupResult<RegistryDecision<T>> + Send + Sync + 'static,
+        >,
         may_write: bool,
-    ) -> Result<Option<Found<T>>, LogError> {
+    ) -> Result<Option<LookupResult<T>>, LogError> {
         self.catch_up().await?;
         let (now_ms, bytes_max) = (self.log.now_ms(), self.bytes_max);
         let decided = self
             .look(move |loaded, parser| {
-                let Decision { answer, records } = decide(&loaded.state, parser)?;
+                let RegistryDecision { answer, records } = decide(&loaded.state, parser)?;
                 check_size(&loaded.state, &records, bytes_max)?;
                 let batch =
                     if records.is_empty() { None } else { Some(batch(&loaded.state, &records, now_ms)?) };
@@ -289,8 +294,8 @@ impl Registry {
 
     async fn look<T: Send + 'static>(
         &self,
-        look: impl FnOnce(&Loaded, &Parser) -> Found<T> + Send + 'static,
-    ) -> Found<T> {
+        look: impl FnOnce(&LoadedState, &CachingParser) -> LookupResult<T> + Send + 'static,
+    ) -> LookupResult<T> {
         let known = self.known.clone();
         let work = tokio::task::spawn_blocking(move || {
             look(&known.loaded.read().unwrap_or_else(PoisonError::into_inner), &known.parser)
@@ -299,22 +304,22 @@ impl Registry {
     }
 }
 
-impl Known {
+impl RegistryCache {
     /// Applies `read`, which started at `from`, to the state.
-    fn take(&self, from: Place, read: Read) -> Result<(), LogError> {
+    fn take(&self, from: LoadProgress, read: Read) -> Result<(), LogError> {
         let mut loaded = self.loaded.write().unwrap_or_else(PoisonError::into_inner);
         if loaded.place != from {
             // The task of a cancelled request has already done the same work.
             return Ok(());
         }
         match &read {
-            Read::Missing | Read::Changed => loaded.state = State::default(),
+            Read::Missing | Read::Changed => loaded.state = RegistryState::default(),
             Read::Batches { bytes, .. } => {
                 let first = from.position.unwrap_or_default().offset;
                 if let Err(error) = apply(&mut loaded.state, bytes, first) {
                     // An earlier update stopped partway.
-                    *loaded = Loaded::default();
-                    self.note(Place::default());
+                    *loaded = LoadedState::default();
+                    self.note(LoadProgress::default());
                     return Err(error);
                 }
             }
@@ -324,13 +329,13 @@ impl Known {
         Ok(())
     }
 
-    fn note(&self, place: Place) {
+    fn note(&self, place: LoadProgress) {
         *self.place.lock().unwrap_or_else(PoisonError::into_inner) = place;
     }
 }
 
 /// Applies the records from an offset. Every node skips the same unreadable records.
-fn apply(state: &mut State, bytes: &[u8], first: i64) -> Result<(), LogError> {
+fn apply(state: &mut RegistryState, bytes: &[u8], first: i64) -> Result<(), LogError> {
     let batches: Vec<Batch> = Batches::new(bytes).collect::<Result<_, _>>().map_err(damaged)?;
     // Parsing is most of the work, and can run in parallel.
     let threads = if bytes.len() < SHARED_BYTES { 1 } else { available_parallelism().map_or(1, usize::from) };
@@ -346,8 +351,9 @@ fn apply(state: &mut State, bytes: &[u8], first: i64) -> Result<(), LogError> {
         parts
     });
     for part in parts {
-        for Dated { offset, time, change } in part? {
-            if let Err(skipped) = change.map_err(Skipped::from).and_then(|change| state.make(change, time)) {
+        for TimestampedChange { offset, time, change } in part? {
+            if let Err(skipped) = change.map_err(SkipReason::from).and_then(|change| state.make(change, time))
+            {
                 tracing::warn!(topic = TOPIC, offset, error = %skipped, "skipping invalid schema registry record");
             }
         }
@@ -356,21 +362,21 @@ fn apply(state: &mut State, bytes: &[u8], first: i64) -> Result<(), LogError> {
 }
 
 /// A parsed record with its timestamp.
-struct Dated {
+struct TimestampedChange {
     offset: i64,
     time: i64,
-    change: Result<Change, Unreadable>,
+    change: Result<RegistryChange, InvalidRegistryRecord>,
 }
 
 /// Parses the records of these batches, from an offset.
-fn changes(batches: &[Batch], first: i64) -> Result<Vec<Dated>, LogError> {
+fn changes(batches: &[Batch], first: i64) -> Result<Vec<TimestampedChange>, LogError> {
     let mut changes = Vec::new();
     for batch in batches.iter().filter(|batch| !batch.header().attributes.is_control()) {
         for record in batch.records(DEFAULT_MAX_DECOMPRESSED_BYTES).map_err(damaged)?.iter() {
             let record = record.map_err(damaged)?;
             let Some(key) = record.key.filter(|_| record.offset >= first) else { continue };
-            let change = Change::read(key, record.value);
-            changes.push(Dated { offset: record.offset, time: record.timestamp, change });
+            let change = RegistryChange::read(key, record.value);
+            changes.push(TimestampedChange { offset: record.offset, time: record.timestamp, change });
         }
     }
     Ok(changes)
@@ -381,8 +387,13 @@ fn damaged(error: impl Display) -> LogError {
 }
 
 /// Rejects records that add a version to a full registry. Deletions always pass.
-fn check_size(state: &State, records: &[(Key, Option<Value>)], bytes_max: usize) -> Found<()> {
-    let adds = records.iter().any(|(_, value)| matches!(value, Some(Value::Schema(new)) if !new.deleted));
+fn check_size(
+    state: &RegistryState,
+    records: &[(RegistryKey, Option<RegistryValue>)],
+    bytes_max: usize,
+) -> LookupResult<()> {
+    let adds =
+        records.iter().any(|(_, value)| matches!(value, Some(RegistryValue::Schema(new)) if !new.deleted));
     if !adds || state.bytes() < bytes_max {
         return Ok(());
     }
@@ -394,7 +405,11 @@ fn check_size(state: &State, records: &[(Key, Option<Value>)], bytes_max: usize)
 }
 
 /// Encodes the records as one batch, which is written atomically.
-fn batch(state: &State, records: &[(Key, Option<Value>)], now_ms: i64) -> Found<Bytes> {
+fn batch(
+    state: &RegistryState,
+    records: &[(RegistryKey, Option<RegistryValue>)],
+    now_ms: i64,
+) -> LookupResult<Bytes> {
     let mut batch = BatchBuilder::new(BatchOptions::default());
     let mut add = |key: &[u8], value: Option<&[u8]>| {
         batch.append(now_ms, Some(key), value, &[]).map_err(Refusal::too_large)
@@ -403,7 +418,7 @@ fn batch(state: &State, records: &[(Key, Option<Value>)], now_ms: i64) -> Found<
         if let Some(spelling) = state.other_spelling(key) {
             add(spelling, None)?;
         }
-        add(&key.write(), value.as_ref().map(Value::write).as_deref())?;
+        add(&key.write(), value.as_ref().map(RegistryValue::write).as_deref())?;
     }
     batch.finish().map_err(Refusal::too_large)
 }

@@ -9,7 +9,7 @@ use chronik_records::RecordPart;
 use super::*;
 use crate::catalog::{Decoded, SchemaScope};
 use crate::decide::{SchemaRequest, delete_subject, register};
-use crate::state::Deleted;
+use crate::state::DeletedFilter;
 
 #[derive(Default)]
 struct Topic {
@@ -245,7 +245,7 @@ async fn a_hundred_thousand_schemas() {
     for number in 0..10_000 {
         let began = Instant::now();
         let look = move |state: &State, _: &Parser| {
-            let version = state.version(&format!("s{number}-value"), -1, Deleted::Hidden);
+            let version = state.version(&format!("s{number}-value"), -1, DeletedFilter::Hidden);
             version.map(|version| version.id).ok_or_else(Refusal::no_schema)
         };
         registry.read(look).await.unwrap();

@@ -8,13 +8,13 @@ use crate::contract::Reference;
 use crate::names::{seen_from, topic};
 use crate::parser::check_reference_count;
 use crate::refusal::Refusal;
-use crate::state::{State, Version};
+use crate::state::{RegistryState, SchemaVersion};
 
 /// The permissions of a request's principal.
 #[derive(Clone, Debug)]
-pub(crate) struct Rights(pub(crate) Asker);
+pub(crate) struct SubjectAuthorizer(pub(crate) Asker);
 
-impl Rights {
+impl SubjectAuthorizer {
     /// Authorizes an operation on a subject or context.
     pub(crate) fn check(&self, operation: Operation, subject: &str) -> Result<(), Refusal> {
         let (kind, name) = match topic(subject) {
@@ -51,9 +51,9 @@ impl Rights {
     /// Finds a schema by id under a visible subject, preferably the given one.
     pub(crate) fn visible<'s>(
         &self,
-        state: &'s State,
-        found: (&'s str, &'s Version),
-    ) -> Result<(&'s str, &'s Version), Refusal> {
+        state: &'s RegistryState,
+        found: (&'s str, &'s SchemaVersion),
+    ) -> Result<(&'s str, &'s SchemaVersion), Refusal> {
         if self.sees(found.0) {
             return Ok(found);
         }

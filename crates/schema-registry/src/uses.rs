@@ -6,7 +6,7 @@ use chronik_base::{BoxFuture, SchemaName, SchemaSubjects, Schemas};
 
 use crate::names::{DEFAULT_CONTEXT, Prefix};
 use crate::registry::Registry;
-use crate::state::{State, Version};
+use crate::state::{RegistryState, SchemaVersion};
 
 /// The registry, as used by record validation. The reference is weak because the registry reads its topic through the
 /// validator's owner.
@@ -34,9 +34,9 @@ impl Schemas for RegisteredSchemas {
 
 /// Returns whether the schema is registered under one of the subjects. Records carry no context, so the default context
 /// applies. Soft-deleted versions count, because consumers still read data written with them.
-fn is_in(state: &State, schema: SchemaName, subjects: &SchemaSubjects) -> bool {
+fn is_in(state: &RegistryState, schema: SchemaName, subjects: &SchemaSubjects) -> bool {
     let Some(id) = state.id_of_name(schema, DEFAULT_CONTEXT) else { return false };
-    let has = |versions: &[Version]| versions.iter().any(|version| version.id == id);
+    let has = |versions: &[SchemaVersion]| versions.iter().any(|version| version.id == id);
     // A schema may be in nearly every subject, so search the topic's subjects instead.
     match subjects {
         SchemaSubjects::One(name) => has(state.versions(name)),
@@ -53,18 +53,18 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::record::Key;
+    use crate::record::RegistryKey;
 
     #[test]
     fn a_schema_is_looked_for_where_the_topic_wants_it() {
-        let mut state = State::default();
+        let mut state = RegistryState::default();
         for (subject, id, deleted) in
             [("orders-value", 1, false), ("orders-shop.Order", 2, true), (":.lab:orders-value", 3, false)]
         {
             let schema = json!({"type": "fixed", "name": "F", "size": id}).to_string();
             let value =
                 json!({"subject": subject, "version": 1, "id": id, "schema": schema, "deleted": deleted});
-            let key = Key::Schema { subject: subject.to_owned(), version: 1 }.write();
+            let key = RegistryKey::Schema { subject: subject.to_owned(), version: 1 }.write();
             state.apply(&key, Some(value.to_string().as_bytes()), 0).unwrap();
         }
         let found =

@@ -4,15 +4,15 @@ use crate::Misfit;
 
 /// A value's error and its location.
 #[derive(Debug)]
-pub(crate) struct Fault {
+pub(crate) struct ValueFault {
     reason: String,
     /// The names of the enclosing fields, innermost first.
     path: Vec<String>,
 }
 
-impl Fault {
+impl ValueFault {
     pub(crate) fn new(reason: impl Into<String>) -> Self {
-        Fault { reason: reason.into(), path: Vec::new() }
+        ValueFault { reason: reason.into(), path: Vec::new() }
     }
 
     /// Adds an enclosing field to the path.
@@ -22,9 +22,9 @@ impl Fault {
     }
 }
 
-impl From<Fault> for Misfit {
-    fn from(fault: Fault) -> Self {
-        let Fault { reason, mut path } = fault;
+impl From<ValueFault> for Misfit {
+    fn from(fault: ValueFault) -> Self {
+        let ValueFault { reason, mut path } = fault;
         if path.is_empty() {
             return Misfit(reason);
         }

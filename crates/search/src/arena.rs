@@ -12,7 +12,7 @@ use tantivy::schema::document::{Document, ReferenceValue, ReferenceValueLeaf, Va
 
 /// A node of a document. Its children follow it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Node {
+pub(crate) enum ArenaNode {
     /// The next node is the value of this field.
     Field(Field),
     /// A string, as a range of [`DocumentArena::texts`].
@@ -33,11 +33,11 @@ pub(crate) enum Node {
 
 /// Nodes in preorder.
 #[derive(Default)]
-pub(crate) struct Tree(Vec<Node>);
+pub(crate) struct Tree(Vec<ArenaNode>);
 
 impl Tree {
     /// Adds a node that may have children. Returns its index for [`Self::close`].
-    pub(crate) fn open(&mut self, node: Node) -> usize {
+    pub(crate) fn open(&mut self, node: ArenaNode) -> usize {
         self.0.push(node);
         self.0.len() - 1
     }
@@ -47,38 +47,38 @@ impl Tree {
         let following = self.0.len().saturating_sub(place + 1);
         if following == 0 {
             self.0.truncate(place);
-        } else if let Some(Node::Array(nodes) | Node::Object(nodes)) = self.0.get_mut(place) {
+        } else if let Some(ArenaNode::Array(nodes) | ArenaNode::Object(nodes)) = self.0.get_mut(place) {
             *nodes = following;
         }
     }
 
-    pub(crate) fn push(&mut self, node: Node) {
+    pub(crate) fn push(&mut self, node: ArenaNode) {
         self.0.push(node);
     }
 }
 
 /// The bytes of documents that the writer has received but not yet indexed.
 #[derive(Clone, Default)]
-pub(crate) struct Pending(Arc<AtomicUsize>);
+pub(crate) struct PendingIndexBytes(Arc<AtomicUsize>);
 
-impl Pending {
+impl PendingIndexBytes {
     pub(crate) fn bytes(&self) -> usize {
         self.0.load(Ordering::Relaxed)
     }
 
-    fn hold(&self, bytes: usize) -> Held {
+    fn hold(&self, bytes: usize) -> PendingGuard {
         self.0.fetch_add(bytes, Ordering::Relaxed);
-        Held { pending: self.clone(), bytes }
+        PendingGuard { pending: self.clone(), bytes }
     }
 }
 
 /// Counts this many bytes as pending until it is dropped.
-struct Held {
-    pending: Pending,
+struct PendingGuard {
+    pending: PendingIndexBytes,
     bytes: usize,
 }
 
-impl Drop for Held {
+impl Drop for PendingGuard {
     fn drop(&mut self) {
         self.pending.0.fetch_sub(self.bytes, Ordering::Relaxed);
     }
@@ -87,32 +87,32 @@ impl Drop for Held {
 /// Documents that share their memory.
 #[derive(Default)]
 pub(crate) struct DocumentArena {
-    nodes: Vec<Node>,
+    nodes: Vec<ArenaNode>,
     texts: String,
     /// The end index of each document's nodes.
     ends: Vec<usize>,
     /// Counts the arena's memory as pending until its last document is dropped.
-    _held: Option<Held>,
+    _held: Option<PendingGuard>,
 }
 
 impl DocumentArena {
     /// Stores a string and returns its node.
-    pub(crate) fn text(&mut self, text: &str) -> Node {
+    pub(crate) fn text(&mut self, text: &str) -> ArenaNode {
         let start = self.texts.len();
         self.texts.push_str(text);
         // No record is this long.
-        Node::Text { start, len: u32::try_from(text.len()).unwrap_or(0) }
+        ArenaNode::Text { start, len: u32::try_from(text.len()).unwrap_or(0) }
     }
 
     /// Adds the value of a field to the current document.
-    pub(crate) fn add(&mut self, field: Field, value: Node) {
-        self.nodes.extend([Node::Field(field), value]);
+    pub(crate) fn add(&mut self, field: Field, value: ArenaNode) {
+        self.nodes.extend([ArenaNode::Field(field), value]);
     }
 
     /// Adds a multi-node value, and empties `tree`.
     pub(crate) fn add_tree(&mut self, field: Field, tree: &mut Tree) {
         if !tree.0.is_empty() {
-            self.nodes.push(Node::Field(field));
+            self.nodes.push(ArenaNode::Field(field));
             self.nodes.append(&mut tree.0);
         }
     }
@@ -130,7 +130,7 @@ impl DocumentArena {
     /// Returns the documents in insertion order. Their memory counts as pending until the last one is dropped.
     pub(crate) fn documents(
         mut self,
-        pending: &Pending,
+        pending: &PendingIndexBytes,
     ) -> impl ExactSizeIterator<Item = ArenaDocument> + use<> {
         let ends = std::mem::take(&mut self.ends);
         self._held = Some(pending.hold(self.bytes()));
@@ -146,7 +146,7 @@ impl DocumentArena {
     /// Returns the index after the node at `place` and its descendants.
     fn behind(&self, place: usize) -> usize {
         match self.nodes.get(place) {
-            Some(Node::Array(nodes) | Node::Object(nodes)) => place + 1 + nodes,
+            Some(ArenaNode::Array(nodes) | ArenaNode::Object(nodes)) => place + 1 + nodes,
             _ => place + 1,
         }
     }
@@ -163,71 +163,72 @@ pub(crate) struct ArenaDocument {
 }
 
 impl Document for ArenaDocument {
-    type Value<'a> = Part<'a>;
+    type Value<'a> = ArenaValue<'a>;
     type FieldsValuesIter<'a> = Values<'a>;
 
     fn iter_fields_and_values(&self) -> Values<'_> {
-        Values(Parts { arena: &self.arena, nodes: self.nodes.clone() })
+        Values(ArenaSiblings { arena: &self.arena, nodes: self.nodes.clone() })
     }
 }
 
 /// A value within a document.
 #[derive(Clone, Copy)]
-pub(crate) struct Part<'a> {
+pub(crate) struct ArenaValue<'a> {
     arena: &'a DocumentArena,
     place: usize,
 }
 
-impl fmt::Debug for Part<'_> {
+impl fmt::Debug for ArenaValue<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.arena.nodes.get(self.place).fmt(f)
     }
 }
 
-impl<'a> Value<'a> for Part<'a> {
-    type ArrayIter = Parts<'a>;
-    type ObjectIter = Entries<'a>;
+impl<'a> Value<'a> for ArenaValue<'a> {
+    type ArrayIter = ArenaSiblings<'a>;
+    type ObjectIter = ArenaEntries<'a>;
 
     fn as_value(&self) -> ReferenceValue<'a, Self> {
-        let parts = |nodes| Parts { arena: self.arena, nodes: self.place + 1..self.place + 1 + nodes };
+        let parts =
+            |nodes| ArenaSiblings { arena: self.arena, nodes: self.place + 1..self.place + 1 + nodes };
         ReferenceValue::Leaf(match self.arena.nodes.get(self.place) {
-            Some(Node::Array(nodes)) => return ReferenceValue::Array(parts(*nodes)),
-            Some(Node::Object(nodes)) => return ReferenceValue::Object(Entries(parts(*nodes))),
-            Some(Node::Text { start, len }) => ReferenceValueLeaf::Str(self.arena.text_at(*start, *len)),
-            Some(Node::U64(value)) => ReferenceValueLeaf::U64(*value),
-            Some(Node::I64(value)) => ReferenceValueLeaf::I64(*value),
-            Some(Node::F64(value)) => ReferenceValueLeaf::F64(*value),
-            Some(Node::Bool(value)) => ReferenceValueLeaf::Bool(*value),
-            Some(Node::Date(value)) => ReferenceValueLeaf::Date(*value),
-            Some(Node::Field(_)) | None => ReferenceValueLeaf::Null,
+            Some(ArenaNode::Array(nodes)) => return ReferenceValue::Array(parts(*nodes)),
+            Some(ArenaNode::Object(nodes)) => return ReferenceValue::Object(ArenaEntries(parts(*nodes))),
+            Some(ArenaNode::Text { start, len }) => ReferenceValueLeaf::Str(self.arena.text_at(*start, *len)),
+            Some(ArenaNode::U64(value)) => ReferenceValueLeaf::U64(*value),
+            Some(ArenaNode::I64(value)) => ReferenceValueLeaf::I64(*value),
+            Some(ArenaNode::F64(value)) => ReferenceValueLeaf::F64(*value),
+            Some(ArenaNode::Bool(value)) => ReferenceValueLeaf::Bool(*value),
+            Some(ArenaNode::Date(value)) => ReferenceValueLeaf::Date(*value),
+            Some(ArenaNode::Field(_)) | None => ReferenceValueLeaf::Null,
         })
     }
 }
 
 /// Consecutive nodes.
-pub(crate) struct Parts<'a> {
+pub(crate) struct ArenaSiblings<'a> {
     arena: &'a DocumentArena,
     nodes: Range<usize>,
 }
 
-impl<'a> Iterator for Parts<'a> {
-    type Item = Part<'a>;
+impl<'a> Iterator for ArenaSiblings<'a> {
+    type Item = ArenaValue<'a>;
 
-    fn next(&mut self) -> Option<Part<'a>> {
+    fn next(&mut self) -> Option<ArenaValue<'a>> {
         if self.nodes.is_empty() {
             return None;
         }
-        let part = Part { arena: self.arena, place: self.nodes.start };
+        let part = ArenaValue { arena: self.arena, place: self.nodes.start };
         self.nodes.start = self.arena.behind(part.place);
         Some(part)
     }
 }
 
 /// The names and values of an object.
-pub(crate) struct Entries<'a>(Parts<'a>);
+pub(crate) struct ArenaEntries<'a>(ArenaSiblings<'a>);
 
-impl<'a> Iterator for Entries<'a> {
-    type Item = (&'a str, Part<'a>);
+impl<'a> Iterator for ArenaEntries<'a> {
+    type Item = (&'a str, ArenaValue<'a>);
 
     fn next(&mut self) -> Option<Self::Item> {
         let name = self.0.next()?.as_str()?;
@@ -236,15 +237,15 @@ impl<'a> Iterator for Entries<'a> {
 }
 
 /// The fields of a document and their values.
-pub(crate) struct Values<'a>(Parts<'a>);
+pub(crate) struct Values<'a>(ArenaSiblings<'a>);
 
 impl<'a> Iterator for Values<'a> {
-    type Item = (Field, Part<'a>);
+    type Item = (Field, ArenaValue<'a>);
 
     fn next(&mut self) -> Option<Self::Item> {
         let field = self.0.next()?;
         match field.arena.nodes.get(field.place) {
-            Some(Node::Field(field)) => Some((*field, self.0.next()?)),
+            Some(ArenaNode::Field(field)) => Some((*field, self.0.next()?)),
             _ => None,
         }
     }
@@ -262,23 +263,23 @@ mod tests {
     /// `{"list": [7, "x", {"deep": true}], "none": {}, "last": 1.5}`
     fn add_object(arena: &mut DocumentArena) {
         let mut tree = Tree::default();
-        let whole = tree.open(Node::Object(0));
+        let whole = tree.open(ArenaNode::Object(0));
         let list = tree.open(arena.text("list"));
-        let array = tree.open(Node::Array(0));
-        tree.push(Node::I64(7));
+        let array = tree.open(ArenaNode::Array(0));
+        tree.push(ArenaNode::I64(7));
         tree.push(arena.text("x"));
-        let inner = tree.open(Node::Object(0));
+        let inner = tree.open(ArenaNode::Object(0));
         let deep = tree.open(arena.text("deep"));
-        tree.push(Node::Bool(true));
+        tree.push(ArenaNode::Bool(true));
         for place in [deep, inner, array, list] {
             tree.close(place);
         }
         let none = tree.open(arena.text("none"));
-        let empty = tree.open(Node::Object(0));
+        let empty = tree.open(ArenaNode::Object(0));
         tree.close(empty);
         tree.close(none);
         let last = tree.open(arena.text("last"));
-        tree.push(Node::F64(1.5));
+        tree.push(ArenaNode::F64(1.5));
         tree.close(last);
         tree.close(whole);
         arena.add_tree(FIRST, &mut tree);
@@ -293,7 +294,7 @@ mod tests {
 
     #[test]
     fn each_document_has_its_own_values() {
-        let pending = Pending::default();
+        let pending = PendingIndexBytes::default();
         let mut arena = DocumentArena::default();
         add_object(&mut arena);
         let after = arena.text("after");
@@ -301,7 +302,7 @@ mod tests {
         arena.end();
         // A document without any fields, and one after it.
         arena.end();
-        arena.add(SECOND, Node::U64(9));
+        arena.add(SECOND, ArenaNode::U64(9));
         arena.end();
         let documents: Vec<_> = arena.documents(&pending).collect();
         let [first, second, third] = documents.as_slice() else { panic!("{} documents", documents.len()) };
@@ -322,14 +323,14 @@ mod tests {
     fn what_holds_nothing_is_left_out() {
         let mut arena = DocumentArena::default();
         let mut tree = Tree::default();
-        let whole = tree.open(Node::Object(0));
+        let whole = tree.open(ArenaNode::Object(0));
         let name = tree.open(arena.text("name"));
-        let array = tree.open(Node::Array(0));
+        let array = tree.open(ArenaNode::Array(0));
         tree.close(array);
         tree.close(name);
         tree.close(whole);
         arena.add_tree(FIRST, &mut tree);
         arena.end();
-        assert!(arena.documents(&Pending::default()).all(|document| values(&document).is_empty()));
+        assert!(arena.documents(&PendingIndexBytes::default()).all(|document| values(&document).is_empty()));
     }
 }

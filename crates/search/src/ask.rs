@@ -13,12 +13,12 @@ use crate::fields::{EXACT, HEADERS_ROOT, PARTITION, TIMESTAMP, VALUE_ROOT};
 use crate::gather::{Gathered, Search, now_ms};
 use crate::host::TopicInfo;
 use crate::model::{
-    KeyAnswer, RecordsAnswer, SearchAnswer, SearchRequest, Sort, TermBucket, Terms, TimeBucket,
+    KeyResponse, RecordsResponse, SearchRequest, SearchResponse, Sort, TermBucket, Terms, TimeBucket,
 };
-use crate::page::{Page, cut_off};
-use crate::query::{Ast, Marks, Target, Wanted, parse};
+use crate::page::{HitPage, cut_off};
+use crate::query::{Ast, HighlightOptions, HighlightTerms, QueryTarget, parse};
 use crate::render;
-use crate::shard::{From, Order, Rank, RawHit, RecordsRequest, ShardError, ShardRequest};
+use crate::shard::{HitOrder, Rank, RawHit, ReadStart, RecordsRequest, ShardError, ShardRequest};
 use crate::time;
 use std::sync::Arc;
 
@@ -75,7 +75,7 @@ impl Search {
         self: &Arc<Self>,
         topic: &str,
         request: SearchRequest,
-    ) -> Result<SearchAnswer, ApiError> {
+    ) -> Result<SearchResponse, ApiError> {
         let began = Instant::now();
         let topic = self.find_searched(topic)?;
         let now_ms = now_ms();
@@ -86,16 +86,17 @@ impl Search {
             )
         })?;
         let order = match request.sort {
-            Sort::Newest => Order::Newest,
-            Sort::Oldest => Order::Oldest,
-            Sort::Score => Order::Score,
+            Sort::Newest => HitOrder::Newest,
+            Sort::Oldest => HitOrder::Oldest,
+            Sort::Score => HitOrder::Score,
         };
         let limit = request.limit.map_or(LIMIT, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
         if limit > LIMIT_MAX {
             return Err(bad("bad_limit", format!("limit {limit} exceeds the maximum of {LIMIT_MAX}"))
                 .hint("pass a response's `next` as the cursor to get the following hits"));
         }
-        let (wanted, marks) = (request.highlight.then(|| Wanted::of(&query)), Marks::default());
+        let (wanted, marks) =
+            (request.highlight.then(|| HighlightTerms::of(&query)), HighlightOptions::default());
         let shards = ShardRequest {
             topic: topic.id.to_hex(),
             partitions: partitions(&topic, &request.partitions)?,
@@ -111,7 +112,7 @@ impl Search {
             query,
         };
         self.check_terms(&topic, &request.terms).await?;
-        let Page { found: mut gathered, .. } = self.page(&topic, &shards).await.map_err(api_error)?;
+        let HitPage { found: mut gathered, .. } = self.page(&topic, &shards).await.map_err(api_error)?;
         let merged = gathered.aggregations.take();
         let counted = match &shards.aggregations {
             None => None,
@@ -123,12 +124,12 @@ impl Search {
                 }
             },
         };
-        let mut answer = SearchAnswer {
+        let mut answer = SearchResponse {
             topic: topic.name,
             count: gathered.count,
             next: gathered.upto.map(|rank| rank_text(order, &rank)),
             partial: !gathered.problems.is_empty(),
-            ..SearchAnswer::default()
+            ..SearchResponse::default()
         };
         fill_aggregations(&mut answer, &request, counted.as_ref());
         answer.hits = gathered
@@ -167,15 +168,15 @@ impl Search {
     ///
     /// # Errors
     /// As for [`Search::search`], or no record has the key.
-    pub async fn latest(self: &Arc<Self>, topic: &str, key: &str) -> Result<KeyAnswer, ApiError> {
+    pub async fn latest(self: &Arc<Self>, topic: &str, key: &str) -> Result<KeyResponse, ApiError> {
         let topic = self.find_searched(topic)?;
         let began = Instant::now();
         let timeout_ms = self.options.timeout_ms;
         let mut asked = ShardRequest {
             partitions: partitions(&topic, &[])?,
-            order: Order::Offset,
+            order: HitOrder::Offset,
             limit: KEY_HITS,
-            ..self.plain(&topic.id, Ast::Word(Target::Key, key.to_owned()))
+            ..self.plain(&topic.id, Ast::Word(QueryTarget::Key, key.to_owned()))
         };
         let mut found = Gathered::default();
         let mut latest = Vec::new();
@@ -217,7 +218,7 @@ impl Search {
             };
             return Err(ApiError::new(StatusCode::NOT_FOUND, "unknown_key", message).hint(hint));
         };
-        Ok(KeyAnswer {
+        Ok(KeyResponse {
             topic: topic.name,
             record: render::record(record),
             partial: !problems.is_empty(),
@@ -231,10 +232,10 @@ impl Search {
         &self,
         topic: &str,
         partition: u32,
-        from: From,
+        from: ReadStart,
         limit: usize,
         bytes_max: usize,
-    ) -> Result<RecordsAnswer, ApiError> {
+    ) -> Result<RecordsResponse, ApiError> {
         let topic = self.find(topic)?;
         let index = usize::try_from(partition).unwrap_or(usize::MAX);
         if index >= topic.replicas.len() {
@@ -253,7 +254,7 @@ impl Search {
             max_bytes: bytes_max.min(RECORDS_BYTES),
         };
         let read = self.read(&topic, request).await.map_err(api_error)?;
-        Ok(RecordsAnswer {
+        Ok(RecordsResponse {
             topic: topic.name,
             partition,
             records: read.records.into_iter().map(render::record).collect(),
@@ -276,7 +277,7 @@ impl Search {
             query,
             time: (None, None),
             offsets: (None, None),
-            order: Order::Newest,
+            order: HitOrder::Newest,
             limit: LIMIT,
             after: None,
             aggregations: None,
@@ -317,7 +318,7 @@ fn at(text: &Option<String>, name: &str, now_ms: i64, end: bool) -> Result<Optio
     Ok(Some(if end { time.end_ms } else { time.start_ms }))
 }
 
-fn cursor(text: &str, order: Order) -> Result<Rank, ApiError> {
+fn cursor(text: &str, order: HitOrder) -> Result<Rank, ApiError> {
     crate::collect::parse_rank(order, text).ok_or_else(|| {
         bad("bad_cursor", format!("invalid cursor {text:?} for this sort order"))
             .hint("use the `next` of a response to the same query with the same sort")
@@ -326,12 +327,12 @@ fn cursor(text: &str, order: Order) -> Result<Rank, ApiError> {
 
 /// Returns the column that a field is aggregated on.
 pub(crate) fn column(name: &str) -> Result<String, String> {
-    match Target::of(name) {
-        Target::Timestamp => Ok(TIMESTAMP.to_owned()),
-        Target::Partition => Ok(PARTITION.to_owned()),
-        Target::Json(path) => Ok(format!("{EXACT}.{VALUE_ROOT}.{path}")),
-        Target::Header(header) => Ok(format!("{EXACT}.{HEADERS_ROOT}.{header}")),
-        Target::Any | Target::Key | Target::Value | Target::Offset => {
+    match QueryTarget::of(name) {
+        QueryTarget::Timestamp => Ok(TIMESTAMP.to_owned()),
+        QueryTarget::Partition => Ok(PARTITION.to_owned()),
+        QueryTarget::Json(path) => Ok(format!("{EXACT}.{VALUE_ROOT}.{path}")),
+        QueryTarget::Header(header) => Ok(format!("{EXACT}.{HEADERS_ROOT}.{header}")),
+        QueryTarget::Any | QueryTarget::Key | QueryTarget::Value | QueryTarget::Offset => {
             Err(format!("cannot aggregate on {name:?}: use a JSON field, a header, timestamp or partition"))
         }
     }
@@ -374,7 +375,7 @@ fn aggregations(request: &SearchRequest) -> Result<Option<Value>, ApiError> {
     Ok((!wanted.is_empty()).then_some(Value::Object(wanted)))
 }
 
-fn fill_aggregations(answer: &mut SearchAnswer, request: &SearchRequest, found: Option<&Value>) {
+fn fill_aggregations(answer: &mut SearchResponse, request: &SearchRequest, found: Option<&Value>) {
     let Some(found) = found else { return };
     let buckets = |name: &str| {
         let list = found.get(name).and_then(|one| one.get("buckets")).and_then(Value::as_array);

@@ -7,25 +7,25 @@ use tantivy::columnar::Column;
 use tantivy::{COLLECT_BLOCK_BUFFER_LEN, DateTime, DocId, Score, SegmentOrdinal, SegmentReader};
 
 use crate::fields::{OFFSET, PARTITION, TIMESTAMP};
-use crate::shard::{Order, Rank};
+use crate::shard::{HitOrder, Rank};
 
 /// Collects the first `limit` hits after `after`.
-pub(crate) struct First {
-    pub(crate) order: Order,
+pub(crate) struct TopHitsCollector {
+    pub(crate) order: HitOrder,
     pub(crate) limit: usize,
     pub(crate) after: Option<Rank>,
 }
 
 /// The collected hits.
 #[derive(Debug, Default)]
-pub(crate) struct Found {
+pub(crate) struct CollectedHits {
     pub(crate) count: u64,
     /// The hits, in order.
     pub(crate) hits: Vec<Rank>,
 }
 
-pub(crate) struct SegmentFirst {
-    order: Order,
+pub(crate) struct SegmentTopHits {
+    order: HitOrder,
     limit: usize,
     after: Option<Rank>,
     timestamps: Column<DateTime>,
@@ -35,13 +35,13 @@ pub(crate) struct SegmentFirst {
     heap: BinaryHeap<Rank>,
 }
 
-impl Collector for First {
-    type Fruit = Found;
-    type Child = SegmentFirst;
+impl Collector for TopHitsCollector {
+    type Fruit = CollectedHits;
+    type Child = SegmentTopHits;
 
-    fn for_segment(&self, _: SegmentOrdinal, reader: &SegmentReader) -> tantivy::Result<SegmentFirst> {
+    fn for_segment(&self, _: SegmentOrdinal, reader: &SegmentReader) -> tantivy::Result<SegmentTopHits> {
         let columns = reader.fast_fields();
-        Ok(SegmentFirst {
+        Ok(SegmentTopHits {
             order: self.order,
             limit: self.limit,
             after: self.after,
@@ -54,23 +54,23 @@ impl Collector for First {
     }
 
     fn requires_scoring(&self) -> bool {
-        self.order == Order::Score
+        self.order == HitOrder::Score
     }
 
-    fn merge_fruits(&self, segments: Vec<Found>) -> tantivy::Result<Found> {
+    fn merge_fruits(&self, segments: Vec<CollectedHits>) -> tantivy::Result<CollectedHits> {
         let count = segments.iter().map(|found| found.count).sum();
         let mut hits: Vec<Rank> = segments.into_iter().flat_map(|found| found.hits).collect();
         hits.sort_unstable();
         hits.truncate(self.limit);
-        Ok(Found { count, hits })
+        Ok(CollectedHits { count, hits })
     }
 }
 
-impl SegmentFirst {
+impl SegmentTopHits {
     /// Returns the sort value of a hit with this timestamp.
     fn by_time(&self, time: Option<DateTime>) -> i64 {
         let time = time.map_or(-1, DateTime::into_timestamp_millis);
-        if self.order == Order::Newest { time.saturating_neg() } else { time }
+        if self.order == HitOrder::Newest { time.saturating_neg() } else { time }
     }
 
     /// Keeps a hit if it is among the top ones.
@@ -83,7 +83,7 @@ impl SegmentFirst {
         }
         let partition = self.partitions.first(doc).and_then(|index| i32::try_from(index).ok()).unwrap_or(-1);
         let offset = self.offsets.first(doc).unwrap_or(-1);
-        let offset = if self.order == Order::Oldest { offset } else { offset.saturating_neg() };
+        let offset = if self.order == HitOrder::Oldest { offset } else { offset.saturating_neg() };
         let rank = Rank { by, partition, offset };
         if self.after.is_some_and(|after| rank <= after) {
             return;
@@ -98,8 +98,8 @@ impl SegmentFirst {
     }
 }
 
-impl SegmentCollector for SegmentFirst {
-    type Fruit = Found;
+impl SegmentCollector for SegmentTopHits {
+    type Fruit = CollectedHits;
 
     fn collect(&mut self, doc: DocId, score: Score) {
         self.count += 1;
@@ -107,16 +107,16 @@ impl SegmentCollector for SegmentFirst {
             return;
         }
         let by = match self.order {
-            Order::Newest | Order::Oldest => self.by_time(self.timestamps.first(doc)),
-            Order::Score => rank_of_score(score),
-            Order::Offset => self.offsets.first(doc).unwrap_or(-1).saturating_neg(),
+            HitOrder::Newest | HitOrder::Oldest => self.by_time(self.timestamps.first(doc)),
+            HitOrder::Score => rank_of_score(score),
+            HitOrder::Offset => self.offsets.first(doc).unwrap_or(-1).saturating_neg(),
         };
         self.consider(doc, by);
     }
 
     /// Looks up timestamps in bulk, which is cheaper than one by one.
     fn collect_block(&mut self, docs: &[DocId]) {
-        let by_time = self.limit > 0 && matches!(self.order, Order::Newest | Order::Oldest);
+        let by_time = self.limit > 0 && matches!(self.order, HitOrder::Newest | HitOrder::Oldest);
         let mut times = [None; COLLECT_BLOCK_BUFFER_LEN];
         let Some(times) = times.get_mut(..docs.len()).filter(|_| by_time) else {
             // Scored documents do not arrive in blocks.
@@ -129,8 +129,8 @@ impl SegmentCollector for SegmentFirst {
         }
     }
 
-    fn harvest(self) -> Found {
-        Found { count: self.count, hits: self.heap.into_sorted_vec() }
+    fn harvest(self) -> CollectedHits {
+        CollectedHits { count: self.count, hits: self.heap.into_sorted_vec() }
     }
 }
 
@@ -147,21 +147,21 @@ pub(crate) fn score_of_rank(by: i64) -> f32 {
 
 impl Rank {
     /// Returns the offset of the hit.
-    pub(crate) fn offset_in(&self, order: Order) -> i64 {
+    pub(crate) fn offset_in(&self, order: HitOrder) -> i64 {
         match order {
-            Order::Oldest => self.offset,
-            Order::Newest | Order::Score | Order::Offset => self.offset.saturating_neg(),
+            HitOrder::Oldest => self.offset,
+            HitOrder::Newest | HitOrder::Score | HitOrder::Offset => self.offset.saturating_neg(),
         }
     }
 }
 
 /// Formats a rank as a cursor.
-pub(crate) fn rank_text(order: Order, rank: &Rank) -> String {
+pub(crate) fn rank_text(order: HitOrder, rank: &Rank) -> String {
     format!("{}_{}_{}_{}", letter(order), rank.by, rank.partition, rank.offset)
 }
 
 /// Parses a cursor. Returns `None` if it is invalid or belongs to another order.
-pub(crate) fn parse_rank(order: Order, text: &str) -> Option<Rank> {
+pub(crate) fn parse_rank(order: HitOrder, text: &str) -> Option<Rank> {
     let mut parts = text.split('_');
     if parts.next() != Some(letter(order)) {
         return None;
@@ -174,12 +174,12 @@ pub(crate) fn parse_rank(order: Order, text: &str) -> Option<Rank> {
     parts.next().is_none().then_some(rank)
 }
 
-fn letter(order: Order) -> &'static str {
+fn letter(order: HitOrder) -> &'static str {
     match order {
-        Order::Newest => "n",
-        Order::Oldest => "o",
-        Order::Score => "s",
-        Order::Offset => "f",
+        HitOrder::Newest => "n",
+        HitOrder::Oldest => "o",
+        HitOrder::Score => "s",
+        HitOrder::Offset => "f",
     }
 }
 
@@ -190,10 +190,10 @@ mod tests {
     #[test]
     fn cursors_are_of_their_order() {
         let rank = Rank { by: -5, partition: 3, offset: -77 };
-        let text = rank_text(Order::Newest, &rank);
-        assert_eq!(parse_rank(Order::Newest, &text), Some(rank));
+        let text = rank_text(HitOrder::Newest, &rank);
+        assert_eq!(parse_rank(HitOrder::Newest, &text), Some(rank));
         for (order, text) in
-            [(Order::Oldest, text.as_str()), (Order::Newest, "n_1_2"), (Order::Newest, "n_1_2_3_4")]
+            [(HitOrder::Oldest, text.as_str()), (HitOrder::Newest, "n_1_2"), (HitOrder::Newest, "n_1_2_3_4")]
         {
             assert_eq!(parse_rank(order, text), None);
         }

@@ -34,9 +34,9 @@ impl IndexDirectory {
 }
 
 /// A file that is closed without an fsync.
-struct Unflushed(File);
+struct UnsyncedFile(File);
 
-impl Write for Unflushed {
+impl Write for UnsyncedFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.write(bytes)
     }
@@ -46,7 +46,7 @@ impl Write for Unflushed {
     }
 }
 
-impl TerminatingWrite for Unflushed {
+impl TerminatingWrite for UnsyncedFile {
     fn terminate_ref(&mut self, _: AntiCallToken) -> io::Result<()> {
         self.0.flush()
     }
@@ -71,7 +71,7 @@ impl Directory for IndexDirectory {
             io::ErrorKind::AlreadyExists => OpenWriteError::FileAlreadyExists(path.to_owned()),
             _ => OpenWriteError::wrap_io_error(error, path.to_owned()),
         })?;
-        Ok(BufWriter::new(Box::new(Unflushed(file))))
+        Ok(BufWriter::new(Box::new(UnsyncedFile(file))))
     }
 
     fn atomic_read(&self, path: &Path) -> Result<Vec<u8>, OpenReadError> {

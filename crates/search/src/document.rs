@@ -11,9 +11,9 @@ use tantivy::DateTime;
 use tantivy::time::OffsetDateTime;
 use tantivy::time::format_description::well_known::Rfc3339;
 
-use crate::arena::{ArenaDocument, DocumentArena, Node, Pending, Tree};
-use crate::fields::{Fields, HEADERS_ROOT, VALUE_ROOT, key_term};
-use crate::schemas::Meaning;
+use crate::arena::{ArenaDocument, ArenaNode, DocumentArena, PendingIndexBytes, Tree};
+use crate::fields::{HEADERS_ROOT, IndexFields, VALUE_ROOT, key_term};
+use crate::schemas::ValueInterpretation;
 use chronik_config::{FieldType, SearchSchema};
 
 /// The maximum number of JSON fields and headers that are indexed by name, per topic. The values of further fields are
@@ -48,39 +48,41 @@ pub(crate) mod kinds {
 pub(crate) type Paths = BTreeMap<String, u8>;
 
 /// The fields of an object, in their order.
-type Entries<'a> = Vec<(Cow<'a, str>, Json<'a>)>;
+type JsonEntries<'a> = Vec<(Cow<'a, str>, BorrowedJson<'a>)>;
 
 /// JSON that borrows from the record.
-enum Json<'a> {
+enum BorrowedJson<'a> {
     Null,
     Bool(bool),
     I64(i64),
     U64(u64),
     F64(f64),
     Str(Cow<'a, str>),
-    Array(Vec<Json<'a>>),
-    Object(Entries<'a>),
+    Array(Vec<BorrowedJson<'a>>),
+    Object(JsonEntries<'a>),
 }
 
-impl<'a> Json<'a> {
+impl<'a> BorrowedJson<'a> {
     fn of(value: &'a serde_json::Value) -> Self {
         match value {
-            serde_json::Value::Null => Json::Null,
-            serde_json::Value::Bool(value) => Json::Bool(*value),
+            serde_json::Value::Null => BorrowedJson::Null,
+            serde_json::Value::Bool(value) => BorrowedJson::Bool(*value),
             serde_json::Value::Number(number) => match (number.as_i64(), number.as_u64()) {
-                (Some(number), _) => Json::I64(number),
-                (None, Some(number)) => Json::U64(number),
-                (None, None) => number.as_f64().map_or(Json::Null, Json::F64),
+                (Some(number), _) => BorrowedJson::I64(number),
+                (None, Some(number)) => BorrowedJson::U64(number),
+                (None, None) => number.as_f64().map_or(BorrowedJson::Null, BorrowedJson::F64),
             },
-            serde_json::Value::String(text) => Json::Str(Cow::Borrowed(text)),
-            serde_json::Value::Array(items) => Json::Array(items.iter().map(Json::of).collect()),
-            serde_json::Value::Object(entries) => Json::Object(entries_of(entries)),
+            serde_json::Value::String(text) => BorrowedJson::Str(Cow::Borrowed(text)),
+            serde_json::Value::Array(items) => {
+                BorrowedJson::Array(items.iter().map(BorrowedJson::of).collect())
+            }
+            serde_json::Value::Object(entries) => BorrowedJson::Object(entries_of(entries)),
         }
     }
 }
 
-fn entries_of(entries: &serde_json::Map<String, serde_json::Value>) -> Entries<'_> {
-    entries.iter().map(|(name, value)| (Cow::Borrowed(name.as_str()), Json::of(value))).collect()
+fn entries_of(entries: &serde_json::Map<String, serde_json::Value>) -> JsonEntries<'_> {
+    entries.iter().map(|(name, value)| (Cow::Borrowed(name.as_str()), BorrowedJson::of(value))).collect()
 }
 
 /// A string that is borrowed if it has no escapes.
@@ -105,48 +107,48 @@ impl<'de> Deserialize<'de> for Text<'de> {
     }
 }
 
-impl<'de> Deserialize<'de> for Json<'de> {
+impl<'de> Deserialize<'de> for BorrowedJson<'de> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct JsonVisitor;
         impl<'de> Visitor<'de> for JsonVisitor {
-            type Value = Json<'de>;
+            type Value = BorrowedJson<'de>;
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("JSON")
             }
             fn visit_unit<E>(self) -> Result<Self::Value, E> {
-                Ok(Json::Null)
+                Ok(BorrowedJson::Null)
             }
             fn visit_bool<E>(self, value: bool) -> Result<Self::Value, E> {
-                Ok(Json::Bool(value))
+                Ok(BorrowedJson::Bool(value))
             }
             fn visit_i64<E>(self, value: i64) -> Result<Self::Value, E> {
-                Ok(Json::I64(value))
+                Ok(BorrowedJson::I64(value))
             }
             fn visit_u64<E>(self, value: u64) -> Result<Self::Value, E> {
-                Ok(Json::U64(value))
+                Ok(BorrowedJson::U64(value))
             }
             fn visit_f64<E>(self, value: f64) -> Result<Self::Value, E> {
-                Ok(Json::F64(value))
+                Ok(BorrowedJson::F64(value))
             }
             fn visit_borrowed_str<E>(self, text: &'de str) -> Result<Self::Value, E> {
-                Ok(Json::Str(Cow::Borrowed(text)))
+                Ok(BorrowedJson::Str(Cow::Borrowed(text)))
             }
             fn visit_str<E>(self, text: &str) -> Result<Self::Value, E> {
-                Ok(Json::Str(Cow::Owned(text.to_owned())))
+                Ok(BorrowedJson::Str(Cow::Owned(text.to_owned())))
             }
             fn visit_seq<A: SeqAccess<'de>>(self, mut access: A) -> Result<Self::Value, A::Error> {
                 let mut items = Vec::new();
                 while let Some(item) = access.next_element()? {
                     items.push(item);
                 }
-                Ok(Json::Array(items))
+                Ok(BorrowedJson::Array(items))
             }
             fn visit_map<A: MapAccess<'de>>(self, mut access: A) -> Result<Self::Value, A::Error> {
                 let mut entries = Vec::new();
                 while let Some((Text(name), value)) = access.next_entry()? {
                     entries.push((name, value));
                 }
-                Ok(Json::Object(entries))
+                Ok(BorrowedJson::Object(entries))
             }
         }
         deserializer.deserialize_any(JsonVisitor)
@@ -154,8 +156,8 @@ impl<'de> Deserialize<'de> for Json<'de> {
 }
 
 /// Builds documents from the records of one topic.
-pub(crate) struct Documents<'a> {
-    fields: &'a Fields,
+pub(crate) struct DocumentBuilder<'a> {
+    fields: &'a IndexFields,
     schema: &'a SearchSchema,
     /// Grows as fields are discovered.
     paths: &'a mut Paths,
@@ -171,10 +173,10 @@ pub(crate) struct Documents<'a> {
 }
 
 /// A node index in each of the two trees.
-type Places = (usize, usize);
+type TreePositions = (usize, usize);
 
-impl<'a> Documents<'a> {
-    pub(crate) fn new(fields: &'a Fields, schema: &'a SearchSchema, paths: &'a mut Paths) -> Self {
+impl<'a> DocumentBuilder<'a> {
+    pub(crate) fn new(fields: &'a IndexFields, schema: &'a SearchSchema, paths: &'a mut Paths) -> Self {
         Self {
             fields,
             schema,
@@ -193,26 +195,29 @@ impl<'a> Documents<'a> {
     }
 
     /// Takes the finished documents.
-    pub(crate) fn take(&mut self, pending: &Pending) -> impl ExactSizeIterator<Item = ArenaDocument> + use<> {
+    pub(crate) fn take(
+        &mut self,
+        pending: &PendingIndexBytes,
+    ) -> impl ExactSizeIterator<Item = ArenaDocument> + use<> {
         std::mem::take(&mut self.arena).documents(pending)
     }
 
     /// Builds the document for a record whose value is interpreted as `meaning`.
-    pub(crate) fn add(&mut self, partition: i32, record: &Record<'_>, meaning: &Meaning) {
+    pub(crate) fn add(&mut self, partition: i32, record: &Record<'_>, meaning: &ValueInterpretation) {
         let fields = self.fields;
         let time = DateTime::from_timestamp_millis(record.timestamp.clamp(-MILLIS_MAX, MILLIS_MAX));
-        self.arena.add(fields.partition, Node::U64(u64::from(partition.unsigned_abs())));
-        self.arena.add(fields.offset, Node::I64(record.offset));
-        self.arena.add(fields.timestamp, Node::Date(time));
+        self.arena.add(fields.partition, ArenaNode::U64(u64::from(partition.unsigned_abs())));
+        self.arena.add(fields.offset, ArenaNode::I64(record.offset));
+        self.arena.add(fields.timestamp, ArenaNode::Date(time));
         if let Some(key) = record.key {
             let key = self.arena.text(&key_term(key));
             self.arena.add(fields.key, key);
         }
         self.rest.clear();
-        let whole = self.open(Node::Object(0));
+        let whole = self.open(ArenaNode::Object(0));
         let value = match meaning {
-            Meaning::Schema(value) => Some(RecordValue::of_schema(value)),
-            Meaning::Plain | Meaning::Later(_) => record.value.map(RecordValue::of),
+            ValueInterpretation::Schema(value) => Some(RecordValue::of_schema(value)),
+            ValueInterpretation::Plain | ValueInterpretation::Later(_) => record.value.map(RecordValue::of),
         };
         match value {
             Some(RecordValue::Object(entries)) => {
@@ -233,7 +238,7 @@ impl<'a> Documents<'a> {
                 let name = std::str::from_utf8(header.key);
                 let value = header.value.map(std::str::from_utf8);
                 if let (Ok(name), Some(Ok(value))) = (name, value) {
-                    self.entry(name, Json::Str(value.into()), 0);
+                    self.entry(name, BorrowedJson::Str(value.into()), 0);
                 }
             }
             self.close_root(root);
@@ -248,43 +253,43 @@ impl<'a> Documents<'a> {
         self.arena.end();
     }
 
-    fn open(&mut self, node: Node) -> Places {
+    fn open(&mut self, node: ArenaNode) -> TreePositions {
         (self.exact.open(node), self.text.open(node))
     }
 
-    fn close(&mut self, (exact, text): Places) {
+    fn close(&mut self, (exact, text): TreePositions) {
         self.exact.close(exact);
         self.text.close(text);
     }
 
     /// Opens the object that holds all fields of a value, or all headers.
-    fn open_root(&mut self, root: &str) -> (Places, Places) {
+    fn open_root(&mut self, root: &str) -> (TreePositions, TreePositions) {
         self.path.clear();
         self.path.push_str(root);
         let name = self.arena.text(root);
-        (self.open(name), self.open(Node::Object(0)))
+        (self.open(name), self.open(ArenaNode::Object(0)))
     }
 
-    fn close_root(&mut self, (name, object): (Places, Places)) {
+    fn close_root(&mut self, (name, object): (TreePositions, TreePositions)) {
         self.close(object);
         self.close(name);
     }
 
-    fn object(&mut self, entries: Entries<'_>, depth: usize) {
+    fn object(&mut self, entries: JsonEntries<'_>, depth: usize) {
         for (name, value) in entries {
             self.entry(&name, value, depth);
         }
     }
 
-    fn entry(&mut self, name: &str, value: Json<'_>, depth: usize) {
+    fn entry(&mut self, name: &str, value: BorrowedJson<'_>, depth: usize) {
         let length = self.path.len();
         self.path.push('.');
         self.path.push_str(name);
         let name = self.arena.text(name);
         let name = self.open(name);
         match value {
-            Json::Array(items) => {
-                let array = self.open(Node::Array(0));
+            BorrowedJson::Array(items) => {
+                let array = self.open(ArenaNode::Array(0));
                 for item in items {
                     self.value(item, depth);
                 }
@@ -297,10 +302,10 @@ impl<'a> Documents<'a> {
     }
 
     /// Adds an object or a scalar.
-    fn value(&mut self, value: Json<'_>, depth: usize) {
+    fn value(&mut self, value: BorrowedJson<'_>, depth: usize) {
         match value {
-            Json::Object(entries) if depth < DEPTH_MAX => {
-                let object = self.open(Node::Object(0));
+            BorrowedJson::Object(entries) if depth < DEPTH_MAX => {
+                let object = self.open(ArenaNode::Object(0));
                 self.object(entries, depth + 1);
                 self.close(object);
             }
@@ -309,15 +314,15 @@ impl<'a> Documents<'a> {
     }
 
     /// Adds a scalar, as an exact value and as full text.
-    fn leaf(&mut self, value: &Json<'_>) {
+    fn leaf(&mut self, value: &BorrowedJson<'_>) {
         let wanted = match self.path.split_once('.') {
             Some((VALUE_ROOT, name)) => self.schema.of(name),
             _ => FieldType::Auto,
         };
         let plain;
         let (exact, text) = match (wanted, value) {
-            (FieldType::None, _) | (_, Json::Null) => return,
-            (FieldType::Auto, Json::Str(string)) => automatic(string),
+            (FieldType::None, _) | (_, BorrowedJson::Null) => return,
+            (FieldType::Auto, BorrowedJson::Str(string)) => automatic(string),
             (FieldType::Text, value) => {
                 plain = as_text(value);
                 (None, plain.as_deref().map(cut))
@@ -330,10 +335,10 @@ impl<'a> Documents<'a> {
             (FieldType::Double, value) => (as_double(value).map(Leaf::F64), None),
             (FieldType::Boolean, value) => (as_bool(value).map(Leaf::Bool), None),
             (FieldType::Date, value) => (as_date(value).map(Leaf::Date), None),
-            (FieldType::Auto, Json::Bool(value)) => (Some(Leaf::Bool(*value)), None),
-            (FieldType::Auto, Json::I64(value)) => (Some(Leaf::I64(*value)), None),
-            (FieldType::Auto, Json::U64(value)) => (Some(Leaf::U64(*value)), None),
-            (FieldType::Auto, Json::F64(value)) => (Some(Leaf::F64(*value)), None),
+            (FieldType::Auto, BorrowedJson::Bool(value)) => (Some(Leaf::Bool(*value)), None),
+            (FieldType::Auto, BorrowedJson::I64(value)) => (Some(Leaf::I64(*value)), None),
+            (FieldType::Auto, BorrowedJson::U64(value)) => (Some(Leaf::U64(*value)), None),
+            (FieldType::Auto, BorrowedJson::F64(value)) => (Some(Leaf::F64(*value)), None),
             // Too deep, or a nested array: index only its words.
             (FieldType::Auto, other) => return self.words_of(other),
         };
@@ -354,11 +359,11 @@ impl<'a> Documents<'a> {
             if let Some(exact) = exact {
                 let node = match exact {
                     Leaf::Str(text) => self.arena.text(text),
-                    Leaf::I64(value) => Node::I64(value),
-                    Leaf::U64(value) => Node::U64(value),
-                    Leaf::F64(value) => Node::F64(value),
-                    Leaf::Bool(value) => Node::Bool(value),
-                    Leaf::Date(value) => Node::Date(value),
+                    Leaf::I64(value) => ArenaNode::I64(value),
+                    Leaf::U64(value) => ArenaNode::U64(value),
+                    Leaf::F64(value) => ArenaNode::F64(value),
+                    Leaf::Bool(value) => ArenaNode::Bool(value),
+                    Leaf::Date(value) => ArenaNode::Date(value),
                 };
                 self.exact.push(node);
             }
@@ -394,16 +399,16 @@ impl<'a> Documents<'a> {
         true
     }
 
-    fn words_of(&mut self, value: &Json<'_>) {
+    fn words_of(&mut self, value: &BorrowedJson<'_>) {
         match value {
-            Json::Null => {}
-            Json::Bool(value) => self.add_words(if *value { "true" } else { "false" }),
-            Json::I64(value) => self.add_words(&value.to_string()),
-            Json::U64(value) => self.add_words(&value.to_string()),
-            Json::F64(value) => self.add_words(&value.to_string()),
-            Json::Str(text) => self.add_words(text),
-            Json::Array(items) => items.iter().for_each(|item| self.words_of(item)),
-            Json::Object(entries) => entries.iter().for_each(|(_, value)| self.words_of(value)),
+            BorrowedJson::Null => {}
+            BorrowedJson::Bool(value) => self.add_words(if *value { "true" } else { "false" }),
+            BorrowedJson::I64(value) => self.add_words(&value.to_string()),
+            BorrowedJson::U64(value) => self.add_words(&value.to_string()),
+            BorrowedJson::F64(value) => self.add_words(&value.to_string()),
+            BorrowedJson::Str(text) => self.add_words(text),
+            BorrowedJson::Array(items) => items.iter().for_each(|item| self.words_of(item)),
+            BorrowedJson::Object(entries) => entries.iter().for_each(|(_, value)| self.words_of(value)),
         }
     }
 
@@ -421,10 +426,10 @@ const MILLIS_MAX: i64 = i64::MAX / 1_000_000;
 
 /// A record's parsed value.
 enum RecordValue<'a> {
-    Object(Entries<'a>),
+    Object(JsonEntries<'a>),
     Text(&'a str),
     /// A schema-decoded value that is neither an object nor text.
-    Other(Json<'a>),
+    Other(BorrowedJson<'a>),
     Bytes,
 }
 
@@ -433,7 +438,7 @@ impl<'a> RecordValue<'a> {
         match value {
             serde_json::Value::Object(entries) => RecordValue::Object(entries_of(entries)),
             serde_json::Value::String(text) => RecordValue::Text(text),
-            other => RecordValue::Other(Json::of(other)),
+            other => RecordValue::Other(BorrowedJson::of(other)),
         }
     }
 
@@ -441,7 +446,7 @@ impl<'a> RecordValue<'a> {
         let begins = bytes.iter().find(|byte| !byte.is_ascii_whitespace());
         if begins == Some(&b'{')
             && !chronik_http::has_too_many_values(bytes)
-            && let Ok(Json::Object(entries)) = serde_json::from_slice(bytes)
+            && let Ok(BorrowedJson::Object(entries)) = serde_json::from_slice(bytes)
         {
             return RecordValue::Object(entries);
         }
@@ -484,49 +489,49 @@ pub(crate) fn date(text: &str) -> Option<DateTime> {
     Some(DateTime::from_timestamp_nanos(nanoseconds))
 }
 
-fn as_text<'a>(value: &'a Json<'_>) -> Option<Cow<'a, str>> {
+fn as_text<'a>(value: &'a BorrowedJson<'_>) -> Option<Cow<'a, str>> {
     match value {
-        Json::Str(text) => Some(Cow::Borrowed(text)),
-        Json::Bool(value) => Some(value.to_string().into()),
-        Json::I64(value) => Some(value.to_string().into()),
-        Json::U64(value) => Some(value.to_string().into()),
-        Json::F64(value) => Some(value.to_string().into()),
-        Json::Null | Json::Array(_) | Json::Object(_) => None,
+        BorrowedJson::Str(text) => Some(Cow::Borrowed(text)),
+        BorrowedJson::Bool(value) => Some(value.to_string().into()),
+        BorrowedJson::I64(value) => Some(value.to_string().into()),
+        BorrowedJson::U64(value) => Some(value.to_string().into()),
+        BorrowedJson::F64(value) => Some(value.to_string().into()),
+        BorrowedJson::Null | BorrowedJson::Array(_) | BorrowedJson::Object(_) => None,
     }
 }
 
-fn as_long(value: &Json<'_>) -> Option<i64> {
+fn as_long(value: &BorrowedJson<'_>) -> Option<i64> {
     match value {
-        Json::I64(value) => Some(*value),
-        Json::U64(value) => i64::try_from(*value).ok(),
-        Json::F64(value) => (value.fract() == 0.0 && value.abs() < 9e15).then_some(*value as i64),
-        Json::Str(text) => text.parse().ok(),
+        BorrowedJson::I64(value) => Some(*value),
+        BorrowedJson::U64(value) => i64::try_from(*value).ok(),
+        BorrowedJson::F64(value) => (value.fract() == 0.0 && value.abs() < 9e15).then_some(*value as i64),
+        BorrowedJson::Str(text) => text.parse().ok(),
         _ => None,
     }
 }
 
-fn as_double(value: &Json<'_>) -> Option<f64> {
+fn as_double(value: &BorrowedJson<'_>) -> Option<f64> {
     match value {
-        Json::I64(value) => Some(*value as f64),
-        Json::U64(value) => Some(*value as f64),
-        Json::F64(value) => Some(*value),
-        Json::Str(text) => text.parse().ok().filter(|value: &f64| value.is_finite()),
+        BorrowedJson::I64(value) => Some(*value as f64),
+        BorrowedJson::U64(value) => Some(*value as f64),
+        BorrowedJson::F64(value) => Some(*value),
+        BorrowedJson::Str(text) => text.parse().ok().filter(|value: &f64| value.is_finite()),
         _ => None,
     }
 }
 
-fn as_bool(value: &Json<'_>) -> Option<bool> {
+fn as_bool(value: &BorrowedJson<'_>) -> Option<bool> {
     match value {
-        Json::Bool(value) => Some(*value),
-        Json::Str(text) => text.parse().ok(),
+        BorrowedJson::Bool(value) => Some(*value),
+        BorrowedJson::Str(text) => text.parse().ok(),
         _ => None,
     }
 }
 
-fn as_date(value: &Json<'_>) -> Option<DateTime> {
+fn as_date(value: &BorrowedJson<'_>) -> Option<DateTime> {
     match value {
         // The `date` type also accepts partial dates.
-        Json::Str(text) => date(text).or_else(|| {
+        BorrowedJson::Str(text) => date(text).or_else(|| {
             Some(DateTime::from_timestamp_millis(
                 crate::time::iso(text, crate::time::Zone::default())?.start_ms,
             ))

@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 
-use crate::arena::Pending;
-use crate::fields::Fields;
+use crate::arena::PendingIndexBytes;
+use crate::fields::IndexFields;
 use crate::host::Host;
 use crate::indexer::{Indexer, ROOM_BYTES_MIN};
-use crate::shared::Shared;
+use crate::shared::SharedIndexState;
 
 /// The search configuration.
 #[derive(Clone, Debug)]
@@ -30,8 +30,8 @@ pub struct Options {
 /// The indexes of a node.
 pub(crate) struct Engine {
     pub(crate) host: Arc<dyn Host>,
-    pub(crate) shared: Arc<Shared>,
-    pub(crate) fields: Fields,
+    pub(crate) shared: Arc<SharedIndexState>,
+    pub(crate) fields: IndexFields,
     pub(crate) memory: usize,
     pub(crate) max_decompressed: usize,
     thread: Mutex<Option<JoinHandle<()>>>,
@@ -43,8 +43,8 @@ impl Engine {
     /// # Errors
     /// The thread cannot be spawned.
     pub(crate) fn start(options: &Options, host: Arc<dyn Host>) -> std::io::Result<Self> {
-        let shared = Arc::new(Shared::default());
-        let fields = Fields::new();
+        let shared = Arc::new(SharedIndexState::default());
+        let fields = IndexFields::new();
         let indexer = Indexer {
             host: host.clone(),
             shared: shared.clone(),
@@ -53,7 +53,7 @@ impl Engine {
             memory: options.memory,
             max_decompressed: options.max_decompressed,
             room_min: ROOM_BYTES_MIN,
-            pending: Pending::default(),
+            pending: PendingIndexBytes::default(),
             open: HashMap::new(),
             open_again: None,
         };

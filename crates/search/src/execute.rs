@@ -13,19 +13,19 @@ use tantivy::aggregation::{AggContextParams, AggregationLimitsGuard, Distributed
 use tantivy::query::{BooleanQuery, ConstScoreQuery, Occur, Query, RangeQuery, TermSetQuery};
 use tantivy::{DateTime, TantivyError, Term};
 
-use crate::collect::{First, Found, score_of_rank};
+use crate::collect::{CollectedHits, TopHitsCollector, score_of_rank};
 use crate::engine::Engine;
 use crate::fields::tokenizers;
 use crate::hits::HitReader;
 use crate::host::{Host, HostError};
 use crate::page::{aggregation_problem, cut_off};
-use crate::prune::{Offsets, Which};
-use crate::query::{Compiler, Cut, Limited};
+use crate::prune::{OffsetQuery, OffsetSelection};
+use crate::query::{Compiler, QueryDeadline, TimeLimitedQuery};
 use crate::shard::{
-    From, Indexed, Order, RawHit, RawRecord, RecordsAnswer, RecordsRequest, ShardAnswer, ShardError,
-    ShardRequest,
+    HitOrder, Indexed, RawHit, RawRecord, ReadStart, RecordsRequest, ShardError, ShardRecordsResponse,
+    ShardRequest, ShardResponse,
 };
-use crate::topic_index::Snapshot;
+use crate::topic_index::IndexSnapshot;
 
 /// The maximum bytes of records in one response. The first record is always complete.
 pub(crate) const ANSWER_BYTES_MAX: usize = 8 << 20;
@@ -38,7 +38,7 @@ const READ_BYTES: usize = 256 << 10;
 
 impl Engine {
     /// Runs this node's part of a search. Blocks on disk I/O, for up to the request's timeout.
-    pub(crate) fn search(&self, request: &ShardRequest) -> Result<ShardAnswer, ShardError> {
+    pub(crate) fn search(&self, request: &ShardRequest) -> Result<ShardResponse, ShardError> {
         let began = Instant::now();
         self.shared.counters.queries.fetch_add(1, Ordering::Relaxed);
         let id = topic_id(&request.topic)?;
@@ -49,10 +49,10 @@ impl Engine {
         let snapshot = known
             .snapshot
             .ok_or_else(|| ShardError::NotReady("the topic's index is being opened".to_owned()))?;
-        let cut = Cut::new(began + Duration::from_millis(request.timeout_ms));
-        let mut answer = ShardAnswer::default();
+        let cut = QueryDeadline::new(began + Duration::from_millis(request.timeout_ms));
+        let mut answer = ShardResponse::default();
         let query = self.query(&id, &snapshot, request)?;
-        let limited = Limited { query: Arc::from(query), cut: cut.clone() };
+        let limited = TimeLimitedQuery { query: Arc::from(query), cut: cut.clone() };
         // A panic in the index must not crash the node.
         let searched =
             catch_unwind(AssertUnwindSafe(|| self.collect(&snapshot, &limited, request, &mut answer)));
@@ -92,7 +92,7 @@ impl Engine {
     fn query(
         &self,
         id: &TopicId,
-        snapshot: &Snapshot,
+        snapshot: &IndexSnapshot,
         request: &ShardRequest,
     ) -> Result<Box<dyn Query>, ShardError> {
         let fields = &self.fields;
@@ -125,7 +125,7 @@ impl Engine {
             let Some(state) = snapshot.state.partitions.get(partition) else { continue };
             let start = self.host.bounds(id, *partition).map_or(i64::MAX, |bounds| bounds.log_start);
             if start > state.start {
-                let gone = Offsets { partition: *partition, which: Which::Below(start) };
+                let gone = OffsetQuery { partition: *partition, which: OffsetSelection::Below(start) };
                 parts.push((Occur::MustNot, Box::new(gone)));
             }
         }
@@ -138,12 +138,12 @@ impl Engine {
 
     fn collect(
         &self,
-        snapshot: &Snapshot,
-        query: &Limited,
+        snapshot: &IndexSnapshot,
+        query: &TimeLimitedQuery,
         request: &ShardRequest,
-        answer: &mut ShardAnswer,
-    ) -> Result<Found, ShardError> {
-        let first = || First { order: request.order, limit: request.limit, after: request.after };
+        answer: &mut ShardResponse,
+    ) -> Result<CollectedHits, ShardError> {
+        let first = || TopHitsCollector { order: request.order, limit: request.limit, after: request.after };
         let failed = |error: TantivyError| ShardError::Failed(error.to_string());
         let Some(text) = &request.aggregations else {
             return snapshot.searcher.search(query, &first()).map_err(failed);
@@ -177,9 +177,9 @@ impl Engine {
         &self,
         id: &TopicId,
         request: &ShardRequest,
-        found: Found,
+        found: CollectedHits,
         until: Instant,
-        answer: &mut ShardAnswer,
+        answer: &mut ShardResponse,
     ) {
         let order = request.order;
         let mut reader = HitReader::new(&*self.host, id, self.max_decompressed, order, &found.hits);
@@ -205,7 +205,7 @@ impl Engine {
                 }
                 break;
             }
-            let score = (order == Order::Score).then(|| score_of_rank(rank.by));
+            let score = (order == HitOrder::Score).then(|| score_of_rank(rank.by));
             answer.hits.push(RawHit { rank, score, record });
         }
         answer.problems.extend(reader.problems);
@@ -217,29 +217,29 @@ pub(crate) fn read_records(
     host: &dyn Host,
     max_decompressed: usize,
     request: &RecordsRequest,
-) -> Result<RecordsAnswer, ShardError> {
+) -> Result<ShardRecordsResponse, ShardError> {
     let id = topic_id(&request.topic)?;
     let partition = request.partition;
     let bounds = host
         .bounds(&id, partition)
         .ok_or_else(|| ShardError::NotReady(HostError::NotHosted(partition).to_string()))?;
-    let mut answer = RecordsAnswer {
+    let mut answer = ShardRecordsResponse {
         next_offset: bounds.high_watermark,
         log_start: bounds.log_start,
         high_watermark: bounds.high_watermark,
-        ..RecordsAnswer::default()
+        ..ShardRecordsResponse::default()
     };
     let start = match request.from {
-        From::Offset(offset) if offset < bounds.log_start || offset > bounds.high_watermark => {
+        ReadStart::Offset(offset) if offset < bounds.log_start || offset > bounds.high_watermark => {
             return Err(ShardError::OutOfRange {
                 offset,
                 start: bounds.log_start,
                 end: bounds.high_watermark,
             });
         }
-        From::Offset(offset) => offset,
-        From::Start => bounds.log_start,
-        From::Time(time) => match host.offset_for_time(&id, partition, time).map_err(shard_error)? {
+        ReadStart::Offset(offset) => offset,
+        ReadStart::Start => bounds.log_start,
+        ReadStart::Time(time) => match host.offset_for_time(&id, partition, time).map_err(shard_error)? {
             Some(offset) => offset,
             None => return Ok(answer),
         },

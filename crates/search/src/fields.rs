@@ -44,7 +44,7 @@ pub(crate) const EXACT: &str = "exact";
 
 /// The field handles of an index.
 #[derive(Clone, Debug)]
-pub(crate) struct Fields {
+pub(crate) struct IndexFields {
     pub(crate) schema: Schema,
     pub(crate) partition: Field,
     pub(crate) offset: Field,
@@ -55,7 +55,7 @@ pub(crate) struct Fields {
     pub(crate) text: Field,
 }
 
-impl Fields {
+impl IndexFields {
     /// Creates the fields that every index has.
     pub(crate) fn new() -> Self {
         let mut builder = Schema::builder();

@@ -17,8 +17,8 @@ use crate::host::{Host, TopicInfo};
 use crate::model::PartitionIndex;
 use crate::page::left_out;
 use crate::shard::{
-    PeerAnswer, PeerRequest, Rank, RawHit, RecordsAnswer, RecordsRequest, ShardAnswer, ShardError,
-    ShardRequest,
+    Rank, RawHit, RecordsRequest, SearchPeerRequest, SearchPeerResponse, ShardError, ShardRecordsResponse,
+    ShardRequest, ShardResponse,
 };
 
 /// The protocol version, which is the first byte of messages between nodes.
@@ -78,15 +78,19 @@ impl Search {
         let search = self.clone();
         Box::pin(async move {
             let answer = match request? {
-                PeerRequest::Search(request) => PeerAnswer::Search(search.search_here(request).await),
-                PeerRequest::Records(request) => PeerAnswer::Records(search.read_here(request).await),
-                PeerRequest::Fields(topic) => PeerAnswer::Fields(search.fields_here(&topic)),
+                SearchPeerRequest::Search(request) => {
+                    SearchPeerResponse::Search(search.search_here(request).await)
+                }
+                SearchPeerRequest::Records(request) => {
+                    SearchPeerResponse::Records(search.read_here(request).await)
+                }
+                SearchPeerRequest::Fields(topic) => SearchPeerResponse::Fields(search.fields_here(&topic)),
             };
             encode(&answer)
         })
     }
 
-    async fn search_here(&self, request: ShardRequest) -> Result<ShardAnswer, ShardError> {
+    async fn search_here(&self, request: ShardRequest) -> Result<ShardResponse, ShardError> {
         let Some(engine) = self.engine.clone() else {
             return Err(ShardError::NotReady(
                 "this node keeps no indexes (search.enabled = false)".to_owned(),
@@ -100,7 +104,7 @@ impl Search {
         .await
     }
 
-    async fn read_here(&self, request: RecordsRequest) -> Result<RecordsAnswer, ShardError> {
+    async fn read_here(&self, request: RecordsRequest) -> Result<ShardRecordsResponse, ShardError> {
         let (host, most) = (self.host.clone(), self.options.max_decompressed);
         self.blocking(move || read_records(&*host, most, &request)).await
     }
@@ -203,13 +207,13 @@ impl Search {
         here.or_else(|| nodes.iter().find(usable)).copied()
     }
 
-    async fn ask(self: Arc<Self>, node: NodeId, request: ShardRequest) -> Result<ShardAnswer, ShardError> {
+    async fn ask(self: Arc<Self>, node: NodeId, request: ShardRequest) -> Result<ShardResponse, ShardError> {
         if node == self.host.node_id() {
             return self.search_here(request).await;
         }
         let timeout = Duration::from_millis(request.timeout_ms) + WAY;
-        match self.call(node, &PeerRequest::Search(request), timeout).await? {
-            PeerAnswer::Search(answer) => answer,
+        match self.call(node, &SearchPeerRequest::Search(request), timeout).await? {
+            SearchPeerResponse::Search(answer) => answer,
             _ => Err(ShardError::Failed("unexpected response type".to_owned())),
         }
     }
@@ -219,7 +223,7 @@ impl Search {
         &self,
         topic: &TopicInfo,
         request: RecordsRequest,
-    ) -> Result<RecordsAnswer, ShardError> {
+    ) -> Result<ShardRecordsResponse, ShardError> {
         let me = self.host.node_id();
         let nodes = usize::try_from(request.partition).ok().and_then(|index| topic.replicas.get(index));
         let mut problem = ShardError::NotReady("no replica of the partition is reachable".to_owned());
@@ -227,8 +231,8 @@ impl Search {
             let answer = if *node == me {
                 self.read_here(request.clone()).await
             } else {
-                match self.call(*node, &PeerRequest::Records(request.clone()), WAY).await {
-                    Ok(PeerAnswer::Records(answer)) => answer,
+                match self.call(*node, &SearchPeerRequest::Records(request.clone()), WAY).await {
+                    Ok(SearchPeerResponse::Records(answer)) => answer,
                     Ok(_) => continue,
                     Err(error) => Err(error),
                 }
@@ -269,8 +273,8 @@ impl Search {
                 let answer = if *node == self.host.node_id() {
                     self.fields_here(&id)
                 } else {
-                    match self.call(*node, &PeerRequest::Fields(id.clone()), WAY).await {
-                        Ok(PeerAnswer::Fields(answer)) => answer,
+                    match self.call(*node, &SearchPeerRequest::Fields(id.clone()), WAY).await {
+                        Ok(SearchPeerResponse::Fields(answer)) => answer,
                         Ok(_) => Err(ShardError::Failed("unexpected response type".to_owned())),
                         Err(error) => Err(error),
                     }
@@ -298,9 +302,9 @@ impl Search {
     async fn call(
         &self,
         node: NodeId,
-        request: &PeerRequest,
+        request: &SearchPeerRequest,
         timeout: Duration,
-    ) -> Result<PeerAnswer, ShardError> {
+    ) -> Result<SearchPeerResponse, ShardError> {
         let payload = encode(request).map_err(ShardError::Failed)?;
         let answer = self.host.call(node, payload, timeout).await.map_err(ShardError::NotReady)?;
         match answer.split_first() {
@@ -325,7 +329,7 @@ impl Gathered {
     }
 
     /// Merges a node's results.
-    fn merge(&mut self, node: NodeId, answer: ShardAnswer) {
+    fn merge(&mut self, node: NodeId, answer: ShardResponse) {
         self.count += answer.count;
         self.hits.extend(answer.hits);
         self.upto = self.upto.into_iter().chain(answer.upto).min();

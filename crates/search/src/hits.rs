@@ -7,8 +7,8 @@ use chronik_records::Batches;
 
 use crate::execute::raw;
 use crate::host::{Host, HostError};
-use crate::schemas::Schemas;
-use crate::shard::{Order, Rank, RawRecord};
+use crate::schemas::TopicSchemaCache;
+use crate::shard::{HitOrder, Rank, RawRecord};
 
 /// The log read size when many records are needed.
 const READ_BYTES: usize = 256 << 10;
@@ -24,7 +24,7 @@ pub(crate) struct HitReader<'a> {
     /// The maximum decompressed size of a batch.
     max_decompressed: usize,
     /// Decodes schema-encoded values to JSON.
-    schemas: Schemas,
+    schemas: TopicSchemaCache,
     /// The records that are still to be read, by partition and offset.
     wanted: BTreeMap<i32, BTreeMap<i64, Rank>>,
     /// Records that were read ahead, along with others.
@@ -41,7 +41,7 @@ impl<'a> HitReader<'a> {
         host: &'a dyn Host,
         topic: &'a TopicId,
         max_decompressed: usize,
-        order: Order,
+        order: HitOrder,
         hits: &[Rank],
     ) -> Self {
         let mut wanted: BTreeMap<i32, BTreeMap<i64, Rank>> = BTreeMap::new();
@@ -52,7 +52,7 @@ impl<'a> HitReader<'a> {
             host,
             topic,
             max_decompressed,
-            schemas: Schemas::default(),
+            schemas: TopicSchemaCache::default(),
             wanted,
             early: BTreeMap::new(),
             early_bytes: 0,

@@ -9,8 +9,8 @@ use serde::Deserialize;
 use crate::ask::bad;
 use crate::es;
 use crate::gather::Search;
-use crate::model::{KeyAnswer, RecordsAnswer, SearchAnswer, SearchRequest, Sort};
-use crate::shard::From;
+use crate::model::{KeyResponse, RecordsResponse, SearchRequest, SearchResponse, Sort};
+use crate::shard::ReadStart;
 use crate::time;
 
 /// The maximum body size of a search.
@@ -77,7 +77,7 @@ pub fn routes(search: Arc<Search>) -> Routes {
                 .query::<String>("histogram", "Count records by time, in intervals such as 1m")
                 .query::<String>("terms", "Count records by the values of these comma-separated fields")
                 .query::<u32>("terms_limit", "The number of values per field, up to 1000 (default 10)")
-                .answers::<SearchAnswer>("The search results")
+                .answers::<SearchResponse>("The search results")
                 .refuses(404, "The topic does not exist")
                 .refuses(409, off),
             get,
@@ -88,7 +88,7 @@ pub fn routes(search: Arc<Search>) -> Routes {
                 .reads("topic")
                 .body::<SearchRequest>("The search request")
                 .body_limit(BODY_BYTES_MAX)
-                .answers::<SearchAnswer>("The search results")
+                .answers::<SearchResponse>("The search results")
                 .refuses(404, "The topic does not exist")
                 .refuses(409, off),
             post,
@@ -108,7 +108,7 @@ pub fn routes(search: Arc<Search>) -> Routes {
                 "Start at the first record at or after this time, instead of an offset",
             )
             .query::<u32>("limit", "The maximum number of records, up to 10000 (default 100)")
-            .answers::<RecordsAnswer>("The records")
+            .answers::<RecordsResponse>("The records")
             .refuses(404, "The topic, partition or offset does not exist"),
             records,
         )
@@ -121,7 +121,7 @@ pub fn routes(search: Arc<Search>) -> Routes {
             .path::<String>("topic", topic)
             .reads("topic")
             .path::<String>("key", "The key, as text")
-            .answers::<KeyAnswer>("The record")
+            .answers::<KeyResponse>("The record")
             .refuses(404, "The topic does not exist, or no record has the key")
             .refuses(409, off),
             key,
@@ -133,7 +133,7 @@ async fn get(
     State(search): State<Arc<Search>>,
     Path(topic): Path<String>,
     Query(query): Query<SearchQuery>,
-) -> Result<Json<SearchAnswer>, ApiError> {
+) -> Result<Json<SearchResponse>, ApiError> {
     let mut partitions = Vec::new();
     for part in query.partitions.split(',').map(str::trim).filter(|part| !part.is_empty()) {
         let number = part.parse();
@@ -164,7 +164,7 @@ async fn post(
     State(search): State<Arc<Search>>,
     Path(topic): Path<String>,
     Json(request): Json<SearchRequest>,
-) -> Result<Json<SearchAnswer>, ApiError> {
+) -> Result<Json<SearchResponse>, ApiError> {
     search.search(&topic, request).await.map(Json)
 }
 
@@ -173,20 +173,20 @@ async fn records(
     asker: Asker,
     Path((topic, partition)): Path<(String, u32)>,
     Query(query): Query<RecordsQuery>,
-) -> Result<Json<RecordsAnswer>, ApiError> {
+) -> Result<Json<RecordsResponse>, ApiError> {
     let from = match (query.offset, &query.timestamp) {
         (Some(_), Some(_)) => {
             return Err(bad("bad_start", "offset and timestamp are mutually exclusive: omit one of them"));
         }
-        (Some(offset), None) => From::Offset(i64::try_from(offset).unwrap_or(i64::MAX)),
+        (Some(offset), None) => ReadStart::Offset(i64::try_from(offset).unwrap_or(i64::MAX)),
         (None, Some(text)) => {
             let time = time::parse(text, crate::gather::now_ms());
             let time = time.ok_or_else(|| {
                 bad("bad_time", format!("invalid timestamp {text:?}: expected {}", time::EXPECTED))
             })?;
-            From::Time(time.start_ms)
+            ReadStart::Time(time.start_ms)
         }
-        (None, None) => From::Start,
+        (None, None) => ReadStart::Start,
     };
     let limit = query.limit.unwrap_or(RECORDS);
     if limit == 0 || limit > RECORDS_MAX {
@@ -199,6 +199,6 @@ async fn records(
 async fn key(
     State(search): State<Arc<Search>>,
     Path((topic, key)): Path<(String, String)>,
-) -> Result<Json<KeyAnswer>, ApiError> {
+) -> Result<Json<KeyResponse>, ApiError> {
     search.latest(&topic, &key).await.map(Json)
 }

@@ -12,14 +12,14 @@ use chronik_records::Batches;
 use tantivy::IndexWriter;
 use tantivy::indexer::UserOperation;
 
-use crate::arena::{ArenaDocument, Pending};
-use crate::document::Documents;
-use crate::fields::Fields;
+use crate::arena::{ArenaDocument, PendingIndexBytes};
+use crate::document::DocumentBuilder;
+use crate::fields::IndexFields;
 use crate::host::{Bounds, Host, HostError, TopicInfo};
-use crate::prune::{OffsetSet, Offsets, Which};
-use crate::schemas::{Meaning, Schemas};
-use crate::shared::Shared;
-use crate::state::PartitionState;
+use crate::prune::{OffsetQuery, OffsetSelection, OffsetSet};
+use crate::schemas::{TopicSchemaCache, ValueInterpretation};
+use crate::shared::SharedIndexState;
+use crate::state::PartitionIndexState;
 use crate::topic_index::{IndexError, TopicIndex, remove};
 
 /// The polling interval for new records, while any topic is searchable.
@@ -61,26 +61,26 @@ const NICENESS: i32 = 10;
 /// The state of the indexing thread.
 pub(crate) struct Indexer {
     pub(crate) host: Arc<dyn Host>,
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<SharedIndexState>,
     pub(crate) dir: PathBuf,
-    pub(crate) fields: Fields,
+    pub(crate) fields: IndexFields,
     /// The memory for all writers and for decompressing records, in bytes.
     pub(crate) memory: usize,
     pub(crate) max_decompressed: usize,
     /// The free disk space required for indexing, in bytes: [`ROOM_BYTES_MIN`].
     pub(crate) room_min: u64,
     /// The bytes that writers have yet to index.
-    pub(crate) pending: Pending,
-    pub(crate) open: HashMap<TopicId, Open>,
+    pub(crate) pending: PendingIndexBytes,
+    pub(crate) open: HashMap<TopicId, OpenIndex>,
     /// When to retry an index that failed to open.
     pub(crate) open_again: Option<Instant>,
 }
 
 /// A topic whose index is open.
-pub(crate) struct Open {
+pub(crate) struct OpenIndex {
     pub(crate) info: TopicInfo,
     pub(crate) index: TopicIndex,
-    pub(crate) schemas: Schemas,
+    pub(crate) schemas: TopicSchemaCache,
     committed_at: Instant,
     written_at: Instant,
     pruned_at: Instant,
@@ -90,7 +90,7 @@ pub(crate) struct Open {
 
 /// The result of one turn of a topic.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Turn {
+enum IndexingOutcome {
     /// There is more to do.
     More,
     /// All committed records were handed to the writer.
@@ -175,7 +175,7 @@ impl Indexer {
         }
     }
 
-    fn open_topic(&self, info: &TopicInfo) -> Result<Open, IndexError> {
+    fn open_topic(&self, info: &TopicInfo) -> Result<OpenIndex, IndexError> {
         let dir = self.dir.join(info.id.to_hex());
         let (index, rebuilt) =
             TopicIndex::open(&dir, &info.schema, self.host.restricts_schemas(), &self.fields)?;
@@ -186,8 +186,8 @@ impl Indexer {
         self.shared.publish(info, index.snapshot()?, index.bytes());
         let now = Instant::now();
         let pruned_at = now.checked_sub(PRUNE_EVERY).unwrap_or(now);
-        let (info, schemas) = (info.clone(), Schemas::default());
-        Ok(Open { info, index, schemas, committed_at: now, written_at: now, pruned_at, retry_at: None })
+        let (info, schemas) = (info.clone(), TopicSchemaCache::default());
+        Ok(OpenIndex { info, index, schemas, committed_at: now, written_at: now, pruned_at, retry_at: None })
     }
 
     /// Gives every topic a turn. Returns true if more work is ready.
@@ -206,7 +206,7 @@ impl Indexer {
             open.retry_at = None;
             match self.turn(&mut open) {
                 Ok(turn) => {
-                    more |= turn == Turn::More;
+                    more |= turn == IndexingOutcome::More;
                     self.open.insert(id, open);
                 }
                 Err(error) => self.reopen(open, &error),
@@ -217,7 +217,7 @@ impl Indexer {
 
     /// Reopens an index after a write failure. Uncommitted documents are read from the log again, because the writer
     /// has lost some and would commit without them.
-    fn reopen(&mut self, open: Open, why: &IndexError) {
+    fn reopen(&mut self, open: OpenIndex, why: &IndexError) {
         let info = open.info.clone();
         tracing::error!(topic = %info.name, error = %why, "failed to write search index; retrying");
         self.shared.set_problem(&info.id, why.to_string());
@@ -235,7 +235,7 @@ impl Indexer {
         }
     }
 
-    fn turn(&mut self, open: &mut Open) -> Result<Turn, IndexError> {
+    fn turn(&mut self, open: &mut OpenIndex) -> Result<IndexingOutcome, IndexError> {
         self.prune(open)?;
         let me = self.host.node_id();
         let ends = Instant::now() + TURN;
@@ -276,12 +276,21 @@ impl Indexer {
                 .fetch_add(u64::try_from(began.elapsed().as_nanos()).unwrap_or(0), Ordering::Relaxed);
             self.shared.publish(&open.info, snapshot, open.index.bytes());
         }
-        Ok(if (lag > 0 || again) && open.retry_at.is_none() { Turn::More } else { Turn::UpToDate })
+        Ok(if (lag > 0 || again) && open.retry_at.is_none() {
+            IndexingOutcome::More
+        } else {
+            IndexingOutcome::UpToDate
+        })
     }
 
     /// Hands the next records of a partition to the writer. Returns the number of offsets covered.
-    fn index_some(&mut self, open: &mut Open, partition: i32, bounds: Bounds) -> Result<i64, IndexError> {
-        let mut at = open.index.state.partitions.get(&partition).copied().unwrap_or(PartitionState {
+    fn index_some(
+        &mut self,
+        open: &mut OpenIndex,
+        partition: i32,
+        bounds: Bounds,
+    ) -> Result<i64, IndexError> {
+        let mut at = open.index.state.partitions.get(&partition).copied().unwrap_or(PartitionIndexState {
             next: bounds.log_start,
             epoch: -1,
             seen: 0,
@@ -314,7 +323,7 @@ impl Indexer {
         let schema = Arc::clone(&open.index.schema);
         let mut paths = std::mem::take(&mut open.index.state.paths);
         let mut noted = open.index.state.noted.remove(&partition).unwrap_or_default();
-        let mut documents = Documents::new(&self.fields, &schema, &mut paths);
+        let mut documents = DocumentBuilder::new(&self.fields, &schema, &mut paths);
         let writer = open.index.writer(self.writer_bytes())?;
         for batch in Batches::new(&read.bytes) {
             let batch = match batch {
@@ -350,7 +359,7 @@ impl Indexer {
                 let Ok(record) = record else { break };
                 if record.offset >= from {
                     let meaning = open.schemas.read(&*self.host, &open.info.id, &record);
-                    if let Meaning::Later(schema) = meaning
+                    if let ValueInterpretation::Later(schema) = meaning
                         && noted.add(schema, record.offset)
                     {
                         tracing::info!(topic = %open.info.name, partition, %schema, offset = record.offset, "schema not found; values will be indexed by field once it is available");
@@ -380,7 +389,7 @@ impl Indexer {
     pub(crate) fn give_if_full(
         &self,
         writer: &IndexWriter<ArenaDocument>,
-        documents: &mut Documents<'_>,
+        documents: &mut DocumentBuilder<'_>,
     ) -> Result<(), IndexError> {
         if documents.bytes() >= ARENA_BYTES { self.give(writer, documents) } else { Ok(()) }
     }
@@ -389,7 +398,7 @@ impl Indexer {
     pub(crate) fn give(
         &self,
         writer: &IndexWriter<ArenaDocument>,
-        documents: &mut Documents<'_>,
+        documents: &mut DocumentBuilder<'_>,
     ) -> Result<(), IndexError> {
         let since = Instant::now();
         while self.pending.bytes() >= PENDING_BYTES_MAX
@@ -405,22 +414,22 @@ impl Indexer {
 
     /// Removes documents whose records are no longer in the log because of retention, deletion, compaction, truncation
     /// or a reassignment.
-    fn prune(&mut self, open: &mut Open) -> Result<(), IndexError> {
+    fn prune(&mut self, open: &mut OpenIndex) -> Result<(), IndexError> {
         if open.pruned_at.elapsed() < PRUNE_EVERY {
             return Ok(());
         }
         open.pruned_at = Instant::now();
-        let partitions: Vec<(i32, PartitionState)> =
+        let partitions: Vec<(i32, PartitionIndexState)> =
             open.index.state.partitions.iter().map(|(index, state)| (*index, *state)).collect();
         for (partition, mut state) in partitions {
             let Some(bounds) = self.host.bounds(&open.info.id, partition) else {
-                self.delete(open, partition, Which::From(i64::MIN))?;
+                self.delete(open, partition, OffsetSelection::From(i64::MIN))?;
                 open.index.state.partitions.remove(&partition);
                 continue;
             };
             self.follow_cut(open, partition, &mut state)?;
             if bounds.log_start > state.start {
-                self.delete(open, partition, Which::Below(bounds.log_start))?;
+                self.delete(open, partition, OffsetSelection::Below(bounds.log_start))?;
                 state.start = bounds.log_start;
                 state.next = state.next.max(bounds.log_start);
             }
@@ -444,9 +453,9 @@ impl Indexer {
     /// batch read may belong to a later epoch.
     fn follow_cut(
         &mut self,
-        open: &mut Open,
+        open: &mut OpenIndex,
         partition: i32,
-        state: &mut PartitionState,
+        state: &mut PartitionIndexState,
     ) -> Result<(), IndexError> {
         let seen = if state.seen > 0 { state.seen } else { state.next };
         if state.epoch >= 0
@@ -454,17 +463,22 @@ impl Indexer {
             && end < seen
         {
             tracing::warn!(topic = %open.info.name, partition, offset = end, "truncating search index after log truncation");
-            self.delete(open, partition, Which::From(end))?;
+            self.delete(open, partition, OffsetSelection::From(end))?;
             (state.next, state.seen) = (end, end);
             open.index.state.partitions.insert(partition, *state);
         }
         Ok(())
     }
 
-    pub(crate) fn delete(&mut self, open: &mut Open, partition: i32, which: Which) -> Result<(), IndexError> {
+    pub(crate) fn delete(
+        &mut self,
+        open: &mut OpenIndex,
+        partition: i32,
+        which: OffsetSelection,
+    ) -> Result<(), IndexError> {
         self.make_room_for_writer(&open.info.id);
         let memory = self.writer_bytes();
-        open.index.writer(memory)?.delete_query(Box::new(Offsets { partition, which }))?;
+        open.index.writer(memory)?.delete_query(Box::new(OffsetQuery { partition, which }))?;
         open.index.uncommitted += 1;
         open.written_at = Instant::now();
         Ok(())
@@ -472,7 +486,13 @@ impl Indexer {
 
     /// Removes the documents of records that compaction removed between two offsets, by rereading the log and deleting
     /// what is missing. Returns false if it did not finish and must be repeated.
-    fn compare(&mut self, open: &mut Open, partition: i32, start: i64, end: i64) -> Result<bool, IndexError> {
+    fn compare(
+        &mut self,
+        open: &mut OpenIndex,
+        partition: i32,
+        start: i64,
+        end: i64,
+    ) -> Result<bool, IndexError> {
         let mut at = start;
         while at < end {
             let (from, mut left) = (at, OffsetSet::default());
@@ -495,7 +515,7 @@ impl Indexer {
                 // There are no more records.
                 at = if read.next_offset > at { read.next_offset } else { end };
             }
-            self.delete(open, partition, Which::Gone(from..at.min(end), Arc::new(left)))?;
+            self.delete(open, partition, OffsetSelection::Gone(from..at.min(end), Arc::new(left)))?;
         }
         Ok(true)
     }
@@ -512,7 +532,7 @@ impl Indexer {
 
     /// Closes the least recently used writer, if the memory allows no more open writers.
     pub(crate) fn make_room_for_writer(&mut self, id: &TopicId) {
-        let writing = |open: &&mut Open| open.index.is_writing();
+        let writing = |open: &&mut OpenIndex| open.index.is_writing();
         // The topic itself is removed from the map during its turn.
         let count = self.open.values_mut().filter(writing).count();
         if count < self.writers() {
@@ -535,7 +555,7 @@ impl Indexer {
     }
 
     /// Commits and closes a topic's writer.
-    fn close_writer(&self, open: &mut Open) -> Result<(), IndexError> {
+    fn close_writer(&self, open: &mut OpenIndex) -> Result<(), IndexError> {
         if open.index.uncommitted > 0 {
             let snapshot = open.index.commit()?;
             open.committed_at = Instant::now();
@@ -591,7 +611,7 @@ pub(crate) fn hosted(topic: &TopicInfo, node: NodeId) -> impl Iterator<Item = i3
 
 /// The indexing thread's counters since startup.
 #[derive(Debug, Default)]
-pub(crate) struct Counters {
+pub(crate) struct IndexerCounters {
     pub(crate) indexed: AtomicU64,
     pub(crate) read_bytes: AtomicU64,
     pub(crate) skipped: AtomicU64,

@@ -139,7 +139,7 @@ pub struct Terms {
 /// The results of a search.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
 #[serde(default)]
-pub struct SearchAnswer {
+pub struct SearchResponse {
     /// The topic.
     pub topic: String,
     /// The number of matching records.
@@ -167,7 +167,7 @@ pub struct SearchAnswer {
 /// Records of one partition, in order.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-pub struct RecordsAnswer {
+pub struct RecordsResponse {
     /// The topic.
     pub topic: String,
     /// The partition.
@@ -185,7 +185,7 @@ pub struct RecordsAnswer {
 /// The latest record of a key.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-pub struct KeyAnswer {
+pub struct KeyResponse {
     /// The topic.
     pub topic: String,
     /// The record. A value of `null` means that the key was deleted.

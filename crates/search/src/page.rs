@@ -20,7 +20,7 @@ const STEPS_MAX: f64 = 1e16;
 
 /// A page of hits.
 #[derive(Debug, Default)]
-pub(crate) struct Page {
+pub(crate) struct HitPage {
     pub(crate) found: Gathered,
     /// Whether the page has fewer hits than requested, because more would exceed `search.answer.max.bytes`.
     pub(crate) is_cut: bool,
@@ -35,7 +35,7 @@ impl Search {
         self: &Arc<Self>,
         topic: &TopicInfo,
         request: &ShardRequest,
-    ) -> Result<Page, ShardError> {
+    ) -> Result<HitPage, ShardError> {
         let began = Instant::now();
         let timeout = Duration::from_millis(request.timeout_ms);
         let bytes_max = self.options.answer_bytes;
@@ -77,7 +77,7 @@ impl Search {
                 request.limit
             ));
         }
-        Ok(Page { found, is_cut })
+        Ok(HitPage { found, is_cut })
     }
 
     /// Finalizes the aggregation results. Returns a problem instead if a limit was reached.

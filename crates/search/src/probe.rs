@@ -7,22 +7,22 @@ use tantivy::aggregation::agg_req::Aggregations;
 use tantivy::aggregation::{AggContextParams, AggregationLimitsGuard, DistributedAggregationCollector};
 use tantivy::{Index, Searcher};
 
-use crate::arena::Pending;
-use crate::collect::First;
-use crate::document::{Documents, Paths};
+use crate::arena::PendingIndexBytes;
+use crate::collect::TopHitsCollector;
+use crate::document::{DocumentBuilder, Paths};
 use crate::es::Body;
 use crate::execute::BUCKETS_MAX;
-use crate::fields::{Fields, tokenizers};
-use crate::query::{Ast, Compiler, Marks, Wanted, parse};
-use crate::schemas::Meaning;
-use crate::shard::Order;
+use crate::fields::{IndexFields, tokenizers};
+use crate::query::{Ast, Compiler, HighlightOptions, HighlightTerms, parse};
+use crate::schemas::ValueInterpretation;
+use crate::shard::HitOrder;
 
 /// The memory limit for one query's aggregations, in bytes.
 const AGGREGATION_BYTES: u64 = 16 << 20;
 
 /// An index of a few records. Their timestamps count up from `now`, 1 ms apart.
 pub struct Probe {
-    fields: Fields,
+    fields: IndexFields,
     paths: Paths,
     searcher: Searcher,
     now_ms: i64,
@@ -34,7 +34,7 @@ impl Probe {
     /// # Errors
     /// A message if the records are too large for a batch, or there is no memory for the index.
     pub fn new(now_ms: i64, values: &[&str]) -> Result<Self, String> {
-        let fields = Fields::new();
+        let fields = IndexFields::new();
         let (schema, mut paths) = (SearchSchema::default(), Paths::default());
         let mut builder = BatchBuilder::new(BatchOptions::default());
         for (number, value) in (0_i64..).zip(values) {
@@ -51,11 +51,11 @@ impl Probe {
         index.set_tokenizers(tokenizers());
         let mut searcher = || -> tantivy::Result<Searcher> {
             let mut writer = index.writer_with_num_threads(1, 15 << 20)?;
-            let mut documents = Documents::new(&fields, &schema, &mut paths);
+            let mut documents = DocumentBuilder::new(&fields, &schema, &mut paths);
             for record in records.iter().flatten() {
-                documents.add(0, &record, &Meaning::Plain);
+                documents.add(0, &record, &ValueInterpretation::Plain);
             }
-            for document in documents.take(&Pending::default()) {
+            for document in documents.take(&PendingIndexBytes::default()) {
                 writer.add_document(document)?;
             }
             writer.commit()?;
@@ -71,8 +71,8 @@ impl Probe {
     /// The message that a client would get.
     pub fn query(&self, text: &str) -> Result<u64, String> {
         let query = parse(text).map_err(|error| error.to_string())?;
-        let wanted = Wanted::of(&query);
-        let _ = wanted.fragments(&crate::query::Target::Any, text, &Marks::default());
+        let wanted = HighlightTerms::of(&query);
+        let _ = wanted.fragments(&crate::query::QueryTarget::Any, text, &HighlightOptions::default());
         self.find(&query, None)
     }
 
@@ -90,7 +90,7 @@ impl Probe {
     fn find(&self, query: &Ast, aggregations: Option<&Value>) -> Result<u64, String> {
         let compiler = Compiler { fields: &self.fields, paths: &self.paths, now_ms: self.now_ms };
         let query = compiler.compile(query).map_err(|error| error.to_string())?;
-        let first = First { order: Order::Score, limit: 10, after: None };
+        let first = TopHitsCollector { order: HitOrder::Score, limit: 10, after: None };
         let found = match aggregations {
             None => self.searcher.search(&query, &first),
             Some(wanted) => {

@@ -49,7 +49,7 @@ impl OffsetSet {
 
 /// A selection of offsets.
 #[derive(Clone)]
-pub(crate) enum Which {
+pub(crate) enum OffsetSelection {
     /// Offsets below this one.
     Below(i64),
     /// Offsets at or above this one.
@@ -60,47 +60,47 @@ pub(crate) enum Which {
     Gone(Range<i64>, Arc<OffsetSet>),
 }
 
-impl Which {
+impl OffsetSelection {
     fn has(&self, offset: i64) -> bool {
         match self {
-            Which::Below(end) => offset < *end,
-            Which::From(start) => offset >= *start,
-            Which::These(offsets) => offsets.has(offset),
-            Which::Gone(range, left) => range.contains(&offset) && !left.has(offset),
+            OffsetSelection::Below(end) => offset < *end,
+            OffsetSelection::From(start) => offset >= *start,
+            OffsetSelection::These(offsets) => offsets.has(offset),
+            OffsetSelection::Gone(range, left) => range.contains(&offset) && !left.has(offset),
         }
     }
 
     /// Returns whether any offset in this range may be selected.
     fn may_have(&self, least: i64, most: i64) -> bool {
         match self {
-            Which::Below(end) => least < *end,
-            Which::From(start) => most >= *start,
-            Which::These(offsets) => offsets.may_have(least, most),
-            Which::Gone(range, _) => most >= range.start && least < range.end,
+            OffsetSelection::Below(end) => least < *end,
+            OffsetSelection::From(start) => most >= *start,
+            OffsetSelection::These(offsets) => offsets.may_have(least, most),
+            OffsetSelection::Gone(range, _) => most >= range.start && least < range.end,
         }
     }
 }
 
 /// A query for the documents of one partition at selected offsets.
 #[derive(Clone)]
-pub(crate) struct Offsets {
+pub(crate) struct OffsetQuery {
     pub(crate) partition: i32,
-    pub(crate) which: Which,
+    pub(crate) which: OffsetSelection,
 }
 
-impl fmt::Debug for Offsets {
+impl fmt::Debug for OffsetQuery {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Offsets({})", self.partition)
     }
 }
 
-impl Query for Offsets {
+impl Query for OffsetQuery {
     fn weight(&self, _: EnableScoring<'_>) -> tantivy::Result<Box<dyn Weight>> {
         Ok(Box::new(self.clone()))
     }
 }
 
-impl Weight for Offsets {
+impl Weight for OffsetQuery {
     fn scorer(&self, reader: &SegmentReader, boost: Score) -> tantivy::Result<Box<dyn Scorer>> {
         let partitions = reader.fast_fields().u64(PARTITION)?;
         let offsets = reader.fast_fields().i64(OFFSET)?;

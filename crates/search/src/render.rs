@@ -6,7 +6,7 @@ use chronik_http::Exact;
 use serde_json::Value;
 
 use crate::model::{Hit, Record};
-use crate::query::{Marks, Target, Wanted};
+use crate::query::{HighlightOptions, HighlightTerms, QueryTarget};
 use crate::shard::{RawHit, RawRecord};
 
 /// The maximum number of fields of one hit that are scanned for highlights.
@@ -48,28 +48,28 @@ pub(crate) fn record(raw: RawRecord) -> Record {
 }
 
 /// Renders a hit, with highlights if the query's terms are given.
-pub(crate) fn hit(raw: RawHit, wanted: Option<(&Wanted, &Marks)>) -> Hit {
+pub(crate) fn hit(raw: RawHit, wanted: Option<(&HighlightTerms, &HighlightOptions)>) -> Hit {
     let record = record(raw.record);
     let mut highlights = BTreeMap::new();
     if let Some((wanted, marks)) = wanted.filter(|(wanted, _)| !wanted.is_empty()) {
-        let mut add = |name: String, target: &Target, text: &str| {
+        let mut add = |name: String, target: &QueryTarget, text: &str| {
             let found = wanted.fragments(target, text, marks);
             if !found.is_empty() && highlights.len() < FIELDS_MAX {
                 highlights.insert(name, found);
             }
         };
         if let Some(key) = &record.key {
-            add("key".to_owned(), &Target::Key, key);
+            add("key".to_owned(), &QueryTarget::Key, key);
         }
         for (name, value) in &record.headers {
-            let target = Target::Header(name.clone());
+            let target = QueryTarget::Header(name.clone());
             add(format!("headers.{name}"), &target, value.as_deref().unwrap_or_default());
         }
         match &record.value.value {
             object @ Value::Object(_) => each_text(object, &mut String::new(), &mut |path, text| {
-                add(path.to_owned(), &Target::Json(path.to_owned()), text);
+                add(path.to_owned(), &QueryTarget::Json(path.to_owned()), text);
             }),
-            Value::String(text) => add("value".to_owned(), &Target::Value, text),
+            Value::String(text) => add("value".to_owned(), &QueryTarget::Value, text),
             _ => {}
         }
     }

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use chronik_base::SchemaName;
 use chronik_records::{Batches, Record, RecordPart};
 
-use crate::document::Documents;
-use crate::indexer::{Indexer, Open, READ_BYTES};
-use crate::prune::{OffsetSet, Which};
+use crate::document::DocumentBuilder;
+use crate::indexer::{Indexer, OpenIndex, READ_BYTES};
+use crate::prune::{OffsetSelection, OffsetSet};
 use crate::topic_index::IndexError;
 
 impl Indexer {
     /// Reindexes some of the deferred records whose schema is now available. Returns true if there may be more.
-    pub(crate) fn read_again(&mut self, open: &mut Open) -> Result<bool, IndexError> {
+    pub(crate) fn read_again(&mut self, open: &mut OpenIndex) -> Result<bool, IndexError> {
         open.schemas.look_again();
         let topic = open.info.id;
         let partitions: Vec<i32> = open.index.state.noted.keys().copied().collect();
@@ -38,7 +38,7 @@ impl Indexer {
     /// which they are replaced, or `None` if the log cannot be read now.
     fn read_window(
         &mut self,
-        open: &mut Open,
+        open: &mut OpenIndex,
         partition: i32,
         noted: SchemaName,
         (first, last): (i64, i64),
@@ -79,10 +79,10 @@ impl Indexer {
             replaced.add(record.offset);
             Ok(())
         })?;
-        self.delete(open, partition, Which::These(Arc::new(replaced)))?;
+        self.delete(open, partition, OffsetSelection::These(Arc::new(replaced)))?;
         let schema = Arc::clone(&open.index.schema);
         let mut paths = std::mem::take(&mut open.index.state.paths);
-        let mut documents = Documents::new(&self.fields, &schema, &mut paths);
+        let mut documents = DocumentBuilder::new(&self.fields, &schema, &mut paths);
         let writer = open.index.writer(self.writer_bytes())?;
         let (schemas, topic) = (&mut open.schemas, open.info.id);
         each(&mut |record| {

@@ -28,7 +28,7 @@ const LOOK_AGAIN: Duration = Duration::from_secs(2);
 const LOOK_AGAIN_MAX: Duration = Duration::from_secs(60);
 
 /// How a record's value is interpreted.
-pub(crate) enum Meaning {
+pub(crate) enum ValueInterpretation {
     /// As raw bytes.
     Plain,
     /// As decoded with its schema.
@@ -38,7 +38,7 @@ pub(crate) enum Meaning {
 }
 
 /// A cache of the schemas of a topic's values.
-pub(crate) struct Schemas {
+pub(crate) struct TopicSchemaCache {
     known: HashMap<SchemaName, Arc<ParsedSchema>>,
     missing: HashSet<SchemaName>,
     /// Whether the registry is unresponsive.
@@ -47,27 +47,34 @@ pub(crate) struct Schemas {
     wait: Duration,
 }
 
-impl Default for Schemas {
+impl Default for TopicSchemaCache {
     fn default() -> Self {
         let (known, missing) = (HashMap::new(), HashSet::new());
         Self { known, missing, is_silent: false, look_at: Instant::now() + LOOK_AGAIN, wait: LOOK_AGAIN }
     }
 }
 
-impl Schemas {
+impl TopicSchemaCache {
     /// Interprets the value of a record.
-    pub(crate) fn read(&mut self, host: &dyn Host, topic: &TopicId, record: &Record<'_>) -> Meaning {
-        let Some(written) = record.written_by(RecordPart::Value) else { return Meaning::Plain };
+    pub(crate) fn read(
+        &mut self,
+        host: &dyn Host,
+        topic: &TopicId,
+        record: &Record<'_>,
+    ) -> ValueInterpretation {
+        let Some(written) = record.written_by(RecordPart::Value) else { return ValueInterpretation::Plain };
         match self.get(host, topic, written.schema) {
             // Bytes that fail to decode only looked schema-encoded.
-            Some(schema) => schema.decode(&written.bytes).map_or(Meaning::Plain, Meaning::Schema),
-            None => Meaning::Later(written.schema),
+            Some(schema) => {
+                schema.decode(&written.bytes).map_or(ValueInterpretation::Plain, ValueInterpretation::Schema)
+            }
+            None => ValueInterpretation::Later(written.schema),
         }
     }
 
     /// Returns a record's value as JSON, if it is schema-encoded.
     pub(crate) fn json(&mut self, host: &dyn Host, topic: &TopicId, record: &Record<'_>) -> Option<Vec<u8>> {
-        let Meaning::Schema(value) = self.read(host, topic, record) else { return None };
+        let ValueInterpretation::Schema(value) = self.read(host, topic, record) else { return None };
         let written = record.written_by(RecordPart::Value)?;
         // JSON Schema payloads are already text, and a `Value` would lose the precision of long numbers.
         let is_text = self.known.get(&written.schema).is_some_and(|schema| schema.kind() == SchemaType::Json);
@@ -120,13 +127,13 @@ impl Schemas {
 /// The records of a partition that were indexed without their schema: the first and last offset, by schema.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "StoredNotes", try_from = "StoredNotes")]
-pub(crate) struct Noted(BTreeMap<SchemaName, (i64, i64)>);
+pub(crate) struct DeferredRecords(BTreeMap<SchemaName, (i64, i64)>);
 
 /// The form that is stored with an index. Builds that support only ids cannot parse GUIDs, and rebuild the index.
 type StoredNotes = BTreeMap<String, (i64, i64)>;
 
-impl From<Noted> for StoredNotes {
-    fn from(noted: Noted) -> Self {
+impl From<DeferredRecords> for StoredNotes {
+    fn from(noted: DeferredRecords) -> Self {
         let key = |name| match name {
             SchemaName::Id(id) => id.to_string(),
             SchemaName::Guid(guid) => guid.to_string(),
@@ -135,7 +142,7 @@ impl From<Noted> for StoredNotes {
     }
 }
 
-impl TryFrom<StoredNotes> for Noted {
+impl TryFrom<StoredNotes> for DeferredRecords {
     type Error = String;
 
     fn try_from(stored: StoredNotes) -> Result<Self, String> {
@@ -148,7 +155,7 @@ impl TryFrom<StoredNotes> for Noted {
     }
 }
 
-impl Noted {
+impl DeferredRecords {
     /// Adds a record. Returns true if it is the first of its schema.
     pub(crate) fn add(&mut self, schema: SchemaName, offset: i64) -> bool {
         if let Some((first, last)) = self.0.get_mut(&schema) {
@@ -192,7 +199,7 @@ mod tests {
 
     #[test]
     fn records_are_noted_until_they_are_read_again() {
-        let mut noted = Noted::default();
+        let mut noted = DeferredRecords::default();
         let (seven, nine) = (SchemaName::Id(7), SchemaName::Id(9));
         assert_eq!([noted.add(seven, 10), noted.add(seven, 14), noted.add(nine, 12)], [true, false, true]);
         assert_eq!(noted.first(|schema| schema == seven), Some((seven, 10, 14)));
@@ -210,7 +217,7 @@ mod tests {
 
     #[test]
     fn notes_are_stored_as_before_there_were_guids() {
-        let mut noted = Noted::default();
+        let mut noted = DeferredRecords::default();
         noted.add(SchemaName::Id(7), 10);
         let stored = serde_json::to_string(&noted).unwrap();
         assert_eq!(stored, r#"{"7":[10,10]}"#);
@@ -218,7 +225,7 @@ mod tests {
         noted.add(SchemaName::Guid(guid.into()), 11);
         let stored = serde_json::to_string(&noted).unwrap();
         assert_eq!(stored, r#"{"00010203-0405-0607-0809-0a0b0c0d0e0f":[11,11],"7":[10,10]}"#);
-        assert_eq!(serde_json::from_str::<Noted>(&stored).unwrap(), noted);
-        assert!(serde_json::from_str::<Noted>(r#"{"x":[1,2]}"#).is_err());
+        assert_eq!(serde_json::from_str::<DeferredRecords>(&stored).unwrap(), noted);
+        assert!(serde_json::from_str::<DeferredRecords>(r#"{"x":[1,2]}"#).is_err());
     }
 }

@@ -9,7 +9,7 @@ use crate::query::Ast;
 
 /// The sort order of hits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Order {
+pub(crate) enum HitOrder {
     /// The newest first.
     #[default]
     Newest,
@@ -43,7 +43,7 @@ pub(crate) struct ShardRequest {
     pub(crate) time: (Option<i64>, Option<i64>),
     /// The offset range, with an exclusive end.
     pub(crate) offsets: (Option<i64>, Option<i64>),
-    pub(crate) order: Order,
+    pub(crate) order: HitOrder,
     /// The maximum number of hits.
     pub(crate) limit: usize,
     /// Return only hits after this rank.
@@ -109,7 +109,7 @@ pub(crate) struct Indexed {
 
 /// One node's search results.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct ShardAnswer {
+pub(crate) struct ShardResponse {
     /// The number of matching records.
     pub(crate) count: u64,
     pub(crate) hits: Vec<RawHit>,
@@ -128,14 +128,14 @@ pub(crate) struct ShardAnswer {
 pub(crate) struct RecordsRequest {
     pub(crate) topic: String,
     pub(crate) partition: i32,
-    pub(crate) from: From,
+    pub(crate) from: ReadStart,
     pub(crate) limit: usize,
     pub(crate) max_bytes: usize,
 }
 
 /// Where a read starts.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) enum From {
+pub(crate) enum ReadStart {
     /// At this offset.
     Offset(i64),
     /// At the first record at or after this time.
@@ -146,7 +146,7 @@ pub(crate) enum From {
 
 /// The records that were read.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct RecordsAnswer {
+pub(crate) struct ShardRecordsResponse {
     pub(crate) records: Vec<RawRecord>,
     pub(crate) next_offset: i64,
     pub(crate) log_start: i64,
@@ -159,7 +159,7 @@ pub(crate) struct RecordsAnswer {
     clippy::large_enum_variant,
     reason = "one per request to a node; a box would cost more than it saves"
 )]
-pub(crate) enum PeerRequest {
+pub(crate) enum SearchPeerRequest {
     Search(ShardRequest),
     Records(RecordsRequest),
     /// Requests the known fields of the topic with this id.
@@ -168,9 +168,9 @@ pub(crate) enum PeerRequest {
 
 /// A response between nodes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum PeerAnswer {
-    Search(Result<ShardAnswer, ShardError>),
-    Records(Result<RecordsAnswer, ShardError>),
+pub(crate) enum SearchPeerResponse {
+    Search(Result<ShardResponse, ShardError>),
+    Records(Result<ShardRecordsResponse, ShardError>),
     Fields(Result<Paths, ShardError>),
 }
 

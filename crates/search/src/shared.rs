@@ -7,15 +7,15 @@ use std::time::Duration;
 use chronik_base::TopicId;
 
 use crate::host::TopicInfo;
-use crate::indexer::Counters;
-use crate::topic_index::Snapshot;
+use crate::indexer::IndexerCounters;
+use crate::topic_index::IndexSnapshot;
 
 /// The index status of a searchable topic.
 #[derive(Clone)]
-pub(crate) struct Known {
+pub(crate) struct TopicIndexStatus {
     pub(crate) name: String,
     /// `None` until the index is opened and verified.
-    pub(crate) snapshot: Option<Snapshot>,
+    pub(crate) snapshot: Option<IndexSnapshot>,
     /// The size of the index files, in bytes.
     pub(crate) bytes: u64,
     /// Why indexing is stalled.
@@ -24,32 +24,33 @@ pub(crate) struct Known {
 
 /// Shared by the indexing thread and queries. No lock is held across I/O.
 #[derive(Default)]
-pub(crate) struct Shared {
-    topics: RwLock<HashMap<TopicId, Known>>,
+pub(crate) struct SharedIndexState {
+    topics: RwLock<HashMap<TopicId, TopicIndexStatus>>,
     stopping: Mutex<bool>,
     woken: Condvar,
-    pub(crate) counters: Counters,
+    pub(crate) counters: IndexerCounters,
 }
 
-impl Shared {
+impl SharedIndexState {
     /// Returns the status of a topic.
-    pub(crate) fn topic(&self, id: &TopicId) -> Option<Known> {
+    pub(crate) fn topic(&self, id: &TopicId) -> Option<TopicIndexStatus> {
         self.read().get(id).cloned()
     }
 
     /// Returns the status of every searchable topic on this node.
-    pub(crate) fn topics(&self) -> Vec<(TopicId, Known)> {
+    pub(crate) fn topics(&self) -> Vec<(TopicId, TopicIndexStatus)> {
         self.read().iter().map(|(id, known)| (*id, known.clone())).collect()
     }
 
-    pub(crate) fn publish(&self, info: &TopicInfo, snapshot: Snapshot, bytes: u64) {
-        let known = Known { name: info.name.clone(), snapshot: Some(snapshot), bytes, problem: None };
+    pub(crate) fn publish(&self, info: &TopicInfo, snapshot: IndexSnapshot, bytes: u64) {
+        let known =
+            TopicIndexStatus { name: info.name.clone(), snapshot: Some(snapshot), bytes, problem: None };
         self.write().insert(info.id, known);
     }
 
     /// Registers a topic whose index is being opened.
     pub(crate) fn set_building(&self, info: &TopicInfo) {
-        let known = Known { name: info.name.clone(), snapshot: None, bytes: 0, problem: None };
+        let known = TopicIndexStatus { name: info.name.clone(), snapshot: None, bytes: 0, problem: None };
         self.write().entry(info.id).or_insert(known);
     }
 
@@ -85,11 +86,11 @@ impl Shared {
         self.stopping.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn read(&self) -> std::sync::RwLockReadGuard<'_, HashMap<TopicId, Known>> {
+    fn read(&self) -> std::sync::RwLockReadGuard<'_, HashMap<TopicId, TopicIndexStatus>> {
         self.topics.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn write(&self) -> std::sync::RwLockWriteGuard<'_, HashMap<TopicId, Known>> {
+    fn write(&self) -> std::sync::RwLockWriteGuard<'_, HashMap<TopicId, TopicIndexStatus>> {
         self.topics.write().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::document::Paths;
-use crate::schemas::Noted;
+use crate::schemas::DeferredRecords;
 
 /// The index format version. Indexes of another version are rebuilt. Increment it with every change to the fields or
 /// their content.
@@ -20,17 +20,17 @@ pub(crate) struct CommitState {
     /// The value of [`Host::restricts_schemas`](crate::Host::restricts_schemas) when the documents were built.
     #[serde(default)]
     pub(crate) restricts_schemas: bool,
-    pub(crate) partitions: BTreeMap<i32, PartitionState>,
+    pub(crate) partitions: BTreeMap<i32, PartitionIndexState>,
     /// The discovered fields, with their value types.
     pub(crate) paths: Paths,
     /// The records to reindex once their schema is available, by partition.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) noted: BTreeMap<i32, Noted>,
+    pub(crate) noted: BTreeMap<i32, DeferredRecords>,
 }
 
 /// The indexing progress of one partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct PartitionState {
+pub(crate) struct PartitionIndexState {
     /// Records below this offset are indexed.
     pub(crate) next: i64,
     /// The leader epoch of the last batch that was read.

@@ -105,7 +105,7 @@ fn change(mut time: Time, changes: &str, zone: Zone) -> Option<Time> {
         rest = rest.get(1..)?;
         let digits = rest.find(|c: char| !c.is_ascii_digit())?;
         let (number, from_unit) = rest.split_at_checked(digits)?;
-        let unit = Unit::begin_of(from_unit)?;
+        let unit = DateMathUnit::begin_of(from_unit)?;
         rest = from_unit.get(unit.1..)?;
         let unit = unit.0;
         time = match sign {
@@ -132,7 +132,7 @@ fn change(mut time: Time, changes: &str, zone: Zone) -> Option<Time> {
 
 /// The unit of a date math operation or an interval.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Unit {
+enum DateMathUnit {
     /// A fixed number of milliseconds, aligned to the Unix epoch.
     Fixed(i64),
     Week,
@@ -140,20 +140,20 @@ enum Unit {
     Year,
 }
 
-impl Unit {
+impl DateMathUnit {
     /// Returns the unit at the start of a string, and its length.
     fn begin_of(text: &str) -> Option<(Self, usize)> {
         if text.starts_with("ms") {
-            return Some((Unit::Fixed(1), 2));
+            return Some((DateMathUnit::Fixed(1), 2));
         }
         let unit = match text.chars().next()? {
-            's' => Unit::Fixed(1_000),
-            'm' => Unit::Fixed(60_000),
-            'h' | 'H' => Unit::Fixed(3_600_000),
-            'd' => Unit::Fixed(DAY_MS),
-            'w' => Unit::Week,
-            'M' => Unit::Month,
-            'y' => Unit::Year,
+            's' => DateMathUnit::Fixed(1_000),
+            'm' => DateMathUnit::Fixed(60_000),
+            'h' | 'H' => DateMathUnit::Fixed(3_600_000),
+            'd' => DateMathUnit::Fixed(DAY_MS),
+            'w' => DateMathUnit::Week,
+            'M' => DateMathUnit::Month,
+            'y' => DateMathUnit::Year,
             _ => return None,
         };
         Some((unit, 1))
@@ -161,10 +161,10 @@ impl Unit {
 
     fn add(self, millis: i64, number: i64, zone: Zone) -> Option<i64> {
         match self {
-            Unit::Fixed(length) => millis.checked_add(length.checked_mul(number)?),
-            Unit::Week => millis.checked_add(DAY_MS.checked_mul(7)?.checked_mul(number)?),
-            Unit::Month => add_months(millis, number, zone),
-            Unit::Year => add_months(millis, number.checked_mul(12)?, zone),
+            DateMathUnit::Fixed(length) => millis.checked_add(length.checked_mul(number)?),
+            DateMathUnit::Week => millis.checked_add(DAY_MS.checked_mul(7)?.checked_mul(number)?),
+            DateMathUnit::Month => add_months(millis, number, zone),
+            DateMathUnit::Year => add_months(millis, number.checked_mul(12)?, zone),
         }
     }
 
@@ -172,11 +172,11 @@ impl Unit {
     fn floor(self, millis: i64, zone: Zone) -> Option<i64> {
         let local = millis.checked_add(zone.0)?;
         let floor = match self {
-            Unit::Fixed(length) => local - local.rem_euclid(length),
-            Unit::Week => monday(local),
-            Unit::Month | Unit::Year => {
+            DateMathUnit::Fixed(length) => local - local.rem_euclid(length),
+            DateMathUnit::Week => monday(local),
+            DateMathUnit::Month | DateMathUnit::Year => {
                 let date = local_date(local)?;
-                let month = if self == Unit::Year { Month::January } else { date.month() };
+                let month = if self == DateMathUnit::Year { Month::January } else { date.month() };
                 midnight(Date::from_calendar_date(date.year(), month, 1).ok()?)?
             }
         };
@@ -222,7 +222,7 @@ pub(crate) fn iso(text: &str, zone: Zone) -> Option<Time> {
     if year.len() != 4 || parts.next().is_some() {
         return None;
     }
-    let mut parts = Parts { year: digits(year)?, ..Parts::default() };
+    let mut parts = DateParts { year: digits(year)?, ..DateParts::default() };
     parts.month = if let Some(month) = month { Some(digits(month)?) } else { None };
     parts.day = if let Some(day) = day { Some(digits(day)?) } else { None };
     let mut zone = zone;
@@ -265,7 +265,7 @@ fn millis(fraction: &str) -> Option<u32> {
 
 /// The parsed components of a date. The smaller ones may be missing.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Parts {
+pub(crate) struct DateParts {
     pub(crate) year: u32,
     pub(crate) month: Option<u32>,
     pub(crate) day: Option<u32>,
@@ -275,7 +275,7 @@ pub(crate) struct Parts {
     pub(crate) milli: Option<u32>,
 }
 
-impl Parts {
+impl DateParts {
     /// Returns the span that the components denote.
     pub(crate) fn time(self, zone: Zone) -> Option<Time> {
         let small = |part: Option<u32>, least: u32| u8::try_from(part.unwrap_or(least)).ok();
@@ -292,13 +292,13 @@ impl Parts {
         let local = i64::try_from(local.unix_timestamp_nanos() / 1_000_000).ok()?;
         let start_ms = local.checked_sub(zone.0)?;
         let unit = match (self.month, self.day, self.hour, self.minute, self.second, self.milli) {
-            (None, ..) => Unit::Year,
-            (_, None, ..) => Unit::Month,
-            (_, _, None, ..) => Unit::Fixed(DAY_MS),
-            (_, _, _, None, ..) => Unit::Fixed(3_600_000),
-            (_, _, _, _, None, _) => Unit::Fixed(60_000),
-            (.., None) => Unit::Fixed(1_000),
-            _ => Unit::Fixed(1),
+            (None, ..) => DateMathUnit::Year,
+            (_, None, ..) => DateMathUnit::Month,
+            (_, _, None, ..) => DateMathUnit::Fixed(DAY_MS),
+            (_, _, _, None, ..) => DateMathUnit::Fixed(3_600_000),
+            (_, _, _, _, None, _) => DateMathUnit::Fixed(60_000),
+            (.., None) => DateMathUnit::Fixed(1_000),
+            _ => DateMathUnit::Fixed(1),
         };
         let end_ms = unit.add(start_ms, 1, zone)?.checked_sub(1)?;
         Some(Time { start_ms: in_range(start_ms)?, end_ms: in_range(end_ms)? })

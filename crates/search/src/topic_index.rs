@@ -10,7 +10,7 @@ use tantivy::{Index, IndexReader, IndexSettings, IndexWriter, ReloadPolicy, Sear
 
 use crate::arena::ArenaDocument;
 use crate::directory::IndexDirectory;
-use crate::fields::{Fields, tokenizers};
+use crate::fields::{IndexFields, tokenizers};
 use crate::state::CommitState;
 
 /// The number of similarly sized segments that are merged into one. A larger number makes indexing cheaper, because
@@ -47,7 +47,7 @@ pub(crate) enum IndexError {
 
 /// A reader's view of an index: its documents and progress.
 #[derive(Clone)]
-pub(crate) struct Snapshot {
+pub(crate) struct IndexSnapshot {
     pub(crate) searcher: Searcher,
     pub(crate) state: Arc<CommitState>,
 }
@@ -71,7 +71,7 @@ impl TopicIndex {
         dir: &Path,
         schema_text: &str,
         restricts_schemas: bool,
-        fields: &Fields,
+        fields: &IndexFields,
     ) -> Result<(Self, Option<IndexError>), IndexError> {
         // The setting was validated when it was set.
         let schema = Arc::new(SearchSchema::parse(schema_text).unwrap_or_default());
@@ -92,7 +92,7 @@ impl TopicIndex {
         dir: &Path,
         schema: Arc<SearchSchema>,
         expected: &CommitState,
-        fields: &Fields,
+        fields: &IndexFields,
     ) -> Result<Self, IndexError> {
         let directory = IndexDirectory::open(dir).map_err(TantivyError::from)?;
         let mut index = Index::open(directory).map_err(|error| IndexError::Damaged(error.to_string()))?;
@@ -121,7 +121,7 @@ impl TopicIndex {
         dir: &Path,
         schema: Arc<SearchSchema>,
         state: CommitState,
-        fields: &Fields,
+        fields: &IndexFields,
     ) -> Result<Self, IndexError> {
         let directory = IndexDirectory::open(dir).map_err(TantivyError::from)?;
         let mut index = Index::create(directory, fields.schema.clone(), IndexSettings::default())?;
@@ -131,9 +131,9 @@ impl TopicIndex {
     }
 
     /// Returns a snapshot of the last commit.
-    pub(crate) fn snapshot(&self) -> Result<Snapshot, IndexError> {
+    pub(crate) fn snapshot(&self) -> Result<IndexSnapshot, IndexError> {
         self.reader.reload()?;
-        Ok(Snapshot { searcher: self.reader.searcher(), state: Arc::new(self.state.clone()) })
+        Ok(IndexSnapshot { searcher: self.reader.searcher(), state: Arc::new(self.state.clone()) })
     }
 
     /// Returns whether a writer is open, and holds memory and threads.
@@ -162,7 +162,7 @@ impl TopicIndex {
     }
 
     /// Commits the written documents together with the progress. Returns the new snapshot.
-    pub(crate) fn commit(&mut self) -> Result<Snapshot, IndexError> {
+    pub(crate) fn commit(&mut self) -> Result<IndexSnapshot, IndexError> {
         if let Some(writer) = &mut self.writer {
             let mut prepared = writer.prepare_commit()?;
             prepared.set_payload(&self.state.write());

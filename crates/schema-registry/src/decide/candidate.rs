@@ -11,11 +11,11 @@ use crate::contract::{
     Metadata, Reference, RuleSet, merge_metadata, merge_rules, object, objects, or_default,
 };
 use crate::names::{DEFAULT_CONTEXT, seen_from, split};
-use crate::parser::{Age, Parser};
+use crate::parser::{CachingParser, ParseStrictness};
 use crate::refusal::Refusal;
 use crate::schema::Schema;
 use crate::settings::Config;
-use crate::state::{Deleted, State, Version};
+use crate::state::{DeletedFilter, RegistryState, SchemaVersion};
 
 /// A schema in a request.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
@@ -63,7 +63,7 @@ impl SchemaRequest {
     pub(super) fn complete(
         &self,
         config: &Config,
-        previous: Option<&Version>,
+        previous: Option<&SchemaVersion>,
         version: Option<i32>,
     ) -> Result<Schema, Refusal> {
         let before = previous.map(|version| &*version.schema);
@@ -108,20 +108,20 @@ impl SchemaRequest {
 }
 
 /// A parsed schema, with its text in the stored form.
-pub(super) struct Candidate {
+pub(super) struct CandidateSchema {
     pub(super) schema: Schema,
     pub(super) parsed: Arc<ParsedSchema>,
 }
 
-impl Candidate {
+impl CandidateSchema {
     /// Parses a schema for a subject.
     pub(super) fn read(
-        state: &State,
-        parser: &Parser,
+        state: &RegistryState,
+        parser: &CachingParser,
         subject: &str,
         mut sent: Schema,
         normalize: bool,
-        age: Age,
+        age: ParseStrictness,
     ) -> Result<Self, Refusal> {
         // Pin references to the latest version, so that a new version of the target cannot change this schema.
         if sent.references.iter().any(|reference| reference.version == -1) {
@@ -129,7 +129,7 @@ impl Candidate {
         }
         let parsed = parser.parse(state, subject, &sent, age)?;
         if normalize {
-            if age == Age::New {
+            if age == ParseStrictness::New {
                 parsed.check_defaults().map_err(Refusal::invalid)?;
             }
             let schema = rewritten(&sent, &parsed.normalized(), sorted(&sent.references));
@@ -146,14 +146,18 @@ impl Candidate {
 
     /// Parses a schema for registration, as strictly as the config requires.
     pub(super) fn read_new(
-        state: &State,
-        parser: &Parser,
+        state: &RegistryState,
+        parser: &CachingParser,
         subject: &str,
         sent: Schema,
         normalize: bool,
         config: &Config,
     ) -> Result<Self, Refusal> {
-        let age = if config.validate_new_schemas == Some(false) { Age::Stored } else { Age::New };
+        let age = if config.validate_new_schemas == Some(false) {
+            ParseStrictness::Stored
+        } else {
+            ParseStrictness::New
+        };
         let candidate = Self::read(state, parser, subject, sent, normalize, age)?;
         if config.validate_new_schemas == Some(true) {
             candidate.parsed.check_defaults().map_err(Refusal::invalid)?;
@@ -164,11 +168,11 @@ impl Candidate {
     /// Finds the schema among the versions of a subject, latest first.
     pub(super) fn find<'s>(
         &self,
-        state: &'s State,
-        parser: &Parser,
+        state: &'s RegistryState,
+        parser: &CachingParser,
         subject: &str,
-        deleted: Deleted,
-    ) -> Option<&'s Version> {
+        deleted: DeletedFilter,
+    ) -> Option<&'s SchemaVersion> {
         let context = split(subject).0;
         let known = state.id_of(context, self.schema.kind, self.schema.guid);
         let versions = || state.versions(subject).iter().rev().filter(|one| deleted.admits(one.deleted));
@@ -177,7 +181,13 @@ impl Candidate {
     }
 
     /// Returns whether a version is an equivalent schema.
-    pub(super) fn equals(&self, state: &State, parser: &Parser, subject: &str, version: &Version) -> bool {
+    pub(super) fn equals(
+        &self,
+        state: &RegistryState,
+        parser: &CachingParser,
+        subject: &str,
+        version: &SchemaVersion,
+    ) -> bool {
         let other = &version.schema;
         if self.schema.kind != other.kind
             || self.schema.rules != other.rules
@@ -185,7 +195,7 @@ impl Candidate {
         {
             return false;
         }
-        let parsed = || parser.parse(state, subject, other, Age::Stored);
+        let parsed = || parser.parse(state, subject, other, ParseStrictness::Stored);
         if sorted(&self.schema.references) == sorted(&numbered(state, subject, &other.references)) {
             // Another registry may format the same schema differently.
             return self.schema.text == other.text
@@ -197,7 +207,7 @@ impl Candidate {
     }
 
     /// Returns whether the metadata is equal, ignoring a version that only one side specifies.
-    fn has_metadata_of(&self, version: &Version) -> bool {
+    fn has_metadata_of(&self, version: &SchemaVersion) -> bool {
         let (own, other) = (self.schema.metadata.as_deref(), version.schema.metadata.as_deref());
         let bare = |metadata: Option<&Metadata>| metadata.cloned().unwrap_or_default().with_version(None);
         match (own.and_then(Metadata::version), other.and_then(Metadata::version)) {
@@ -215,11 +225,11 @@ fn rewritten(schema: &Schema, text: &str, references: Vec<Reference>) -> Schema 
 }
 
 /// Resolves references to the latest version to the current version number.
-fn numbered(state: &State, subject: &str, references: &[Reference]) -> Vec<Reference> {
+fn numbered(state: &RegistryState, subject: &str, references: &[Reference]) -> Vec<Reference> {
     let number = |reference: &Reference| match reference.version {
         -1 => {
             let target = seen_from(subject, &reference.subject);
-            state.version(&target, -1, Deleted::Hidden).map_or(-1, |latest| latest.version)
+            state.version(&target, -1, DeletedFilter::Hidden).map_or(-1, |latest| latest.version)
         }
         number => number,
     };
@@ -237,22 +247,23 @@ fn sorted(references: &[Reference]) -> Vec<Reference> {
 /// Looks up a client's schema under a subject, or under the same subject in another context. Returns the subject name
 /// and the version.
 pub(crate) fn lookup<'s>(
-    state: &'s State,
-    parser: &Parser,
+    state: &'s RegistryState,
+    parser: &CachingParser,
     subject: &str,
     request: &SchemaRequest,
     normalize: bool,
-    deleted: Deleted,
-) -> Result<(String, &'s Version), Refusal> {
+    deleted: DeletedFilter,
+) -> Result<(String, &'s SchemaVersion), Refusal> {
     let found = state.in_any_context(subject, |subject| {
         let config = state.config_in_scope(subject);
         let normalize = normalize || config.normalize == Some(true);
         let find = |sent: Schema| {
-            let candidate = Candidate::read(state, parser, subject, sent, normalize, Age::Stored)?;
+            let candidate =
+                CandidateSchema::read(state, parser, subject, sent, normalize, ParseStrictness::Stored)?;
             Ok(candidate.find(state, parser, subject, deleted))
         };
         let found = request.plain().and_then(find).and_then(|found| {
-            let latest = state.version(subject, -1, Deleted::Hidden);
+            let latest = state.version(subject, -1, DeletedFilter::Hidden);
             match (found, latest) {
                 (None, Some(_)) => find(request.complete(&config, latest, None)?),
                 (found, _) => Ok(found),

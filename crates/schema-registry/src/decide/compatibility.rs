@@ -1,17 +1,17 @@
 //! Checks a schema's compatibility with earlier versions.
 
-use super::candidate::{Candidate, SchemaRequest};
-use crate::parser::{Age, Parser};
+use super::candidate::{CandidateSchema, SchemaRequest};
+use crate::parser::{CachingParser, ParseStrictness};
 use crate::refusal::Refusal;
 use crate::settings::{Compatibility, Config};
-use crate::state::{Deleted, State, Version};
+use crate::state::{DeletedFilter, RegistryState, SchemaVersion};
 
 /// Messages truncate schemas to this many characters.
 const SHOWN_MAX: usize = 10_000;
 
 /// Why a schema is incompatible with a version.
 #[derive(Debug)]
-pub(crate) struct Misfit {
+pub(crate) struct Incompatibility {
     /// The output of the comparison: each reason is plain text, or has an `errorType` and a `description`.
     reasons: Vec<String>,
     version: i32,
@@ -20,7 +20,7 @@ pub(crate) struct Misfit {
     level: Compatibility,
 }
 
-impl Misfit {
+impl Incompatibility {
     /// Returns one message per reason, followed by what was compared, in the format of Confluent's registry.
     pub(crate) fn messages(self) -> Vec<String> {
         let Self { mut reasons, version, text, level } = self;
@@ -57,16 +57,16 @@ fn in_words(reason: &str) -> String {
 /// Returns one message per reason why a schema is incompatible with `version`. Without a version, checks the schema as
 /// registration would.
 pub(crate) fn check(
-    state: &State,
-    parser: &Parser,
+    state: &RegistryState,
+    parser: &CachingParser,
     subject: &str,
     version: Option<i32>,
     request: &SchemaRequest,
     normalize: bool,
 ) -> Result<Vec<String>, Refusal> {
-    let previous: Vec<&Version> = match version {
+    let previous: Vec<&SchemaVersion> = match version {
         None => state.versions(subject).iter().filter(|version| !version.deleted).collect(),
-        Some(number) => match state.version(subject, number, Deleted::Hidden) {
+        Some(number) => match state.version(subject, number, DeletedFilter::Hidden) {
             Some(version) => vec![version],
             // The first version is always compatible.
             None if number == -1 => Vec::new(),
@@ -75,20 +75,20 @@ pub(crate) fn check(
     };
     let config = state.config_in_scope(subject);
     let normalize = normalize || config.normalize == Some(true);
-    let candidate = Candidate::read_new(state, parser, subject, request.plain()?, normalize, &config)?;
+    let candidate = CandidateSchema::read_new(state, parser, subject, request.plain()?, normalize, &config)?;
     let misfit = misfit(state, parser, subject, &config, &candidate, previous)?;
-    Ok(misfit.map(Misfit::messages).unwrap_or_default())
+    Ok(misfit.map(Incompatibility::messages).unwrap_or_default())
 }
 
 /// Checks the compatibility of a parsed schema. `previous` is in ascending version order.
 pub(super) fn misfit(
-    state: &State,
-    parser: &Parser,
+    state: &RegistryState,
+    parser: &CachingParser,
     subject: &str,
     config: &Config,
-    candidate: &Candidate,
-    mut previous: Vec<&Version>,
-) -> Result<Option<Misfit>, Refusal> {
+    candidate: &CandidateSchema,
+    mut previous: Vec<&SchemaVersion>,
+) -> Result<Option<Incompatibility>, Refusal> {
     let level = config.compatibility_level.unwrap_or_default();
     if let Some(group) = &config.compatibility_group {
         let of = |schema: &crate::schema::Schema| schema.metadata.as_ref()?.properties.get(group).cloned();
@@ -100,9 +100,13 @@ pub(super) fn misfit(
         if !level.is_backward() && !level.is_forward() {
             break;
         }
-        let old = parser.parse(state, subject, &version.schema, Age::Stored).map_err(|refusal| {
-            Refusal::invalid(format!("cannot compare the schema with version {}: {refusal}", version.version))
-        })?;
+        let old =
+            parser.parse(state, subject, &version.schema, ParseStrictness::Stored).map_err(|refusal| {
+                Refusal::invalid(format!(
+                    "cannot compare the schema with version {}: {refusal}",
+                    version.version
+                ))
+            })?;
         let mut reasons = Vec::new();
         if level.is_forward() {
             reasons.extend(candidate.parsed.problems_read_by(&old));
@@ -116,7 +120,7 @@ pub(super) fn misfit(
             if text.len() < version.schema.text.len() {
                 text.push_str("...");
             }
-            return Ok(Some(Misfit { reasons, version: version.version, text, level }));
+            return Ok(Some(Incompatibility { reasons, version: version.version, text, level }));
         }
     }
     Ok(None)

@@ -2,21 +2,21 @@
 //! soft-deleted versions.
 
 use super::register::{read_only, schema_value};
-use super::{Decision, remember_ids};
+use super::{RegistryDecision, remember_ids};
 use crate::names::join;
-use crate::record::{DeleteSubjectValue, Key, Value};
+use crate::record::{DeleteSubjectValue, RegistryKey, RegistryValue};
 use crate::refusal::Refusal;
-use crate::state::{Deleted, State};
+use crate::state::{DeletedFilter, RegistryState};
 
 /// Deletes one version of a subject (-1 for the latest) and returns its number.
 pub(crate) fn delete_version(
-    state: &State,
+    state: &RegistryState,
     subject: &str,
     version: i32,
     permanent: bool,
-) -> Result<Decision<i32>, Refusal> {
-    let Some(found) = state.version(subject, version, Deleted::Shown) else {
-        let is_known = state.has_any(subject, Deleted::Shown);
+) -> Result<RegistryDecision<i32>, Refusal> {
+    let Some(found) = state.version(subject, version, DeletedFilter::Shown) else {
+        let is_known = state.has_any(subject, DeletedFilter::Shown);
         return Err(if is_known { Refusal::no_version(version) } else { Refusal::no_subject(subject) });
     };
     let number = found.version;
@@ -28,27 +28,30 @@ pub(crate) fn delete_version(
     if state.mode_in_scope(subject).is_readonly() {
         return Err(read_only(subject));
     }
-    if !state.referrers(subject, number, Deleted::shown(permanent)).is_empty() {
+    if !state.referrers(subject, number, DeletedFilter::shown(permanent)).is_empty() {
         return Err(Refusal::referenced(subject, number));
     }
-    let key = Key::Schema { subject: subject.to_owned(), version: number };
+    let key = RegistryKey::Schema { subject: subject.to_owned(), version: number };
     if !permanent {
         let value = schema_value(subject, number, found.id, &found.schema, true);
-        return Ok(Decision { answer: number, records: vec![(key, Some(Value::Schema(value)))] });
+        return Ok(RegistryDecision {
+            answer: number,
+            records: vec![(key, Some(RegistryValue::Schema(value)))],
+        });
     }
     let mut records = vec![remember_ids(state), (key, None)];
     if state.versions(subject).len() == 1 {
         records.extend(settings_of(state, subject));
     }
-    Ok(Decision { answer: number, records })
+    Ok(RegistryDecision { answer: number, records })
 }
 
 /// Deletes all versions of a subject and returns their numbers.
 pub(crate) fn delete_subject(
-    state: &State,
+    state: &RegistryState,
     subject: &str,
     permanent: bool,
-) -> Result<Decision<Vec<i32>>, Refusal> {
+) -> Result<RegistryDecision<Vec<i32>>, Refusal> {
     let versions = state.versions(subject);
     if versions.is_empty() {
         return Err(Refusal::no_subject(subject));
@@ -59,7 +62,7 @@ pub(crate) fn delete_subject(
     if state.mode_in_scope(subject).is_readonly() {
         return Err(read_only(subject));
     }
-    let deleted = Deleted::shown(permanent);
+    let deleted = DeletedFilter::shown(permanent);
     let concerned = versions.iter().filter(|version| deleted.admits(version.deleted));
     let mut numbers = Vec::new();
     for version in concerned {
@@ -74,35 +77,39 @@ pub(crate) fn delete_subject(
     let records = if permanent {
         // Latest first: later versions may reference earlier ones.
         let gone = numbers.iter().rev();
-        let gone = gone.map(|version| (Key::Schema { subject: subject.to_owned(), version: *version }, None));
+        let gone = gone
+            .map(|version| (RegistryKey::Schema { subject: subject.to_owned(), version: *version }, None));
         [remember_ids(state)].into_iter().chain(gone).chain(settings_of(state, subject)).collect()
     } else {
         let value = DeleteSubjectValue {
             subject: subject.to_owned(),
             version: numbers.last().copied().unwrap_or_default(),
         };
-        vec![(Key::DeleteSubject { subject: subject.to_owned() }, Some(Value::DeleteSubject(value)))]
+        vec![(
+            RegistryKey::DeleteSubject { subject: subject.to_owned() },
+            Some(RegistryValue::DeleteSubject(value)),
+        )]
     };
-    Ok(Decision { answer: numbers, records })
+    Ok(RegistryDecision { answer: numbers, records })
 }
 
 /// Returns the tombstones for the config and mode of a deleted subject.
-fn settings_of(state: &State, subject: &str) -> Vec<(Key, Option<Value>)> {
+fn settings_of(state: &RegistryState, subject: &str) -> Vec<(RegistryKey, Option<RegistryValue>)> {
     let mut records = Vec::new();
     if state.has_own_mode(subject) {
-        records.push((Key::Mode { subject: subject.to_owned() }, None));
+        records.push((RegistryKey::Mode { subject: subject.to_owned() }, None));
     }
     if state.own_config(subject).is_some() {
-        records.push((Key::Config { subject: subject.to_owned() }, None));
+        records.push((RegistryKey::Config { subject: subject.to_owned() }, None));
     }
     records
 }
 
 /// Deletes an empty context.
-pub(crate) fn delete_context(state: &State, context: &str) -> Result<Decision<()>, Refusal> {
-    if state.has_any(&join(context, ""), Deleted::Shown) {
+pub(crate) fn delete_context(state: &RegistryState, context: &str) -> Result<RegistryDecision<()>, Refusal> {
+    if state.has_any(&join(context, ""), DeletedFilter::Shown) {
         return Err(Refusal::context_is_used(context));
     }
-    let key = Key::Context { context: context.to_owned() };
-    Ok(Decision { answer: (), records: vec![(key, None)] })
+    let key = RegistryKey::Context { context: context.to_owned() };
+    Ok(RegistryDecision { answer: (), records: vec![(key, None)] })
 }

@@ -9,24 +9,24 @@ mod settings;
 #[cfg(test)]
 mod tests;
 
-use crate::record::{Ids, Key, Value};
-use crate::state::State;
+use crate::record::{Ids, RegistryKey, RegistryValue};
+use crate::state::RegistryState;
 
 pub(crate) use candidate::{SchemaRequest, lookup};
-pub(crate) use compatibility::{Misfit, check};
+pub(crate) use compatibility::{Incompatibility, check};
 pub(crate) use delete::{delete_context, delete_subject, delete_version};
-pub(crate) use register::{Registered, register};
+pub(crate) use register::{RegisteredVersion, register};
 pub(crate) use settings::{delete_config, delete_mode, set_config, set_mode};
 
 /// The outcome of a request.
 #[derive(Debug)]
-pub(crate) struct Decision<T> {
+pub(crate) struct RegistryDecision<T> {
     pub(crate) answer: T,
     /// The records to write, in order, before responding.
-    pub(crate) records: Vec<(Key, Option<Value>)>,
+    pub(crate) records: Vec<(RegistryKey, Option<RegistryValue>)>,
 }
 
-impl<T> Decision<T> {
+impl<T> RegistryDecision<T> {
     /// Creates a decision that writes nothing.
     fn known(answer: T) -> Self {
         Self { answer, records: Vec::new() }
@@ -34,6 +34,6 @@ impl<T> Decision<T> {
 }
 
 /// Returns a record that persists the highest assigned ids, before schemas are hard-deleted.
-fn remember_ids(state: &State) -> (Key, Option<Value>) {
-    (Key::Noop, Some(Value::Ids(Ids { given: state.given_ids() })))
+fn remember_ids(state: &RegistryState) -> (RegistryKey, Option<RegistryValue>) {
+    (RegistryKey::Noop, Some(RegistryValue::Ids(Ids { given: state.given_ids() })))
 }

@@ -1,38 +1,38 @@
 //! Schema registration.
 
-use super::candidate::{Candidate, SchemaRequest};
-use super::{Decision, compatibility};
+use super::candidate::{CandidateSchema, SchemaRequest};
+use super::{RegistryDecision, compatibility};
 use crate::contract::RuleSet;
 use crate::names::{is_valid, split};
-use crate::parser::{Age, Parser};
-use crate::record::{ContextValue, Key, SchemaValue, Value};
+use crate::parser::{CachingParser, ParseStrictness};
+use crate::record::{ContextValue, RegistryKey, RegistryValue, SchemaValue};
 use crate::refusal::Refusal;
 use crate::schema::Schema;
-use crate::state::{Deleted, State, Version};
+use crate::state::{DeletedFilter, RegistryState, SchemaVersion};
 
 /// A registered schema.
 #[derive(Clone, Debug)]
-pub(crate) struct Registered {
+pub(crate) struct RegisteredVersion {
     pub(crate) id: i32,
     pub(crate) version: i32,
     pub(crate) schema: Schema,
 }
 
-impl Registered {
-    fn of(version: &Version) -> Self {
+impl RegisteredVersion {
+    fn of(version: &SchemaVersion) -> Self {
         Self { id: version.id, version: version.version, schema: (*version.schema).clone() }
     }
 }
 
 /// Registers a schema under a subject, unless it is already registered. `force` skips the compatibility check.
 pub(crate) fn register(
-    state: &State,
-    parser: &Parser,
+    state: &RegistryState,
+    parser: &CachingParser,
     subject: &str,
     request: &SchemaRequest,
     normalize: bool,
     force: bool,
-) -> Result<Decision<Registered>, Refusal> {
+) -> Result<RegistryDecision<RegisteredVersion>, Refusal> {
     if !is_valid(subject, false) {
         return Err(Refusal::subject(subject));
     }
@@ -42,20 +42,21 @@ pub(crate) fn register(
     let (config, mode) = (state.config_in_scope(subject), state.mode_in_scope(subject));
     let normalize = (normalize || config.normalize == Some(true)) && !mode.imports();
     let wanted = request.wanted_id();
-    let has_id = |version: &&Version| wanted.is_none_or(|id| id == version.id);
+    let has_id = |version: &&SchemaVersion| wanted.is_none_or(|id| id == version.id);
     // An existing schema is found even in read-only mode.
     if !config.adds_to_schemas()
         && let Ok(sent) = request.plain()
     {
-        let candidate = Candidate::read(state, parser, subject, sent, normalize, Age::Stored)?;
+        let candidate =
+            CandidateSchema::read(state, parser, subject, sent, normalize, ParseStrictness::Stored)?;
         let known = match request.version {
-            0 => candidate.find(state, parser, subject, Deleted::Hidden),
+            0 => candidate.find(state, parser, subject, DeletedFilter::Hidden),
             number => state
-                .version(subject, number, Deleted::Hidden)
+                .version(subject, number, DeletedFilter::Hidden)
                 .filter(|version| candidate.equals(state, parser, subject, version)),
         };
         if let Some(version) = known.filter(has_id) {
-            return Ok(Decision::known(Registered::of(version)));
+            return Ok(RegistryDecision::known(RegisteredVersion::of(version)));
         }
     }
     check_mode(state, subject, wanted)?;
@@ -65,17 +66,17 @@ pub(crate) fn register(
     let sent = if mode.imports() {
         request.plain()?
     } else {
-        request.complete(&config, state.version(subject, -1, Deleted::Hidden), Some(next))?
+        request.complete(&config, state.version(subject, -1, DeletedFilter::Hidden), Some(next))?
     };
     let candidate = if mode.imports() {
-        Candidate::read(state, parser, subject, sent, normalize, Age::Stored)?
+        CandidateSchema::read(state, parser, subject, sent, normalize, ParseStrictness::Stored)?
     } else {
-        Candidate::read_new(state, parser, subject, sent, normalize, &config)?
+        CandidateSchema::read_new(state, parser, subject, sent, normalize, &config)?
     };
     if request.version == 0
-        && let Some(version) = candidate.find(state, parser, subject, Deleted::Hidden).filter(has_id)
+        && let Some(version) = candidate.find(state, parser, subject, DeletedFilter::Hidden).filter(has_id)
     {
-        return Ok(Decision::known(Registered::of(version)));
+        return Ok(RegistryDecision::known(RegisteredVersion::of(version)));
     }
     if !mode.imports() && !force {
         let previous = versions.iter().filter(|version| !version.deleted).collect();
@@ -93,13 +94,13 @@ pub(crate) fn register(
         }
     };
     let id = id_for(state, subject, &candidate.schema, wanted)?;
-    let registered = Registered { id, version, schema: candidate.schema };
+    let registered = RegisteredVersion { id, version, schema: candidate.schema };
     let records = records(state, subject, &registered);
-    Ok(Decision { answer: registered, records })
+    Ok(RegistryDecision { answer: registered, records })
 }
 
 /// Rejects requests that the mode does not allow. An id is required when importing, and forbidden otherwise.
-fn check_mode(state: &State, subject: &str, wanted: Option<i32>) -> Result<(), Refusal> {
+fn check_mode(state: &RegistryState, subject: &str, wanted: Option<i32>) -> Result<(), Refusal> {
     let mode = state.mode_in_scope(subject);
     if mode.is_readonly() {
         return Err(read_only(subject));
@@ -122,7 +123,12 @@ pub(super) fn read_only(subject: &str) -> Refusal {
 }
 
 /// Returns the schema's existing id in the context, or the id to assign.
-fn id_for(state: &State, subject: &str, schema: &Schema, wanted: Option<i32>) -> Result<i32, Refusal> {
+fn id_for(
+    state: &RegistryState,
+    subject: &str,
+    schema: &Schema,
+    wanted: Option<i32>,
+) -> Result<i32, Refusal> {
     let context = split(subject).0;
     let known = state.id_of(context, schema.kind, schema.guid);
     if let Some(id) = known.filter(|id| wanted.is_none_or(|wanted| wanted == *id)) {
@@ -140,27 +146,31 @@ fn id_for(state: &State, subject: &str, schema: &Schema, wanted: Option<i32>) ->
     }
 }
 
-fn records(state: &State, subject: &str, registered: &Registered) -> Vec<(Key, Option<Value>)> {
-    let Registered { id, version, schema } = registered;
+fn records(
+    state: &RegistryState,
+    subject: &str,
+    registered: &RegisteredVersion,
+) -> Vec<(RegistryKey, Option<RegistryValue>)> {
+    let RegisteredVersion { id, version, schema } = registered;
     let mut records = Vec::new();
     let context = split(subject).0;
     if !state.has_context(context) {
-        let key = Key::Context { context: context.to_owned() };
-        records.push((key, Some(Value::Context(ContextValue::new(context)))));
+        let key = RegistryKey::Context { context: context.to_owned() };
+        records.push((key, Some(RegistryValue::Context(ContextValue::new(context)))));
     }
     // Replace soft-deleted versions of the same schema, unless they are referenced.
     let replaced = state.versions(subject).iter().filter(|old| {
         old.deleted
             && old.id == *id
             && old.version < *version
-            && state.referrers(subject, old.version, Deleted::Shown).is_empty()
+            && state.referrers(subject, old.version, DeletedFilter::Shown).is_empty()
     });
     records.extend(
-        replaced.map(|old| (Key::Schema { subject: subject.to_owned(), version: old.version }, None)),
+        replaced.map(|old| (RegistryKey::Schema { subject: subject.to_owned(), version: old.version }, None)),
     );
-    let key = Key::Schema { subject: subject.to_owned(), version: *version };
+    let key = RegistryKey::Schema { subject: subject.to_owned(), version: *version };
     let value = schema_value(subject, *version, *id, schema, false);
-    records.push((key, Some(Value::Schema(value))));
+    records.push((key, Some(RegistryValue::Schema(value))));
     records
 }
 

@@ -3,22 +3,22 @@
 use serde_json::{Value as Json, json};
 
 use super::*;
-use crate::parser::Parser;
-use crate::record::Key;
+use crate::parser::CachingParser;
+use crate::record::RegistryKey;
 use crate::refusal::Refusal;
 use crate::settings::Mode;
-use crate::state::Deleted;
+use crate::state::DeletedFilter;
 
 #[derive(Default)]
 struct Registry {
-    state: State,
-    parser: Parser,
+    state: RegistryState,
+    parser: CachingParser,
 }
 
 impl Registry {
     /// Writes what was decided.
-    fn done<T>(&mut self, decided: Result<Decision<T>, Refusal>) -> Result<T, u32> {
-        let Decision { answer, records } = decided.map_err(|refusal| refusal.code())?;
+    fn done<T>(&mut self, decided: Result<RegistryDecision<T>, Refusal>) -> Result<T, u32> {
+        let RegistryDecision { answer, records } = decided.map_err(|refusal| refusal.code())?;
         for (key, value) in records {
             self.state.apply(&key.write(), value.map(|value| value.write()).as_deref(), 0).unwrap();
         }
@@ -34,7 +34,7 @@ impl Registry {
 
     fn find(&self, subject: &str, request: Json) -> Result<(String, i32), u32> {
         let request: SchemaRequest = serde_json::from_value(request).unwrap();
-        let found = lookup(&self.state, &self.parser, subject, &request, false, Deleted::Hidden);
+        let found = lookup(&self.state, &self.parser, subject, &request, false, DeletedFilter::Hidden);
         found.map(|(subject, version)| (subject, version.version)).map_err(|refusal| refusal.code())
     }
 
@@ -88,7 +88,7 @@ fn references_are_followed_and_kept_from_being_deleted() {
     registry.register("address", text(address)).unwrap();
     assert_eq!(registry.register("orders", with(1)), Ok((2, 1)));
     assert_eq!(registry.find("orders", with(-1)), Ok(("orders".to_owned(), 1)), "the latest is the same one");
-    let ids: Vec<_> = registry.state.referrers("address", 1, Deleted::Hidden).into_iter().collect();
+    let ids: Vec<_> = registry.state.referrers("address", 1, DeletedFilter::Hidden).into_iter().collect();
     assert_eq!(ids, [(".", 2)]);
     let delete = |registry: &Registry, permanent| delete_subject(&registry.state, "address", permanent);
     assert_eq!(delete(&registry, false).unwrap_err().code(), 42206);
@@ -111,7 +111,7 @@ fn a_reference_to_the_latest_version_stays_with_that_version() {
     assert_eq!(registry.register("orders", latest.clone()), Ok((2, 1)));
     registry.register("address", address("int")).unwrap();
     let referred = |registry: &Registry, version: i32| {
-        registry.state.version("orders", version, Deleted::Hidden).unwrap().schema.references[0].version
+        registry.state.version("orders", version, DeletedFilter::Hidden).unwrap().schema.references[0].version
     };
     assert_eq!(referred(&registry, 1), 1);
     assert_eq!(delete_version(&registry.state, "address", 1, false).unwrap_err().code(), 42206);
@@ -157,7 +157,8 @@ fn references_may_come_in_any_order() {
 #[test]
 fn a_schema_that_every_subject_has_is_no_burden() {
     let mut registry = Registry::default();
-    let key = |number: i32| Key::Schema { subject: format!("topic-{number}-key"), version: 1 }.write();
+    let key =
+        |number: i32| RegistryKey::Schema { subject: format!("topic-{number}-key"), version: 1 }.write();
     for number in 0..50_000 {
         let value = json!({"subject": "", "version": 1, "id": 1, "schema": "\"string\""}).to_string();
         registry.state.apply(&key(number), Some(value.as_bytes()), 0).unwrap();
@@ -194,7 +195,7 @@ fn schemas_are_imported_with_their_ids() {
     assert_eq!(registry.set_mode("", Mode::Import, false), Err(42205), "there are subjects");
     registry.done(delete_subject(&registry.state, "a", false)).unwrap();
     registry.set_mode("", Mode::Import, false).unwrap();
-    assert!(!registry.state.has_any("", Deleted::Shown), "what was deleted is gone");
+    assert!(!registry.state.has_any("", DeletedFilter::Shown), "what was deleted is gone");
     assert_eq!(registry.register("a", with_id(9, 4, "int")), Ok((9, 4)));
     assert_eq!(registry.register("a", with_id(9, 4, "int")), Ok((9, 4)));
     assert_eq!(registry.register("a", with_id(9, 5, "long")), Err(42205), "the id has another schema");
@@ -242,7 +243,7 @@ fn metadata_come_from_the_settings_and_the_version_before() {
     let owned = json!({"schema": "\"int\"", "metadata": {"properties": {"team": "y"}}});
     registry.register("s", owned).unwrap();
     let properties = |registry: &Registry, version: i32| {
-        let version = registry.state.version("s", version, Deleted::Hidden).unwrap();
+        let version = registry.state.version("s", version, DeletedFilter::Hidden).unwrap();
         serde_json::to_value(&version.schema.metadata.as_ref().unwrap().properties).unwrap()
     };
     assert_eq!(properties(&registry, 1), json!({"team": "y", "tier": "1"}));

@@ -4,14 +4,14 @@ use chronik_http::schemars::{self, JsonSchema};
 use serde::Serialize;
 
 use crate::contract::{Metadata, Reference, RuleSet};
-use crate::decide::Registered;
+use crate::decide::RegisteredVersion;
 use crate::schema::Schema;
-use crate::state::Version;
+use crate::state::SchemaVersion;
 
 /// A schema. The fields that are present depend on the request.
 #[derive(Clone, Debug, Default, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct SchemaAnswer {
+pub(super) struct SchemaResponse {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) subject: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -38,7 +38,7 @@ pub(super) struct SchemaAnswer {
     deleted: Option<bool>,
 }
 
-impl SchemaAnswer {
+impl SchemaResponse {
     fn bare(schema: &Schema) -> Self {
         Self {
             guid: schema.guid.to_string(),
@@ -52,12 +52,12 @@ impl SchemaAnswer {
     }
 
     /// Describes the schema alone, without a subject.
-    pub(super) fn of_id(version: &Version) -> Self {
+    pub(super) fn of_id(version: &SchemaVersion) -> Self {
         Self { ts: Some(version.time), deleted: Some(version.deleted), ..Self::bare(&version.schema) }
     }
 
     /// Describes a version of a subject.
-    pub(super) fn of_version(subject: &str, version: &Version) -> Self {
+    pub(super) fn of_version(subject: &str, version: &SchemaVersion) -> Self {
         Self {
             subject: Some(subject.to_owned()),
             version: Some(version.version),
@@ -67,15 +67,15 @@ impl SchemaAnswer {
     }
 
     /// Describes the result of a registration, new or existing.
-    pub(super) fn of_registered(registered: &Registered) -> Self {
-        let Registered { id, version, schema } = registered;
+    pub(super) fn of_registered(registered: &RegisteredVersion) -> Self {
+        let RegisteredVersion { id, version, schema } = registered;
         Self { version: Some(*version), id: Some(*id), ..Self::bare(schema) }
     }
 }
 
 /// A subject and a version.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
-pub(super) struct SubjectVersion {
+pub(super) struct SubjectVersionPair {
     pub(super) subject: String,
     pub(super) version: i32,
 }
@@ -89,7 +89,7 @@ pub(super) struct ContextId {
 
 /// The result of a compatibility check.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
-pub(super) struct Fit {
+pub(super) struct CompatibilityResponse {
     pub(super) is_compatible: bool,
     /// The reasons for an incompatibility, with `verbose=true`.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -7,7 +7,7 @@ use chronik_http::axum::response::Response;
 use chronik_http::{Operation, Routes};
 use serde_json::Value;
 
-use super::{Asked, common, with_response};
+use super::{RegistryRequest, common, with_response};
 use crate::registry::Registry;
 
 /// Adds the routes.
@@ -34,6 +34,6 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
         )
 }
 
-async fn list(asked: Asked) -> Response {
+async fn list(asked: RegistryRequest) -> Response {
     asked.respond(Ok([(); 0]))
 }

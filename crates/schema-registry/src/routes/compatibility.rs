@@ -7,21 +7,21 @@ use chronik_http::axum::extract::State as Shared;
 use chronik_http::axum::response::Response;
 use chronik_http::{Json, Operation, Query, Routes};
 
-use super::answer::Fit;
-use super::options::{Options, of_subject, of_version, with_schema};
-use super::{Asked, aliased, with_response};
+use super::answer::CompatibilityResponse;
+use super::options::{SubjectQuery, of_subject, of_version, with_schema};
+use super::{RegistryRequest, aliased, with_response};
 use crate::decide::{self, SchemaRequest};
-use crate::parser::Parser;
+use crate::parser::CachingParser;
 use crate::refusal::Refusal;
 use crate::registry::Registry;
-use crate::state::State;
+use crate::state::RegistryState;
 
 /// Adds the routes.
 pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
     const ALL: &str = "/compatibility/subjects/{subject}/versions";
     const ONE: &str = "/compatibility/subjects/{subject}/versions/{version}";
     let fit = |operation: Operation| {
-        with_response::<Fit>(
+        with_response::<CompatibilityResponse>(
             with_schema(operation).query::<bool>("verbose", "Include the reasons for an incompatibility"),
             "Whether the schema is compatible",
         )
@@ -37,8 +37,8 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
 
 async fn check(
     registry: Shared<Arc<Registry>>,
-    asked: Asked,
-    options: Query<Options>,
+    asked: RegistryRequest,
+    options: Query<SubjectQuery>,
     request: Json<SchemaRequest>,
 ) -> Response {
     fits(registry, asked, None, options, request).await
@@ -46,8 +46,8 @@ async fn check(
 
 async fn check_version(
     registry: Shared<Arc<Registry>>,
-    asked: Asked,
-    options: Query<Options>,
+    asked: RegistryRequest,
+    options: Query<SubjectQuery>,
     request: Json<SchemaRequest>,
 ) -> Response {
     let version = asked.version();
@@ -56,13 +56,13 @@ async fn check_version(
 
 async fn fits(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: Asked,
+    asked: RegistryRequest,
     version: Option<Result<i32, Refusal>>,
-    Query(Options { normalize, verbose, .. }): Query<Options>,
+    Query(SubjectQuery { normalize, verbose, .. }): Query<SubjectQuery>,
     Json(request): Json<SchemaRequest>,
 ) -> Response {
     let (name, rights) = (asked.name(), asked.rights.clone());
-    let look = move |state: &State, parser: &Parser| {
+    let look = move |state: &RegistryState, parser: &CachingParser| {
         let version = version.transpose()?;
         let name = aliased(state, name);
         rights.check_schema(Right::Describe, &name, &request.references)?;
@@ -71,7 +71,10 @@ async fn fits(
             Err(refusal) if verbose && refusal.code() == 42201 => vec![refusal.to_string()],
             problems => problems?,
         };
-        Ok(Fit { is_compatible: problems.is_empty(), messages: verbose.then_some(problems) })
+        Ok(CompatibilityResponse {
+            is_compatible: problems.is_empty(),
+            messages: verbose.then_some(problems),
+        })
     };
     asked.respond(registry.read(look).await)
 }

@@ -8,13 +8,13 @@ use chronik_http::axum::http::{Method, StatusCode};
 use chronik_http::axum::response::{IntoResponse, Response};
 use chronik_http::{Operation, Query, Routes};
 
-use super::options::{Options, paged};
-use super::{Asked, common, with_response};
+use super::options::{SubjectQuery, paged};
+use super::{RegistryRequest, common, with_response};
 use crate::decide;
 use crate::names::DEFAULT_CONTEXT;
-use crate::parser::Parser;
+use crate::parser::CachingParser;
 use crate::registry::Registry;
-use crate::state::State;
+use crate::state::RegistryState;
 
 /// Adds the routes.
 pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
@@ -40,17 +40,17 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
 
 async fn list(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: Asked,
-    Query(options): Query<Options>,
+    asked: RegistryRequest,
+    Query(options): Query<SubjectQuery>,
 ) -> Response {
-    let look = move |state: &State, _: &Parser| {
+    let look = move |state: &RegistryState, _: &CachingParser| {
         let shown = state.contexts().filter(|name| name.starts_with(&options.context_prefix));
         Ok(options.page().of(shown.map(str::to_owned), usize::MAX))
     };
     asked.respond(registry.read(look).await)
 }
 
-async fn delete(Shared(registry): Shared<Arc<Registry>>, asked: Asked) -> Response {
+async fn delete(Shared(registry): Shared<Arc<Registry>>, asked: RegistryRequest) -> Response {
     let context = asked.place.context.clone().unwrap_or_else(|| DEFAULT_CONTEXT.to_owned());
     let what = format!("deleted context {context}");
     let rights = asked.rights.clone();

@@ -25,8 +25,8 @@ use serde::{Deserialize, Serialize};
 use crate::names;
 use crate::refusal::Refusal;
 use crate::registry::Registry;
-use crate::rights::Rights;
-use crate::state::State;
+use crate::rights::SubjectAuthorizer;
+use crate::state::RegistryState;
 
 /// The content types, in order of preference. All carry the same JSON.
 const TYPES: [&str; 3] =
@@ -78,26 +78,26 @@ fn takes<T: JsonSchema>(operation: Operation, about: &'static str) -> Operation 
 
 /// The path parameters of all routes.
 #[derive(Clone, Debug, Default, Deserialize)]
-struct Place {
+struct RegistryPath {
     context: Option<String>,
     subject: Option<String>,
     version: Option<String>,
 }
 
 /// The request context of a handler: everything except the query and body.
-struct Asked {
-    place: Place,
-    rights: Rights,
+struct RegistryRequest {
+    place: RegistryPath,
+    rights: SubjectAuthorizer,
     /// The content type that the client accepts.
     media_type: &'static str,
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for Asked {
+impl<S: Send + Sync> FromRequestParts<S> for RegistryRequest {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
-        let rights = Rights(Asker::from_request_parts(parts, state).await?);
-        let Path(mut place): Path<Place> = Path::from_request_parts(parts, state).await?;
+        let rights = SubjectAuthorizer(Asker::from_request_parts(parts, state).await?);
+        let Path(mut place): Path<RegistryPath> = Path::from_request_parts(parts, state).await?;
         if let Some(written) = &place.context {
             let context = names::context(written).ok_or_else(|| {
                 ApiError::new(
@@ -120,7 +120,7 @@ fn bare(accepted: &str) -> &str {
     accepted.split(';').next().unwrap_or_default().trim()
 }
 
-impl Asked {
+impl RegistryRequest {
     /// Returns the subject in the path, or the name of the context or global scope that the path addresses.
     fn name(&self) -> String {
         self.named(self.place.subject.as_deref().unwrap_or_default())
@@ -178,7 +178,7 @@ fn refused(refusal: &Refusal) -> Response {
 }
 
 /// Resolves a subject's alias, if the config has one.
-pub(crate) fn aliased(state: &State, name: String) -> String {
+pub(crate) fn aliased(state: &RegistryState, name: String) -> String {
     match state.own_config(&name).and_then(|config| config.alias.as_deref()) {
         Some(alias) if !alias.is_empty() => names::seen_from(&name, alias),
         _ => name,
@@ -197,13 +197,13 @@ fn flag<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
 
 /// Pagination parameters.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
-struct Page {
+struct Pagination {
     #[serde(default)]
     offset: i64,
     limit: Option<i64>,
 }
 
-impl Page {
+impl Pagination {
     /// Returns the requested page. A missing or out-of-range limit defaults to `most`.
     fn of<T>(self, all: impl Iterator<Item = T>, most: usize) -> Vec<T> {
         let limit = self.limit.and_then(|limit| usize::try_from(limit).ok());

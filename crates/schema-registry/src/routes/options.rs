@@ -4,9 +4,9 @@ use chronik_http::Operation;
 use chronik_http::axum::http::Method;
 use serde::Deserialize;
 
-use super::{Page, common, flag, takes};
+use super::{Pagination, common, flag, takes};
 use crate::decide::SchemaRequest;
-use crate::state::Deleted;
+use crate::state::DeletedFilter;
 
 const SUBJECT: &str = "The subject: usually the topic name followed by -key or -value";
 const VERSION: &str = "The version: a positive integer or `latest`";
@@ -25,7 +25,7 @@ pub(super) const DELETED_ONLY: &str = "Return only soft-deleted entries";
 /// The query parameters of the subject routes.
 #[derive(Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(super) struct Options {
+pub(super) struct SubjectQuery {
     #[serde(deserialize_with = "flag")]
     pub(super) deleted: bool,
     #[serde(deserialize_with = "flag")]
@@ -48,15 +48,15 @@ pub(super) struct Options {
     pub(super) limit: Option<i64>,
 }
 
-impl Options {
+impl SubjectQuery {
     /// Returns the filter for soft-deleted versions.
-    pub(super) fn deleted(&self) -> Deleted {
-        if self.deleted_only { Deleted::Only } else { Deleted::shown(self.deleted) }
+    pub(super) fn deleted(&self) -> DeletedFilter {
+        if self.deleted_only { DeletedFilter::Only } else { DeletedFilter::shown(self.deleted) }
     }
 
     /// Returns the requested page.
-    pub(super) fn page(&self) -> Page {
-        Page { offset: self.offset, limit: self.limit }
+    pub(super) fn page(&self) -> Pagination {
+        Pagination { offset: self.offset, limit: self.limit }
     }
 }
 

@@ -9,16 +9,16 @@ use chronik_http::{Operation, Path, Query, Routes};
 
 use serde::Deserialize;
 
-use super::answer::{ContextId, SchemaAnswer, SubjectVersion};
-use super::options::{DELETED, FORMAT, Options, paged};
-use super::{Asked, Page, aliased, common, flag, text, with_response};
+use super::answer::{ContextId, SchemaResponse, SubjectVersionPair};
+use super::options::{DELETED, FORMAT, SubjectQuery, paged};
+use super::{Pagination, RegistryRequest, aliased, common, flag, text, with_response};
 use crate::names::{Prefix, seen_from, split};
-use crate::parser::{Age, Parser};
+use crate::parser::{CachingParser, ParseStrictness};
 use crate::refusal::Refusal;
 use crate::registry::Registry;
-use crate::rights::Rights;
+use crate::rights::SubjectAuthorizer;
 use crate::schema::Schema;
-use crate::state::{Deleted, State, Version};
+use crate::state::{DeletedFilter, RegistryState, SchemaVersion};
 
 /// The maximum number of schemas in one list.
 const SCHEMAS_MAX: usize = 1_000;
@@ -41,7 +41,7 @@ struct GuidPath {
 
 #[derive(Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct ById {
+struct SchemaByIdQuery {
     #[serde(default)]
     subject: String,
     #[serde(default)]
@@ -53,7 +53,7 @@ struct ById {
 }
 
 #[derive(Clone, Deserialize)]
-struct Uses {
+struct SchemaUsesQuery {
     #[serde(default)]
     subject: String,
     #[serde(default, deserialize_with = "flag")]
@@ -66,7 +66,7 @@ struct Uses {
 
 #[derive(Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Listed {
+struct SchemaListQuery {
     #[serde(default)]
     subject_prefix: String,
     #[serde(default, deserialize_with = "flag")]
@@ -91,7 +91,7 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
     let by_guid = |path, id, about| get(path, id, about).path::<String>("guid", "The schema GUID");
     routes
         .add(
-            with_response::<Vec<SchemaAnswer>>(
+            with_response::<Vec<SchemaResponse>>(
                 listed(get("/schemas", "schemas_list", "Lists schemas"))
                     .query::<String>("subjectPrefix", "Filter by subject prefix")
                     .query::<bool>("latestOnly", "Return only the latest version of each subject")
@@ -108,7 +108,7 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
             types,
         )
         .add(
-            with_response::<SchemaAnswer>(
+            with_response::<SchemaResponse>(
                 by_id("/schemas/ids/{id}", "schemas_get", "Gets a schema by id")
                     .query::<String>("format", FORMAT)
                     .query::<String>("referenceFormat", "`qualified`: qualify references with their contexts")
@@ -136,7 +136,7 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
             subjects,
         )
         .add(
-            with_response::<Vec<SubjectVersion>>(
+            with_response::<Vec<SubjectVersionPair>>(
                 listed(by_id(
                     "/schemas/ids/{id}/versions",
                     "schemas_versions",
@@ -147,7 +147,7 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
             versions,
         )
         .add(
-            with_response::<SchemaAnswer>(
+            with_response::<SchemaResponse>(
                 by_guid("/schemas/guids/{guid}", "schemas_get_by_guid", "Gets a schema by GUID")
                     .query::<String>("format", FORMAT)
                     .refuses(404, "Schema not found (40403)"),
@@ -166,8 +166,8 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
 
 /// Returns the text of a subject's schema in the requested format.
 pub(super) fn formatted(
-    state: &State,
-    parser: &Parser,
+    state: &RegistryState,
+    parser: &CachingParser,
     subject: &str,
     schema: &Schema,
     format: &str,
@@ -175,11 +175,11 @@ pub(super) fn formatted(
     if format.is_empty() {
         return Ok(schema.text.to_string());
     }
-    Ok(parser.parse(state, subject, schema, Age::Stored)?.formatted(format))
+    Ok(parser.parse(state, subject, schema, ParseStrictness::Stored)?.formatted(format))
 }
 
 /// Qualifies references with their contexts, if requested.
-fn qualify(answer: &mut SchemaAnswer, subject: &str, format: &str) {
+fn qualify(answer: &mut SchemaResponse, subject: &str, format: &str) {
     if format == "qualified" {
         for reference in &mut answer.references {
             reference.subject = seen_from(subject, &reference.subject);
@@ -189,13 +189,13 @@ fn qualify(answer: &mut SchemaAnswer, subject: &str, format: &str) {
 
 /// Renders a version of a subject in the requested format.
 pub(super) fn shown(
-    state: &State,
-    parser: &Parser,
+    state: &RegistryState,
+    parser: &CachingParser,
     subject: &str,
-    version: &Version,
-    options: &Options,
-) -> Result<SchemaAnswer, Refusal> {
-    let mut answer = SchemaAnswer::of_version(subject, version);
+    version: &SchemaVersion,
+    options: &SubjectQuery,
+) -> Result<SchemaResponse, Refusal> {
+    let mut answer = SchemaResponse::of_version(subject, version);
     answer.schema = formatted(state, parser, subject, &version.schema, &options.format)?;
     qualify(&mut answer, subject, &options.reference_format);
     Ok(answer)
@@ -203,28 +203,28 @@ pub(super) fn shown(
 
 async fn list(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: Asked,
-    Query(query): Query<Listed>,
+    asked: RegistryRequest,
+    Query(query): Query<SchemaListQuery>,
 ) -> Response {
     let rights = asked.rights.clone();
     let prefix = asked.named(&query.subject_prefix);
     let found = registry.read(move |state, _| {
-        let deleted = Deleted::shown(query.deleted);
+        let deleted = DeletedFilter::shown(query.deleted);
         let prefix = Prefix::of(&prefix);
         let seen = state.subjects(&prefix).filter(|(subject, _)| rights.sees(subject));
         let all = seen.flat_map(|(subject, versions)| {
             let shown = versions.iter().filter(move |version| deleted.admits(version.deleted));
             let count = if query.latest_only { 1 } else { usize::MAX };
-            let mut shown: Vec<&Version> = shown.rev().take(count).collect();
+            let mut shown: Vec<&SchemaVersion> = shown.rev().take(count).collect();
             shown.reverse();
             shown.into_iter().map(move |version| (subject, version))
         });
-        let has_rule = |version: &Version| {
+        let has_rule = |version: &SchemaVersion| {
             query.rule_type.is_empty()
                 || version.schema.rules.as_ref().is_some_and(|rules| rules.has_engine(&query.rule_type))
         };
         let all = all.filter(|(_, version)| has_rule(version));
-        let page = Page { offset: query.offset, limit: query.limit };
+        let page = Pagination { offset: query.offset, limit: query.limit };
         let schemas = page.of(all, SCHEMAS_MAX).into_iter();
         let bytes: usize = schemas.clone().map(|(_, version)| version.schema.size).sum();
         if bytes > LIST_BYTES_MAX {
@@ -233,27 +233,27 @@ async fn list(
                  page through them with offset and limit"
             )));
         }
-        Ok(schemas.map(|(subject, version)| SchemaAnswer::of_version(subject, version)).collect::<Vec<_>>())
+        Ok(schemas.map(|(subject, version)| SchemaResponse::of_version(subject, version)).collect::<Vec<_>>())
     });
     asked.respond(found.await)
 }
 
-async fn types(asked: Asked) -> Response {
+async fn types(asked: RegistryRequest) -> Response {
     asked.respond(Ok(["JSON", "PROTOBUF", "AVRO"]))
 }
 
 async fn get_by_id(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: Asked,
+    asked: RegistryRequest,
     Path(IdPath { id }): Path<IdPath>,
-    Query(query): Query<ById>,
+    Query(query): Query<SchemaByIdQuery>,
 ) -> Response {
     let (name, rights) = (asked.named(&query.subject), asked.rights.clone());
-    let look = move |state: &State, parser: &Parser| {
+    let look = move |state: &RegistryState, parser: &CachingParser| {
         let name = aliased(state, name.clone());
         let (subject, version) =
             rights.visible(state, state.by_id(id, &name).ok_or_else(Refusal::no_schema)?)?;
-        let mut answer = SchemaAnswer::of_id(version);
+        let mut answer = SchemaResponse::of_id(version);
         answer.schema = formatted(state, parser, subject, &version.schema, &query.format)?;
         if !query.subject.is_empty() {
             (answer.subject, answer.version) = (Some(subject.to_owned()), Some(version.version));
@@ -267,12 +267,12 @@ async fn get_by_id(
 
 async fn get_text(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: Asked,
+    asked: RegistryRequest,
     Path(IdPath { id }): Path<IdPath>,
-    Query(query): Query<ById>,
+    Query(query): Query<SchemaByIdQuery>,
 ) -> Response {
     let (name, rights) = (asked.named(&query.subject), asked.rights.clone());
-    let look = move |state: &State, parser: &Parser| {
+    let look = move |state: &RegistryState, parser: &CachingParser| {
         let (subject, version) =
             rights.visible(state, state.by_id(id, &name).ok_or_else(Refusal::no_schema)?)?;
         Ok((version.schema.kind, formatted(state, parser, subject, &version.schema, &query.format)?))
@@ -282,19 +282,19 @@ async fn get_text(
 
 async fn uses<T: Send + 'static>(
     registry: &Registry,
-    asked: &Asked,
+    asked: &RegistryRequest,
     id: i32,
-    query: Uses,
-    shown: impl Fn(&str, &Version) -> T + Send + 'static,
+    query: SchemaUsesQuery,
+    shown: impl Fn(&str, &SchemaVersion) -> T + Send + 'static,
 ) -> Result<Vec<T>, Refusal> {
     let (name, rights) = (asked.named(&query.subject), asked.rights.clone());
-    let look = move |state: &State, _: &Parser| {
+    let look = move |state: &RegistryState, _: &CachingParser| {
         let name = aliased(state, name);
         let (subject, _) = rights.visible(state, state.by_id(id, &name).ok_or_else(Refusal::no_schema)?)?;
-        let deleted = Deleted::shown(query.deleted);
+        let deleted = DeletedFilter::shown(query.deleted);
         let uses = state.uses(id, split(subject).0);
         let uses = uses.filter(|(subject, version)| deleted.admits(version.deleted) && rights.sees(subject));
-        let page = Page { offset: query.offset, limit: query.limit };
+        let page = Pagination { offset: query.offset, limit: query.limit };
         Ok(page.of(uses.map(|(subject, version)| shown(subject, version)), usize::MAX))
     };
     registry.read(look).await
@@ -302,9 +302,9 @@ async fn uses<T: Send + 'static>(
 
 async fn subjects(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: Asked,
+    asked: RegistryRequest,
     Path(IdPath { id }): Path<IdPath>,
-    Query(query): Query<Uses>,
+    Query(query): Query<SchemaUsesQuery>,
 ) -> Response {
     let found = uses(&registry, &asked, id, query, |subject, _| subject.to_owned()).await;
     asked.respond(found.map(|mut subjects| {
@@ -315,11 +315,11 @@ async fn subjects(
 
 async fn versions(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: Asked,
+    asked: RegistryRequest,
     Path(IdPath { id }): Path<IdPath>,
-    Query(query): Query<Uses>,
+    Query(query): Query<SchemaUsesQuery>,
 ) -> Response {
-    let shown = |subject: &str, version: &Version| SubjectVersion {
+    let shown = |subject: &str, version: &SchemaVersion| SubjectVersionPair {
         subject: subject.to_owned(),
         version: version.version,
     };
@@ -328,10 +328,10 @@ async fn versions(
 
 /// Finds a schema by GUID in each context, under a subject that is visible to the caller.
 fn seen_by_guid<'s>(
-    state: &'s State,
-    rights: &Rights,
+    state: &'s RegistryState,
+    rights: &SubjectAuthorizer,
     guid: &str,
-) -> impl Iterator<Item = Result<(&'s str, &'s Version), Refusal>> {
+) -> impl Iterator<Item = Result<(&'s str, &'s SchemaVersion), Refusal>> {
     let ids = SchemaGuid::parse(guid).into_iter().flat_map(move |guid| state.ids_of_guid(guid));
     let found = ids.filter_map(move |(context, id)| state.uses(id, context).next());
     found.map(move |found| rights.visible(state, found))
@@ -339,15 +339,15 @@ fn seen_by_guid<'s>(
 
 async fn get_by_guid(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: Asked,
+    asked: RegistryRequest,
     Path(GuidPath { guid }): Path<GuidPath>,
-    Query(query): Query<ById>,
+    Query(query): Query<SchemaByIdQuery>,
 ) -> Response {
     let rights = asked.rights.clone();
-    let look = move |state: &State, parser: &Parser| {
+    let look = move |state: &RegistryState, parser: &CachingParser| {
         let found = seen_by_guid(state, &rights, &guid).reduce(Result::or);
         let (subject, version) = found.ok_or_else(Refusal::no_schema)??;
-        let mut answer = SchemaAnswer::of_id(version);
+        let mut answer = SchemaResponse::of_id(version);
         answer.schema = formatted(state, parser, subject, &version.schema, &query.format)?;
         Ok(answer)
     };
@@ -356,13 +356,13 @@ async fn get_by_guid(
 
 async fn ids(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: Asked,
+    asked: RegistryRequest,
     Path(GuidPath { guid }): Path<GuidPath>,
 ) -> Response {
     let rights = asked.rights.clone();
-    let look = move |state: &State, _: &Parser| {
+    let look = move |state: &RegistryState, _: &CachingParser| {
         let seen = seen_by_guid(state, &rights, &guid).flatten();
-        let id = |(subject, version): (&str, &Version)| ContextId {
+        let id = |(subject, version): (&str, &SchemaVersion)| ContextId {
             context: split(subject).0.to_owned(),
             id: version.id,
         };

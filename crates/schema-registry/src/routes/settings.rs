@@ -11,15 +11,15 @@ use chronik_http::{Json, Operation, Query, Routes};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::{Asked, common, flag, takes, with_response};
+use super::{RegistryRequest, common, flag, takes, with_response};
 use crate::decide;
 use crate::names::topic;
-use crate::parser::Parser;
+use crate::parser::CachingParser;
 use crate::refusal::Refusal;
 use crate::registry::Registry;
-use crate::rights::Rights;
+use crate::rights::SubjectAuthorizer;
 use crate::settings::{Config, Mode};
-use crate::state::State;
+use crate::state::RegistryState;
 
 const SUBJECT: &str = "A subject, or a context such as `:.lab:`";
 const OR_GLOBAL: &str = "Return the effective value if none is set at this level";
@@ -28,7 +28,7 @@ const NOT_ALLOWED: &str = "The value is invalid, or the change is not currently 
 
 #[derive(Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-struct Options {
+struct ConfigQuery {
     #[serde(deserialize_with = "flag")]
     default_to_global: bool,
     #[serde(deserialize_with = "flag")]
@@ -51,7 +51,7 @@ struct ModeBody {
 
 /// A mode in a response.
 #[derive(Clone, Serialize, JsonSchema)]
-struct ModeAnswer {
+struct ModeResponse {
     #[serde(skip_serializing_if = "Option::is_none")]
     mode: Option<Mode>,
 }
@@ -107,7 +107,7 @@ pub(super) fn add(mut routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
                 delete_config,
             )
             .add(
-                with_response::<ModeAnswer>(
+                with_response::<ModeResponse>(
                     of(Method::GET, mode, ["mode_get", "mode_get_subject"], "Gets the registry mode")
                         .query::<bool>("defaultToGlobal", OR_GLOBAL),
                     "The mode",
@@ -127,7 +127,7 @@ pub(super) fn add(mut routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
                 set_mode,
             )
             .add(
-                with_response::<ModeAnswer>(
+                with_response::<ModeResponse>(
                     of(
                         Method::DELETE,
                         mode,
@@ -145,17 +145,17 @@ pub(super) fn add(mut routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
 }
 
 /// Authorizes reading a config or mode. Any principal may read the global ones.
-fn check_visible(rights: &Rights, name: &str) -> Result<(), Refusal> {
+fn check_visible(rights: &SubjectAuthorizer, name: &str) -> Result<(), Refusal> {
     if topic(name).is_empty() { Ok(()) } else { rights.check(Right::Describe, name) }
 }
 
 async fn get_config(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: Asked,
-    Query(options): Query<Options>,
+    asked: RegistryRequest,
+    Query(options): Query<ConfigQuery>,
 ) -> Response {
     let (name, rights) = (asked.name(), asked.rights.clone());
-    let look = move |state: &State, _: &Parser| {
+    let look = move |state: &RegistryState, _: &CachingParser| {
         check_visible(&rights, &name)?;
         match options.default_to_global {
             true => Ok(state.config_in_scope(&name)),
@@ -167,7 +167,7 @@ async fn get_config(
 
 async fn set_config(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: Asked,
+    asked: RegistryRequest,
     Json(ConfigRequest(request)): Json<ConfigRequest>,
 ) -> Response {
     let (name, rights) = (asked.name(), asked.rights.clone());
@@ -179,7 +179,7 @@ async fn set_config(
     asked.changed(done.await.map(|config| (config.as_request(), what)))
 }
 
-async fn delete_config(Shared(registry): Shared<Arc<Registry>>, asked: Asked) -> Response {
+async fn delete_config(Shared(registry): Shared<Arc<Registry>>, asked: RegistryRequest) -> Response {
     let (name, rights) = (asked.name(), asked.rights.clone());
     let what = format!("deleted schema config of '{name}'");
     let done = registry.write(move |state, _| {
@@ -191,23 +191,23 @@ async fn delete_config(Shared(registry): Shared<Arc<Registry>>, asked: Asked) ->
 
 async fn get_mode(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: Asked,
-    Query(options): Query<Options>,
+    asked: RegistryRequest,
+    Query(options): Query<ConfigQuery>,
 ) -> Response {
     let (name, rights) = (asked.name(), asked.rights.clone());
-    let look = move |state: &State, _: &Parser| {
+    let look = move |state: &RegistryState, _: &CachingParser| {
         check_visible(&rights, &name)?;
         let mode =
             if options.default_to_global { Some(state.mode_in_scope(&name)) } else { state.mode(&name) };
-        mode.map(|mode| ModeAnswer { mode: Some(mode) }).ok_or_else(|| Refusal::no_mode(&name))
+        mode.map(|mode| ModeResponse { mode: Some(mode) }).ok_or_else(|| Refusal::no_mode(&name))
     };
     asked.respond(registry.read(look).await)
 }
 
 async fn set_mode(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: Asked,
-    Query(options): Query<Options>,
+    asked: RegistryRequest,
+    Query(options): Query<ConfigQuery>,
     Json(request): Json<ModeBody>,
 ) -> Response {
     let (name, rights) = (asked.name(), asked.rights.clone());
@@ -225,8 +225,8 @@ async fn set_mode(
 
 async fn delete_mode(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: Asked,
-    Query(options): Query<Options>,
+    asked: RegistryRequest,
+    Query(options): Query<ConfigQuery>,
 ) -> Response {
     let (name, rights) = (asked.name(), asked.rights.clone());
     let what = format!("deleted schema mode of '{name}', recursive={}", options.recursive);
@@ -234,5 +234,5 @@ async fn delete_mode(
         rights.check(Right::Alter, &name)?;
         decide::delete_mode(state, &name, options.recursive)
     });
-    asked.changed(done.await.map(|mode| (ModeAnswer { mode }, what)))
+    asked.changed(done.await.map(|mode| (ModeResponse { mode }, what)))
 }

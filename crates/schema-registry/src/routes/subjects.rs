@@ -7,16 +7,16 @@ use chronik_http::axum::extract::State as Shared;
 use chronik_http::axum::response::Response;
 use chronik_http::{Json, Operation, Query, Routes};
 
-use super::answer::SchemaAnswer;
-use super::options::{DELETED, DELETED_ONLY, FORMAT, Options, deletes, of_subject, paged, with_schema};
+use super::answer::SchemaResponse;
+use super::options::{DELETED, DELETED_ONLY, FORMAT, SubjectQuery, deletes, of_subject, paged, with_schema};
 use super::schemas::shown;
-use super::{Asked, aliased, common, with_response};
+use super::{RegistryRequest, aliased, common, with_response};
 use crate::decide::{self, SchemaRequest};
 use crate::names::Prefix;
-use crate::parser::Parser;
+use crate::parser::CachingParser;
 use crate::refusal::Refusal;
 use crate::registry::Registry;
-use crate::state::{Deleted, State, Version};
+use crate::state::{DeletedFilter, RegistryState, SchemaVersion};
 
 /// Adds the routes.
 pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
@@ -37,7 +37,7 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
             list,
         )
         .add(
-            with_response::<SchemaAnswer>(
+            with_response::<SchemaResponse>(
                 with_schema(of_subject(Operation::post(
                     "/subjects/{subject}",
                     "subjects_lookup",
@@ -57,7 +57,7 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
             delete,
         )
         .add(
-            with_response::<SchemaAnswer>(
+            with_response::<SchemaResponse>(
                 of_subject(Operation::get(
                     "/subjects/{subject}/metadata",
                     "subjects_by_metadata",
@@ -75,13 +75,13 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
 
 async fn list(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: Asked,
-    Query(options): Query<Options>,
+    asked: RegistryRequest,
+    Query(options): Query<SubjectQuery>,
 ) -> Response {
     let everywhere = if asked.place.context.is_some() { "" } else { ":*:" };
     let prefix = asked.named(options.subject_prefix.as_deref().unwrap_or(everywhere));
     let rights = asked.rights.clone();
-    let look = move |state: &State, _: &Parser| {
+    let look = move |state: &RegistryState, _: &CachingParser| {
         let prefix = Prefix::of(&prefix);
         let deleted = options.deleted();
         // A subject is deleted when all of its versions are.
@@ -95,15 +95,15 @@ async fn list(
 
 async fn lookup(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: Asked,
-    Query(options): Query<Options>,
+    asked: RegistryRequest,
+    Query(options): Query<SubjectQuery>,
     Json(request): Json<SchemaRequest>,
 ) -> Response {
     let (name, rights) = (asked.name(), asked.rights.clone());
-    let look = move |state: &State, parser: &Parser| {
+    let look = move |state: &RegistryState, parser: &CachingParser| {
         let name = aliased(state, name);
         rights.check_schema(Right::Describe, &name, &request.references)?;
-        let deleted = Deleted::shown(options.deleted);
+        let deleted = DeletedFilter::shown(options.deleted);
         let (subject, version) = decide::lookup(state, parser, &name, &request, options.normalize, deleted)?;
         shown(state, parser, &subject, version, &options)
     };
@@ -112,8 +112,8 @@ async fn lookup(
 
 async fn delete(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: Asked,
-    Query(Options { permanent, .. }): Query<Options>,
+    asked: RegistryRequest,
+    Query(SubjectQuery { permanent, .. }): Query<SubjectQuery>,
 ) -> Response {
     let (name, rights) = (asked.name(), asked.rights.clone());
     let what = format!("deleted subject {name}, permanent={permanent}");
@@ -127,17 +127,17 @@ async fn delete(
 
 async fn by_metadata(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: Asked,
+    asked: RegistryRequest,
     Query(pairs): Query<Vec<(String, String)>>,
-    Query(options): Query<Options>,
+    Query(options): Query<SubjectQuery>,
 ) -> Response {
     let (name, rights) = (asked.name(), asked.rights.clone());
     let wanted = properties(&pairs);
-    let look = move |state: &State, parser: &Parser| {
+    let look = move |state: &RegistryState, parser: &CachingParser| {
         let name = aliased(state, name);
         rights.check(Right::Describe, &name)?;
-        let deleted = Deleted::shown(options.deleted);
-        let has = |version: &&Version| {
+        let deleted = DeletedFilter::shown(options.deleted);
+        let has = |version: &&SchemaVersion| {
             let metadata = version.schema.metadata.as_ref();
             metadata.is_some_and(|found| {
                 wanted.iter().all(|(key, value)| found.properties.get(key) == Some(value))

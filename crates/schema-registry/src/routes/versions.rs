@@ -7,18 +7,18 @@ use chronik_http::axum::extract::State as Shared;
 use chronik_http::axum::response::Response;
 use chronik_http::{Json, Operation, Query, Routes};
 
-use super::answer::SchemaAnswer;
+use super::answer::SchemaResponse;
 use super::options::{
-    DELETED, DELETED_ONLY, FORMAT, Options, deletes, of_subject, of_version, paged, with_schema,
+    DELETED, DELETED_ONLY, FORMAT, SubjectQuery, deletes, of_subject, of_version, paged, with_schema,
 };
 use super::schemas::{formatted, shown};
-use super::{Asked, aliased, text, with_response};
-use crate::decide::{self, Decision, SchemaRequest};
-use crate::parser::Parser;
+use super::{RegistryRequest, aliased, text, with_response};
+use crate::decide::{self, RegistryDecision, SchemaRequest};
+use crate::parser::CachingParser;
 use crate::refusal::Refusal;
 use crate::registry::Registry;
-use crate::rights::Rights;
-use crate::state::{Deleted, State, Version};
+use crate::rights::SubjectAuthorizer;
+use crate::state::{DeletedFilter, RegistryState, SchemaVersion};
 
 /// The maximum number of referencing schema ids in one response.
 const REFERRERS_MAX: usize = 1_000;
@@ -45,7 +45,7 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
             list,
         )
         .add(
-            with_response::<SchemaAnswer>(
+            with_response::<SchemaResponse>(
                 with_schema(of_subject(Operation::post(ALL, "versions_register", "Registers a schema")))
                     .query::<String>("format", FORMAT)
                     .query::<bool>("force", "Skip the compatibility check; requires Alter on the topic")
@@ -56,7 +56,7 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
             register,
         )
         .add(
-            with_response::<SchemaAnswer>(
+            with_response::<SchemaResponse>(
                 get(ONE, "versions_get", "Gets a version of a subject")
                     .query::<String>("format", FORMAT)
                     .query::<String>("referenceFormat", "`qualified`: qualify references with their contexts"),
@@ -86,19 +86,19 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
 
 async fn list(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: Asked,
-    Query(options): Query<Options>,
+    asked: RegistryRequest,
+    Query(options): Query<SubjectQuery>,
 ) -> Response {
     let (name, rights) = (asked.name(), asked.rights.clone());
-    let look = move |state: &State, _: &Parser| {
+    let look = move |state: &RegistryState, _: &CachingParser| {
         let name = aliased(state, name);
         rights.check(Right::Describe, &name)?;
-        let deleted = if options.deleted_as_negative { Deleted::Shown } else { options.deleted() };
-        if !state.has_any(&name, Deleted::shown(options.deleted || options.deleted_only)) {
+        let deleted = if options.deleted_as_negative { DeletedFilter::Shown } else { options.deleted() };
+        if !state.has_any(&name, DeletedFilter::shown(options.deleted || options.deleted_only)) {
             return Err(Refusal::no_subject(&name));
         }
         let versions = state.versions(&name).iter().filter(|version| deleted.admits(version.deleted));
-        let number = |one: &Version| {
+        let number = |one: &SchemaVersion| {
             if one.deleted && options.deleted_as_negative { -one.version } else { one.version }
         };
         Ok(options.page().of(versions.map(number), usize::MAX))
@@ -108,8 +108,8 @@ async fn list(
 
 async fn register(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: Asked,
-    Query(options): Query<Options>,
+    asked: RegistryRequest,
+    Query(options): Query<SubjectQuery>,
     Json(request): Json<SchemaRequest>,
 ) -> Response {
     let (name, rights) = (asked.name(), asked.rights.clone());
@@ -121,12 +121,12 @@ async fn register(
             // Skipping the compatibility check requires the same permission as disabling it.
             rights.check(Right::Alter, &name)?;
         }
-        let Decision { answer, records } =
+        let RegistryDecision { answer, records } =
             decide::register(state, parser, &name, &request, options.normalize, options.force)?;
         let is_new = !records.is_empty();
-        let mut shown = SchemaAnswer::of_registered(&answer);
+        let mut shown = SchemaResponse::of_registered(&answer);
         shown.schema = formatted(state, parser, &name, &answer.schema, &options.format)?;
-        Ok(Decision { answer: (shown, is_new), records })
+        Ok(RegistryDecision { answer: (shown, is_new), records })
     });
     asked.changed(done.await.map(|(answer, is_new)| {
         let (version, id) = (answer.version.unwrap_or_default(), answer.id.unwrap_or_default());
@@ -140,21 +140,25 @@ async fn register(
 }
 
 /// The subject and version that a request names.
-struct Wanted {
+struct RequestedVersion {
     name: String,
     version: Result<i32, Refusal>,
-    rights: Rights,
+    rights: SubjectAuthorizer,
 }
 
-impl Wanted {
-    fn of(asked: &Asked) -> Self {
+impl RequestedVersion {
+    fn of(asked: &RegistryRequest) -> Self {
         Self { name: asked.name(), version: asked.version(), rights: asked.rights.clone() }
     }
 }
 
 /// Finds the requested version in the subject, or in the same subject of another context.
-fn find(state: &State, wanted: &Wanted, deleted: bool) -> Result<(String, Version), Refusal> {
-    let (name, deleted) = (&*aliased(state, wanted.name.clone()), Deleted::shown(deleted));
+fn find(
+    state: &RegistryState,
+    wanted: &RequestedVersion,
+    deleted: bool,
+) -> Result<(String, SchemaVersion), Refusal> {
+    let (name, deleted) = (&*aliased(state, wanted.name.clone()), DeletedFilter::shown(deleted));
     wanted.rights.check(Right::Describe, name)?;
     let version = wanted.version.clone()?;
     let found = state.in_any_context(name, |name| {
@@ -168,11 +172,11 @@ fn find(state: &State, wanted: &Wanted, deleted: bool) -> Result<(String, Versio
 
 async fn get_one(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: Asked,
-    Query(options): Query<Options>,
+    asked: RegistryRequest,
+    Query(options): Query<SubjectQuery>,
 ) -> Response {
-    let wanted = Wanted::of(&asked);
-    let look = move |state: &State, parser: &Parser| {
+    let wanted = RequestedVersion::of(&asked);
+    let look = move |state: &RegistryState, parser: &CachingParser| {
         let (subject, version) = find(state, &wanted, options.deleted)?;
         shown(state, parser, &subject, &version, &options)
     };
@@ -181,11 +185,11 @@ async fn get_one(
 
 async fn get_text(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: Asked,
-    Query(options): Query<Options>,
+    asked: RegistryRequest,
+    Query(options): Query<SubjectQuery>,
 ) -> Response {
-    let wanted = Wanted::of(&asked);
-    let look = move |state: &State, parser: &Parser| {
+    let wanted = RequestedVersion::of(&asked);
+    let look = move |state: &RegistryState, parser: &CachingParser| {
         let (subject, version) = find(state, &wanted, options.deleted)?;
         Ok((version.schema.kind, formatted(state, parser, &subject, &version.schema, &options.format)?))
     };
@@ -194,13 +198,13 @@ async fn get_text(
 
 async fn referrers(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: Asked,
-    Query(options): Query<Options>,
+    asked: RegistryRequest,
+    Query(options): Query<SubjectQuery>,
 ) -> Response {
-    let wanted = Wanted::of(&asked);
-    let look = move |state: &State, _: &Parser| {
+    let wanted = RequestedVersion::of(&asked);
+    let look = move |state: &RegistryState, _: &CachingParser| {
         let (subject, version) = find(state, &wanted, true)?;
-        let ids = state.referrers(&subject, version.version, Deleted::shown(options.deleted));
+        let ids = state.referrers(&subject, version.version, DeletedFilter::shown(options.deleted));
         Ok(options.page().of(ids.into_iter().map(|(_, id)| id), REFERRERS_MAX))
     };
     asked.respond(registry.read(look).await)
@@ -208,8 +212,8 @@ async fn referrers(
 
 async fn delete(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: Asked,
-    Query(Options { permanent, .. }): Query<Options>,
+    asked: RegistryRequest,
+    Query(SubjectQuery { permanent, .. }): Query<SubjectQuery>,
 ) -> Response {
     let (name, version, rights) = (asked.name(), asked.version(), asked.rights.clone());
     let what = format!("of {name}, permanent={permanent}");

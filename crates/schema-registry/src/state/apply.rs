@@ -2,21 +2,22 @@
 
 use chronik_schemas::SchemaType;
 
-use super::context::Context;
-use super::{State, Version};
+use super::context::SchemaContext;
+use super::{RegistryState, SchemaVersion};
 use crate::names::{seen_from, split};
 use crate::record::{
-    ClearSubjectValue, ConfigValue, DeleteSubjectValue, Ids, Key, ModeValue, SchemaValue, Unreadable,
+    ClearSubjectValue, ConfigValue, DeleteSubjectValue, Ids, InvalidRegistryRecord, ModeValue, RegistryKey,
+    SchemaValue,
 };
 use crate::schema::Schema;
 use crate::settings::{Config, Mode};
 
 /// Why a record was skipped.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Skipped {
+pub(crate) enum SkipReason {
     /// The record is not a schema registry record.
     #[error("cannot parse the record: {0}")]
-    Unreadable(#[from] Unreadable),
+    Unreadable(#[from] InvalidRegistryRecord),
     /// Two schemas cannot share an id.
     #[error("id {0} belongs to another schema")]
     IdTaken(i32),
@@ -24,16 +25,16 @@ pub(crate) enum Skipped {
 
 /// A parsed record. Parsing is most of the work, and needs no state.
 #[derive(Debug)]
-pub(crate) struct Change {
-    key: Key,
+pub(crate) struct RegistryChange {
+    key: RegistryKey,
     /// The raw key, if another registry serialized it differently.
     spelling: Option<Vec<u8>>,
-    content: Result<Content, Unreadable>,
+    content: Result<ChangeContent, InvalidRegistryRecord>,
 }
 
 /// A parsed record value.
 #[derive(Debug)]
-enum Content {
+enum ChangeContent {
     Gone,
     Schema { id: i32, schema: Schema, deleted: bool },
     Config(Box<Config>),
@@ -44,62 +45,62 @@ enum Content {
     Nothing,
 }
 
-impl Change {
+impl RegistryChange {
     /// Parses a record.
     ///
     /// # Errors
     /// The key is not a schema registry key.
-    pub(crate) fn read(bytes: &[u8], value: Option<&[u8]>) -> Result<Self, Unreadable> {
-        let key = Key::read(bytes)?;
-        let is_plain = key == Key::Other || key.is_written_as(bytes);
-        let content = value.map_or(Ok(Content::Gone), |value| Content::read(&key, value));
+    pub(crate) fn read(bytes: &[u8], value: Option<&[u8]>) -> Result<Self, InvalidRegistryRecord> {
+        let key = RegistryKey::read(bytes)?;
+        let is_plain = key == RegistryKey::Other || key.is_written_as(bytes);
+        let content = value.map_or(Ok(ChangeContent::Gone), |value| ChangeContent::read(&key, value));
         Ok(Self { key, spelling: (!is_plain).then(|| bytes.to_vec()), content })
     }
 }
 
-impl Content {
-    fn read(key: &Key, value: &[u8]) -> Result<Self, Unreadable> {
+impl ChangeContent {
+    fn read(key: &RegistryKey, value: &[u8]) -> Result<Self, InvalidRegistryRecord> {
         Ok(match key {
-            Key::Schema { .. } => {
+            RegistryKey::Schema { .. } => {
                 let SchemaValue { id, schema_type, references, metadata, rule_set, schema, deleted, .. } =
                     read(value)?;
                 let kind = match schema_type.as_str() {
                     "" => SchemaType::default(),
                     name => SchemaType::from_name(name)
-                        .ok_or_else(|| Unreadable::new(format!("unknown schema type {name}")))?,
+                        .ok_or_else(|| InvalidRegistryRecord::new(format!("unknown schema type {name}")))?,
                 };
                 let schema = Schema::new(kind, schema, references, metadata, rule_set);
-                Content::Schema { id, schema, deleted }
+                ChangeContent::Schema { id, schema, deleted }
             }
-            Key::Config { .. } => Content::Config(Box::new(read::<ConfigValue>(value)?.config)),
-            Key::Mode { .. } => Content::Mode(read::<ModeValue>(value)?.mode),
-            Key::DeleteSubject { .. } => Content::DeleteSubject(read(value)?),
-            Key::ClearSubject { .. } => Content::ClearSubject(read(value)?),
+            RegistryKey::Config { .. } => ChangeContent::Config(Box::new(read::<ConfigValue>(value)?.config)),
+            RegistryKey::Mode { .. } => ChangeContent::Mode(read::<ModeValue>(value)?.mode),
+            RegistryKey::DeleteSubject { .. } => ChangeContent::DeleteSubject(read(value)?),
+            RegistryKey::ClearSubject { .. } => ChangeContent::ClearSubject(read(value)?),
             // Confluent's registry writes nothing useful here.
-            Key::Noop => Content::Ids(read(value).unwrap_or_default()),
-            Key::Context { .. } | Key::Other => Content::Nothing,
+            RegistryKey::Noop => ChangeContent::Ids(read(value).unwrap_or_default()),
+            RegistryKey::Context { .. } | RegistryKey::Other => ChangeContent::Nothing,
         })
     }
 }
 
-impl State {
+impl RegistryState {
     /// Parses and applies a record. `time` is the record's timestamp, in milliseconds since the Unix epoch.
     ///
     /// # Errors
     /// The record is skipped, identically on every node.
     #[cfg(test)]
-    pub(crate) fn apply(&mut self, key: &[u8], value: Option<&[u8]>, time: i64) -> Result<(), Skipped> {
-        self.make(Change::read(key, value)?, time)
+    pub(crate) fn apply(&mut self, key: &[u8], value: Option<&[u8]>, time: i64) -> Result<(), SkipReason> {
+        self.make(RegistryChange::read(key, value)?, time)
     }
 
     /// Applies a parsed record. `time` is the record's timestamp, in milliseconds since the Unix epoch.
     ///
     /// # Errors
     /// The record is skipped, identically on every node.
-    pub(crate) fn make(&mut self, change: Change, time: i64) -> Result<(), Skipped> {
-        let Change { key, spelling, content } = change;
+    pub(crate) fn make(&mut self, change: RegistryChange, time: i64) -> Result<(), SkipReason> {
+        let RegistryChange { key, spelling, content } = change;
         match (spelling, &content) {
-            (Some(spelling), Ok(Content::Gone)) => {
+            (Some(spelling), Ok(ChangeContent::Gone)) => {
                 if self.other_spelling(&key) == Some(&spelling) {
                     self.spellings.remove(&key);
                 }
@@ -110,41 +111,41 @@ impl State {
             (None, _) => {}
         }
         match (key, content?) {
-            (Key::Schema { subject, version }, Content::Gone) => self.remove(&subject, version),
-            (Key::Schema { subject, version }, Content::Schema { id, schema, deleted }) => {
+            (RegistryKey::Schema { subject, version }, ChangeContent::Gone) => self.remove(&subject, version),
+            (RegistryKey::Schema { subject, version }, ChangeContent::Schema { id, schema, deleted }) => {
                 return self.put(&subject, version, (id, schema), deleted, time);
             }
-            (Key::Config { subject }, Content::Gone) => {
+            (RegistryKey::Config { subject }, ChangeContent::Gone) => {
                 self.configs.remove(&subject);
             }
-            (Key::Config { subject }, Content::Config(config)) => {
+            (RegistryKey::Config { subject }, ChangeContent::Config(config)) => {
                 self.configs.insert(subject, *config);
             }
-            (Key::Mode { subject }, Content::Gone) => {
+            (RegistryKey::Mode { subject }, ChangeContent::Gone) => {
                 self.modes.remove(&subject);
             }
-            (Key::Mode { subject }, Content::Mode(mode)) => {
+            (RegistryKey::Mode { subject }, ChangeContent::Mode(mode)) => {
                 self.modes.insert(subject, mode);
             }
-            (Key::Context { context }, Content::Gone) => {
+            (RegistryKey::Context { context }, ChangeContent::Gone) => {
                 self.named_contexts.remove(&context);
             }
-            (Key::Context { context }, _) => {
+            (RegistryKey::Context { context }, _) => {
                 self.named_contexts.insert(context);
             }
-            (_, Content::DeleteSubject(DeleteSubjectValue { subject, version })) => {
+            (_, ChangeContent::DeleteSubject(DeleteSubjectValue { subject, version })) => {
                 let context = self.contexts.get_mut(split(&subject).0);
                 let versions = context.and_then(|context| context.subjects.get_mut(subject.as_str()));
                 for one in versions.into_iter().flatten().filter(|one| one.version <= version) {
                     one.deleted = true;
                 }
             }
-            (_, Content::ClearSubject(ClearSubjectValue { subject })) => {
+            (_, ChangeContent::ClearSubject(ClearSubjectValue { subject })) => {
                 for (name, version) in self.deleted_below(&subject) {
                     self.remove(&name, version);
                 }
             }
-            (_, Content::Ids(Ids { given })) => {
+            (_, ChangeContent::Ids(Ids { given })) => {
                 for (context, id) in given {
                     let context = self.contexts.entry(context).or_default();
                     context.last_id = context.last_id.max(id);
@@ -162,18 +163,18 @@ impl State {
         (id, schema): (i32, Schema),
         deleted: bool,
         time: i64,
-    ) -> Result<(), Skipped> {
+    ) -> Result<(), SkipReason> {
         let name = split(subject).0;
         if !self.contexts.contains_key(name) {
-            self.contexts.insert(name.to_owned(), Context::default());
+            self.contexts.insert(name.to_owned(), SchemaContext::default());
         }
         let Some(context) = self.contexts.get_mut(name) else { return Ok(()) };
         if context.uses(id).next().is_some_and(|(_, other)| other.schema.text != schema.text) {
-            return Err(Skipped::IdTaken(id));
+            return Err(SkipReason::IdTaken(id));
         }
         let schema = context.shared(schema);
         let refers = schema.references.clone();
-        let old = context.put(subject, Version { version, id, schema, deleted, time });
+        let old = context.put(subject, SchemaVersion { version, id, schema, deleted, time });
         if let Some(old) = old.filter(|old| old.id != id) {
             self.forget_references(subject, &old);
         }
@@ -196,7 +197,7 @@ impl State {
     }
 
     /// Drops a schema's references if it is no longer registered anywhere.
-    fn forget_references(&mut self, subject: &str, version: &Version) {
+    fn forget_references(&mut self, subject: &str, version: &SchemaVersion) {
         let name = split(subject).0;
         if self.contexts.get(name).is_some_and(|context| context.uses(version.id).next().is_some()) {
             return;
@@ -215,6 +216,6 @@ impl State {
     }
 }
 
-fn read<'a, T: serde::Deserialize<'a>>(value: &'a [u8]) -> Result<T, Unreadable> {
-    serde_json::from_slice(value).map_err(Unreadable::from)
+fn read<'a, T: serde::Deserialize<'a>>(value: &'a [u8]) -> Result<T, InvalidRegistryRecord> {
+    serde_json::from_slice(value).map_err(InvalidRegistryRecord::from)
 }

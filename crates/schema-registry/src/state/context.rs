@@ -6,13 +6,13 @@ use std::sync::Arc;
 use chronik_base::SchemaGuid;
 use chronik_schemas::SchemaType;
 
-use super::Version;
+use super::SchemaVersion;
 use crate::schema::Schema;
 
 #[derive(Debug, Default)]
-pub(super) struct Context {
+pub(super) struct SchemaContext {
     /// The versions of each subject in order, by qualified subject name.
-    pub(super) subjects: BTreeMap<Arc<str>, Vec<Version>>,
+    pub(super) subjects: BTreeMap<Arc<str>, Vec<SchemaVersion>>,
     /// The subject versions that use each id, latest last. This may be nearly every subject, because many keys are
     /// plain strings. The names share their allocations with `subjects`.
     by_id: HashMap<i32, Vec<(Arc<str>, i32)>>,
@@ -27,7 +27,7 @@ pub(super) struct Context {
 
 /// What a version counts towards `schema.registry.max.bytes`: its schema, its subject's name, and a flat amount for
 /// the index entries.
-fn size(subject: &str, version: &Version) -> usize {
+fn size(subject: &str, version: &SchemaVersion) -> usize {
     512 + subject.len() + version.schema.size
 }
 
@@ -39,9 +39,9 @@ fn make_room<T>(list: &mut Vec<T>) {
     }
 }
 
-impl Context {
+impl SchemaContext {
     /// Adds or replaces a version, and returns the previous one.
-    pub(super) fn put(&mut self, subject: &str, version: Version) -> Option<Version> {
+    pub(super) fn put(&mut self, subject: &str, version: SchemaVersion) -> Option<SchemaVersion> {
         let name = match self.subjects.get_key_value(subject) {
             Some((name, _)) => name.clone(),
             None => Arc::from(subject),
@@ -73,7 +73,7 @@ impl Context {
     }
 
     /// Removes a version.
-    pub(super) fn remove(&mut self, subject: &str, version: i32) -> Option<Version> {
+    pub(super) fn remove(&mut self, subject: &str, version: i32) -> Option<SchemaVersion> {
         let name = self.subjects.get_key_value(subject)?.0.clone();
         let versions = self.subjects.get_mut(subject)?;
         let at = versions.binary_search_by_key(&version, |version| version.version).ok()?;
@@ -86,7 +86,7 @@ impl Context {
         Some(removed)
     }
 
-    fn forget_use(&mut self, name: &Arc<str>, version: &Version) {
+    fn forget_use(&mut self, name: &Arc<str>, version: &SchemaVersion) {
         let Some(uses) = self.by_id.get_mut(&version.id) else { return };
         uses.retain(|(other, at)| !Arc::ptr_eq(other, name) || *at != version.version);
         if uses.is_empty() {
@@ -98,19 +98,19 @@ impl Context {
         }
     }
 
-    pub(super) fn version(&self, subject: &str, version: i32) -> Option<&Version> {
+    pub(super) fn version(&self, subject: &str, version: i32) -> Option<&SchemaVersion> {
         let versions = self.subjects.get(subject)?;
         versions.get(versions.binary_search_by_key(&version, |version| version.version).ok()?)
     }
 
     /// Returns the latest version of a subject that uses this schema id.
-    pub(super) fn use_by(&self, subject: &str, id: i32) -> Option<(&str, &Version)> {
+    pub(super) fn use_by(&self, subject: &str, id: i32) -> Option<(&str, &SchemaVersion)> {
         let (name, versions) = self.subjects.get_key_value(subject)?;
         versions.iter().rev().find(|version| version.id == id).map(|version| (&**name, version))
     }
 
     /// Returns the subject versions that use this schema id, earliest first.
-    pub(super) fn uses(&self, id: i32) -> impl DoubleEndedIterator<Item = (&str, &Version)> {
+    pub(super) fn uses(&self, id: i32) -> impl DoubleEndedIterator<Item = (&str, &SchemaVersion)> {
         let uses = self.by_id.get(&id).into_iter().flatten();
         uses.filter_map(|(subject, version)| Some((&**subject, self.version(subject, *version)?)))
     }

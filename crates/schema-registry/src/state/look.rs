@@ -6,12 +6,12 @@ use std::ops::Bound;
 use chronik_base::{SchemaGuid, SchemaName};
 use chronik_schemas::SchemaType;
 
-use super::{State, Version};
+use super::{RegistryState, SchemaVersion};
 use crate::names::{DEFAULT_CONTEXT, GLOBAL_CONTEXT, Prefix, join, split};
 
 /// A filter for soft-deleted versions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Deleted {
+pub(crate) enum DeletedFilter {
     /// Excludes soft-deleted versions.
     #[default]
     Hidden,
@@ -21,31 +21,36 @@ pub(crate) enum Deleted {
     Only,
 }
 
-impl Deleted {
+impl DeletedFilter {
     /// Converts the `deleted` parameter.
     pub(crate) fn shown(shown: bool) -> Self {
-        if shown { Deleted::Shown } else { Deleted::Hidden }
+        if shown { DeletedFilter::Shown } else { DeletedFilter::Hidden }
     }
 
     /// Returns whether an entry passes the filter.
     pub(crate) fn admits(self, deleted: bool) -> bool {
         match self {
-            Deleted::Hidden => !deleted,
-            Deleted::Shown => true,
-            Deleted::Only => deleted,
+            DeletedFilter::Hidden => !deleted,
+            DeletedFilter::Shown => true,
+            DeletedFilter::Only => deleted,
         }
     }
 }
 
-impl State {
+impl RegistryState {
     /// Returns all versions of a subject in order, including soft-deleted ones.
-    pub(crate) fn versions(&self, subject: &str) -> &[Version] {
+    pub(crate) fn versions(&self, subject: &str) -> &[SchemaVersion] {
         let context = self.contexts.get(split(subject).0);
         context.and_then(|context| context.subjects.get(subject)).map_or(&[], Vec::as_slice)
     }
 
     /// Returns a version of a subject; -1 selects the latest that is not deleted.
-    pub(crate) fn version(&self, subject: &str, version: i32, deleted: Deleted) -> Option<&Version> {
+    pub(crate) fn version(
+        &self,
+        subject: &str,
+        version: i32,
+        deleted: DeletedFilter,
+    ) -> Option<&SchemaVersion> {
         if version == -1 {
             return self.versions(subject).iter().rev().find(|version| !version.deleted);
         }
@@ -57,7 +62,7 @@ impl State {
     pub(crate) fn subjects<'a>(
         &'a self,
         prefix: &'a Prefix<'a>,
-    ) -> impl Iterator<Item = (&'a str, &'a [Version])> {
+    ) -> impl Iterator<Item = (&'a str, &'a [SchemaVersion])> {
         let contexts =
             self.contexts.iter().filter(|(name, _)| prefix.context.is_none_or(|context| context == *name));
         contexts.flat_map(|(context, found)| {
@@ -69,7 +74,7 @@ impl State {
     }
 
     /// Returns the subjects under a name: one subject, those of a context, or all.
-    fn below<'a>(&'a self, name: &'a str) -> Box<dyn Iterator<Item = (&'a str, &'a [Version])> + 'a> {
+    fn below<'a>(&'a self, name: &'a str) -> Box<dyn Iterator<Item = (&'a str, &'a [SchemaVersion])> + 'a> {
         let (context, subject) = split(name);
         if !subject.is_empty() {
             return Box::new(
@@ -85,7 +90,7 @@ impl State {
     }
 
     /// Returns whether any version exists under a name.
-    pub(crate) fn has_any(&self, name: &str, deleted: Deleted) -> bool {
+    pub(crate) fn has_any(&self, name: &str, deleted: DeletedFilter) -> bool {
         self.below(name).any(|(_, all)| all.iter().any(|version| deleted.admits(version.deleted)))
     }
 
@@ -110,7 +115,7 @@ impl State {
 
     /// Finds a schema by id, under the subject or else under any subject of its context. An empty subject selects the
     /// default context.
-    pub(crate) fn by_id(&self, id: i32, subject: &str) -> Option<(&str, &Version)> {
+    pub(crate) fn by_id(&self, id: i32, subject: &str) -> Option<(&str, &SchemaVersion)> {
         let (context, bare) = split(subject);
         let any = || self.uses(id, context).next();
         if bare.is_empty() {
@@ -121,7 +126,7 @@ impl State {
     }
 
     /// Finds the schema that a record names. A GUID is resolved in the subject's context.
-    pub(crate) fn by_name(&self, schema: SchemaName, subject: &str) -> Option<(&str, &Version)> {
+    pub(crate) fn by_name(&self, schema: SchemaName, subject: &str) -> Option<(&str, &SchemaVersion)> {
         self.by_id(self.id_of_name(schema, split(subject).0)?, subject)
     }
 
@@ -137,7 +142,11 @@ impl State {
     }
 
     /// Returns the subject versions of a context that use a schema id, including soft-deleted ones.
-    pub(crate) fn uses(&self, id: i32, context: &str) -> impl DoubleEndedIterator<Item = (&str, &Version)> {
+    pub(crate) fn uses(
+        &self,
+        id: i32,
+        context: &str,
+    ) -> impl DoubleEndedIterator<Item = (&str, &SchemaVersion)> {
         self.contexts.get(context).into_iter().flat_map(move |context| context.uses(id))
     }
 
@@ -166,7 +175,12 @@ impl State {
     }
 
     /// Returns the schemas that reference a version of a subject, as context and id.
-    pub(crate) fn referrers(&self, subject: &str, version: i32, deleted: Deleted) -> BTreeSet<(&str, i32)> {
+    pub(crate) fn referrers(
+        &self,
+        subject: &str,
+        version: i32,
+        deleted: DeletedFilter,
+    ) -> BTreeSet<(&str, i32)> {
         let found = self.contexts.get(split(subject).0);
         let found = found.and_then(|context| context.referrers.get(&(subject.to_owned(), version)));
         let is_there =
@@ -176,7 +190,12 @@ impl State {
     }
 
     /// Returns whether a schema of another subject references this version.
-    pub(crate) fn is_referred_from_outside(&self, subject: &str, version: i32, deleted: Deleted) -> bool {
+    pub(crate) fn is_referred_from_outside(
+        &self,
+        subject: &str,
+        version: i32,
+        deleted: DeletedFilter,
+    ) -> bool {
         self.referrers(subject, version, deleted).into_iter().any(|(context, id)| {
             self.uses(id, context).any(|(other, version)| other != subject && deleted.admits(version.deleted))
         })

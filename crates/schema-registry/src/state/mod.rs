@@ -9,19 +9,19 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use crate::names::{DEFAULT_CONTEXT, GLOBAL_CONTEXT, join, split};
-use crate::record::Key;
+use crate::record::RegistryKey;
 use crate::schema::Schema;
 use crate::settings::{Config, Mode};
-use context::Context;
+use context::SchemaContext;
 
-pub(crate) use apply::{Change, Skipped};
-pub(crate) use look::Deleted;
+pub(crate) use apply::{RegistryChange, SkipReason};
+pub(crate) use look::DeletedFilter;
 
 /// The registry's state.
 #[derive(Debug, Default)]
-pub(crate) struct State {
+pub(crate) struct RegistryState {
     /// Contexts by name. A context is added when it gets a subject or a record names it.
-    contexts: BTreeMap<String, Context>,
+    contexts: BTreeMap<String, SchemaContext>,
     /// The contexts that a record declares.
     named_contexts: BTreeSet<String>,
     /// Configs, by subject or context name.
@@ -29,14 +29,14 @@ pub(crate) struct State {
     modes: BTreeMap<String, Mode>,
     /// The raw bytes of keys that another registry serialized differently. Compaction treats them as distinct keys, so
     /// they get a tombstone before this registry writes the same key.
-    spellings: HashMap<Key, Vec<u8>>,
+    spellings: HashMap<RegistryKey, Vec<u8>>,
     /// The number of hard deletes. Schemas that were parsed earlier may reference the deleted ones.
     removals: u64,
 }
 
 /// A version of a subject.
 #[derive(Clone, Debug)]
-pub(crate) struct Version {
+pub(crate) struct SchemaVersion {
     pub(crate) version: i32,
     pub(crate) id: i32,
     pub(crate) schema: Arc<Schema>,
@@ -45,8 +45,8 @@ pub(crate) struct Version {
     pub(crate) time: i64,
 }
 
-impl State {
-    /// See [`State::removals`].
+impl RegistryState {
+    /// See [`RegistryState::removals`].
     pub(crate) fn removals(&self) -> u64 {
         self.removals
     }
@@ -57,7 +57,7 @@ impl State {
     }
 
     /// Returns the raw key that needs a tombstone before this key is written.
-    pub(crate) fn other_spelling(&self, key: &Key) -> Option<&[u8]> {
+    pub(crate) fn other_spelling(&self, key: &RegistryKey) -> Option<&[u8]> {
         self.spellings.get(key).map(Vec::as_slice)
     }
 

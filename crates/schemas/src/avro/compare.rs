@@ -7,7 +7,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
 
-use super::types::{Field, Id, Kind, Named, Symbols, Type, Types};
+use super::types::{AvroField, AvroKind, AvroType, AvroTypeId, NamedType, Symbols, Types};
 use super::write;
 
 /// The work limit: each comparison of a type, field or symbol is one step. Two unions of a few thousand types reach it.
@@ -27,18 +27,18 @@ const MAX_PROBLEMS: usize = 1000;
 
 /// One reason why values cannot be read.
 #[derive(Clone, Debug)]
-struct Problem {
+struct ResolutionProblem {
     kind: &'static str,
     /// The location in the reader's schema, as a JSON pointer.
     path: String,
     detail: String,
 }
 
-type Problems = Rc<Vec<Problem>>;
+type ResolutionProblems = Rc<Vec<ResolutionProblem>>;
 
 /// Returns the reasons why `reader` cannot read data written with `writer`, with `%s` placeholders for their names.
-pub(super) fn problems(reader: (&Types, Id), writer: (&Types, Id)) -> Vec<String> {
-    let mut check = Check {
+pub(super) fn problems(reader: (&Types, AvroTypeId), writer: (&Types, AvroTypeId)) -> Vec<String> {
+    let mut check = ResolutionCheck {
         reader: reader.0,
         writer: writer.0,
         known: HashMap::new(),
@@ -47,30 +47,30 @@ pub(super) fn problems(reader: (&Types, Id), writer: (&Types, Id)) -> Vec<String
         steps: 0,
     };
     match check.pair(reader.1, writer.1) {
-        Ok(problems) => problems.iter().map(Problem::message).collect(),
+        Ok(problems) => problems.iter().map(ResolutionProblem::message).collect(),
         Err(reason) => vec![format!("Unexpected exception during compatibility check: {reason}")],
     }
 }
 
-struct Check<'a> {
+struct ResolutionCheck<'a> {
     reader: &'a Types,
     writer: &'a Types,
     /// Memoized results for pairs of types. `None` marks a pair in progress, which is assumed compatible unless another
     /// problem is found.
-    known: HashMap<(Id, Id), Option<Problems>>,
+    known: HashMap<(AvroTypeId, AvroTypeId), Option<ResolutionProblems>>,
     place: Vec<String>,
-    none: Problems,
+    none: ResolutionProblems,
     steps: usize,
 }
 
-impl Check<'_> {
+impl ResolutionCheck<'_> {
     fn spend(&mut self, steps: usize) -> Result<(), String> {
         self.steps = self.steps.saturating_add(steps);
         if self.steps > MAX_STEPS { Err(TOO_MUCH.to_owned()) } else { Ok(()) }
     }
 
     /// Compares two types at the current path.
-    fn pair(&mut self, reader: Id, writer: Id) -> Result<Problems, String> {
+    fn pair(&mut self, reader: AvroTypeId, writer: AvroTypeId) -> Result<ResolutionProblems, String> {
         self.spend(1)?;
         if let Some(known) = self.known.get(&(reader, writer)) {
             return Ok(known.clone().unwrap_or_default());
@@ -88,7 +88,12 @@ impl Check<'_> {
     }
 
     /// Compares two types at a child of the current path.
-    fn within(&mut self, step: &str, reader: Id, writer: Id) -> Result<Problems, String> {
+    fn within(
+        &mut self,
+        step: &str,
+        reader: AvroTypeId,
+        writer: AvroTypeId,
+    ) -> Result<ResolutionProblems, String> {
         self.place.push(step.to_owned());
         let problems = self.pair(reader, writer);
         self.place.pop();
@@ -96,7 +101,7 @@ impl Check<'_> {
     }
 
     /// Compares two types as if they were whole schemas.
-    fn apart(&mut self, reader: Id, writer: Id) -> Result<bool, String> {
+    fn apart(&mut self, reader: AvroTypeId, writer: AvroTypeId) -> Result<bool, String> {
         // The outer path still counts towards the depth limit.
         let depth = self.place.len();
         self.place.push(String::new());
@@ -105,12 +110,12 @@ impl Check<'_> {
         good
     }
 
-    fn fresh(&mut self, reader: Id, writer: Id) -> Result<Problems, String> {
+    fn fresh(&mut self, reader: AvroTypeId, writer: AvroTypeId) -> Result<ResolutionProblems, String> {
         let (to, from) = (self.reader.get(reader), self.writer.get(writer));
         match (&to.kind, &from.kind) {
-            (Kind::Array(to), Kind::Array(from)) => self.within("items", *to, *from),
-            (Kind::Map(to), Kind::Map(from)) => self.within("values", *to, *from),
-            (Kind::Fixed(to, size), Kind::Fixed(from, old)) => {
+            (AvroKind::Array(to), AvroKind::Array(from)) => self.within("items", *to, *from),
+            (AvroKind::Map(to), AvroKind::Map(from)) => self.within("values", *to, *from),
+            (AvroKind::Fixed(to, size), AvroKind::Fixed(from, old)) => {
                 let mut all = self.names(to, from);
                 if size != old {
                     all.push(self.problem(
@@ -121,13 +126,13 @@ impl Check<'_> {
                 }
                 Ok(Rc::new(all))
             }
-            (Kind::Enum(to, symbols), Kind::Enum(from, old)) => {
+            (AvroKind::Enum(to, symbols), AvroKind::Enum(from, old)) => {
                 self.spend(symbols.list.len() + old.list.len())?;
                 let mut all = self.names(to, from);
                 all.extend(self.symbols(symbols, old));
                 Ok(Rc::new(all))
             }
-            (Kind::Record(to, fields), Kind::Record(from, old)) => {
+            (AvroKind::Record(to, fields), AvroKind::Record(from, old)) => {
                 let mut all = self.names(to, from);
                 self.place.push("fields".to_owned());
                 let of_fields = self.fields(fields, old, writer);
@@ -135,7 +140,7 @@ impl Check<'_> {
                 all.extend(of_fields?);
                 Ok(Rc::new(all))
             }
-            (Kind::Union(_), Kind::Union(branches)) => {
+            (AvroKind::Union(_), AvroKind::Union(branches)) => {
                 let mut all = Vec::new();
                 for (at, branch) in branches.iter().enumerate() {
                     self.place.push(at.to_string());
@@ -148,14 +153,14 @@ impl Check<'_> {
                 }
                 Ok(Rc::new(all))
             }
-            (_, Kind::Union(branches)) => {
+            (_, AvroKind::Union(branches)) => {
                 let mut all = Vec::new();
                 for (at, branch) in branches.iter().enumerate() {
                     add(&mut all, &self.within(&at.to_string(), reader, *branch)?);
                 }
                 Ok(Rc::new(all))
             }
-            (Kind::Union(branches), _) => {
+            (AvroKind::Union(branches), _) => {
                 for branch in branches {
                     if self.apart(*branch, writer)? {
                         return Ok(self.none.clone());
@@ -177,14 +182,14 @@ impl Check<'_> {
 
     /// Compares the names of two types, ignoring namespaces. They must match, unless the reader has the writer's full
     /// name as an alias.
-    fn names(&self, to: &Named, from: &Named) -> Vec<Problem> {
+    fn names(&self, to: &NamedType, from: &NamedType) -> Vec<ResolutionProblem> {
         if to.name.name == from.name.name || to.aliases.contains(&from.name) {
             return Vec::new();
         }
         vec![self.problem("NAME_MISMATCH", "name", format!("expected: {}", from.name.full()))]
     }
 
-    fn symbols(&self, to: &Symbols, from: &Symbols) -> Option<Problem> {
+    fn symbols(&self, to: &Symbols, from: &Symbols) -> Option<ResolutionProblem> {
         let known: BTreeSet<&String> = to.list.iter().collect();
         let missing: BTreeSet<&String> = from.list.iter().filter(|symbol| !known.contains(symbol)).collect();
         if missing.is_empty() || to.default.is_some() {
@@ -194,20 +199,27 @@ impl Check<'_> {
         Some(self.problem("MISSING_ENUM_SYMBOLS", "symbols", format!("[{list}]")))
     }
 
-    fn fields(&mut self, to: &[Field], from: &[Field], writer: Id) -> Result<Vec<Problem>, String> {
+    fn fields(
+        &mut self,
+        to: &[AvroField],
+        from: &[AvroField],
+        writer: AvroTypeId,
+    ) -> Result<Vec<ResolutionProblem>, String> {
         self.spend(to.len() + from.len())?;
         let mut all = Vec::new();
-        let places: HashMap<&str, Id> = from.iter().map(|field| (field.name.as_str(), field.of)).collect();
+        let places: HashMap<&str, AvroTypeId> =
+            from.iter().map(|field| (field.name.as_str(), field.of)).collect();
         for (at, field) in to.iter().enumerate() {
             self.place.push(at.to_string());
             let found = [&field.name].into_iter().chain(&field.aliases);
-            let found: Vec<Id> = found.filter_map(|name| places.get(name.as_str()).copied()).collect();
+            let found: Vec<AvroTypeId> =
+                found.filter_map(|name| places.get(name.as_str()).copied()).collect();
             let of = &self.reader.get(field.of).kind;
             match (found.as_slice(), of) {
                 ([written], _) => add(&mut all, &self.within("type", field.of, *written)?),
                 ([], _) if field.default.is_some() => {}
                 // Avro compares an enum that has a default of its own with the whole record.
-                ([], Kind::Enum(_, Symbols { default: Some(_), .. })) => {
+                ([], AvroKind::Enum(_, Symbols { default: Some(_), .. })) => {
                     add(&mut all, &self.within("type", field.of, writer)?);
                 }
                 ([], _) if all.len() >= MAX_PROBLEMS => {}
@@ -229,7 +241,7 @@ impl Check<'_> {
         Ok(all)
     }
 
-    fn lacking(&self, from: &Type) -> Problem {
+    fn lacking(&self, from: &AvroType) -> ResolutionProblem {
         self.problem(
             "MISSING_UNION_BRANCH",
             "",
@@ -237,18 +249,18 @@ impl Check<'_> {
         )
     }
 
-    fn problem(&self, kind: &'static str, step: &str, detail: String) -> Problem {
+    fn problem(&self, kind: &'static str, step: &str, detail: String) -> ResolutionProblem {
         // A standalone comparison starts its own path.
         let start = self.place.iter().rposition(String::is_empty).map_or(0, |at| at + 1);
         let steps =
             self.place.iter().skip(start).map(String::as_str).chain((!step.is_empty()).then_some(step));
-        Problem { kind, path: format!("/{}", steps.collect::<Vec<_>>().join("/")), detail }
+        ResolutionProblem { kind, path: format!("/{}", steps.collect::<Vec<_>>().join("/")), detail }
     }
 }
 
-impl Problem {
+impl ResolutionProblem {
     fn message(&self) -> String {
-        let Problem { kind, path, detail } = self;
+        let ResolutionProblem { kind, path, detail } = self;
         let description = match *kind {
             "FIXED_SIZE_MISMATCH" => {
                 format!(
@@ -277,23 +289,23 @@ impl Problem {
     }
 }
 
-fn add(all: &mut Vec<Problem>, more: &Problems) {
+fn add(all: &mut Vec<ResolutionProblem>, more: &ResolutionProblems) {
     let room = MAX_PROBLEMS.saturating_sub(all.len());
     all.extend(more.iter().take(room).cloned());
 }
 
 /// Returns whether values of a primitive type can be read as another type.
-fn reads(to: &Kind, from: &Kind) -> bool {
+fn reads(to: &AvroKind, from: &AvroKind) -> bool {
     match (to, from) {
-        (Kind::Long, Kind::Int)
-        | (Kind::Float, Kind::Int | Kind::Long)
-        | (Kind::Double, Kind::Int | Kind::Long | Kind::Float)
-        | (Kind::Bytes, Kind::String)
-        | (Kind::String, Kind::Bytes) => true,
+        (AvroKind::Long, AvroKind::Int)
+        | (AvroKind::Float, AvroKind::Int | AvroKind::Long)
+        | (AvroKind::Double, AvroKind::Int | AvroKind::Long | AvroKind::Float)
+        | (AvroKind::Bytes, AvroKind::String)
+        | (AvroKind::String, AvroKind::Bytes) => true,
         _ => to.word() == from.word(),
     }
 }
 
-fn capitals(kind: &Kind) -> String {
+fn capitals(kind: &AvroKind) -> String {
     kind.word().to_ascii_uppercase()
 }

@@ -2,81 +2,88 @@
 
 use serde_json::{Map, Number, Value};
 
-use super::limits::{Limits, VALUE};
+use super::limits::{VALUE, ValueBudget};
 use super::logical::Logical;
-use super::shape::{self, Shape};
-use super::types::{Id, Kind, Type, Types};
+use super::shape::{self, JsonShape};
+use super::types::{AvroKind, AvroType, AvroTypeId, Types};
 use super::{decimal, moment};
 use crate::JsonForm;
-use crate::fault::Fault;
+use crate::fault::ValueFault;
 
 /// Decodes a value, which must span all of `bytes`.
-pub(super) fn decode(types: &Types, root: Id, bytes: &[u8], form: JsonForm) -> Result<Value, Fault> {
-    let mut reader = Reader { types, rest: bytes, limits: Limits::of(bytes.len()), form };
+pub(super) fn decode(
+    types: &Types,
+    root: AvroTypeId,
+    bytes: &[u8],
+    form: JsonForm,
+) -> Result<Value, ValueFault> {
+    let mut reader = AvroDecoder { types, rest: bytes, limits: ValueBudget::of(bytes.len()), form };
     let value = match &types.get(root).kind {
         // Registry clients write top-level bytes without a length prefix.
-        Kind::Bytes => reader.bytes(bytes.len(), types.get(root))?,
+        AvroKind::Bytes => reader.bytes(bytes.len(), types.get(root))?,
         // Avro's Java library writes a top-level value as its own type, without the union wrapper.
-        Kind::Union(branches) if form == JsonForm::Standard => reader.branch(branches)?.1,
+        AvroKind::Union(branches) if form == JsonForm::Standard => reader.branch(branches)?.1,
         _ => reader.value(root)?,
     };
     match reader.rest.len() {
         0 => Ok(value),
-        left => Err(Fault::new(format!("{left} of {} bytes remain after the end of the value", bytes.len()))),
+        left => {
+            Err(ValueFault::new(format!("{left} of {} bytes remain after the end of the value", bytes.len())))
+        }
     }
 }
 
-struct Reader<'a> {
+struct AvroDecoder<'a> {
     types: &'a Types,
     rest: &'a [u8],
-    limits: Limits,
+    limits: ValueBudget,
     form: JsonForm,
 }
 
-impl Reader<'_> {
-    fn value(&mut self, id: Id) -> Result<Value, Fault> {
+impl AvroDecoder<'_> {
+    fn value(&mut self, id: AvroTypeId) -> Result<Value, ValueFault> {
         self.limits.spend(VALUE)?;
         let types = self.types;
         let one = types.get(id);
         Ok(match &one.kind {
-            Kind::Null | Kind::Later(_) => Value::Null,
-            Kind::Boolean => match self.take(1)? {
+            AvroKind::Null | AvroKind::Later(_) => Value::Null,
+            AvroKind::Boolean => match self.take(1)? {
                 [0] => Value::Bool(false),
                 [1] => Value::Bool(true),
-                other => return Err(Fault::new(format!("invalid boolean {other:?}: expected 0 or 1"))),
+                other => return Err(ValueFault::new(format!("invalid boolean {other:?}: expected 0 or 1"))),
             },
-            Kind::Int => {
+            AvroKind::Int => {
                 let number = self.long()?;
                 let number = i32::try_from(number)
-                    .map_err(|_| Fault::new(format!("{number} is too large for an int")))?;
+                    .map_err(|_| ValueFault::new(format!("{number} is too large for an int")))?;
                 whole(number.into(), self.logical(one))
             }
-            Kind::Long => whole(self.long()?, self.logical(one)),
-            Kind::Float => {
+            AvroKind::Long => whole(self.long()?, self.logical(one)),
+            AvroKind::Float => {
                 let number = f32::from_le_bytes(self.array()?);
                 // Use the shortest digits that round-trip as a `float`: 0.1, not 0.10000000149011612.
                 float(number.to_string().parse().unwrap_or(f64::NAN))
             }
-            Kind::Double => float(f64::from_le_bytes(self.array()?)),
-            Kind::Bytes => {
+            AvroKind::Double => float(f64::from_le_bytes(self.array()?)),
+            AvroKind::Bytes => {
                 let length = self.length()?;
                 self.bytes(length, one)?
             }
-            Kind::Fixed(_, size) => self.bytes(*size, one)?,
-            Kind::String => {
+            AvroKind::Fixed(_, size) => self.bytes(*size, one)?,
+            AvroKind::String => {
                 let length = self.length()?;
                 String::from_utf8_lossy(self.take(length)?).into_owned().into()
             }
-            Kind::Enum(_, symbols) => {
+            AvroKind::Enum(_, symbols) => {
                 let at = self.length()?;
                 let symbol = symbols.list.get(at);
-                symbol.ok_or_else(|| Fault::new(format!("the enum has no symbol {at}")))?.as_str().into()
+                symbol.ok_or_else(|| ValueFault::new(format!("the enum has no symbol {at}")))?.as_str().into()
             }
-            Kind::Union(branches) => {
+            AvroKind::Union(branches) => {
                 let (branch, value) = self.branch(branches)?;
                 self.with_type(branches, branch, value)?
             }
-            Kind::Array(items) => {
+            AvroKind::Array(items) => {
                 self.limits.enter()?;
                 let mut list = Vec::new();
                 while let Some(count) = self.block()? {
@@ -89,7 +96,7 @@ impl Reader<'_> {
                 self.limits.leave();
                 Value::Array(list)
             }
-            Kind::Map(values) => {
+            AvroKind::Map(values) => {
                 self.limits.enter()?;
                 let mut map = Map::new();
                 while let Some(count) = self.block()? {
@@ -103,7 +110,7 @@ impl Reader<'_> {
                 self.limits.leave();
                 Value::Object(map)
             }
-            Kind::Record(_, fields) => {
+            AvroKind::Record(_, fields) => {
                 self.limits.enter()?;
                 let mut map = Map::new();
                 for field in fields {
@@ -118,9 +125,10 @@ impl Reader<'_> {
     }
 
     /// Decodes a union's branch and its value.
-    fn branch(&mut self, branches: &[Id]) -> Result<(Id, Value), Fault> {
+    fn branch(&mut self, branches: &[AvroTypeId]) -> Result<(AvroTypeId, Value), ValueFault> {
         let at = self.length()?;
-        let branch = *branches.get(at).ok_or_else(|| Fault::new(format!("the union has no branch {at}")))?;
+        let branch =
+            *branches.get(at).ok_or_else(|| ValueFault::new(format!("the union has no branch {at}")))?;
         self.limits.spend(branches.len())?;
         self.limits.enter()?;
         let value = self.value(branch)?;
@@ -130,13 +138,18 @@ impl Reader<'_> {
 
     /// Renders a union's value. The human-readable form names the branch only if the value would otherwise be
     /// ambiguous.
-    fn with_type(&mut self, branches: &[Id], branch: Id, value: Value) -> Result<Value, Fault> {
+    fn with_type(
+        &mut self,
+        branches: &[AvroTypeId],
+        branch: AvroTypeId,
+        value: Value,
+    ) -> Result<Value, ValueFault> {
         let is_clear = match self.form {
             JsonForm::Readable => {
                 // A map with the key `long` could be misread as a `long` branch.
                 let looks_named = shape::named(self.types, branches, &value)
                     .is_some_and(|(at, ..)| shape::is_named(self.types, branches, at));
-                !looks_named && shape::only(self.types, branches, Shape::of(&value)) == Some(branch)
+                !looks_named && shape::only(self.types, branches, JsonShape::of(&value)) == Some(branch)
             }
             JsonForm::Standard => value.is_null(),
         };
@@ -149,7 +162,7 @@ impl Reader<'_> {
     }
 
     /// Returns the item count of the next block of an array or map, or `None` after the last block.
-    fn block(&mut self) -> Result<Option<u64>, Fault> {
+    fn block(&mut self) -> Result<Option<u64>, ValueFault> {
         let count = self.long()?;
         if count < 0 {
             // The block's byte size is only for readers that skip it.
@@ -158,7 +171,7 @@ impl Reader<'_> {
         Ok(Some(count.unsigned_abs()).filter(|count| *count > 0))
     }
 
-    fn bytes(&mut self, length: usize, one: &Type) -> Result<Value, Fault> {
+    fn bytes(&mut self, length: usize, one: &AvroType) -> Result<Value, ValueFault> {
         let logical = self.logical(one);
         let bytes = self.take(length)?;
         Ok(match logical {
@@ -177,30 +190,30 @@ impl Reader<'_> {
     }
 
     /// Returns the logical type, if this JSON form uses logical types.
-    fn logical(&self, one: &Type) -> Option<Logical> {
+    fn logical(&self, one: &AvroType) -> Option<Logical> {
         one.logical.filter(|_| self.form == JsonForm::Readable)
     }
 
-    fn take(&mut self, length: usize) -> Result<&[u8], Fault> {
+    fn take(&mut self, length: usize) -> Result<&[u8], ValueFault> {
         let left = self.rest.len();
         let (taken, rest) = self.rest.split_at_checked(length).ok_or_else(|| {
-            Fault::new(format!("the record is truncated: expected {length} more bytes, found {left}"))
+            ValueFault::new(format!("the record is truncated: expected {length} more bytes, found {left}"))
         })?;
         self.rest = rest;
         Ok(taken)
     }
 
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], Fault> {
-        self.take(N)?.try_into().map_err(|_| Fault::new("the record is truncated"))
+    fn array<const N: usize>(&mut self) -> Result<[u8; N], ValueFault> {
+        self.take(N)?.try_into().map_err(|_| ValueFault::new("the record is truncated"))
     }
 
-    fn length(&mut self) -> Result<usize, Fault> {
+    fn length(&mut self) -> Result<usize, ValueFault> {
         let length = self.long()?;
-        usize::try_from(length).map_err(|_| Fault::new(format!("invalid length or index {length}")))
+        usize::try_from(length).map_err(|_| ValueFault::new(format!("invalid length or index {length}")))
     }
 
     /// Decodes a zigzag varint.
-    fn long(&mut self) -> Result<i64, Fault> {
+    fn long(&mut self) -> Result<i64, ValueFault> {
         let mut number = 0u64;
         for shift in (0..64).step_by(7) {
             let [byte] = self.array()?;
@@ -209,7 +222,7 @@ impl Reader<'_> {
                 return Ok((number >> 1) as i64 ^ -((number & 1) as i64));
             }
         }
-        Err(Fault::new("a varint is longer than ten bytes"))
+        Err(ValueFault::new("a varint is longer than ten bytes"))
     }
 }
 

@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use super::types::{Id, Kind, Types};
+use super::types::{AvroKind, AvroTypeId, Types};
 use crate::Invalid;
 use crate::json_text::{self, short};
 
@@ -14,7 +14,7 @@ const MAX_CHECKS: usize = 100_000;
 pub(super) fn check(types: &Types) -> Result<(), Invalid> {
     let mut checks = 0;
     for each in types.iter() {
-        let Kind::Record(_, fields) = &each.kind else { continue };
+        let AvroKind::Record(_, fields) = &each.kind else { continue };
         for field in fields {
             let Some(default) = &field.default else { continue };
             if fits(types, field.of, default, &mut checks, 0) {
@@ -34,32 +34,32 @@ pub(super) fn check(types: &Types) -> Result<(), Invalid> {
 }
 
 /// Returns whether a value, in the notation for defaults, matches this type.
-fn fits(types: &Types, id: Id, value: &Value, checks: &mut usize, depth: usize) -> bool {
+fn fits(types: &Types, id: AvroTypeId, value: &Value, checks: &mut usize, depth: usize) -> bool {
     *checks += 1;
     if *checks > MAX_CHECKS || depth > json_text::MAX_DEPTH {
         return false;
     }
-    let mut inner = |id: Id, value: &Value| fits(types, id, value, checks, depth + 1);
+    let mut inner = |id: AvroTypeId, value: &Value| fits(types, id, value, checks, depth + 1);
     match &types.get(id).kind {
-        Kind::Null => value.is_null(),
-        Kind::Boolean => value.is_boolean(),
-        Kind::Int => value.as_i64().is_some_and(|whole| i32::try_from(whole).is_ok()),
-        Kind::Long => value.is_i64(),
+        AvroKind::Null => value.is_null(),
+        AvroKind::Boolean => value.is_boolean(),
+        AvroKind::Int => value.as_i64().is_some_and(|whole| i32::try_from(whole).is_ok()),
+        AvroKind::Long => value.is_i64(),
         // Non-finite numbers remain strings.
-        Kind::Float | Kind::Double => value.is_number() || depth == 0 && value.is_string(),
-        Kind::Bytes | Kind::String | Kind::Enum(..) | Kind::Fixed(..) => value.is_string(),
-        Kind::Array(items) => {
+        AvroKind::Float | AvroKind::Double => value.is_number() || depth == 0 && value.is_string(),
+        AvroKind::Bytes | AvroKind::String | AvroKind::Enum(..) | AvroKind::Fixed(..) => value.is_string(),
+        AvroKind::Array(items) => {
             value.as_array().is_some_and(|list| list.iter().all(|each| inner(*items, each)))
         }
-        Kind::Map(values) => {
+        AvroKind::Map(values) => {
             value.as_object().is_some_and(|map| map.values().all(|each| inner(*values, each)))
         }
-        Kind::Union(branches) => branches.iter().any(|branch| inner(*branch, value)),
-        Kind::Record(_, fields) => value.as_object().is_some_and(|given| {
+        AvroKind::Union(branches) => branches.iter().any(|branch| inner(*branch, value)),
+        AvroKind::Record(_, fields) => value.as_object().is_some_and(|given| {
             fields.iter().all(|field| {
                 given.get(&field.name).or(field.default.as_ref()).is_some_and(|value| inner(field.of, value))
             })
         }),
-        Kind::Later(_) => false,
+        AvroKind::Later(_) => false,
     }
 }

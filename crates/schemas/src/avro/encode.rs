@@ -4,13 +4,13 @@ use std::collections::HashSet;
 
 use serde_json::{Map, Number, Value};
 
-use super::limits::{Limits, VALUE};
+use super::limits::{VALUE, ValueBudget};
 use super::logical::Logical;
-use super::shape::{self, Shape};
-use super::types::{Field, Id, Kind, Type, Types};
+use super::shape::{self, JsonShape};
+use super::types::{AvroField, AvroKind, AvroType, AvroTypeId, Types};
 use super::{decimal, moment};
 use crate::JsonForm;
-use crate::fault::Fault;
+use crate::fault::ValueFault;
 use crate::json_text::short;
 
 /// The record size that the encoding limits are derived from. It allows a million values, counting the union branches
@@ -18,12 +18,18 @@ use crate::json_text::short;
 const ROOM: usize = 256 * 1024;
 
 /// Encodes a value.
-pub(super) fn encode(types: &Types, root: Id, value: &Value, form: JsonForm) -> Result<Vec<u8>, Fault> {
-    let mut writer = Writer { types, out: Vec::new(), limits: Limits::of(ROOM), form, is_default: false };
+pub(super) fn encode(
+    types: &Types,
+    root: AvroTypeId,
+    value: &Value,
+    form: JsonForm,
+) -> Result<Vec<u8>, ValueFault> {
+    let mut writer =
+        AvroEncoder { types, out: Vec::new(), limits: ValueBudget::of(ROOM), form, is_default: false };
     let one = types.get(root);
     match &one.kind {
         // Registry clients write top-level bytes without a length prefix.
-        Kind::Bytes => bytes(one, writer.logical(one), None, value),
+        AvroKind::Bytes => bytes(one, writer.logical(one), None, value),
         _ => {
             writer.value(root, value)?;
             Ok(writer.out)
@@ -31,59 +37,59 @@ pub(super) fn encode(types: &Types, root: Id, value: &Value, form: JsonForm) -> 
     }
 }
 
-struct Writer<'a> {
+struct AvroEncoder<'a> {
     types: &'a Types,
     out: Vec<u8>,
-    limits: Limits,
+    limits: ValueBudget,
     form: JsonForm,
     /// Whether a field default is being encoded. Defaults use neither logical types nor union branch names.
     is_default: bool,
 }
 
-impl Writer<'_> {
-    fn value(&mut self, id: Id, value: &Value) -> Result<(), Fault> {
+impl AvroEncoder<'_> {
+    fn value(&mut self, id: AvroTypeId, value: &Value) -> Result<(), ValueFault> {
         self.limits.spend(VALUE)?;
         let types = self.types;
         let one = types.get(id);
         let logical = self.logical(one);
         match (&one.kind, value) {
-            (Kind::Null, Value::Null) => {}
-            (Kind::Boolean, Value::Bool(value)) => self.out.push(u8::from(*value)),
-            (Kind::Int | Kind::Long, _) => {
+            (AvroKind::Null, Value::Null) => {}
+            (AvroKind::Boolean, Value::Bool(value)) => self.out.push(u8::from(*value)),
+            (AvroKind::Int | AvroKind::Long, _) => {
                 let number = whole(logical, value).ok_or_else(|| unfit(one, value))?;
-                if matches!(one.kind, Kind::Int) && i32::try_from(number).is_err() {
-                    return Err(Fault::new(format!("{number} is too large for an int")));
+                if matches!(one.kind, AvroKind::Int) && i32::try_from(number).is_err() {
+                    return Err(ValueFault::new(format!("{number} is too large for an int")));
                 }
                 self.long(number);
             }
-            (Kind::Float, _) => {
+            (AvroKind::Float, _) => {
                 let number = float(value).ok_or_else(|| unfit(one, value))?;
                 self.out.extend((number as f32).to_le_bytes());
             }
-            (Kind::Double, _) => {
+            (AvroKind::Double, _) => {
                 let number = float(value).ok_or_else(|| unfit(one, value))?;
                 self.out.extend(number.to_le_bytes());
             }
-            (Kind::Bytes, _) => {
+            (AvroKind::Bytes, _) => {
                 let bytes = bytes(one, logical, None, value)?;
                 self.long(bytes.len() as i64);
                 self.out.extend(bytes);
             }
-            (Kind::Fixed(_, size), _) => {
+            (AvroKind::Fixed(_, size), _) => {
                 // A short number may expand to the full size.
                 self.limits.spend(*size)?;
                 self.out.extend(bytes(one, logical, Some(*size), value)?);
             }
-            (Kind::String, Value::String(text)) => self.text(text),
-            (Kind::Enum(_, symbols), Value::String(text)) => {
+            (AvroKind::String, Value::String(text)) => self.text(text),
+            (AvroKind::Enum(_, symbols), Value::String(text)) => {
                 let at = symbols.list.iter().position(|symbol| symbol == text);
                 let at = at.ok_or_else(|| {
-                    Fault::new(format!("{} is not a symbol of {}", short(value), one.kind.tag()))
+                    ValueFault::new(format!("{} is not a symbol of {}", short(value), one.kind.tag()))
                 })?;
                 self.long(at as i64);
             }
-            (Kind::Union(branches), _) => self.branch(branches, value)?,
-            (Kind::Array(items), Value::Array(list)) => {
+            (AvroKind::Union(branches), _) => self.branch(branches, value)?,
+            (AvroKind::Array(items), Value::Array(list)) => {
                 self.limits.enter()?;
                 if !list.is_empty() {
                     self.long(list.len() as i64);
@@ -94,7 +100,7 @@ impl Writer<'_> {
                 self.long(0);
                 self.limits.leave();
             }
-            (Kind::Map(values), Value::Object(map)) => {
+            (AvroKind::Map(values), Value::Object(map)) => {
                 self.limits.enter()?;
                 if !map.is_empty() {
                     self.long(map.len() as i64);
@@ -106,7 +112,7 @@ impl Writer<'_> {
                 self.long(0);
                 self.limits.leave();
             }
-            (Kind::Record(_, fields), Value::Object(map)) => {
+            (AvroKind::Record(_, fields), Value::Object(map)) => {
                 self.limits.enter()?;
                 self.record(fields, map)?;
                 self.limits.leave();
@@ -116,16 +122,16 @@ impl Writer<'_> {
         Ok(())
     }
 
-    fn record(&mut self, fields: &[Field], map: &Map<String, Value>) -> Result<(), Fault> {
+    fn record(&mut self, fields: &[AvroField], map: &Map<String, Value>) -> Result<(), ValueFault> {
         let mut given = 0;
         for field in fields {
             let value = map.get(&field.name);
             given += usize::from(value.is_some());
             let before = self.is_default;
             self.is_default |= value.is_none();
-            let value = value
-                .or(field.default.as_ref())
-                .ok_or_else(|| Fault::new("the field is missing and has no default").within(&field.name))?;
+            let value = value.or(field.default.as_ref()).ok_or_else(|| {
+                ValueFault::new("the field is missing and has no default").within(&field.name)
+            })?;
             self.value(field.of, value).map_err(|fault| fault.within(&field.name))?;
             self.is_default = before;
         }
@@ -134,7 +140,7 @@ impl Writer<'_> {
         }
         let known: HashSet<&str> = fields.iter().map(|field| field.name.as_str()).collect();
         let strange = map.keys().find(|name| !known.contains(name.as_str()));
-        Err(Fault::new(format!("the schema has no field {:?}", strange.map_or("", String::as_str))))
+        Err(ValueFault::new(format!("the schema has no field {:?}", strange.map_or("", String::as_str))))
     }
 
     /// Encodes a union's value. The branch is the first of:
@@ -143,14 +149,14 @@ impl Writer<'_> {
     /// 2. the only branch with the value's shape;
     /// 3. the named branch;
     /// 4. the first branch that accepts the value.
-    fn branch(&mut self, branches: &[Id], value: &Value) -> Result<(), Fault> {
+    fn branch(&mut self, branches: &[AvroTypeId], value: &Value) -> Result<(), ValueFault> {
         self.limits.enter()?;
         let written = self.choose(branches, value);
         self.limits.leave();
         written
     }
 
-    fn choose(&mut self, branches: &[Id], value: &Value) -> Result<(), Fault> {
+    fn choose(&mut self, branches: &[AvroTypeId], value: &Value) -> Result<(), ValueFault> {
         self.limits.spend(branches.len())?;
         let start = self.out.len();
         let tagged = shape::named(self.types, branches, value);
@@ -167,7 +173,7 @@ impl Writer<'_> {
             // Hand-written input may omit the branch name.
             self.out.truncate(start);
         }
-        let only = shape::only(self.types, branches, Shape::of(value));
+        let only = shape::only(self.types, branches, JsonShape::of(value));
         let mut fault = None;
         if let Some(at) = only.and_then(|only| branches.iter().position(|branch| *branch == only)) {
             match self.of_branch(branches, at, value) {
@@ -188,12 +194,17 @@ impl Writer<'_> {
         Err(fault.unwrap_or_else(|| {
             let tags: Vec<String> =
                 branches.iter().take(20).map(|branch| self.types.get(*branch).kind.tag()).collect();
-            Fault::new(format!("{} matches none of the union's types: {}", short(value), tags.join(", ")))
+            ValueFault::new(format!(
+                "{} matches none of the union's types: {}",
+                short(value),
+                tags.join(", ")
+            ))
         }))
     }
 
-    fn of_branch(&mut self, branches: &[Id], at: usize, value: &Value) -> Result<(), Fault> {
-        let branch = *branches.get(at).ok_or_else(|| Fault::new(format!("the union has no branch {at}")))?;
+    fn of_branch(&mut self, branches: &[AvroTypeId], at: usize, value: &Value) -> Result<(), ValueFault> {
+        let branch =
+            *branches.get(at).ok_or_else(|| ValueFault::new(format!("the union has no branch {at}")))?;
         self.long(at as i64);
         // A failed attempt returns without restoring these.
         let (depth, is_default) = (*self.limits.depth(), self.is_default);
@@ -204,7 +215,7 @@ impl Writer<'_> {
     }
 
     /// Returns the logical type, if this JSON form uses logical types.
-    fn logical(&self, one: &Type) -> Option<Logical> {
+    fn logical(&self, one: &AvroType) -> Option<Logical> {
         one.logical.filter(|_| self.form == JsonForm::Readable && !self.is_default)
     }
 
@@ -246,13 +257,18 @@ fn float(value: &Value) -> Option<f64> {
     }
 }
 
-fn bytes(one: &Type, logical: Option<Logical>, size: Option<usize>, value: &Value) -> Result<Vec<u8>, Fault> {
+fn bytes(
+    one: &AvroType,
+    logical: Option<Logical>,
+    size: Option<usize>,
+    value: &Value,
+) -> Result<Vec<u8>, ValueFault> {
     let bytes = match (logical, value) {
         (Some(Logical::Decimal { precision, scale }), Value::String(text)) => {
-            decimal::read(text, precision, scale, size).map_err(Fault::new)?
+            decimal::read(text, precision, scale, size).map_err(ValueFault::new)?
         }
         (Some(Logical::Decimal { precision, scale }), Value::Number(number)) => {
-            decimal::read(&plain(number), precision, scale, size).map_err(Fault::new)?
+            decimal::read(&plain(number), precision, scale, size).map_err(ValueFault::new)?
         }
         (Some(Logical::Uuid), Value::String(text)) => {
             hex(&text.replace('-', "")).ok_or_else(|| unfit(one, value))?
@@ -266,7 +282,7 @@ fn bytes(one: &Type, logical: Option<Logical>, size: Option<usize>, value: &Valu
         (_, Value::String(text)) => {
             let bytes: Result<Vec<u8>, _> = text.chars().map(u8::try_from).collect();
             bytes.map_err(|_| {
-                Fault::new(format!(
+                ValueFault::new(format!(
                     "{} has characters above U+00FF; each character must represent one byte",
                     short(value)
                 ))
@@ -275,7 +291,7 @@ fn bytes(one: &Type, logical: Option<Logical>, size: Option<usize>, value: &Valu
         _ => return Err(unfit(one, value)),
     };
     match size.filter(|size| *size != bytes.len()) {
-        Some(size) => Err(Fault::new(format!(
+        Some(size) => Err(ValueFault::new(format!(
             "{} has {} bytes, but the type requires {size}",
             short(value),
             bytes.len()
@@ -300,9 +316,9 @@ pub(super) fn hex(digits: &str) -> Option<Vec<u8>> {
     Some(digits.chunks(2).map(|pair| pair.iter().fold(0, |byte, digit| byte << 4 | digit)).collect())
 }
 
-fn unfit(one: &Type, value: &Value) -> Fault {
+fn unfit(one: &AvroType, value: &Value) -> ValueFault {
     let logical = one.properties.get("logicalType").filter(|_| one.logical.is_some()).and_then(Value::as_str);
-    Fault::new(format!(
+    ValueFault::new(format!(
         "{} is not a valid {}",
         short(value),
         logical.map_or_else(|| one.kind.tag(), str::to_owned)

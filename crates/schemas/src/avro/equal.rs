@@ -2,10 +2,10 @@
 
 use std::collections::HashSet;
 
-use super::types::{Id, Kind, Types};
+use super::types::{AvroKind, AvroTypeId, Types};
 
 /// Returns whether two types have the same values and properties, ignoring documentation and aliases.
-pub(super) fn equal(types: &Types, one: Id, other: Id) -> bool {
+pub(super) fn equal(types: &Types, one: AvroTypeId, other: AvroTypeId) -> bool {
     let mut seen = HashSet::new();
     let mut open = vec![(one, other)];
     while let Some((one, other)) = open.pop() {
@@ -17,17 +17,17 @@ pub(super) fn equal(types: &Types, one: Id, other: Id) -> bool {
             return false;
         }
         match (&left.kind, &right.kind) {
-            (Kind::Array(one), Kind::Array(other)) | (Kind::Map(one), Kind::Map(other)) => {
+            (AvroKind::Array(one), AvroKind::Array(other)) | (AvroKind::Map(one), AvroKind::Map(other)) => {
                 open.push((*one, *other))
             }
-            (Kind::Union(ones), Kind::Union(others)) if ones.len() == others.len() => {
+            (AvroKind::Union(ones), AvroKind::Union(others)) if ones.len() == others.len() => {
                 open.extend(ones.iter().copied().zip(others.iter().copied()));
             }
-            (Kind::Union(_), Kind::Union(_)) => return false,
-            (Kind::Enum(_, ones), Kind::Enum(_, others)) if ones.list != others.list => return false,
-            (Kind::Fixed(_, one), Kind::Fixed(_, other)) if one != other => return false,
-            (Kind::Later(_), _) | (_, Kind::Later(_)) => {}
-            (Kind::Record(_, ones), Kind::Record(_, others)) => {
+            (AvroKind::Union(_), AvroKind::Union(_)) => return false,
+            (AvroKind::Enum(_, ones), AvroKind::Enum(_, others)) if ones.list != others.list => return false,
+            (AvroKind::Fixed(_, one), AvroKind::Fixed(_, other)) if one != other => return false,
+            (AvroKind::Later(_), _) | (_, AvroKind::Later(_)) => {}
+            (AvroKind::Record(_, ones), AvroKind::Record(_, others)) => {
                 let same = ones.len() == others.len()
                     && ones.iter().zip(others).all(|(one, other)| {
                         one.name == other.name

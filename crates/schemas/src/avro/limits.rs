@@ -1,6 +1,6 @@
 //! Limits for encoding and decoding values, whose counts and nesting are untrusted.
 
-use crate::fault::Fault;
+use crate::fault::ValueFault;
 
 /// The maximum nesting depth of values. Deeper JSON could not be parsed again.
 const MAX_DEPTH: usize = 100;
@@ -12,20 +12,20 @@ const MAX_MEMORY: usize = 256 << 20;
 pub(super) const VALUE: usize = 64;
 
 /// The remaining budget for one record.
-pub(super) struct Limits {
+pub(super) struct ValueBudget {
     left: usize,
     depth: usize,
 }
 
-impl Limits {
+impl ValueBudget {
     /// Returns the limits for a record of this size: far more than real values need, but low enough that a small record
     /// cannot exhaust memory.
     pub(super) fn of(bytes: usize) -> Self {
-        Limits { left: bytes.saturating_mul(256).saturating_add(1024 * 1024).min(MAX_MEMORY), depth: 0 }
+        ValueBudget { left: bytes.saturating_mul(256).saturating_add(1024 * 1024).min(MAX_MEMORY), depth: 0 }
     }
 
     /// Accounts for memory.
-    pub(super) fn spend(&mut self, bytes: usize) -> Result<(), Fault> {
+    pub(super) fn spend(&mut self, bytes: usize) -> Result<(), ValueFault> {
         match self.left.checked_sub(bytes) {
             Some(left) => {
                 self.left = left;
@@ -33,15 +33,15 @@ impl Limits {
             }
             None => {
                 self.left = 0;
-                Err(Fault::new("too many values for the size of the record"))
+                Err(ValueFault::new("too many values for the size of the record"))
             }
         }
     }
 
-    pub(super) fn enter(&mut self) -> Result<(), Fault> {
+    pub(super) fn enter(&mut self) -> Result<(), ValueFault> {
         self.depth += 1;
         if self.depth > MAX_DEPTH {
-            return Err(Fault::new(format!("values nest deeper than {MAX_DEPTH} levels")));
+            return Err(ValueFault::new(format!("values nest deeper than {MAX_DEPTH} levels")));
         }
         Ok(())
     }

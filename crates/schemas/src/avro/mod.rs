@@ -27,18 +27,18 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use self::parse::Parser;
-use self::types::{Id, Kind, Types};
+use self::parse::AvroParser;
+use self::types::{AvroKind, AvroTypeId, Types};
 use crate::{Invalid, JsonForm, Misfit, Referred};
 
 /// An Apache Avro schema. Its functions mirror those of [`ParsedSchema`](crate::ParsedSchema).
 #[derive(Clone, Debug)]
-pub struct AvroSchema(Arc<Inner>);
+pub struct AvroSchema(Arc<AvroSchemaInner>);
 
 #[derive(Debug)]
-struct Inner {
+struct AvroSchemaInner {
     types: Types,
-    root: Id,
+    root: AvroTypeId,
     /// The types that referenced schemas define. The schema text contains only their names.
     known: HashSet<String>,
     canonical: String,
@@ -54,7 +54,7 @@ impl AvroSchema {
     }
 
     fn read(text: &str, references: &[Referred], strict: bool) -> Result<Self, Invalid> {
-        let mut parser = Parser::new(strict);
+        let mut parser = AvroParser::new(strict);
         let mut known = HashSet::new();
         for each in references {
             let id = parser
@@ -65,7 +65,7 @@ impl AvroSchema {
         let root = parser.read(text)?;
         let types = parser.types;
         let canonical = write::write(&types, root, known.clone(), false)?;
-        Ok(AvroSchema(Arc::new(Inner { types, root, known, canonical })))
+        Ok(AvroSchema(Arc::new(AvroSchemaInner { types, root, known, canonical })))
     }
 
     pub(crate) fn check_defaults(&self) -> Result<(), Invalid> {
@@ -77,14 +77,14 @@ impl AvroSchema {
     }
 
     pub(crate) fn normalized(&self) -> String {
-        let Inner { types, root, known, canonical } = &*self.0;
+        let AvroSchemaInner { types, root, known, canonical } = &*self.0;
         // Printing succeeded once, so it cannot fail here.
         write::write(types, *root, known.clone(), true).unwrap_or_else(|_| canonical.clone())
     }
 
     /// Returns the schema text with all referenced types inlined.
     pub fn resolved(&self) -> String {
-        let Inner { types, root, canonical, .. } = &*self.0;
+        let AvroSchemaInner { types, root, canonical, .. } = &*self.0;
         // The result may nest too deeply to be parsed again.
         write::write(types, *root, HashSet::new(), false).unwrap_or_else(|_| canonical.clone())
     }
@@ -103,7 +103,7 @@ impl AvroSchema {
 
     pub(crate) fn name(&self) -> Option<String> {
         match &self.0.types.get(self.0.root).kind {
-            Kind::Record(named, _) => Some(named.name.full()),
+            AvroKind::Record(named, _) => Some(named.name.full()),
             _ => None,
         }
     }

@@ -6,7 +6,9 @@ use serde_json::{Map, Value};
 
 use super::equal::equal;
 use super::logical::Logical;
-use super::types::{Field, Id, Kind, Name, Named, Order, Symbols, Type, Types};
+use super::types::{
+    AvroField, AvroKind, AvroName, AvroType, AvroTypeId, FieldOrder, NamedType, Symbols, Types,
+};
 use crate::Invalid;
 use crate::json_text::{self, short};
 
@@ -23,9 +25,9 @@ const MAX_NAMES: usize = 16 << 20;
 const MAX_FIXED: i64 = i32::MAX as i64 - 8;
 
 /// Parses a sequence of schemas. Each may use the types of earlier ones.
-pub(super) struct Parser {
+pub(super) struct AvroParser {
     pub(super) types: Types,
-    names: HashMap<String, Id>,
+    names: HashMap<String, AvroTypeId>,
     /// Whether the rules for new schemas apply: names must be ASCII.
     strict: bool,
     /// The remaining budget for names, in bytes.
@@ -34,13 +36,13 @@ pub(super) struct Parser {
     linked: usize,
 }
 
-impl Parser {
+impl AvroParser {
     pub(super) fn new(strict: bool) -> Self {
-        Parser { types: Types::new(), names: HashMap::new(), strict, room: MAX_NAMES, linked: 0 }
+        AvroParser { types: Types::new(), names: HashMap::new(), strict, room: MAX_NAMES, linked: 0 }
     }
 
     /// Parses a whole schema.
-    pub(super) fn read(&mut self, text: &str) -> Result<Id, Invalid> {
+    pub(super) fn read(&mut self, text: &str) -> Result<AvroTypeId, Invalid> {
         let json = json_text::read(text)?;
         let read = self.any(&json, "")?;
         self.link()?;
@@ -49,14 +51,14 @@ impl Parser {
         Ok(name.and_then(|name| self.names.get(&name).copied()).unwrap_or(read))
     }
 
-    fn any(&mut self, json: &Value, space: &str) -> Result<Id, Invalid> {
+    fn any(&mut self, json: &Value, space: &str) -> Result<AvroTypeId, Invalid> {
         match json {
             Value::String(name) => self.named(name, space),
             Value::Object(object) => self.object(object, space),
             Value::Array(branches) => {
                 let branches =
                     branches.iter().map(|branch| self.any(branch, space)).collect::<Result<_, _>>()?;
-                Ok(self.types.add(Kind::Union(branches).into()))
+                Ok(self.types.add(AvroKind::Union(branches).into()))
             }
             other => Err(Invalid(format!(
                 "a type must be a name, an object or an array, but found {}",
@@ -66,8 +68,8 @@ impl Parser {
     }
 
     /// Resolves a type name in this namespace, or else in the null namespace.
-    fn named(&mut self, name: &str, space: &str) -> Result<Id, Invalid> {
-        if let Some(primitive) = Kind::primitive(name) {
+    fn named(&mut self, name: &str, space: &str) -> Result<AvroTypeId, Invalid> {
+        if let Some(primitive) = AvroKind::primitive(name) {
             return Ok(self.types.add(primitive.into()));
         }
         self.make_room(name, space)?;
@@ -75,7 +77,7 @@ impl Parser {
             if space.is_empty() || name.contains('.') { name.to_owned() } else { format!("{space}.{name}") };
         Ok(match self.names.get(&full).or_else(|| self.names.get(name)) {
             Some(id) => *id,
-            None => self.types.add(Kind::Later(full).into()),
+            None => self.types.add(AvroKind::Later(full).into()),
         })
     }
 
@@ -88,19 +90,19 @@ impl Parser {
         Ok(())
     }
 
-    fn object(&mut self, object: &Map<String, Value>, space: &str) -> Result<Id, Invalid> {
+    fn object(&mut self, object: &Map<String, Value>, space: &str) -> Result<AvroTypeId, Invalid> {
         let word = text(object, "type").ok_or_else(|| lacks(object, "a \"type\" that is a name"))?;
         let kind = match word {
             "record" | "error" => return self.record(object, space, word == "error"),
             "enum" => return self.symbols(object, space),
             "fixed" => return self.fixed(object, space),
-            "array" => {
-                Kind::Array(self.any(object.get("items").ok_or_else(|| lacks(object, "\"items\""))?, space)?)
-            }
-            "map" => {
-                Kind::Map(self.any(object.get("values").ok_or_else(|| lacks(object, "\"values\""))?, space)?)
-            }
-            _ => match Kind::primitive(word) {
+            "array" => AvroKind::Array(
+                self.any(object.get("items").ok_or_else(|| lacks(object, "\"items\""))?, space)?,
+            ),
+            "map" => AvroKind::Map(
+                self.any(object.get("values").ok_or_else(|| lacks(object, "\"values\""))?, space)?,
+            ),
+            _ => match AvroKind::primitive(word) {
                 Some(primitive) => primitive,
                 // This should be the bare name, but Avro's Java library accepted this form up to 1.12.1.
                 None => return self.named(word, space),
@@ -108,10 +110,15 @@ impl Parser {
         };
         let properties = properties(object, &TYPE_WORDS);
         let logical = Logical::of(&kind, &properties);
-        Ok(self.types.add(Type { kind, properties, logical }))
+        Ok(self.types.add(AvroType { kind, properties, logical }))
     }
 
-    fn record(&mut self, object: &Map<String, Value>, space: &str, is_error: bool) -> Result<Id, Invalid> {
+    fn record(
+        &mut self,
+        object: &Map<String, Value>,
+        space: &str,
+        is_error: bool,
+    ) -> Result<AvroTypeId, Invalid> {
         let mut named = self.head(object, space)?;
         named.is_error = is_error;
         let Some(Value::Array(list)) = object.get("fields") else {
@@ -126,10 +133,10 @@ impl Parser {
             }
             fields.push(field);
         }
-        self.define(object, Kind::Record(Box::new(named), fields))
+        self.define(object, AvroKind::Record(Box::new(named), fields))
     }
 
-    fn field(&mut self, json: &Value, record: &Name) -> Result<Field, Invalid> {
+    fn field(&mut self, json: &Value, record: &AvroName) -> Result<AvroField, Invalid> {
         let object = json.as_object().ok_or_else(|| {
             Invalid(format!("a field of {} must be an object, but found {}", record.full(), short(json)))
         })?;
@@ -137,11 +144,11 @@ impl Parser {
         self.check_name(name, "field name")?;
         let of = self.any(object.get("type").ok_or_else(|| lacks(object, "a \"type\""))?, &record.space)?;
         let order = match object.get("order") {
-            None => Order::Ascending,
+            None => FieldOrder::Ascending,
             Some(value) => match value.as_str().map(str::to_ascii_lowercase).as_deref() {
-                Some("ascending") => Order::Ascending,
-                Some("descending") => Order::Descending,
-                Some("ignore") => Order::Ignore,
+                Some("ascending") => FieldOrder::Ascending,
+                Some("descending") => FieldOrder::Descending,
+                Some("ignore") => FieldOrder::Ignore,
                 _ => {
                     return Err(Invalid(format!(
                         "invalid \"order\" of field {name}: {}; expected ascending, descending or ignore",
@@ -151,14 +158,15 @@ impl Parser {
             },
         };
         let mut default = object.get("default").cloned();
-        if let (Kind::Float | Kind::Double, Some(Value::String(text))) = (&self.types.get(of).kind, &default)
+        if let (AvroKind::Float | AvroKind::Double, Some(Value::String(text))) =
+            (&self.types.get(of).kind, &default)
         {
             default =
                 Some(number(text).ok_or_else(|| {
                     Invalid(format!("the default of field {name}, {text:?}, is not a number"))
                 })?);
         }
-        Ok(Field {
+        Ok(AvroField {
             name: name.to_owned(),
             of,
             doc: text(object, "doc").map(str::to_owned),
@@ -169,7 +177,7 @@ impl Parser {
         })
     }
 
-    fn symbols(&mut self, object: &Map<String, Value>, space: &str) -> Result<Id, Invalid> {
+    fn symbols(&mut self, object: &Map<String, Value>, space: &str) -> Result<AvroTypeId, Invalid> {
         let named = self.head(object, space)?;
         let Some(Value::Array(list)) = object.get("symbols") else {
             return Err(lacks(object, "\"symbols\""));
@@ -191,34 +199,34 @@ impl Parser {
                 named.name.full()
             )));
         }
-        self.define(object, Kind::Enum(Box::new(named), Symbols { list: symbols, default }))
+        self.define(object, AvroKind::Enum(Box::new(named), Symbols { list: symbols, default }))
     }
 
-    fn fixed(&mut self, object: &Map<String, Value>, space: &str) -> Result<Id, Invalid> {
+    fn fixed(&mut self, object: &Map<String, Value>, space: &str) -> Result<AvroTypeId, Invalid> {
         let named = self.head(object, space)?;
         let size = object.get("size").and_then(Value::as_i64).filter(|size| (0..=MAX_FIXED).contains(size));
         let size = size.and_then(|size| usize::try_from(size).ok());
         let size = size.ok_or_else(|| lacks(object, "a \"size\" that is a number of bytes"))?;
-        self.define(object, Kind::Fixed(Box::new(named), size))
+        self.define(object, AvroKind::Fixed(Box::new(named), size))
     }
 
     /// Parses the attributes that all named types share.
-    fn head(&mut self, object: &Map<String, Value>, space: &str) -> Result<Named, Invalid> {
+    fn head(&mut self, object: &Map<String, Value>, space: &str) -> Result<NamedType, Invalid> {
         let name = text(object, "name").ok_or_else(|| lacks(object, "a \"name\""))?;
-        let name = Name::new(name, text(object, "namespace").unwrap_or(space));
+        let name = AvroName::new(name, text(object, "namespace").unwrap_or(space));
         self.make_room(&name.name, &name.space)?;
         self.check_name(&name.name, "type name")?;
         if self.strict && !name.space.is_empty() {
             name.space.split('.').try_for_each(|part| self.check_name(part, "namespace component"))?;
         }
         let full = name.full();
-        if Kind::primitive(&full).is_some() {
+        if AvroKind::primitive(&full).is_some() {
             return Err(Invalid(format!("cannot redefine the primitive type {full}")));
         }
         let mut others = Vec::new();
         let mut seen = HashSet::new();
         for alias in aliases(object)? {
-            let alias = Name::new(&alias, &name.space);
+            let alias = AvroName::new(&alias, &name.space);
             self.make_room(&alias.name, &alias.space)?;
             if self.strict {
                 self.check_name(&alias.name, "alias name")?;
@@ -227,16 +235,17 @@ impl Parser {
                 others.push(alias);
             }
         }
-        Ok(Named { name, doc: text(object, "doc").map(str::to_owned), aliases: others, is_error: false })
+        Ok(NamedType { name, doc: text(object, "doc").map(str::to_owned), aliases: others, is_error: false })
     }
 
     /// Adds a named type.
-    fn define(&mut self, object: &Map<String, Value>, kind: Kind) -> Result<Id, Invalid> {
-        let reserved = TYPE_WORDS.iter().copied().chain(matches!(kind, Kind::Enum(..)).then_some("default"));
+    fn define(&mut self, object: &Map<String, Value>, kind: AvroKind) -> Result<AvroTypeId, Invalid> {
+        let reserved =
+            TYPE_WORDS.iter().copied().chain(matches!(kind, AvroKind::Enum(..)).then_some("default"));
         let properties = properties(object, &reserved.collect::<Vec<_>>());
         let logical = Logical::of(&kind, &properties);
         let name = kind.tag();
-        let id = self.types.add(Type { kind, properties, logical });
+        let id = self.types.add(AvroType { kind, properties, logical });
         match self.names.get(&name) {
             Some(known) if !equal(&self.types, *known, id) => {
                 Err(Invalid(format!("{name} is defined twice")))
@@ -253,14 +262,14 @@ impl Parser {
     fn link(&mut self) -> Result<(), Invalid> {
         let mut later = HashMap::new();
         for (id, each) in self.types.iter().enumerate().skip(self.linked) {
-            if let Kind::Later(name) = &each.kind {
+            if let AvroKind::Later(name) = &each.kind {
                 let known = self.names.get(name);
                 later.insert(id, *known.ok_or_else(|| Invalid(format!("type {name} is not defined")))?);
             }
         }
         self.types.replace_uses(self.linked, |id| later.get(&id).copied().unwrap_or(id));
         for each in self.types.iter().skip(self.linked) {
-            if let Kind::Union(branches) = &each.kind {
+            if let AvroKind::Union(branches) = &each.kind {
                 self.check_union(branches)?;
             }
         }
@@ -268,11 +277,11 @@ impl Parser {
         Ok(())
     }
 
-    fn check_union(&self, branches: &[Id]) -> Result<(), Invalid> {
+    fn check_union(&self, branches: &[AvroTypeId]) -> Result<(), Invalid> {
         let mut seen = HashSet::new();
         for branch in branches {
             let kind = &self.types.get(*branch).kind;
-            if matches!(kind, Kind::Union(_)) {
+            if matches!(kind, AvroKind::Union(_)) {
                 return Err(Invalid("a union cannot directly contain another union".to_owned()));
             }
             let tag = kind.tag();

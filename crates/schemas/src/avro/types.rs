@@ -5,27 +5,27 @@ use serde_json::{Map, Value};
 use super::logical::Logical;
 
 /// The index of a type in its schema's type list.
-pub(super) type Id = usize;
+pub(super) type AvroTypeId = usize;
 
 /// All types of a schema. Types refer to each other by index, so that they can be recursive.
 #[derive(Clone, Debug)]
 pub(super) struct Types {
-    list: Vec<Type>,
+    list: Vec<AvroType>,
     /// The fallback for an invalid index.
-    null: Type,
+    null: AvroType,
 }
 
 /// One type.
 #[derive(Clone, Debug)]
-pub(super) struct Type {
-    pub(super) kind: Kind,
+pub(super) struct AvroType {
+    pub(super) kind: AvroKind,
     /// Custom properties, and the attributes of the logical type.
     pub(super) properties: Map<String, Value>,
     pub(super) logical: Option<Logical>,
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Kind {
+pub(super) enum AvroKind {
     Null,
     Boolean,
     Int,
@@ -34,29 +34,29 @@ pub(super) enum Kind {
     Double,
     Bytes,
     String,
-    Array(Id),
-    Map(Id),
-    Union(Vec<Id>),
-    Record(Box<Named>, Vec<Field>),
-    Enum(Box<Named>, Symbols),
-    Fixed(Box<Named>, usize),
+    Array(AvroTypeId),
+    Map(AvroTypeId),
+    Union(Vec<AvroTypeId>),
+    Record(Box<NamedType>, Vec<AvroField>),
+    Enum(Box<NamedType>, Symbols),
+    Fixed(Box<NamedType>, usize),
     /// A forward reference. None remain once a schema is parsed.
     Later(String),
 }
 
 /// The attributes that record, enum and `fixed` types share.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Named {
-    pub(super) name: Name,
+pub(super) struct NamedType {
+    pub(super) name: AvroName,
     pub(super) doc: Option<String>,
-    pub(super) aliases: Vec<Name>,
+    pub(super) aliases: Vec<AvroName>,
     /// A record that was declared as an `error`.
     pub(super) is_error: bool,
 }
 
 /// A name and its namespace, which is empty if there is none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Name {
+pub(super) struct AvroName {
     pub(super) space: String,
     pub(super) name: String,
 }
@@ -69,28 +69,28 @@ pub(super) struct Symbols {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Field {
+pub(super) struct AvroField {
     pub(super) name: String,
-    pub(super) of: Id,
+    pub(super) of: AvroTypeId,
     pub(super) doc: Option<String>,
     pub(super) default: Option<Value>,
-    pub(super) order: Order,
+    pub(super) order: FieldOrder,
     pub(super) aliases: Vec<String>,
     pub(super) properties: Map<String, Value>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Order {
+pub(super) enum FieldOrder {
     Ascending,
     Descending,
     Ignore,
 }
 
-impl Name {
+impl AvroName {
     /// Resolves `text` within a namespace.
     pub(super) fn new(text: &str, space: &str) -> Self {
         let (space, name) = text.rsplit_once('.').unwrap_or((space, text));
-        Name { space: space.to_owned(), name: name.to_owned() }
+        AvroName { space: space.to_owned(), name: name.to_owned() }
     }
 
     pub(super) fn full(&self) -> String {
@@ -98,18 +98,18 @@ impl Name {
     }
 }
 
-impl Kind {
+impl AvroKind {
     /// Returns the primitive type with this name.
-    pub(super) fn primitive(name: &str) -> Option<Kind> {
+    pub(super) fn primitive(name: &str) -> Option<AvroKind> {
         Some(match name {
-            "null" => Kind::Null,
-            "boolean" => Kind::Boolean,
-            "int" => Kind::Int,
-            "long" => Kind::Long,
-            "float" => Kind::Float,
-            "double" => Kind::Double,
-            "bytes" => Kind::Bytes,
-            "string" => Kind::String,
+            "null" => AvroKind::Null,
+            "boolean" => AvroKind::Boolean,
+            "int" => AvroKind::Int,
+            "long" => AvroKind::Long,
+            "float" => AvroKind::Float,
+            "double" => AvroKind::Double,
+            "bytes" => AvroKind::Bytes,
+            "string" => AvroKind::String,
             _ => return None,
         })
     }
@@ -117,26 +117,26 @@ impl Kind {
     /// Returns the type keyword: `int`, `record` and so on.
     pub(super) fn word(&self) -> &'static str {
         match self {
-            Kind::Null => "null",
-            Kind::Boolean => "boolean",
-            Kind::Int => "int",
-            Kind::Long => "long",
-            Kind::Float => "float",
-            Kind::Double => "double",
-            Kind::Bytes => "bytes",
-            Kind::String => "string",
-            Kind::Array(_) => "array",
-            Kind::Map(_) => "map",
-            Kind::Union(_) => "union",
-            Kind::Record(..) | Kind::Later(_) => "record",
-            Kind::Enum(..) => "enum",
-            Kind::Fixed(..) => "fixed",
+            AvroKind::Null => "null",
+            AvroKind::Boolean => "boolean",
+            AvroKind::Int => "int",
+            AvroKind::Long => "long",
+            AvroKind::Float => "float",
+            AvroKind::Double => "double",
+            AvroKind::Bytes => "bytes",
+            AvroKind::String => "string",
+            AvroKind::Array(_) => "array",
+            AvroKind::Map(_) => "map",
+            AvroKind::Union(_) => "union",
+            AvroKind::Record(..) | AvroKind::Later(_) => "record",
+            AvroKind::Enum(..) => "enum",
+            AvroKind::Fixed(..) => "fixed",
         }
     }
 
-    pub(super) fn named(&self) -> Option<&Named> {
+    pub(super) fn named(&self) -> Option<&NamedType> {
         match self {
-            Kind::Record(named, _) | Kind::Enum(named, _) | Kind::Fixed(named, _) => Some(named),
+            AvroKind::Record(named, _) | AvroKind::Enum(named, _) | AvroKind::Fixed(named, _) => Some(named),
             _ => None,
         }
     }
@@ -144,44 +144,44 @@ impl Kind {
     /// Returns the name that identifies this type in a union: its full name or its keyword.
     pub(super) fn tag(&self) -> String {
         match self {
-            Kind::Later(name) => name.clone(),
+            AvroKind::Later(name) => name.clone(),
             _ => self.named().map_or_else(|| self.word().to_owned(), |named| named.name.full()),
         }
     }
 }
 
-impl From<Kind> for Type {
-    fn from(kind: Kind) -> Self {
-        Type { kind, properties: Map::new(), logical: None }
+impl From<AvroKind> for AvroType {
+    fn from(kind: AvroKind) -> Self {
+        AvroType { kind, properties: Map::new(), logical: None }
     }
 }
 
 impl Types {
     pub(super) fn new() -> Self {
-        Types { list: Vec::new(), null: Kind::Null.into() }
+        Types { list: Vec::new(), null: AvroKind::Null.into() }
     }
 
-    pub(super) fn add(&mut self, one: Type) -> Id {
+    pub(super) fn add(&mut self, one: AvroType) -> AvroTypeId {
         self.list.push(one);
         self.list.len() - 1
     }
 
     /// Returns a type by index. Indexes come from [`add`](Self::add), so they are always valid.
-    pub(super) fn get(&self, id: Id) -> &Type {
+    pub(super) fn get(&self, id: AvroTypeId) -> &AvroType {
         self.list.get(id).unwrap_or(&self.null)
     }
 
-    pub(super) fn iter(&self) -> std::slice::Iter<'_, Type> {
+    pub(super) fn iter(&self) -> std::slice::Iter<'_, AvroType> {
         self.list.iter()
     }
 
     /// Maps every type reference through `of`, in the types from `start` onwards.
-    pub(super) fn replace_uses(&mut self, start: Id, of: impl Fn(Id) -> Id) {
+    pub(super) fn replace_uses(&mut self, start: AvroTypeId, of: impl Fn(AvroTypeId) -> AvroTypeId) {
         for each in self.list.iter_mut().skip(start) {
             match &mut each.kind {
-                Kind::Array(used) | Kind::Map(used) => *used = of(*used),
-                Kind::Union(branches) => branches.iter_mut().for_each(|used| *used = of(*used)),
-                Kind::Record(_, fields) => fields.iter_mut().for_each(|field| field.of = of(field.of)),
+                AvroKind::Array(used) | AvroKind::Map(used) => *used = of(*used),
+                AvroKind::Union(branches) => branches.iter_mut().for_each(|used| *used = of(*used)),
+                AvroKind::Record(_, fields) => fields.iter_mut().for_each(|field| field.of = of(field.of)),
                 _ => {}
             }
         }

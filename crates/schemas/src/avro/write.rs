@@ -6,7 +6,7 @@ use std::collections::{HashMap, HashSet};
 use serde_json::{Map, Number, Value};
 
 use super::logical::Logical;
-use super::types::{Field, Id, Kind, Name, Named, Order, Type, Types};
+use super::types::{AvroField, AvroKind, AvroName, AvroType, AvroTypeId, FieldOrder, NamedType, Types};
 use crate::Invalid;
 use crate::json_text::{self, sorted};
 
@@ -20,26 +20,26 @@ const TYPE_NAMES: [&str; 14] = [
 /// defaults are normalized to their types.
 pub(super) fn write(
     types: &Types,
-    root: Id,
+    root: AvroTypeId,
     known: HashSet<String>,
     normal: bool,
 ) -> Result<String, Invalid> {
-    let mut writer = Writer { types, known, normal, places: HashMap::new(), out: String::new() };
+    let mut writer = AvroPrinter { types, known, normal, places: HashMap::new(), out: String::new() };
     writer.any(root, "", 0)?;
     Ok(writer.out)
 }
 
-struct Writer<'a> {
+struct AvroPrinter<'a> {
     types: &'a Types,
     known: HashSet<String>,
     normal: bool,
     /// Field types by field name, for records that are printed as defaults.
-    places: HashMap<Id, HashMap<&'a str, Id>>,
+    places: HashMap<AvroTypeId, HashMap<&'a str, AvroTypeId>>,
     out: String,
 }
 
-impl<'a> Writer<'a> {
-    fn any(&mut self, id: Id, space: &str, depth: usize) -> Result<(), Invalid> {
+impl<'a> AvroPrinter<'a> {
+    fn any(&mut self, id: AvroTypeId, space: &str, depth: usize) -> Result<(), Invalid> {
         if depth >= json_text::MAX_DEPTH {
             return Err(Invalid(format!(
                 "the schema's types nest deeper than {} levels of JSON; move some of them to referenced \
@@ -55,7 +55,7 @@ impl<'a> Writer<'a> {
             return Ok(());
         }
         match &one.kind {
-            Kind::Union(branches) => {
+            AvroKind::Union(branches) => {
                 self.out.push('[');
                 for (at, branch) in branches.iter().enumerate() {
                     self.comma(at);
@@ -63,14 +63,14 @@ impl<'a> Writer<'a> {
                 }
                 self.out.push(']');
             }
-            Kind::Array(used) | Kind::Map(used) => {
-                let word = if matches!(one.kind, Kind::Array(_)) { "items" } else { "values" };
+            AvroKind::Array(used) | AvroKind::Map(used) => {
+                let word = if matches!(one.kind, AvroKind::Array(_)) { "items" } else { "values" };
                 self.begin(one.kind.word());
                 self.key(word);
                 self.any(*used, space, depth + 1)?;
                 self.end(one, None);
             }
-            Kind::Record(named, fields) => {
+            AvroKind::Record(named, fields) => {
                 self.begin(if named.is_error && !self.normal { "error" } else { "record" });
                 self.name(named, space);
                 self.key("fields");
@@ -82,7 +82,7 @@ impl<'a> Writer<'a> {
                 self.out.push(']');
                 self.end(one, Some(named));
             }
-            Kind::Enum(named, symbols) => {
+            AvroKind::Enum(named, symbols) => {
                 self.begin("enum");
                 self.name(named, space);
                 self.key("symbols");
@@ -94,7 +94,7 @@ impl<'a> Writer<'a> {
                 }
                 self.end(one, Some(named));
             }
-            Kind::Fixed(named, size) => {
+            AvroKind::Fixed(named, size) => {
                 self.begin("fixed");
                 self.name(named, space);
                 self.key("size");
@@ -110,7 +110,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    fn field(&mut self, field: &Field, space: &str, depth: usize) -> Result<(), Invalid> {
+    fn field(&mut self, field: &AvroField, space: &str, depth: usize) -> Result<(), Invalid> {
         self.out.push_str("{\"name\":");
         json_text::write_string(&mut self.out, &field.name);
         self.key("type");
@@ -127,9 +127,9 @@ impl<'a> Writer<'a> {
             json_text::write(&mut self.out, &default);
         }
         match field.order {
-            Order::Ascending => {}
-            Order::Descending => self.text("order", "descending"),
-            Order::Ignore => self.text("order", "ignore"),
+            FieldOrder::Ascending => {}
+            FieldOrder::Descending => self.text("order", "descending"),
+            FieldOrder::Ignore => self.text("order", "ignore"),
         }
         let mut aliases = field.aliases.clone();
         if self.normal {
@@ -143,32 +143,33 @@ impl<'a> Writer<'a> {
 
     /// Normalizes a default to its type, so that 1 and 1.0 print the same for a `double`. Returns `None` if it does not
     /// match the type.
-    fn normal_default(&mut self, id: Id, value: &Value) -> Option<Value> {
+    fn normal_default(&mut self, id: AvroTypeId, value: &Value) -> Option<Value> {
         let types: &'a Types = self.types;
         let kind = &types.get(id).kind;
         Some(match (value, kind) {
             (Value::Null, _) => Value::Null,
-            (value, Kind::Union(branches)) => {
+            (value, AvroKind::Union(branches)) => {
                 let mut others =
-                    branches.iter().filter(|branch| !matches!(types.get(**branch).kind, Kind::Null));
+                    branches.iter().filter(|branch| !matches!(types.get(**branch).kind, AvroKind::Null));
                 return others.find_map(|branch| self.normal_default(*branch, value));
             }
-            (Value::Number(number), Kind::Double) => float(number.as_f64()?)?,
-            (Value::Number(number), Kind::Float) => {
+            (Value::Number(number), AvroKind::Double) => float(number.as_f64()?)?,
+            (Value::Number(number), AvroKind::Float) => {
                 // Use the shortest digits that round-trip as a `float`.
                 float((number.as_f64()? as f32).to_string().parse().ok()?)?
             }
-            (Value::Number(number), Kind::Int | Kind::Long) if !number.is_f64() => value.clone(),
+            (Value::Number(number), AvroKind::Int | AvroKind::Long) if !number.is_f64() => value.clone(),
             (Value::Number(_), _) => return None,
-            (Value::String(_), Kind::String | Kind::Enum(..) | Kind::Bytes | Kind::Fixed(..)) => {
-                value.clone()
-            }
-            (Value::String(_), Kind::Float | Kind::Double) => value.clone(),
+            (
+                Value::String(_),
+                AvroKind::String | AvroKind::Enum(..) | AvroKind::Bytes | AvroKind::Fixed(..),
+            ) => value.clone(),
+            (Value::String(_), AvroKind::Float | AvroKind::Double) => value.clone(),
             (Value::String(_), _) => return None,
-            (Value::Array(list), Kind::Array(items)) => {
+            (Value::Array(list), AvroKind::Array(items)) => {
                 list.iter().map(|each| self.normal_default(*items, each).unwrap_or(Value::Null)).collect()
             }
-            (Value::Object(map), Kind::Map(_) | Kind::Record(..)) => {
+            (Value::Object(map), AvroKind::Map(_) | AvroKind::Record(..)) => {
                 let mut inner = Map::new();
                 for (name, value) in map {
                     let value = match self.place(id, name) {
@@ -184,11 +185,11 @@ impl<'a> Writer<'a> {
     }
 
     /// Returns the type of the member with this name in a map or record.
-    fn place(&mut self, id: Id, name: &str) -> Option<Id> {
+    fn place(&mut self, id: AvroTypeId, name: &str) -> Option<AvroTypeId> {
         match &self.types.get(id).kind {
-            Kind::Map(values) => Some(*values),
-            Kind::Record(_, fields) => {
-                let of = |field: &'a Field| (field.name.as_str(), field.of);
+            AvroKind::Map(values) => Some(*values),
+            AvroKind::Record(_, fields) => {
+                let of = |field: &'a AvroField| (field.name.as_str(), field.of);
                 let places = self.places.entry(id).or_insert_with(|| fields.iter().map(of).collect());
                 places.get(name).copied()
             }
@@ -202,7 +203,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Prints a type's name, and its namespace if that differs from the enclosing one.
-    fn name(&mut self, named: &Named, space: &str) {
+    fn name(&mut self, named: &NamedType, space: &str) {
         self.text("name", &named.name.name);
         if named.name.space != space {
             self.text("namespace", &named.name.space);
@@ -212,10 +213,10 @@ impl<'a> Writer<'a> {
         }
     }
 
-    fn end(&mut self, one: &Type, named: Option<&Named>) {
+    fn end(&mut self, one: &AvroType, named: Option<&NamedType>) {
         self.properties(&one.properties, one.logical);
         if let Some(named) = named {
-            let mut aliases: Vec<&Name> = named.aliases.iter().collect();
+            let mut aliases: Vec<&AvroName> = named.aliases.iter().collect();
             if self.normal {
                 // Aliases without a namespace sort first, as if they began with a dot.
                 aliases.sort_by_key(|alias| {
@@ -271,7 +272,7 @@ impl<'a> Writer<'a> {
 }
 
 /// Formats a name relative to a namespace.
-fn qualified(name: &Name, space: &str) -> String {
+fn qualified(name: &AvroName, space: &str) -> String {
     if !name.space.is_empty() && name.space == space && !TYPE_NAMES.contains(&name.name.as_str()) {
         name.name.clone()
     } else {

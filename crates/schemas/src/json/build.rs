@@ -4,10 +4,13 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use serde_json::{Map, Value};
 
-use super::documents::{Documents, Index, Place};
-use super::draft::Draft;
-use super::model::{How, Id, Kind, Lists, Model, Numbers, Objects, Others, Rule, Texts};
-use super::pattern::Pattern;
+use super::documents::{DocumentLocation, ReferenceIndex, SchemaDocuments};
+use super::draft::JsonSchemaDraft;
+use super::model::{
+    AdditionalRule, ArrayRules, Combinator, Constraint, Model, NumberRules, ObjectRules, RuleId, SchemaRule,
+    StringRules,
+};
+use super::pattern::LazyRegex;
 use crate::Invalid;
 use crate::json_text::short;
 
@@ -38,10 +41,11 @@ const OF_OBJECTS: &[&str] = &[
 ];
 
 /// Adds the rules of a schema to a model.
-pub(super) fn build(documents: &Documents, model: &mut Model) -> Result<Id, Invalid> {
+pub(super) fn build(documents: &SchemaDocuments, model: &mut Model) -> Result<RuleId, Invalid> {
     let index = documents.index()?;
-    let draft = Draft::of(documents.root().value);
-    let mut builder = Builder { index: &index, draft, model, known: HashMap::new(), referred: Vec::new() };
+    let draft = JsonSchemaDraft::of(documents.root().value);
+    let mut builder =
+        ModelBuilder { index: &index, draft, model, known: HashMap::new(), referred: Vec::new() };
     let root = builder.schema(documents.root())?;
     while let Some((id, place)) = builder.referred.pop() {
         builder.fill(id, place)?;
@@ -50,18 +54,18 @@ pub(super) fn build(documents: &Documents, model: &mut Model) -> Result<Id, Inva
     Ok(root)
 }
 
-struct Builder<'a> {
-    index: &'a Index<'a>,
-    draft: Draft,
+struct ModelBuilder<'a> {
+    index: &'a ReferenceIndex<'a>,
+    draft: JsonSchemaDraft,
     model: &'a mut Model,
     /// Rules, by the memory address of their source.
-    known: HashMap<*const Value, Id>,
+    known: HashMap<*const Value, RuleId>,
     /// Reference targets that are yet to be built. Building them eagerly would recurse as deep as the reference chain.
-    referred: Vec<(Id, Place<'a>)>,
+    referred: Vec<(RuleId, DocumentLocation<'a>)>,
 }
 
-impl<'a> Builder<'a> {
-    fn schema(&mut self, place: Place<'a>) -> Result<Id, Invalid> {
+impl<'a> ModelBuilder<'a> {
+    fn schema(&mut self, place: DocumentLocation<'a>) -> Result<RuleId, Invalid> {
         let (id, new) = self.id_of(place);
         if new {
             self.fill(id, place)?;
@@ -70,20 +74,20 @@ impl<'a> Builder<'a> {
     }
 
     /// Returns the rule for a location, and whether it is yet to be built.
-    fn id_of(&mut self, place: Place<'a>) -> (Id, bool) {
+    fn id_of(&mut self, place: DocumentLocation<'a>) -> (RuleId, bool) {
         let address = std::ptr::from_ref(place.value);
         if let Some(id) = self.known.get(&address) {
             return (*id, false);
         }
-        let id = self.add(Kind::Anything);
+        let id = self.add(Constraint::Anything);
         self.known.insert(address, id);
         (id, true)
     }
 
-    fn fill(&mut self, id: Id, place: Place<'a>) -> Result<(), Invalid> {
+    fn fill(&mut self, id: RuleId, place: DocumentLocation<'a>) -> Result<(), Invalid> {
         let kind = match place.value {
-            Value::Bool(true) => Kind::Anything,
-            Value::Bool(false) => Kind::Nothing,
+            Value::Bool(true) => Constraint::Anything,
+            Value::Bool(false) => Constraint::Nothing,
             Value::Object(object) => self.object(place, object)?,
             other => {
                 return Err(Invalid(format!(
@@ -93,7 +97,7 @@ impl<'a> Builder<'a> {
             }
         };
         let leftover = match self.draft {
-            Draft::Of2019 | Draft::Of2020 => [
+            JsonSchemaDraft::Of2019 | JsonSchemaDraft::Of2020 => [
                 self.optional(place, place.value.get("unevaluatedProperties"))?,
                 self.optional(place, place.value.get("unevaluatedItems"))?,
             ],
@@ -108,13 +112,22 @@ impl<'a> Builder<'a> {
         Ok(())
     }
 
-    fn add(&mut self, kind: Kind) -> Id {
-        self.model.rules.push(Rule { kind, has_default: false, leftover: [None; 2], connect_bytes: false });
+    fn add(&mut self, kind: Constraint) -> RuleId {
+        self.model.rules.push(SchemaRule {
+            kind,
+            has_default: false,
+            leftover: [None; 2],
+            connect_bytes: false,
+        });
         self.model.rules.len() - 1
     }
 
     /// Builds the conjunction of a schema's keywords. Most schemas have keywords for only one type.
-    fn object(&mut self, place: Place<'a>, object: &'a Map<String, Value>) -> Result<Kind, Invalid> {
+    fn object(
+        &mut self,
+        place: DocumentLocation<'a>,
+        object: &'a Map<String, Value>,
+    ) -> Result<Constraint, Invalid> {
         let mut parts = Vec::new();
         for word in ["$ref", "$dynamicRef", "$recursiveRef"] {
             let Some(reference) = object.get(word) else { continue };
@@ -123,37 +136,39 @@ impl<'a> Builder<'a> {
                 Some(found) => {
                     let (id, new) = self.id_of(found);
                     self.referred.extend(new.then_some((id, found)));
-                    Kind::Same(id)
+                    Constraint::Same(id)
                 }
-                None => Kind::Anything,
+                None => Constraint::Anything,
             });
-            if self.draft < Draft::Of2019 {
+            if self.draft < JsonSchemaDraft::Of2019 {
                 // Sibling keywords are ignored.
-                return Ok(parts.pop().unwrap_or(Kind::Anything));
+                return Ok(parts.pop().unwrap_or(Constraint::Anything));
             }
         }
         if let Some(values) = object.get("enum") {
-            parts.push(Kind::Enum(list("enum", values)?.clone()));
+            parts.push(Constraint::Enum(list("enum", values)?.clone()));
         }
-        for (word, how) in [("allOf", How::All), ("anyOf", How::Any), ("oneOf", How::One)] {
+        for (word, how) in
+            [("allOf", Combinator::All), ("anyOf", Combinator::Any), ("oneOf", Combinator::One)]
+        {
             if let Some(schemas) = object.get(word) {
                 let mut seen: Vec<&Value> = Vec::new();
                 for each in list(word, schemas)? {
                     // Deduplicating large groups is not worth the time.
-                    if how == How::One || seen.len() > 100 || !seen.contains(&each) {
+                    if how == Combinator::One || seen.len() > 100 || !seen.contains(&each) {
                         seen.push(each);
                     }
                 }
                 let all =
                     seen.into_iter().map(|each| self.schema(place.at(each))).collect::<Result<_, _>>()?;
-                parts.push(Kind::Group(how, all));
+                parts.push(Constraint::Group(how, all));
             }
         }
         if let Some(schema) = object.get("not") {
-            parts.push(Kind::Not(self.schema(place.at(schema))?));
+            parts.push(Constraint::Not(self.schema(place.at(schema))?));
         }
-        if let Some(value) = object.get("const").filter(|_| self.draft > Draft::Four) {
-            parts.push(Kind::Const(value.clone()));
+        if let Some(value) = object.get("const").filter(|_| self.draft > JsonSchemaDraft::Four) {
+            parts.push(Constraint::Const(value.clone()));
         }
         match object.get("type") {
             None => {
@@ -181,44 +196,45 @@ impl<'a> Builder<'a> {
                     let kind = self.typed(place, object, name, true)?;
                     all.push(self.add(kind));
                 }
-                parts.push(Kind::Group(How::Any, all));
+                parts.push(Constraint::Group(Combinator::Any, all));
             }
         }
-        if self.draft >= Draft::Seven && ["if", "then", "else"].iter().any(|word| object.contains_key(*word))
+        if self.draft >= JsonSchemaDraft::Seven
+            && ["if", "then", "else"].iter().any(|word| object.contains_key(*word))
         {
             let [test, then, or_else] = ["if", "then", "else"].map(|word| object.get(word));
-            parts.push(Kind::Conditional([
+            parts.push(Constraint::Conditional([
                 self.optional(place, test)?,
                 self.optional(place, then)?,
                 self.optional(place, or_else)?,
             ]));
         }
         Ok(match parts.len() {
-            0 => Kind::Anything,
-            1 => parts.pop().unwrap_or(Kind::Anything),
-            _ => Kind::Group(How::All, parts.into_iter().map(|part| self.add(part)).collect()),
+            0 => Constraint::Anything,
+            1 => parts.pop().unwrap_or(Constraint::Anything),
+            _ => Constraint::Group(Combinator::All, parts.into_iter().map(|part| self.add(part)).collect()),
         })
     }
 
     /// Builds the constraints for one type, and optionally rejects all other types.
     fn typed(
         &mut self,
-        place: Place<'a>,
+        place: DocumentLocation<'a>,
         object: &'a Map<String, Value>,
         name: &str,
         only: bool,
-    ) -> Result<Kind, Invalid> {
+    ) -> Result<Constraint, Invalid> {
         let number = |word: &str| match object.get(word) {
             None => Ok(None),
             Some(value) => value.as_f64().map(Some).ok_or_else(|| wrong(word, "a number", value)),
         };
         Ok(match name {
-            "null" => Kind::Null,
-            "boolean" => Kind::Boolean,
+            "null" => Constraint::Null,
+            "boolean" => Constraint::Boolean,
             "number" | "integer" => {
                 // In the oldest draft these were booleans.
                 let limit = |word: &str| match object.get(word) {
-                    Some(Value::Bool(_)) if self.draft == Draft::Four => Ok(None),
+                    Some(Value::Bool(_)) if self.draft == JsonSchemaDraft::Four => Ok(None),
                     _ => number(word),
                 };
                 let multiple_of = number("multipleOf")?;
@@ -226,7 +242,7 @@ impl<'a> Builder<'a> {
                     return Err(Invalid("\"multipleOf\" must not be 0".to_owned()));
                 }
                 let switch = |word: &str| object.get(word) == Some(&Value::Bool(true));
-                Kind::Number(Box::new(Numbers {
+                Constraint::Number(Box::new(NumberRules {
                     only,
                     excluded: [switch("exclusiveMaximum"), switch("exclusiveMinimum")],
                     integer: name == "integer",
@@ -237,45 +253,45 @@ impl<'a> Builder<'a> {
                     multiple_of,
                 }))
             }
-            "string" => Kind::Text(Box::new(Texts {
+            "string" => Constraint::Text(Box::new(StringRules {
                 only,
                 longest: number("maxLength")?,
                 shortest: number("minLength")?,
                 pattern: match object.get("pattern") {
                     None => None,
-                    Some(pattern) => Some(Pattern::new(
+                    Some(pattern) => Some(LazyRegex::new(
                         pattern.as_str().ok_or_else(|| wrong("pattern", "a string", pattern))?,
                     )),
                 },
             })),
             "array" => {
-                let mut lists = Lists {
-                    sees_some: self.draft == Draft::Of2020,
-                    closes: self.draft >= Draft::Of2019,
+                let mut lists = ArrayRules {
+                    sees_some: self.draft == JsonSchemaDraft::Of2020,
+                    closes: self.draft >= JsonSchemaDraft::Of2019,
                     only,
                     most: number("maxItems")?,
                     least: number("minItems")?,
                     unique: object.get("uniqueItems") == Some(&Value::Bool(true)),
-                    ..Lists::default()
+                    ..ArrayRules::default()
                 };
                 self.items(place, object, &mut lists)?;
-                if self.draft >= Draft::Of2019 && object.contains_key("contains") {
+                if self.draft >= JsonSchemaDraft::Of2019 && object.contains_key("contains") {
                     lists.most_alike = number("maxContains")?;
                     lists.least_alike = number("minContains")?.or(Some(1.0));
                 }
-                Kind::List(Box::new(lists))
+                Constraint::List(Box::new(lists))
             }
             "object" => {
-                let mut objects = Objects {
+                let mut objects = ObjectRules {
                     only,
                     most: number("maxProperties")?,
                     least: number("minProperties")?,
                     others: self.others(place, object.get("additionalProperties"))?,
                     unevaluated: self.optional(place, object.get("unevaluatedProperties"))?,
-                    ..Objects::default()
+                    ..ObjectRules::default()
                 };
                 self.properties(place, object, &mut objects)?;
-                Kind::Object(Box::new(objects))
+                Constraint::Object(Box::new(objects))
             }
             _ => {
                 return Err(Invalid(format!(
@@ -288,24 +304,26 @@ impl<'a> Builder<'a> {
 
     fn items(
         &mut self,
-        place: Place<'a>,
+        place: DocumentLocation<'a>,
         object: &'a Map<String, Value>,
-        lists: &mut Lists,
+        lists: &mut ArrayRules,
     ) -> Result<(), Invalid> {
         let (first, others) = match (object.get("items"), object.get("prefixItems")) {
-            (others, Some(first)) if self.draft == Draft::Of2020 => (Some(first), others),
-            (Some(first @ Value::Array(_)), _) if self.draft < Draft::Of2020 => {
+            (others, Some(first)) if self.draft == JsonSchemaDraft::Of2020 => (Some(first), others),
+            (Some(first @ Value::Array(_)), _) if self.draft < JsonSchemaDraft::Of2020 => {
                 (Some(first), object.get("additionalItems"))
             }
             (each, _) => {
                 match each {
-                    Some(Value::Bool(false)) if self.draft >= Draft::Of2019 => {
-                        lists.others = Others::Forbidden
+                    Some(Value::Bool(false)) if self.draft >= JsonSchemaDraft::Of2019 => {
+                        lists.others = AdditionalRule::Forbidden
                     }
-                    Some(Value::Bool(true)) if self.draft >= Draft::Of2019 => lists.others = Others::Allowed,
+                    Some(Value::Bool(true)) if self.draft >= JsonSchemaDraft::Of2019 => {
+                        lists.others = AdditionalRule::Allowed
+                    }
                     _ => lists.each = self.optional(place, each)?,
                 }
-                (None, object.get("additionalItems").filter(|_| self.draft < Draft::Of2019))
+                (None, object.get("additionalItems").filter(|_| self.draft < JsonSchemaDraft::Of2019))
             }
         };
         if let Some(first) = first {
@@ -315,28 +333,29 @@ impl<'a> Builder<'a> {
         if others.is_some() {
             lists.others = self.others(place, others)?;
         }
-        lists.some = self.optional(place, object.get("contains").filter(|_| self.draft > Draft::Four))?;
+        lists.some =
+            self.optional(place, object.get("contains").filter(|_| self.draft > JsonSchemaDraft::Four))?;
         lists.unevaluated = self.optional(place, object.get("unevaluatedItems"))?;
         Ok(())
     }
 
     fn properties(
         &mut self,
-        place: Place<'a>,
+        place: DocumentLocation<'a>,
         object: &'a Map<String, Value>,
-        into: &mut Objects,
+        into: &mut ObjectRules,
     ) -> Result<(), Invalid> {
         into.properties = self.schemas(place, object, "properties")?;
         let patterns = self.schemas(place, object, "patternProperties")?;
-        into.patterns = patterns.into_iter().map(|(text, id)| (Pattern::new(&text), id)).collect();
+        into.patterns = patterns.into_iter().map(|(text, id)| (LazyRegex::new(&text), id)).collect();
         into.names =
-            self.optional(place, object.get("propertyNames").filter(|_| self.draft > Draft::Four))?;
+            self.optional(place, object.get("propertyNames").filter(|_| self.draft > JsonSchemaDraft::Four))?;
         if let Some(names) =
-            object.get("required").filter(|names| !names.is_boolean() || self.draft > Draft::Four)
+            object.get("required").filter(|names| !names.is_boolean() || self.draft > JsonSchemaDraft::Four)
         {
             into.required = names_in("required", names)?;
         }
-        let split = if self.draft < Draft::Of2019 {
+        let split = if self.draft < JsonSchemaDraft::Of2019 {
             ["dependencies"; 2]
         } else {
             ["dependentRequired", "dependentSchemas"]
@@ -361,25 +380,33 @@ impl<'a> Builder<'a> {
 
     fn schemas(
         &mut self,
-        place: Place<'a>,
+        place: DocumentLocation<'a>,
         object: &'a Map<String, Value>,
         word: &str,
-    ) -> Result<BTreeMap<String, Id>, Invalid> {
+    ) -> Result<BTreeMap<String, RuleId>, Invalid> {
         let Some(all) = object.get(word) else { return Ok(BTreeMap::new()) };
         let all = all.as_object().ok_or_else(|| wrong(word, "an object", all))?;
         all.iter().map(|(name, schema)| Ok((name.clone(), self.schema(place.at(schema))?))).collect()
     }
 
-    fn optional(&mut self, place: Place<'a>, schema: Option<&'a Value>) -> Result<Option<Id>, Invalid> {
+    fn optional(
+        &mut self,
+        place: DocumentLocation<'a>,
+        schema: Option<&'a Value>,
+    ) -> Result<Option<RuleId>, Invalid> {
         schema.map(|schema| self.schema(place.at(schema))).transpose()
     }
 
-    fn others(&mut self, place: Place<'a>, schema: Option<&'a Value>) -> Result<Others, Invalid> {
+    fn others(
+        &mut self,
+        place: DocumentLocation<'a>,
+        schema: Option<&'a Value>,
+    ) -> Result<AdditionalRule, Invalid> {
         Ok(match schema {
-            None => Others::Free,
-            Some(Value::Bool(true)) => Others::Allowed,
-            Some(Value::Bool(false)) => Others::Forbidden,
-            Some(schema) => Others::Fit(self.schema(place.at(schema))?),
+            None => AdditionalRule::Free,
+            Some(Value::Bool(true)) => AdditionalRule::Allowed,
+            Some(Value::Bool(false)) => AdditionalRule::Forbidden,
+            Some(schema) => AdditionalRule::Fit(self.schema(place.at(schema))?),
         })
     }
 }

@@ -15,8 +15,11 @@ use std::rc::Rc;
 use serde_json::{Map, Value};
 
 use super::compare::multiple;
-use super::model::{How, Id, Kind, Lists, Model, Numbers, Objects, Others, Rule, Texts};
-use crate::fault::Fault;
+use super::model::{
+    AdditionalRule, ArrayRules, Combinator, Constraint, Model, NumberRules, ObjectRules, RuleId, SchemaRule,
+    StringRules,
+};
+use crate::fault::ValueFault;
 use crate::json_text::short;
 
 /// The maximum number of comparisons of a value with a schema.
@@ -26,48 +29,48 @@ const MAX_STEPS: usize = 2_000_000;
 const MAX_DEPTH: usize = 200;
 
 /// Validates a value against a schema.
-pub(super) fn check(model: &Model, root: Id, value: &Value) -> Result<(), Fault> {
-    let mut check = Check { model, known: HashMap::new(), steps: 0, depth: 0 };
+pub(super) fn check(model: &Model, root: RuleId, value: &Value) -> Result<(), ValueFault> {
+    let mut check = ValueValidator { model, known: HashMap::new(), steps: 0, depth: 0 };
     let fits = check.fits(root, value);
     if check.steps > MAX_STEPS {
-        return Err(Fault::new("the schema or the value is too complex to validate"));
+        return Err(ValueFault::new("the schema or the value is too complex to validate"));
     }
     fits.map(|_| ())
 }
 
 /// The object properties or array items that a schema evaluated.
 #[derive(Clone, Default)]
-struct Seen {
+struct Evaluated {
     properties: HashSet<String>,
     items: HashSet<usize>,
 }
 
-impl Seen {
-    fn add(&mut self, other: &Seen) {
+impl Evaluated {
+    fn add(&mut self, other: &Evaluated) {
         self.properties.extend(other.properties.iter().cloned());
         self.items.extend(&other.items);
     }
 }
 
-type Fits = Result<Rc<Seen>, Fault>;
+type ValidationResult = Result<Rc<Evaluated>, ValueFault>;
 
-struct Check<'a> {
+struct ValueValidator<'a> {
     model: &'a Model,
     /// Memoized results for referenced schemas, by the value's memory address. A pair in progress is assumed valid, so
     /// that purely self-referential schemas terminate.
-    known: HashMap<(Id, *const Value), Result<Rc<Seen>, ()>>,
+    known: HashMap<(RuleId, *const Value), Result<Rc<Evaluated>, ()>>,
     steps: usize,
     depth: usize,
 }
 
-impl Check<'_> {
+impl ValueValidator<'_> {
     /// Accounts for work.
-    fn spend(&mut self, steps: usize) -> Result<(), Fault> {
+    fn spend(&mut self, steps: usize) -> Result<(), ValueFault> {
         self.steps = self.steps.saturating_add(steps);
-        if self.steps > MAX_STEPS { Err(Fault::new("too complex")) } else { Ok(()) }
+        if self.steps > MAX_STEPS { Err(ValueFault::new("too complex")) } else { Ok(()) }
     }
 
-    fn fits(&mut self, id: Id, value: &Value) -> Fits {
+    fn fits(&mut self, id: RuleId, value: &Value) -> ValidationResult {
         self.spend(if self.depth > MAX_DEPTH { MAX_STEPS + 1 } else { 1 })?;
         let Some(rule) = self.model.rules.get(id) else { return Ok(Rc::default()) };
         self.depth += 1;
@@ -76,7 +79,7 @@ impl Check<'_> {
         fits
     }
 
-    fn rule(&mut self, rule: &Rule, value: &Value) -> Fits {
+    fn rule(&mut self, rule: &SchemaRule, value: &Value) -> ValidationResult {
         let seen = self.kind(&rule.kind, value)?;
         let [properties, items] = rule.leftover;
         match (value, properties, items) {
@@ -84,87 +87,94 @@ impl Check<'_> {
                 for (name, value) in map.iter().filter(|(name, _)| !seen.properties.contains(*name)) {
                     self.fits(id, value).map_err(|fault| fault.within(name))?;
                 }
-                Ok(Rc::new(Seen { properties: map.keys().cloned().collect(), ..Seen::default() }))
+                Ok(Rc::new(Evaluated { properties: map.keys().cloned().collect(), ..Evaluated::default() }))
             }
             (Value::Array(list), _, Some(id)) => {
                 for (at, value) in list.iter().enumerate().filter(|(at, _)| !seen.items.contains(at)) {
                     self.fits(id, value).map_err(|fault| fault.within(&at.to_string()))?;
                 }
-                Ok(Rc::new(Seen { items: (0..list.len()).collect(), ..Seen::default() }))
+                Ok(Rc::new(Evaluated { items: (0..list.len()).collect(), ..Evaluated::default() }))
             }
             _ => Ok(seen),
         }
     }
 
-    fn kind(&mut self, kind: &Kind, value: &Value) -> Fits {
+    fn kind(&mut self, kind: &Constraint, value: &Value) -> ValidationResult {
         match (kind, value) {
-            (Kind::Anything, _) | (Kind::Null, Value::Null) | (Kind::Boolean, Value::Bool(_)) => {}
-            (Kind::Nothing, _) => return Err(Fault::new("the value is not allowed")),
-            (Kind::Null, _) => return Err(Fault::new(format!("{} is not null", short(value)))),
-            (Kind::Boolean, _) => {
-                return Err(Fault::new(format!("{} is not a boolean", short(value))));
+            (Constraint::Anything, _)
+            | (Constraint::Null, Value::Null)
+            | (Constraint::Boolean, Value::Bool(_)) => {}
+            (Constraint::Nothing, _) => return Err(ValueFault::new("the value is not allowed")),
+            (Constraint::Null, _) => return Err(ValueFault::new(format!("{} is not null", short(value)))),
+            (Constraint::Boolean, _) => {
+                return Err(ValueFault::new(format!("{} is not a boolean", short(value))));
             }
-            (Kind::Same(id), _) => return self.same(*id, value),
-            (Kind::Number(rules), Value::Number(number)) => {
-                numbers(rules, number.as_f64().unwrap_or(f64::NAN)).map_err(Fault::new)?;
+            (Constraint::Same(id), _) => return self.same(*id, value),
+            (Constraint::Number(rules), Value::Number(number)) => {
+                numbers(rules, number.as_f64().unwrap_or(f64::NAN)).map_err(ValueFault::new)?;
             }
-            (Kind::Text(rules), Value::String(text)) => {
+            (Constraint::Text(rules), Value::String(text)) => {
                 self.spend(rules.pattern.as_ref().map_or(0, |pattern| pattern.steps(text)))?;
-                texts(rules, text).map_err(Fault::new)?;
+                texts(rules, text).map_err(ValueFault::new)?;
             }
-            (Kind::List(rules), Value::Array(list)) => return self.list(rules, list),
-            (Kind::Object(rules), Value::Object(map)) => return self.object(rules, value, map),
-            (Kind::Number(rules), _) if rules.only => {
-                return Err(Fault::new(format!("{} is not a number", short(value))));
+            (Constraint::List(rules), Value::Array(list)) => return self.list(rules, list),
+            (Constraint::Object(rules), Value::Object(map)) => return self.object(rules, value, map),
+            (Constraint::Number(rules), _) if rules.only => {
+                return Err(ValueFault::new(format!("{} is not a number", short(value))));
             }
-            (Kind::Text(rules), _) if rules.only => {
-                return Err(Fault::new(format!("{} is not a string", short(value))));
+            (Constraint::Text(rules), _) if rules.only => {
+                return Err(ValueFault::new(format!("{} is not a string", short(value))));
             }
-            (Kind::List(rules), _) if rules.only => {
-                return Err(Fault::new(format!("{} is not an array", short(value))));
+            (Constraint::List(rules), _) if rules.only => {
+                return Err(ValueFault::new(format!("{} is not an array", short(value))));
             }
-            (Kind::Object(rules), _) if rules.only => {
-                return Err(Fault::new(format!("{} is not an object", short(value))));
+            (Constraint::Object(rules), _) if rules.only => {
+                return Err(ValueFault::new(format!("{} is not an object", short(value))));
             }
-            (Kind::Number(_) | Kind::Text(_) | Kind::List(_) | Kind::Object(_), _) => {}
-            (Kind::Enum(values), _) => {
+            (
+                Constraint::Number(_) | Constraint::Text(_) | Constraint::List(_) | Constraint::Object(_),
+                _,
+            ) => {}
+            (Constraint::Enum(values), _) => {
                 self.spend(values.len())?;
                 if !values.iter().any(|one| equal(one, value)) {
                     let some: Vec<String> = values.iter().take(20).map(short).collect();
                     let more = if values.len() > some.len() { " and others" } else { "" };
-                    return Err(Fault::new(format!(
+                    return Err(ValueFault::new(format!(
                         "{} is not one of {}{more}",
                         short(value),
                         some.join(", ")
                     )));
                 }
             }
-            (Kind::Const(one), _) => {
+            (Constraint::Const(one), _) => {
                 if !equal(one, value) {
-                    return Err(Fault::new(format!("{} is not {}", short(value), short(one))));
+                    return Err(ValueFault::new(format!("{} is not {}", short(value), short(one))));
                 }
             }
-            (Kind::Not(id), _) => {
+            (Constraint::Not(id), _) => {
                 if self.fits(*id, value).is_ok() {
-                    return Err(Fault::new(format!(
+                    return Err(ValueFault::new(format!(
                         "{} matches a schema that it must not match",
                         short(value)
                     )));
                 }
             }
-            (Kind::Conditional([test, then, or_else]), _) => {
+            (Constraint::Conditional([test, then, or_else]), _) => {
                 return self.conditional(*test, [*then, *or_else], value);
             }
-            (Kind::Group(how, ids), _) => return self.group(*how, ids, value),
+            (Constraint::Group(how, ids), _) => return self.group(*how, ids, value),
         }
         Ok(Rc::default())
     }
 
-    fn same(&mut self, id: Id, value: &Value) -> Fits {
+    fn same(&mut self, id: RuleId, value: &Value) -> ValidationResult {
         let pair = (id, std::ptr::from_ref(value));
         match self.known.get(&pair) {
             Some(Ok(seen)) => return Ok(seen.clone()),
-            Some(Err(())) => return Err(Fault::new(format!("{} does not match the schema", short(value)))),
+            Some(Err(())) => {
+                return Err(ValueFault::new(format!("{} does not match the schema", short(value))));
+            }
             None => self.known.insert(pair, Ok(Rc::default())),
         };
         let fits = self.fits(id, value);
@@ -172,9 +182,14 @@ impl Check<'_> {
         fits
     }
 
-    fn conditional(&mut self, test: Option<Id>, cases: [Option<Id>; 2], value: &Value) -> Fits {
+    fn conditional(
+        &mut self,
+        test: Option<RuleId>,
+        cases: [Option<RuleId>; 2],
+        value: &Value,
+    ) -> ValidationResult {
         let Some(test) = test else { return Ok(Rc::default()) };
-        let mut seen = Seen::default();
+        let mut seen = Evaluated::default();
         let passed = self.fits(test, value);
         if let Ok(tested) = &passed {
             seen.add(tested);
@@ -186,8 +201,8 @@ impl Check<'_> {
         Ok(Rc::new(seen))
     }
 
-    fn group(&mut self, how: How, ids: &[Id], value: &Value) -> Fits {
-        let mut seen = Seen::default();
+    fn group(&mut self, how: Combinator, ids: &[RuleId], value: &Value) -> ValidationResult {
+        let mut seen = Evaluated::default();
         let mut fitted = 0;
         let mut fault = None;
         for id in ids {
@@ -196,38 +211,41 @@ impl Check<'_> {
                     fitted += 1;
                     seen.add(&more);
                 }
-                Err(error) if how == How::All => return Err(error),
+                Err(error) if how == Combinator::All => return Err(error),
                 Err(error) => fault = Some(error),
             }
         }
         match (how, fitted, fault) {
-            (How::All, ..) | (How::Any, 1.., _) | (How::One, 1, _) => Ok(Rc::new(seen)),
+            (Combinator::All, ..) | (Combinator::Any, 1.., _) | (Combinator::One, 1, _) => Ok(Rc::new(seen)),
             // With a single alternative, its error is the most specific.
             (_, 0, Some(fault)) if ids.len() == 1 => Err(fault),
-            (_, 0, _) => Err(Fault::new(format!("{} matches none of {} schemas", short(value), ids.len()))),
-            _ => Err(Fault::new(format!(
+            (_, 0, _) => {
+                Err(ValueFault::new(format!("{} matches none of {} schemas", short(value), ids.len())))
+            }
+            _ => Err(ValueFault::new(format!(
                 "{} matches {fitted} schemas, but must match exactly one",
                 short(value)
             ))),
         }
     }
 
-    fn list(&mut self, rules: &Lists, list: &[Value]) -> Fits {
+    fn list(&mut self, rules: &ArrayRules, list: &[Value]) -> ValidationResult {
         self.spend(list.len())?;
         let length = list.len() as f64;
-        between(length, rules.least, rules.most, "items").map_err(Fault::new)?;
-        let mut seen = Seen::default();
+        between(length, rules.least, rules.most, "items").map_err(ValueFault::new)?;
+        let mut seen = Evaluated::default();
         // The rule for additional items has no effect without positional items.
-        let others = if rules.first.is_empty() && !rules.closes { Others::Free } else { rules.others };
+        let others =
+            if rules.first.is_empty() && !rules.closes { AdditionalRule::Free } else { rules.others };
         for (at, value) in list.iter().enumerate() {
             let id = match (rules.first.get(at), rules.each, others) {
                 (Some(id), ..) => Some(*id),
-                (None, Some(id), _) | (None, None, Others::Fit(id)) => Some(id),
-                (None, None, Others::Forbidden) => {
-                    return Err(Fault::new("additional items are not allowed").within(&at.to_string()));
+                (None, Some(id), _) | (None, None, AdditionalRule::Fit(id)) => Some(id),
+                (None, None, AdditionalRule::Forbidden) => {
+                    return Err(ValueFault::new("additional items are not allowed").within(&at.to_string()));
                 }
-                (None, None, Others::Allowed) => None,
-                (None, None, Others::Free) => continue,
+                (None, None, AdditionalRule::Allowed) => None,
+                (None, None, AdditionalRule::Free) => continue,
             };
             if let Some(id) = id {
                 self.fits(id, value).map_err(|fault| fault.within(&at.to_string()))?;
@@ -243,7 +261,7 @@ impl Check<'_> {
                 .collect();
             let least = rules.least_alike.or(Some(1.0));
             between(fitting.len() as f64, least, rules.most_alike, "items that match \"contains\"")
-                .map_err(Fault::new)?;
+                .map_err(ValueFault::new)?;
             if rules.sees_some {
                 seen.items.extend(fitting);
             }
@@ -251,19 +269,19 @@ impl Check<'_> {
         if rules.unique {
             let mut known = HashSet::new();
             if let Some(double) = list.iter().find(|value| !known.insert(key(value))) {
-                return Err(Fault::new(format!("duplicate item {}", short(double))));
+                return Err(ValueFault::new(format!("duplicate item {}", short(double))));
             }
         }
         Ok(Rc::new(seen))
     }
 
-    fn object(&mut self, rules: &Objects, whole: &Value, map: &Map<String, Value>) -> Fits {
+    fn object(&mut self, rules: &ObjectRules, whole: &Value, map: &Map<String, Value>) -> ValidationResult {
         self.spend(map.len())?;
-        between(map.len() as f64, rules.least, rules.most, "properties").map_err(Fault::new)?;
+        between(map.len() as f64, rules.least, rules.most, "properties").map_err(ValueFault::new)?;
         if let Some(name) = rules.required.iter().find(|name| !map.contains_key(*name)) {
-            return Err(Fault::new("the required property is missing").within(name));
+            return Err(ValueFault::new("the required property is missing").within(name));
         }
-        let mut seen = Seen::default();
+        let mut seen = Evaluated::default();
         for (name, value) in map {
             if let Some(id) = rules.names {
                 // Results keyed by memory address are invalid for a temporary value.
@@ -274,14 +292,16 @@ impl Check<'_> {
             }
             self.spend(rules.patterns.iter().map(|(pattern, _)| pattern.steps(name)).sum())?;
             let patterns = rules.patterns.iter().filter(|(pattern, _)| pattern.is_in(name) == Some(true));
-            let mut ids: Vec<Id> =
+            let mut ids: Vec<RuleId> =
                 rules.properties.get(name).into_iter().chain(patterns.map(|(_, id)| id)).copied().collect();
             match rules.others {
                 _ if !ids.is_empty() => {}
-                Others::Free => continue,
-                Others::Allowed => {}
-                Others::Forbidden => return Err(Fault::new("the schema has no such property").within(name)),
-                Others::Fit(id) => ids.push(id),
+                AdditionalRule::Free => continue,
+                AdditionalRule::Allowed => {}
+                AdditionalRule::Forbidden => {
+                    return Err(ValueFault::new("the schema has no such property").within(name));
+                }
+                AdditionalRule::Fit(id) => ids.push(id),
             }
             for id in ids {
                 self.fits(id, value).map_err(|fault| fault.within(name))?;
@@ -290,9 +310,8 @@ impl Check<'_> {
         }
         for (name, needs) in rules.companions.iter().filter(|(name, _)| map.contains_key(*name)) {
             if let Some(missing) = needs.iter().find(|need| !map.contains_key(*need)) {
-                return Err(
-                    Fault::new(format!("the property is missing, but {name} requires it")).within(missing)
-                );
+                return Err(ValueFault::new(format!("the property is missing, but {name} requires it"))
+                    .within(missing));
             }
         }
         for (_, id) in rules.conditions.iter().filter(|(name, _)| map.contains_key(*name)) {
@@ -314,7 +333,7 @@ fn between(number: f64, least: Option<f64>, most: Option<f64>, what: &str) -> Re
     }
 }
 
-fn numbers(rules: &Numbers, number: f64) -> Result<(), String> {
+fn numbers(rules: &NumberRules, number: f64) -> Result<(), String> {
     let [no_maximum, no_minimum] = rules.excluded;
     let above =
         |limit: Option<f64>, too: bool| limit.filter(|limit| number > *limit || too && number == *limit);
@@ -335,7 +354,7 @@ fn numbers(rules: &Numbers, number: f64) -> Result<(), String> {
     }
 }
 
-fn texts(rules: &Texts, text: &str) -> Result<(), String> {
+fn texts(rules: &StringRules, text: &str) -> Result<(), String> {
     if rules.longest.is_some() || rules.shortest.is_some() {
         between(text.chars().count() as f64, rules.shortest, rules.longest, "characters")?;
     }

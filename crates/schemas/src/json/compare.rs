@@ -7,7 +7,9 @@ use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
 
 use super::matching;
-use super::model::{How, Id, Kind, Lists, Model, Numbers, Objects, Others, Texts};
+use super::model::{
+    AdditionalRule, ArrayRules, Combinator, Constraint, Model, NumberRules, ObjectRules, RuleId, StringRules,
+};
 use super::words;
 
 /// The work limit: each comparison of a schema pair, property or value is one step.
@@ -27,18 +29,18 @@ const MAX_BYTES: usize = 1 << 20;
 
 /// An incompatible difference and its location.
 #[derive(Clone, Debug)]
-struct Problem {
+struct JsonProblem {
     name: &'static str,
     /// The path within the compared schemas, such as `properties/size`.
     path: String,
 }
 
-type Problems = Rc<Vec<Problem>>;
+type JsonProblems = Rc<Vec<JsonProblem>>;
 
 /// Returns the reasons why values that match `old` may not match `new`, with `%s` placeholders for the names of the new
 /// and the old schema.
-pub(super) fn problems(model: &Model, old: Id, new: Id) -> Vec<String> {
-    let mut check = Check {
+pub(super) fn problems(model: &Model, old: RuleId, new: RuleId) -> Vec<String> {
+    let mut check = JsonComparison {
         model,
         known: HashMap::new(),
         open: HashSet::new(),
@@ -61,31 +63,31 @@ pub(super) fn problems(model: &Model, old: Id, new: Id) -> Vec<String> {
 
 /// A comparison. For recursive schemas, a pair in progress is assumed compatible. If that assumption fails, the
 /// comparison restarts with the results so far.
-struct Check<'a> {
+struct JsonComparison<'a> {
     model: &'a Model,
-    known: HashMap<(Id, Id), Problems>,
-    open: HashSet<(Id, Id)>,
+    known: HashMap<(RuleId, RuleId), JsonProblems>,
+    open: HashSet<(RuleId, RuleId)>,
     /// Pairs that were assumed compatible.
-    assumed: HashSet<(Id, Id)>,
+    assumed: HashSet<(RuleId, RuleId)>,
     /// Pairs that earlier rounds found incompatible.
-    bad: HashMap<(Id, Id), Problems>,
+    bad: HashMap<(RuleId, RuleId), JsonProblems>,
     depth: usize,
     steps: usize,
 }
 
 /// The problems found in a pair of schemas.
 #[derive(Default)]
-struct Found {
-    problems: Vec<Problem>,
+struct ProblemCollector {
+    problems: Vec<JsonProblem>,
     bytes: usize,
 }
 
-impl Found {
+impl ProblemCollector {
     fn add(&mut self, name: &'static str, path: impl Into<String>) {
         if self.has_room() {
             let path = path.into();
             self.bytes += path.len();
-            self.problems.push(Problem { name, path });
+            self.problems.push(JsonProblem { name, path });
         }
     }
 
@@ -94,8 +96,8 @@ impl Found {
     }
 
     /// Adds the problems of nested schemas.
-    fn within(&mut self, path: &str, inner: &Problems) {
-        for Problem { name, path: further } in inner.iter() {
+    fn within(&mut self, path: &str, inner: &JsonProblems) {
+        for JsonProblem { name, path: further } in inner.iter() {
             if !self.has_room() {
                 break;
             }
@@ -120,7 +122,7 @@ impl Found {
     }
 }
 
-impl Check<'_> {
+impl JsonComparison<'_> {
     fn was_wrong(&self) -> bool {
         self.assumed.iter().any(|pair| self.known.get(pair).is_some_and(|found| !found.is_empty()))
     }
@@ -131,11 +133,11 @@ impl Check<'_> {
         self.assumed.clear();
     }
 
-    fn good(&mut self, old: Id, new: Id) -> bool {
+    fn good(&mut self, old: RuleId, new: RuleId) -> bool {
         self.pair(old, new).is_empty()
     }
 
-    fn pair(&mut self, old: Id, new: Id) -> Problems {
+    fn pair(&mut self, old: RuleId, new: RuleId) -> JsonProblems {
         let ((old, from), (new, to)) = (self.model.get(old), self.model.get(new));
         let pair = (old, new);
         self.steps += 1;
@@ -144,12 +146,12 @@ impl Check<'_> {
         }
         if self.steps >= MAX_STEPS || self.depth >= MAX_DEPTH {
             self.steps = MAX_STEPS;
-            return Problems::default();
+            return JsonProblems::default();
         }
         if !self.open.insert(pair) {
             return self.bad.get(&pair).cloned().unwrap_or_else(|| {
                 self.assumed.insert(pair);
-                Problems::default()
+                JsonProblems::default()
             });
         }
         self.depth += 1;
@@ -162,31 +164,31 @@ impl Check<'_> {
         found
     }
 
-    fn kinds(&mut self, pair: (Id, Id), old: &Kind, new: &Kind) -> Found {
-        let mut found = Found::default();
+    fn kinds(&mut self, pair: (RuleId, RuleId), old: &Constraint, new: &Constraint) -> ProblemCollector {
+        let mut found = ProblemCollector::default();
         match (old, new) {
-            (Kind::Group(how, olds), Kind::Group(now, news)) => {
+            (Constraint::Group(how, olds), Constraint::Group(now, news)) => {
                 self.groups(&mut found, (*how, olds), (*now, news))
             }
             // One alternative that accepts all old values is enough, unless all must match.
-            (_, Kind::Group(how, news))
-                if (news.len() == 1 || *how != How::All)
+            (_, Constraint::Group(how, news))
+                if (news.len() == 1 || *how != Combinator::All)
                     && news.iter().any(|new| self.good(pair.0, *new)) => {}
             // One schema that all old values matched is enough, unless they had alternatives.
-            (Kind::Group(how, olds), _)
-                if (olds.len() == 1 || *how == How::All)
+            (Constraint::Group(how, olds), _)
+                if (olds.len() == 1 || *how == Combinator::All)
                     && olds.iter().any(|old| self.good(*old, pair.1)) => {}
-            (_, Kind::Anything) | (Kind::Nothing, _) => {}
-            (Kind::Null, Kind::Null)
-            | (Kind::Boolean, Kind::Boolean)
-            | (Kind::Conditional(_), Kind::Conditional(_)) => {}
-            (Kind::Number(old), Kind::Number(new)) => numbers(&mut found, old, new),
-            (Kind::Text(old), Kind::Text(new)) => texts(&mut found, old, new),
-            (Kind::List(old), Kind::List(new)) => self.lists(&mut found, old, new),
-            (Kind::Object(old), Kind::Object(new)) => self.objects(&mut found, old, new),
-            (Kind::Const(old), Kind::Const(new)) if old == new => {}
-            (Kind::Const(_), Kind::Const(_)) => found.add("ENUM_ARRAY_CHANGED", "const"),
-            (Kind::Enum(old), Kind::Enum(new)) => {
+            (_, Constraint::Anything) | (Constraint::Nothing, _) => {}
+            (Constraint::Null, Constraint::Null)
+            | (Constraint::Boolean, Constraint::Boolean)
+            | (Constraint::Conditional(_), Constraint::Conditional(_)) => {}
+            (Constraint::Number(old), Constraint::Number(new)) => numbers(&mut found, old, new),
+            (Constraint::Text(old), Constraint::Text(new)) => texts(&mut found, old, new),
+            (Constraint::List(old), Constraint::List(new)) => self.lists(&mut found, old, new),
+            (Constraint::Object(old), Constraint::Object(new)) => self.objects(&mut found, old, new),
+            (Constraint::Const(old), Constraint::Const(new)) if old == new => {}
+            (Constraint::Const(_), Constraint::Const(_)) => found.add("ENUM_ARRAY_CHANGED", "const"),
+            (Constraint::Enum(old), Constraint::Enum(new)) => {
                 self.steps += old.len() + new.len();
                 let [olds, news] = [old, new].map(|values| values.iter().collect::<HashSet<_>>());
                 if !olds.is_subset(&news) {
@@ -194,14 +196,14 @@ impl Check<'_> {
                     found.add(if fewer { "ENUM_ARRAY_NARROWED" } else { "ENUM_ARRAY_CHANGED" }, "enum");
                 }
             }
-            (Kind::Not(old), Kind::Not(new)) => {
+            (Constraint::Not(old), Constraint::Not(new)) => {
                 // Whatever is excluded now must have been excluded before.
                 if !self.good(*new, *old) {
                     found.add("NOT_TYPE_EXTENDED", "not");
                 }
             }
             _ => {
-                let bytes = |id: Id| self.model.rules.get(id).is_some_and(|rule| rule.connect_bytes);
+                let bytes = |id: RuleId| self.model.rules.get(id).is_some_and(|rule| rule.connect_bytes);
                 if !(bytes(pair.0) && bytes(pair.1)) {
                     found.add("TYPE_CHANGED", "");
                 }
@@ -210,20 +212,25 @@ impl Check<'_> {
         found
     }
 
-    fn groups(&mut self, found: &mut Found, (how, olds): (How, &[Id]), (now, news): (How, &[Id])) {
+    fn groups(
+        &mut self,
+        found: &mut ProblemCollector,
+        (how, olds): (Combinator, &[RuleId]),
+        (now, news): (Combinator, &[RuleId]),
+    ) {
         let one = (olds.len() == 1, news.len() == 1);
-        let wider = now == How::Any
+        let wider = now == Combinator::Any
             || one == (true, true)
-            || (one.0 && now == How::One)
-            || (one.1 && how == How::All);
+            || (one.0 && now == Combinator::One)
+            || (one.1 && how == Combinator::All);
         if how != now && !wider {
             found.add("COMBINED_TYPE_CHANGED", "");
             return;
         }
-        if olds.len() < news.len() && now == How::All {
+        if olds.len() < news.len() && now == Combinator::All {
             found.add("PRODUCT_TYPE_EXTENDED", "");
         }
-        if olds.len() > news.len() && how != How::All {
+        if olds.len() > news.len() && how != Combinator::All {
             found.add("SUM_TYPE_NARROWED", "");
         }
         // Each schema of the smaller group needs a distinct match.
@@ -238,7 +245,7 @@ impl Check<'_> {
         }
     }
 
-    fn objects(&mut self, found: &mut Found, old: &Objects, new: &Objects) {
+    fn objects(&mut self, found: &mut ProblemCollector, old: &ObjectRules, new: &ObjectRules) {
         self.steps += old.properties.len() + new.properties.len();
         for (name, id) in &new.properties {
             let required = new.required.contains(name)
@@ -253,7 +260,7 @@ impl Check<'_> {
                 continue;
             }
             if open(self.model, old) {
-                if !matches!(self.model.get(*id).1, Kind::Anything) {
+                if !matches!(self.model.get(*id).1, Constraint::Anything) {
                     let name = match (new.required.contains(name), required) {
                         (true, true) => "REQUIRED_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL",
                         (true, false) => "REQUIRED_PROPERTY_WITH_DEFAULT_ADDED_TO_OPEN_CONTENT_MODEL",
@@ -287,7 +294,7 @@ impl Check<'_> {
                         found.add("PROPERTY_REMOVED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL", path);
                     }
                 }
-                None if matches!(self.model.get(*id).1, Kind::Nothing) => {}
+                None if matches!(self.model.get(*id).1, Constraint::Nothing) => {}
                 None => found.add("PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL", path),
             }
         }
@@ -331,7 +338,7 @@ impl Check<'_> {
     }
 
     /// Returns the schema for a property that is not declared by name.
-    fn covering(&mut self, objects: &Objects, name: &str) -> Option<Id> {
+    fn covering(&mut self, objects: &ObjectRules, name: &str) -> Option<RuleId> {
         for (pattern, id) in &objects.patterns {
             self.steps += pattern.steps(name);
             if self.steps >= MAX_STEPS {
@@ -342,12 +349,12 @@ impl Check<'_> {
             }
         }
         match free(self.model, objects.others, objects.unevaluated) {
-            Others::Fit(id) => Some(id),
+            AdditionalRule::Fit(id) => Some(id),
             _ => None,
         }
     }
 
-    fn lists(&mut self, found: &mut Found, old: &Lists, new: &Lists) {
+    fn lists(&mut self, found: &mut ProblemCollector, old: &ArrayRules, new: &ArrayRules) {
         match (old.each, new.each) {
             (None, Some(_)) => found.add("SCHEMA_ADDED", "items"),
             (Some(old), Some(new)) => {
@@ -364,28 +371,31 @@ impl Check<'_> {
                     found.within(&path, &inner);
                 }
                 (Some(id), None) => match free(self.model, new.others, new.unevaluated) {
-                    Others::Free | Others::Allowed => {}
-                    Others::Fit(others) => {
+                    AdditionalRule::Free | AdditionalRule::Allowed => {}
+                    AdditionalRule::Fit(others) => {
                         let inner = self.pair(*id, others);
                         found.within(&path, &inner);
                         if !inner.is_empty() {
                             found.add("ITEM_REMOVED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL", path);
                         }
                     }
-                    Others::Forbidden if matches!(self.model.get(*id).1, Kind::Nothing) => {}
-                    Others::Forbidden => found.add("ITEM_REMOVED_FROM_CLOSED_CONTENT_MODEL", path),
+                    AdditionalRule::Forbidden if matches!(self.model.get(*id).1, Constraint::Nothing) => {}
+                    AdditionalRule::Forbidden => found.add("ITEM_REMOVED_FROM_CLOSED_CONTENT_MODEL", path),
                 },
                 (None, Some(id)) => match free(self.model, old.others, old.unevaluated) {
-                    Others::Free | Others::Allowed if matches!(self.model.get(*id).1, Kind::Anything) => {}
-                    Others::Free | Others::Allowed => found.add("ITEM_ADDED_TO_OPEN_CONTENT_MODEL", path),
-                    Others::Fit(others) => {
+                    AdditionalRule::Free | AdditionalRule::Allowed
+                        if matches!(self.model.get(*id).1, Constraint::Anything) => {}
+                    AdditionalRule::Free | AdditionalRule::Allowed => {
+                        found.add("ITEM_ADDED_TO_OPEN_CONTENT_MODEL", path)
+                    }
+                    AdditionalRule::Fit(others) => {
                         let inner = self.pair(others, *id);
                         found.within(&path, &inner);
                         if !inner.is_empty() {
                             found.add("ITEM_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL", path);
                         }
                     }
-                    Others::Forbidden => {}
+                    AdditionalRule::Forbidden => {}
                 },
                 (None, None) => {}
             }
@@ -407,11 +417,20 @@ impl Check<'_> {
 
     /// Compares the rules for additional items or properties. `names` are for newly forbidden and for newly constrained
     /// ones.
-    fn others(&mut self, found: &mut Found, path: &str, old: Others, new: Others, names: [&'static str; 2]) {
+    fn others(
+        &mut self,
+        found: &mut ProblemCollector,
+        path: &str,
+        old: AdditionalRule,
+        new: AdditionalRule,
+        names: [&'static str; 2],
+    ) {
         match (old.plain(), new.plain()) {
-            (Others::Free | Others::Fit(_), Others::Forbidden) => found.add(names[0], path),
-            (Others::Free, Others::Fit(_)) => found.add(names[1], path),
-            (Others::Fit(old), Others::Fit(new)) => {
+            (AdditionalRule::Free | AdditionalRule::Fit(_), AdditionalRule::Forbidden) => {
+                found.add(names[0], path)
+            }
+            (AdditionalRule::Free, AdditionalRule::Fit(_)) => found.add(names[1], path),
+            (AdditionalRule::Fit(old), AdditionalRule::Fit(new)) => {
                 let inner = self.pair(old, new);
                 found.within(path, &inner);
             }
@@ -421,20 +440,20 @@ impl Check<'_> {
 
     fn unevaluated(
         &mut self,
-        found: &mut Found,
+        found: &mut ProblemCollector,
         path: &str,
-        old: Option<Id>,
-        new: Option<Id>,
+        old: Option<RuleId>,
+        new: Option<RuleId>,
         names: [&'static str; 2],
     ) {
         let Some(to) = new else { return };
         let from = old.map(|old| (old, self.model.get(old).1));
         match (from, self.model.get(to).1) {
-            (Some((_, Kind::Nothing)), _) => {}
-            (_, Kind::Nothing) => found.add(names[0], path),
+            (Some((_, Constraint::Nothing)), _) => {}
+            (_, Constraint::Nothing) => found.add(names[0], path),
             (None, _) => found.add(names[1], path),
-            (Some(_), Kind::Anything) => {}
-            (Some((_, Kind::Anything)), _) => found.add(names[1], path),
+            (Some(_), Constraint::Anything) => {}
+            (Some((_, Constraint::Anything)), _) => found.add(names[1], path),
             (Some((from, _)), _) => {
                 let inner = self.pair(from, to);
                 found.within(path, &inner);
@@ -443,7 +462,7 @@ impl Check<'_> {
     }
 }
 
-fn numbers(found: &mut Found, old: &Numbers, new: &Numbers) {
+fn numbers(found: &mut ProblemCollector, old: &NumberRules, new: &NumberRules) {
     found.limit("maximum", old.maximum, new.maximum, f64::lt, ["MAXIMUM_ADDED", "MAXIMUM_DECREASED"]);
     found.limit("minimum", old.minimum, new.minimum, f64::gt, ["MINIMUM_ADDED", "MINIMUM_INCREASED"]);
     let names = ["EXCLUSIVE_MAXIMUM_ADDED", "EXCLUSIVE_MAXIMUM_DECREASED"];
@@ -475,7 +494,7 @@ pub(super) fn multiple(number: f64, of: f64) -> bool {
     times.is_finite() && (times - times.round()).abs() <= 4.0 * f64::EPSILON * times.abs()
 }
 
-fn texts(found: &mut Found, old: &Texts, new: &Texts) {
+fn texts(found: &mut ProblemCollector, old: &StringRules, new: &StringRules) {
     found.limit("maxLength", old.longest, new.longest, f64::lt, ["MAX_LENGTH_ADDED", "MAX_LENGTH_DECREASED"]);
     found.limit(
         "minLength",
@@ -492,18 +511,18 @@ fn texts(found: &mut Found, old: &Texts, new: &Texts) {
 }
 
 /// Returns the rule for items that a schema does not describe by position.
-fn free(model: &Model, others: Others, unevaluated: Option<Id>) -> Others {
+fn free(model: &Model, others: AdditionalRule, unevaluated: Option<RuleId>) -> AdditionalRule {
     match (others.plain(), unevaluated) {
-        (Others::Free, Some(id)) => match model.get(id).1 {
-            Kind::Anything => Others::Free,
-            Kind::Nothing => Others::Forbidden,
-            _ => Others::Fit(id),
+        (AdditionalRule::Free, Some(id)) => match model.get(id).1 {
+            Constraint::Anything => AdditionalRule::Free,
+            Constraint::Nothing => AdditionalRule::Forbidden,
+            _ => AdditionalRule::Fit(id),
         },
         (others, _) => others,
     }
 }
 
 /// Returns whether an object allows properties of any name and type.
-fn open(model: &Model, objects: &Objects) -> bool {
-    objects.patterns.is_empty() && free(model, objects.others, objects.unevaluated) == Others::Free
+fn open(model: &Model, objects: &ObjectRules) -> bool {
+    objects.patterns.is_empty() && free(model, objects.others, objects.unevaluated) == AdditionalRule::Free
 }

@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use serde_json::Value;
 
-use super::draft::Draft;
+use super::draft::JsonSchemaDraft;
 use crate::{Invalid, Referred, json_text};
 
 /// The base URI of a schema that has none.
@@ -24,31 +24,31 @@ const OF_NAMES: &[&str] =
 
 /// A schema and all the schemas that it references.
 #[derive(Debug)]
-pub(super) struct Documents {
+pub(super) struct SchemaDocuments {
     /// The documents with their URIs, the root schema first.
     list: Vec<(String, Value)>,
 }
 
 /// A location in a document.
 #[derive(Clone, Copy)]
-pub(super) struct Place<'a> {
+pub(super) struct DocumentLocation<'a> {
     pub(super) value: &'a Value,
     /// The index of the document.
     document: usize,
 }
 
 /// An index of the schemas that have their own `$id` or anchor.
-pub(super) struct Index<'a> {
-    documents: &'a Documents,
-    named: HashMap<String, Place<'a>>,
+pub(super) struct ReferenceIndex<'a> {
+    documents: &'a SchemaDocuments,
+    named: HashMap<String, DocumentLocation<'a>>,
     /// The base URI for the `$ref`s within a schema, by the schema's memory address.
     bases: HashMap<*const Value, Rc<str>>,
     left: Cell<usize>,
 }
 
-impl Documents {
+impl SchemaDocuments {
     pub(super) fn read(root: Value, references: &[Referred]) -> Result<Self, Invalid> {
-        let draft = Draft::of(&root);
+        let draft = JsonSchemaDraft::of(&root);
         let home = resolve(HOME, id(&root, draft).unwrap_or_default());
         if home.len().saturating_mul(references.len()) > MAX_ADDRESSES {
             return Err(too_long());
@@ -59,41 +59,50 @@ impl Documents {
                 .map_err(|error| Invalid(format!("invalid reference {}: {error}", each.name)))?;
             list.push((resolve(&home, &each.name), value));
         }
-        Ok(Documents { list })
+        Ok(SchemaDocuments { list })
     }
 
-    pub(super) fn root(&self) -> Place<'_> {
+    pub(super) fn root(&self) -> DocumentLocation<'_> {
         static NOTHING: Value = Value::Null;
-        Place { value: self.list.first().map_or(&NOTHING, |(_, value)| value), document: 0 }
+        DocumentLocation { value: self.list.first().map_or(&NOTHING, |(_, value)| value), document: 0 }
     }
 
-    pub(super) fn index(&self) -> Result<Index<'_>, Invalid> {
-        let mut index = Index {
+    pub(super) fn index(&self) -> Result<ReferenceIndex<'_>, Invalid> {
+        let mut index = ReferenceIndex {
             documents: self,
             named: HashMap::new(),
             bases: HashMap::new(),
             left: Cell::new(MAX_ADDRESSES),
         };
         for (document, (address, value)) in self.list.iter().enumerate() {
-            let place = Place { value, document };
+            let place = DocumentLocation { value, document };
             index.named.insert(without_fragment(address).to_owned(), place);
             // Referenced documents inherit the draft, unless they declare their own.
-            let draft =
-                if value.get("$schema").is_some() { Draft::of(value) } else { Draft::of(self.root().value) };
+            let draft = if value.get("$schema").is_some() {
+                JsonSchemaDraft::of(value)
+            } else {
+                JsonSchemaDraft::of(self.root().value)
+            };
             index.add(place, &address.as_str().into(), draft, false)?;
         }
         Ok(index)
     }
 }
 
-impl<'a> Index<'a> {
+impl<'a> ReferenceIndex<'a> {
     /// Indexes the named schemas from this location down. `by_name` is true within one of [`OF_NAMES`].
-    fn add(&mut self, place: Place<'a>, base: &Rc<str>, draft: Draft, by_name: bool) -> Result<(), Invalid> {
+    fn add(
+        &mut self,
+        place: DocumentLocation<'a>,
+        base: &Rc<str>,
+        draft: JsonSchemaDraft,
+        by_name: bool,
+    ) -> Result<(), Invalid> {
         let mut base = base.clone();
         match place.value {
             Value::Object(object) => {
                 // Older drafts ignore the siblings of a `$ref`.
-                let alone = draft < Draft::Of2019 && object.contains_key("$ref");
+                let alone = draft < JsonSchemaDraft::Of2019 && object.contains_key("$ref");
                 if let Some(id) = id(place.value, draft).filter(|_| !alone) {
                     let address = self.resolve(&base, id)?;
                     self.named.entry(address.trim_end_matches('#').to_owned()).or_insert(place);
@@ -137,10 +146,14 @@ impl<'a> Index<'a> {
     }
 
     /// Resolves a `$ref` at this location.
-    pub(super) fn find(&self, from: Place<'a>, reference: &str) -> Result<Option<Place<'a>>, Invalid> {
+    pub(super) fn find(
+        &self,
+        from: DocumentLocation<'a>,
+        reference: &str,
+    ) -> Result<Option<DocumentLocation<'a>>, Invalid> {
         let base = self.bases.get(&std::ptr::from_ref(from.value));
         let address = self.resolve(base.map_or(HOME, |base| base), reference)?;
-        if Draft::of_address(&address).is_some() {
+        if JsonSchemaDraft::of_address(&address).is_some() {
             // A well-known meta-schema, which places no constraints on records.
             return Ok(None);
         }
@@ -160,7 +173,7 @@ impl<'a> Index<'a> {
             // In a schema without its own URI, a fragment refers to the schema itself.
             None if reference.starts_with('#') => {
                 let home = self.documents.list.get(from.document).ok_or_else(missing)?;
-                Place { value: &home.1, document: from.document }
+                DocumentLocation { value: &home.1, document: from.document }
             }
             None => return Err(missing()),
         };
@@ -169,19 +182,19 @@ impl<'a> Index<'a> {
         let renamed = |from: &str, to: &str| pointer.strip_prefix(from).map(|rest| format!("{to}{rest}"));
         let other = renamed("/$defs/", "/definitions/").or_else(|| renamed("/definitions/", "/$defs/"));
         let value = document.value.pointer(&pointer).or_else(|| document.value.pointer(&other?));
-        Ok(Some(Place { value: value.ok_or_else(missing)?, ..document }))
+        Ok(Some(DocumentLocation { value: value.ok_or_else(missing)?, ..document }))
     }
 }
 
-impl<'a> Place<'a> {
+impl<'a> DocumentLocation<'a> {
     /// Returns a location within this one.
     pub(super) fn at(self, value: &'a Value) -> Self {
-        Place { value, ..self }
+        DocumentLocation { value, ..self }
     }
 }
 
-fn id(value: &Value, draft: Draft) -> Option<&str> {
-    value.get(if draft == Draft::Four { "id" } else { "$id" })?.as_str()
+fn id(value: &Value, draft: JsonSchemaDraft) -> Option<&str> {
+    value.get(if draft == JsonSchemaDraft::Four { "id" } else { "$id" })?.as_str()
 }
 
 fn too_long() -> Invalid {

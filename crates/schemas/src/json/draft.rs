@@ -4,7 +4,7 @@ use serde_json::Value;
 
 /// A JSON Schema draft, which a schema declares in `$schema`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Draft {
+pub(super) enum JsonSchemaDraft {
     Four,
     Six,
     /// The default.
@@ -13,10 +13,10 @@ pub(super) enum Draft {
     Of2020,
 }
 
-impl Draft {
+impl JsonSchemaDraft {
     pub(super) fn of(schema: &Value) -> Self {
         let named = schema.get("$schema").and_then(Value::as_str);
-        named.and_then(Draft::of_address).unwrap_or(Draft::Seven)
+        named.and_then(JsonSchemaDraft::of_address).unwrap_or(JsonSchemaDraft::Seven)
     }
 
     /// Returns the draft whose meta-schema has this URI.
@@ -26,11 +26,11 @@ impl Draft {
             .iter()
             .find_map(|site| address.strip_prefix(site))?;
         Some(match name {
-            "draft-04/schema" | "schema" => Draft::Four,
-            "draft-06/schema" => Draft::Six,
-            "draft-07/schema" => Draft::Seven,
-            "draft/2019-09/schema" => Draft::Of2019,
-            "draft/2020-12/schema" => Draft::Of2020,
+            "draft-04/schema" | "schema" => JsonSchemaDraft::Four,
+            "draft-06/schema" => JsonSchemaDraft::Six,
+            "draft-07/schema" => JsonSchemaDraft::Seven,
+            "draft/2019-09/schema" => JsonSchemaDraft::Of2019,
+            "draft/2020-12/schema" => JsonSchemaDraft::Of2020,
             _ => return None,
         })
     }

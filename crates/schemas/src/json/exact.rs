@@ -9,15 +9,15 @@ use crate::{Invalid, json_text};
 const MARK: char = '\0';
 
 /// A schema that can be printed with its original numbers.
-pub(super) struct Exact {
+pub(super) struct LosslessJson {
     value: Value,
     /// Whether strings with the marker are numbers.
     marked: bool,
 }
 
 /// Parses a schema for reprinting.
-pub(super) fn read(text: &str) -> Result<Exact, Invalid> {
-    let plain = || json_text::read(text).map(|value| Exact { value, marked: false });
+pub(super) fn read(text: &str) -> Result<LosslessJson, Invalid> {
+    let plain = || json_text::read(text).map(|value| LosslessJson { value, marked: false });
     if text.contains("\\u0000") {
         // A string could be misread as a marked number.
         return plain();
@@ -41,10 +41,10 @@ pub(super) fn read(text: &str) -> Result<Exact, Invalid> {
     }
     // Markers lengthen the text, so check the original length.
     json_text::check_length(text)?;
-    json_text::parse(&marked).map(|value| Exact { value, marked: true }).or_else(|_| plain())
+    json_text::parse(&marked).map(|value| LosslessJson { value, marked: true }).or_else(|_| plain())
 }
 
-impl Exact {
+impl LosslessJson {
     /// Prints the schema unchanged, except for whitespace, which is removed.
     pub(super) fn write(&self) -> String {
         let mut out = String::new();
@@ -60,7 +60,7 @@ impl Exact {
 
     /// Returns a copy with sorted object keys.
     pub(super) fn sorted(&self) -> Self {
-        Exact { value: json_text::sorted(&self.value), marked: self.marked }
+        LosslessJson { value: json_text::sorted(&self.value), marked: self.marked }
     }
 }
 

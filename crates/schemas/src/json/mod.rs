@@ -17,28 +17,28 @@ use std::sync::{Arc, OnceLock};
 
 use serde_json::Value;
 
-use self::documents::Documents;
-use self::model::{Id, Model};
+use self::documents::SchemaDocuments;
+use self::model::{Model, RuleId};
 use crate::{Invalid, Misfit, Referred, json_text};
 
 /// A JSON Schema. Its functions mirror those of [`ParsedSchema`](crate::ParsedSchema).
 #[derive(Clone, Debug)]
-pub struct JsonSchema(Arc<Inner>);
+pub struct JsonSchema(Arc<JsonSchemaInner>);
 
 #[derive(Debug)]
-struct Inner {
+struct JsonSchemaInner {
     canonical: String,
-    documents: Documents,
+    documents: SchemaDocuments,
     /// The validation model, built for the first value.
-    checked: OnceLock<Option<(Model, Id)>>,
+    checked: OnceLock<Option<(Model, RuleId)>>,
 }
 
 impl JsonSchema {
     pub(crate) fn parse(text: &str, references: &[Referred]) -> Result<Self, Invalid> {
         let canonical = exact::read(text)?.write();
-        let documents = Documents::read(json_text::parse(&canonical)?, references)?;
+        let documents = SchemaDocuments::read(json_text::parse(&canonical)?, references)?;
         build::build(&documents, &mut Model::default())?;
-        Ok(JsonSchema(Arc::new(Inner { canonical, documents, checked: OnceLock::new() })))
+        Ok(JsonSchema(Arc::new(JsonSchemaInner { canonical, documents, checked: OnceLock::new() })))
     }
 
     pub(crate) fn canonical(&self) -> &str {

@@ -4,54 +4,54 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::pattern::Pattern;
+use super::pattern::LazyRegex;
 
 /// The index of a rule in its model.
-pub(super) type Id = usize;
+pub(super) type RuleId = usize;
 
 /// The rules of one or more schemas. Rules refer to each other by index, because schemas may be recursive.
 #[derive(Debug, Default)]
 pub(super) struct Model {
-    pub(super) rules: Vec<Rule>,
+    pub(super) rules: Vec<SchemaRule>,
     /// For each rule, the rule at the end of its `$ref` chain.
-    behind: Vec<Id>,
+    behind: Vec<RuleId>,
 }
 
 /// The constraints of one subschema.
 #[derive(Debug)]
-pub(super) struct Rule {
-    pub(super) kind: Kind,
+pub(super) struct SchemaRule {
+    pub(super) kind: Constraint,
     /// Whether the subschema has a default.
     pub(super) has_default: bool,
     /// The rules for unevaluated properties and items.
-    pub(super) leftover: [Option<Id>; 2],
+    pub(super) leftover: [Option<RuleId>; 2],
     /// Whether this is Kafka Connect's bytes type, whose string and number forms are equivalent.
     pub(super) connect_bytes: bool,
 }
 
 #[derive(Debug)]
-pub(super) enum Kind {
+pub(super) enum Constraint {
     Anything,
     Nothing,
     /// A `$ref`.
-    Same(Id),
+    Same(RuleId),
     Null,
     Boolean,
-    Number(Box<Numbers>),
-    Text(Box<Texts>),
-    List(Box<Lists>),
-    Object(Box<Objects>),
+    Number(Box<NumberRules>),
+    Text(Box<StringRules>),
+    List(Box<ArrayRules>),
+    Object(Box<ObjectRules>),
     Enum(Vec<Value>),
     Const(Value),
-    Not(Id),
+    Not(RuleId),
     /// `if`, `then` and `else`. They are not compared.
-    Conditional([Option<Id>; 3]),
-    Group(How, Vec<Id>),
+    Conditional([Option<RuleId>; 3]),
+    Group(Combinator, Vec<RuleId>),
 }
 
 /// How many schemas of a group a value must match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum How {
+pub(super) enum Combinator {
     All,
     Any,
     One,
@@ -60,7 +60,7 @@ pub(super) enum How {
 // If a schema declares no type, values of other types also match, and `only` is false.
 
 #[derive(Debug, Default)]
-pub(super) struct Numbers {
+pub(super) struct NumberRules {
     pub(super) only: bool,
     pub(super) integer: bool,
     pub(super) maximum: Option<f64>,
@@ -73,16 +73,16 @@ pub(super) struct Numbers {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Texts {
+pub(super) struct StringRules {
     pub(super) only: bool,
     pub(super) longest: Option<f64>,
     pub(super) shortest: Option<f64>,
-    pub(super) pattern: Option<Pattern>,
+    pub(super) pattern: Option<LazyRegex>,
 }
 
 /// The rule for additional properties or items.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Others {
+pub(super) enum AdditionalRule {
     /// Unspecified.
     #[default]
     Free,
@@ -90,25 +90,25 @@ pub(super) enum Others {
     Allowed,
     Forbidden,
     /// They must match this rule.
-    Fit(Id),
+    Fit(RuleId),
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Lists {
+pub(super) struct ArrayRules {
     pub(super) only: bool,
     /// The rule for every item.
-    pub(super) each: Option<Id>,
+    pub(super) each: Option<RuleId>,
     /// The rules for the leading items, by position.
-    pub(super) first: Vec<Id>,
-    pub(super) others: Others,
+    pub(super) first: Vec<RuleId>,
+    pub(super) others: AdditionalRule,
     /// Whether `others` applies even without positional items.
     pub(super) closes: bool,
-    pub(super) unevaluated: Option<Id>,
+    pub(super) unevaluated: Option<RuleId>,
     pub(super) most: Option<f64>,
     pub(super) least: Option<f64>,
     pub(super) unique: bool,
     /// The `contains` rule.
-    pub(super) some: Option<Id>,
+    pub(super) some: Option<RuleId>,
     /// Whether items that match `contains` count as evaluated.
     pub(super) sees_some: bool,
     pub(super) most_alike: Option<f64>,
@@ -116,37 +116,37 @@ pub(super) struct Lists {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Objects {
+pub(super) struct ObjectRules {
     pub(super) only: bool,
     /// The rule for property names.
-    pub(super) names: Option<Id>,
-    pub(super) properties: BTreeMap<String, Id>,
+    pub(super) names: Option<RuleId>,
+    pub(super) properties: BTreeMap<String, RuleId>,
     pub(super) required: BTreeSet<String>,
-    pub(super) patterns: Vec<(Pattern, Id)>,
-    pub(super) others: Others,
-    pub(super) unevaluated: Option<Id>,
+    pub(super) patterns: Vec<(LazyRegex, RuleId)>,
+    pub(super) others: AdditionalRule,
+    pub(super) unevaluated: Option<RuleId>,
     /// The properties that are required when a given property is present.
     pub(super) companions: BTreeMap<String, BTreeSet<String>>,
     /// The rules that apply when a given property is present.
-    pub(super) conditions: BTreeMap<String, Id>,
+    pub(super) conditions: BTreeMap<String, RuleId>,
     pub(super) most: Option<f64>,
     pub(super) least: Option<f64>,
 }
 
-impl Others {
+impl AdditionalRule {
     /// Treats explicitly allowed and unspecified as the same.
     pub(super) fn plain(self) -> Self {
-        if self == Others::Allowed { Others::Free } else { self }
+        if self == AdditionalRule::Allowed { AdditionalRule::Free } else { self }
     }
 }
 
 impl Model {
     /// Returns a rule, following all `$ref`s.
-    pub(super) fn get(&self, id: Id) -> (Id, &Kind) {
+    pub(super) fn get(&self, id: RuleId) -> (RuleId, &Constraint) {
         let at = self.behind.get(id).copied().unwrap_or(id);
         match self.rules.get(at).map(|rule| &rule.kind) {
             // A reference cycle imposes no constraints.
-            Some(Kind::Same(_)) | None => (at, &Kind::Anything),
+            Some(Constraint::Same(_)) | None => (at, &Constraint::Anything),
             Some(kind) => (at, kind),
         }
     }
@@ -161,7 +161,7 @@ impl Model {
             let mut at = start;
             while let Some(settled) = at.checked_sub(first).and_then(|at| is_settled.get_mut(at))
                 && !std::mem::replace(settled, true)
-                && let Some(Kind::Same(next)) = self.rules.get(at).map(|rule| &rule.kind)
+                && let Some(Constraint::Same(next)) = self.rules.get(at).map(|rule| &rule.kind)
             {
                 way.push(at);
                 at = *next;

@@ -12,14 +12,14 @@ const READY_STEPS: usize = 2_000;
 
 /// A regular expression, compiled on first use.
 #[derive(Debug)]
-pub(super) struct Pattern {
+pub(super) struct LazyRegex {
     pub(super) text: String,
     ready: OnceLock<Option<Regex>>,
 }
 
-impl Pattern {
+impl LazyRegex {
     pub(super) fn new(text: &str) -> Self {
-        Pattern { text: text.to_owned(), ready: OnceLock::new() }
+        LazyRegex { text: text.to_owned(), ready: OnceLock::new() }
     }
 
     /// Returns the cost of matching a string, in comparison steps.

@@ -3,9 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use super::difference::{Changed, Difference};
-use super::file::{Field, File, Kind, Label, Message, Type, is_scalar, messages};
-use super::names::{Definition, Found, Names, within};
+use super::difference::{Difference, DifferenceKind};
+use super::file::{
+    Label, ProtoField, ProtoFieldType, ProtoFile, ProtoMessage, ProtoType, is_scalar, messages,
+};
+use super::names::{DefinedType, NameResolver, TypeDefinition, within};
 
 /// The maximum number of compared type pairs. Imported types are compared when a field uses them, which crafted files
 /// could make take forever.
@@ -15,13 +17,13 @@ const MOST_FIELDS: usize = 300_000;
 
 /// A version of a schema.
 #[derive(Clone, Copy)]
-pub(super) struct Version<'a> {
-    pub file: &'a File,
-    pub names: &'a Names<'a>,
+pub(super) struct ComparedSchema<'a> {
+    pub file: &'a ProtoFile,
+    pub names: &'a NameResolver<'a>,
 }
 
 /// Returns the differences that prevent `reader` from reading data written with `writer`.
-pub(super) fn compare(writer: Version, reader: Version) -> Vec<Difference> {
+pub(super) fn compare(writer: ComparedSchema, reader: ComparedSchema) -> Vec<Difference> {
     let mut comparison = Comparison {
         writer: writer.names,
         reader: reader.names,
@@ -31,10 +33,10 @@ pub(super) fn compare(writer: Version, reader: Version) -> Vec<Difference> {
         fields: 0,
     };
     let scopes = [writer, reader].map(|version| version.file.package.as_deref().unwrap_or("").to_owned());
-    let place = Place { pair: 0, path: "#/".to_owned(), scopes };
+    let place = CompareLocation { pair: 0, path: "#/".to_owned(), scopes };
     comparison.pairs.push(None);
     if writer.file.package != reader.file.package {
-        comparison.add(&place, Changed::Package);
+        comparison.add(&place, DifferenceKind::Package);
     }
     comparison.types(&place, &writer.file.types, &reader.file.types);
     // Comparing one pair can add others.
@@ -42,7 +44,7 @@ pub(super) fn compare(writer: Version, reader: Version) -> Vec<Difference> {
     comparison.fields = 0;
     while let Some(Some((place, writer, reader))) = comparison.pairs.get(next).cloned() {
         if comparison.fields > MOST_FIELDS {
-            comparison.add(&place, Changed::FieldNamedType);
+            comparison.add(&place, DifferenceKind::FieldNamedType);
         } else {
             comparison.messages(&place, writer, reader);
         }
@@ -52,18 +54,18 @@ pub(super) fn compare(writer: Version, reader: Version) -> Vec<Difference> {
 }
 
 struct Comparison<'a> {
-    writer: &'a Names<'a>,
-    reader: &'a Names<'a>,
+    writer: &'a NameResolver<'a>,
+    reader: &'a NameResolver<'a>,
     /// The message pairs that are compared because a field uses them. Index 0 stands for the schema itself.
-    pairs: Vec<Option<(Place, &'a Message, &'a Message)>>,
+    pairs: Vec<Option<(CompareLocation, &'a ProtoMessage, &'a ProtoMessage)>>,
     /// The index of each pair, by the full names of both messages.
     known: HashMap<(String, String), usize>,
-    found: Vec<Finding>,
+    found: Vec<PendingDifference>,
     /// The number of compared fields.
     fields: usize,
 }
 
-struct Finding {
+struct PendingDifference {
     pair: usize,
     difference: Difference,
     /// The finding counts only if this pair has a difference.
@@ -71,7 +73,7 @@ struct Finding {
 }
 
 #[derive(Clone)]
-struct Place {
+struct CompareLocation {
     /// The index of the pair being compared.
     pair: usize,
     path: String,
@@ -79,23 +81,23 @@ struct Place {
     scopes: [String; 2],
 }
 
-impl Place {
+impl CompareLocation {
     /// Returns the location of a nested field or oneof.
-    fn at(&self, name: impl std::fmt::Display) -> Place {
+    fn at(&self, name: impl std::fmt::Display) -> CompareLocation {
         let between = if self.path.ends_with('/') { "" } else { "/" };
-        Place { path: format!("{}{between}{name}", self.path), ..self.clone() }
+        CompareLocation { path: format!("{}{between}{name}", self.path), ..self.clone() }
     }
 
     /// Returns the location of a nested message.
-    fn of(&self, name: &str) -> Place {
-        Place { scopes: self.scopes.each_ref().map(|scope| within(scope, name)), ..self.at(name) }
+    fn of(&self, name: &str) -> CompareLocation {
+        CompareLocation { scopes: self.scopes.each_ref().map(|scope| within(scope, name)), ..self.at(name) }
     }
 }
 
 /// A message's fields by number, with the oneof that each is in.
-type Fields<'a> = BTreeMap<i32, (&'a Field, Option<&'a str>)>;
+type FieldsByNumber<'a> = BTreeMap<i32, (&'a ProtoField, Option<&'a str>)>;
 
-fn fields(message: &Message) -> Fields<'_> {
+fn fields(message: &ProtoMessage) -> FieldsByNumber<'_> {
     let alone = message.fields.iter().map(|field| (field.number, (field, None)));
     let in_oneofs = message.oneofs.iter().flat_map(|oneof| {
         oneof.fields.iter().map(|field| (field.number, (field, Some(oneof.name.as_str()))))
@@ -104,12 +106,12 @@ fn fields(message: &Message) -> Fields<'_> {
 }
 
 impl<'a> Comparison<'a> {
-    fn add(&mut self, place: &Place, kind: Changed) {
+    fn add(&mut self, place: &CompareLocation, kind: DifferenceKind) {
         let difference = Difference { kind, path: place.path.clone() };
-        self.found.push(Finding { pair: place.pair, difference, only_if: None });
+        self.found.push(PendingDifference { pair: place.pair, difference, only_if: None });
     }
 
-    fn types(&mut self, place: &Place, writer: &'a [Type], reader: &'a [Type]) {
+    fn types(&mut self, place: &CompareLocation, writer: &'a [ProtoType], reader: &'a [ProtoType]) {
         let later =
             messages(reader).map(|message| (message.name.as_str(), message)).collect::<HashMap<_, _>>();
         for message in messages(writer) {
@@ -117,12 +119,12 @@ impl<'a> Comparison<'a> {
             match later.get(message.name.as_str()) {
                 Some(later) => self.messages(&place, message, later),
                 None if message.is_map_entry() => {}
-                None => self.add(&place, Changed::MessageRemoved),
+                None => self.add(&place, DifferenceKind::MessageRemoved),
             }
         }
     }
 
-    fn messages(&mut self, place: &Place, writer: &'a Message, reader: &'a Message) {
+    fn messages(&mut self, place: &CompareLocation, writer: &'a ProtoMessage, reader: &'a ProtoMessage) {
         let (before, after) = (fields(writer), fields(reader));
         self.fields += before.len() + after.len() + 1;
         self.oneofs(place, &before, reader);
@@ -136,13 +138,13 @@ impl<'a> Comparison<'a> {
         for number in before.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
             match (before.get(number), after.get(number)) {
                 (Some((_, Some(oneof))), None) if !gone.contains(oneof) => {
-                    self.add(&place.at(oneof).at(number), Changed::OneofFieldRemoved);
+                    self.add(&place.at(oneof).at(number), DifferenceKind::OneofFieldRemoved);
                 }
                 (Some((field, None)), None) if field.label == Some(Label::Required) => {
-                    self.add(&place.at(number), Changed::RequiredFieldRemoved);
+                    self.add(&place.at(number), DifferenceKind::RequiredFieldRemoved);
                 }
                 (None, Some((field, None))) if field.label == Some(Label::Required) => {
-                    self.add(&place.at(number), Changed::RequiredFieldAdded);
+                    self.add(&place.at(number), DifferenceKind::RequiredFieldAdded);
                 }
                 (Some((before, _)), Some((after, oneof))) => {
                     let place = oneof.map_or_else(|| place.clone(), |oneof| place.at(oneof)).at(number);
@@ -155,16 +157,16 @@ impl<'a> Comparison<'a> {
     }
 
     /// Finds fields that could be set together before, and no longer can.
-    fn oneofs(&mut self, place: &Place, before: &Fields, reader: &Message) {
+    fn oneofs(&mut self, place: &CompareLocation, before: &FieldsByNumber, reader: &ProtoMessage) {
         for oneof in &reader.oneofs {
             let known = oneof.fields.iter().filter_map(|field| before.get(&field.number));
             let (alone, together): (Vec<_>, Vec<_>) = known.partition(|(_, oneof)| oneof.is_none());
             let oneofs = together.iter().map(|(_, oneof)| oneof).collect::<HashSet<_>>().len();
             if alone.len() + oneofs > 1 {
                 let changed = if alone.len() > 1 {
-                    Changed::MultipleFieldsMovedToOneof
+                    DifferenceKind::MultipleFieldsMovedToOneof
                 } else {
-                    Changed::FieldMovedToExistingOneof
+                    DifferenceKind::FieldMovedToExistingOneof
                 };
                 self.add(&place.at(&oneof.name), changed);
             }
@@ -173,58 +175,67 @@ impl<'a> Comparison<'a> {
 
     fn kinds(
         &mut self,
-        place: &Place,
-        (before, label_before): (&'a Kind, Option<Label>),
-        (after, label_after): (&'a Kind, Option<Label>),
+        place: &CompareLocation,
+        (before, label_before): (&'a ProtoFieldType, Option<Label>),
+        (after, label_after): (&'a ProtoFieldType, Option<Label>),
     ) {
         let [scope_before, scope_after] = &place.scopes;
-        let (before, after) =
-            (Meaning::of(self.writer, scope_before, before), Meaning::of(self.reader, scope_after, after));
+        let (before, after) = (
+            ResolvedType::of(self.writer, scope_before, before),
+            ResolvedType::of(self.reader, scope_after, after),
+        );
         match (before, after) {
-            (Meaning::Scalar(before), Meaning::Scalar(after)) if before != after => {
-                self.add(place, Changed::FieldScalarKind);
+            (ResolvedType::Scalar(before), ResolvedType::Scalar(after)) if before != after => {
+                self.add(place, DifferenceKind::FieldScalarKind);
             }
-            (Meaning::Scalar(scalar), Meaning::Scalar(_)) => {
+            (ResolvedType::Scalar(scalar), ResolvedType::Scalar(_)) => {
                 let labels = label_before.zip(label_after).is_some_and(|(before, after)| before != after);
                 // For these types, a single value is encoded like a list of one.
                 if labels && scalar != Scalar::StringOrBytes {
-                    self.add(place, Changed::FieldNumericLabel);
+                    self.add(place, DifferenceKind::FieldNumericLabel);
                 }
             }
-            (Meaning::Map(key_before, value_before), Meaning::Map(key_after, value_after)) => {
+            (ResolvedType::Map(key_before, value_before), ResolvedType::Map(key_after, value_after)) => {
                 self.named(place, key_before, key_after);
                 self.named(place, value_before, value_after);
             }
-            (Meaning::Message(before), Meaning::Message(after)) => self.message_types(place, before, after),
-            _ => self.add(place, Changed::FieldKind),
+            (ResolvedType::Message(before), ResolvedType::Message(after)) => {
+                self.message_types(place, before, after)
+            }
+            _ => self.add(place, DifferenceKind::FieldKind),
         }
     }
 
     /// Compares the types of a map's keys or values.
-    fn named(&mut self, place: &Place, before: &'a str, after: &'a str) {
+    fn named(&mut self, place: &CompareLocation, before: &'a str, after: &'a str) {
         let [scope_before, scope_after] = &place.scopes;
-        let before = Meaning::of_name(self.writer, scope_before, before);
-        let after = Meaning::of_name(self.reader, scope_after, after);
+        let before = ResolvedType::of_name(self.writer, scope_before, before);
+        let after = ResolvedType::of_name(self.reader, scope_after, after);
         match (before, after) {
-            (Meaning::Scalar(before), Meaning::Scalar(after)) if before == after => {}
-            (Meaning::Scalar(_), Meaning::Scalar(_)) => self.add(place, Changed::FieldScalarKind),
-            (Meaning::Message(before), Meaning::Message(after)) => self.message_types(place, before, after),
-            _ => self.add(place, Changed::FieldKind),
+            (ResolvedType::Scalar(before), ResolvedType::Scalar(after)) if before == after => {}
+            (ResolvedType::Scalar(_), ResolvedType::Scalar(_)) => {
+                self.add(place, DifferenceKind::FieldScalarKind)
+            }
+            (ResolvedType::Message(before), ResolvedType::Message(after)) => {
+                self.message_types(place, before, after)
+            }
+            _ => self.add(place, DifferenceKind::FieldKind),
         }
     }
 
-    fn message_types(&mut self, place: &Place, before: Named<'a>, after: Named<'a>) {
+    fn message_types(&mut self, place: &CompareLocation, before: ResolvedName<'a>, after: ResolvedName<'a>) {
         let (Some(one), Some(other)) = (before.found, after.found) else {
             if before.name != after.name {
-                self.add(place, Changed::FieldNamedType);
+                self.add(place, DifferenceKind::FieldNamedType);
             }
             return;
         };
         let local = before.local_name().to_owned();
         if local != after.local_name() {
-            return self.add(place, Changed::FieldNamedType);
+            return self.add(place, DifferenceKind::FieldNamedType);
         }
-        let (Definition::Message(writer), Definition::Message(reader)) = (one.definition, other.definition)
+        let (TypeDefinition::Message(writer), TypeDefinition::Message(reader)) =
+            (one.definition, other.definition)
         else {
             return;
         };
@@ -235,18 +246,18 @@ impl<'a> Comparison<'a> {
         let names = (before.name, after.name);
         let pair = match self.known.get(&names) {
             Some(pair) => *pair,
-            None if self.pairs.len() >= MOST_PAIRS => return self.add(place, Changed::FieldNamedType),
+            None if self.pairs.len() >= MOST_PAIRS => return self.add(place, DifferenceKind::FieldNamedType),
             None => {
                 let pair = self.pairs.len();
                 let path = format!("#/{}", local.replace('.', "/"));
                 let scopes = [names.0.clone(), names.1.clone()];
-                self.pairs.push(Some((Place { pair, path, scopes }, writer, reader)));
+                self.pairs.push(Some((CompareLocation { pair, path, scopes }, writer, reader)));
                 self.known.insert(names, pair);
                 pair
             }
         };
-        let difference = Difference { kind: Changed::FieldNamedType, path: place.path.clone() };
-        self.found.push(Finding { pair: place.pair, difference, only_if: Some(pair) });
+        let difference = Difference { kind: DifferenceKind::FieldNamedType, path: place.path.clone() };
+        self.found.push(PendingDifference { pair: place.pair, difference, only_if: Some(pair) });
     }
 
     /// Propagates differences: a field whose type differs is a difference of its message, transitively.
@@ -285,19 +296,19 @@ enum Scalar {
 }
 
 /// What a type name resolves to in its scope.
-enum Meaning<'a> {
+enum ResolvedType<'a> {
     Scalar(Scalar),
     Map(&'a str, &'a str),
-    Message(Named<'a>),
+    Message(ResolvedName<'a>),
 }
 
-struct Named<'a> {
+struct ResolvedName<'a> {
     /// The full name, if the type was found.
     name: String,
-    found: Option<Found<'a>>,
+    found: Option<DefinedType<'a>>,
 }
 
-impl Named<'_> {
+impl ResolvedName<'_> {
     /// Returns the name without the package.
     fn local_name(&self) -> &str {
         let package = self.found.map_or("", |found| found.package);
@@ -306,20 +317,20 @@ impl Named<'_> {
     }
 }
 
-impl<'a> Meaning<'a> {
-    fn of(names: &'a Names<'a>, scope: &str, kind: &'a Kind) -> Self {
+impl<'a> ResolvedType<'a> {
+    fn of(names: &'a NameResolver<'a>, scope: &str, kind: &'a ProtoFieldType) -> Self {
         match kind {
-            Kind::Map(key, value) => Meaning::Map(key, value),
-            Kind::Named(name) => match Meaning::of_name(names, scope, name) {
-                Meaning::Message(named) => map_entry(&named).unwrap_or(Meaning::Message(named)),
+            ProtoFieldType::Map(key, value) => ResolvedType::Map(key, value),
+            ProtoFieldType::Named(name) => match ResolvedType::of_name(names, scope, name) {
+                ResolvedType::Message(named) => map_entry(&named).unwrap_or(ResolvedType::Message(named)),
                 other => other,
             },
         }
     }
 
-    fn of_name(names: &'a Names<'a>, scope: &str, name: &'a str) -> Self {
+    fn of_name(names: &'a NameResolver<'a>, scope: &str, name: &'a str) -> Self {
         if is_scalar(name) {
-            return Meaning::Scalar(match name {
+            return ResolvedType::Scalar(match name {
                 "sint32" | "sint64" => Scalar::ZigZag,
                 "fixed32" | "sfixed32" => Scalar::Fixed32,
                 "fixed64" | "sfixed64" => Scalar::Fixed64,
@@ -330,19 +341,21 @@ impl<'a> Meaning<'a> {
             });
         }
         match names.find(scope, name) {
-            Some((_, Found { definition: Definition::Enum, .. })) => Meaning::Scalar(Scalar::Number),
-            Some((name, found)) => Meaning::Message(Named { name, found: Some(found) }),
-            None => Meaning::Message(Named { name: name.to_owned(), found: None }),
+            Some((_, DefinedType { definition: TypeDefinition::Enum, .. })) => {
+                ResolvedType::Scalar(Scalar::Number)
+            }
+            Some((name, found)) => ResolvedType::Message(ResolvedName { name, found: Some(found) }),
+            None => ResolvedType::Message(ResolvedName { name: name.to_owned(), found: None }),
         }
     }
 }
 
 /// Returns the map type, if this message is a map entry.
-fn map_entry<'a>(named: &Named<'a>) -> Option<Meaning<'a>> {
-    let Definition::Message(message) = named.found?.definition else { return None };
+fn map_entry<'a>(named: &ResolvedName<'a>) -> Option<ResolvedType<'a>> {
+    let TypeDefinition::Message(message) = named.found?.definition else { return None };
     let kind = |name| match &message.field(name)?.kind {
-        Kind::Named(kind) => Some(kind.as_str()),
-        Kind::Map(..) => None,
+        ProtoFieldType::Named(kind) => Some(kind.as_str()),
+        ProtoFieldType::Map(..) => None,
     };
-    message.is_map_entry().then(|| Some(Meaning::Map(kind("key")?, kind("value")?)))?
+    message.is_map_entry().then(|| Some(ResolvedType::Map(kind("key")?, kind("value")?)))?
 }

@@ -6,13 +6,13 @@ use std::fmt;
 /// A difference that makes values unreadable.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Difference {
-    pub kind: Changed,
+    pub kind: DifferenceKind,
     /// The location: message and oneof names, and a field number.
     pub path: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Changed {
+pub(super) enum DifferenceKind {
     Package,
     MessageRemoved,
     FieldKind,
@@ -29,53 +29,53 @@ pub(super) enum Changed {
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (name, before, after) = match self.kind {
-            Changed::Package => (
+            DifferenceKind::Package => (
                 "PACKAGE_CHANGED",
                 "The package at",
                 "in the %s schema does not match the package in the %s schema",
             ),
-            Changed::MessageRemoved => {
+            DifferenceKind::MessageRemoved => {
                 ("MESSAGE_REMOVED", "The %s schema is missing a MESSAGE type at path", "in the %s schema")
             }
-            Changed::FieldKind => (
+            DifferenceKind::FieldKind => (
                 "FIELD_KIND_CHANGED",
                 "The type of a field at path",
                 "in the %s schema does not match the %s schema",
             ),
-            Changed::FieldScalarKind => (
+            DifferenceKind::FieldScalarKind => (
                 "FIELD_SCALAR_KIND_CHANGED",
                 "The kind of a SCALAR field at path",
                 "in the %s schema does not match its kind in the %s schema",
             ),
-            Changed::FieldNamedType => (
+            DifferenceKind::FieldNamedType => (
                 "FIELD_NAMED_TYPE_CHANGED",
                 "The type of a MESSAGE field at path",
                 "in the %s schema does not match its type in the %s schema",
             ),
-            Changed::FieldNumericLabel => (
+            DifferenceKind::FieldNumericLabel => (
                 "FIELD_NUMERIC_LABEL_CHANGED",
                 "The label for a NUMERIC field at path",
                 "in the %s schema does not match its label in the %s schema",
             ),
-            Changed::RequiredFieldAdded => (
+            DifferenceKind::RequiredFieldAdded => (
                 "REQUIRED_FIELD_ADDED",
                 "A required field  at path",
                 "in the %s schema is missing in the %s schema",
             ),
-            Changed::RequiredFieldRemoved => (
+            DifferenceKind::RequiredFieldRemoved => (
                 "REQUIRED_FIELD_REMOVED",
                 "The %s schema is missing a required field at path:",
                 "in the %s schema",
             ),
-            Changed::OneofFieldRemoved => {
+            DifferenceKind::OneofFieldRemoved => {
                 ("ONEOF_FIELD_REMOVED", "The %s schema is missing a oneof field at path", "in the %s schema")
             }
-            Changed::MultipleFieldsMovedToOneof => (
+            DifferenceKind::MultipleFieldsMovedToOneof => (
                 "MULTIPLE_FIELDS_MOVED_TO_ONEOF",
                 "Multiple fields in the oneof at path",
                 "in the %s schema are outside a oneof in the %s schema",
             ),
-            Changed::FieldMovedToExistingOneof => (
+            DifferenceKind::FieldMovedToExistingOneof => (
                 "FIELD_MOVED_TO_EXISTING_ONEOF",
                 "A field in the oneof at path",
                 "in the %s schema is outside an existing oneof in the %s schema",

@@ -9,35 +9,35 @@ pub(super) enum Syntax {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct File {
+pub(super) struct ProtoFile {
     /// The default is `proto2`.
     pub syntax: Option<Syntax>,
     pub package: Option<String>,
     pub imports: Vec<String>,
     pub public_imports: Vec<String>,
-    pub options: Vec<Setting>,
-    pub types: Vec<Type>,
+    pub options: Vec<ProtoOption>,
+    pub types: Vec<ProtoType>,
     pub extends: Vec<Extend>,
-    pub services: Vec<Service>,
+    pub services: Vec<ProtoService>,
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Type {
-    Message(Message),
+pub(super) enum ProtoType {
+    Message(ProtoMessage),
     Enum(Enum),
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Message {
+pub(super) struct ProtoMessage {
     pub name: String,
     pub reserved: Vec<Vec<Range>>,
-    pub options: Vec<Setting>,
-    pub fields: Vec<Field>,
+    pub options: Vec<ProtoOption>,
+    pub fields: Vec<ProtoField>,
     pub oneofs: Vec<Oneof>,
-    pub groups: Vec<Group>,
+    pub groups: Vec<ProtoGroup>,
     pub extensions: Vec<Extensions>,
     pub extends: Vec<Extend>,
-    pub types: Vec<Type>,
+    pub types: Vec<ProtoType>,
 }
 
 /// An element of a `reserved` or `extensions` statement.
@@ -52,7 +52,7 @@ pub(super) enum Range {
 #[derive(Clone, Debug)]
 pub(super) struct Extensions {
     pub ranges: Vec<Range>,
-    pub options: Vec<Setting>,
+    pub options: Vec<ProtoOption>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,7 +74,7 @@ impl Label {
 
 /// A field's type.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum ProtoFieldType {
     /// A scalar, or a message or enum name as written: relative to its scope, or absolute with a leading dot.
     Named(String),
     /// A map, with its key and value types.
@@ -82,37 +82,37 @@ pub(super) enum Kind {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Field {
+pub(super) struct ProtoField {
     pub label: Option<Label>,
-    pub kind: Kind,
+    pub kind: ProtoFieldType,
     pub name: String,
     pub number: i32,
     pub default: Option<String>,
     pub json_name: Option<String>,
-    pub options: Vec<Setting>,
+    pub options: Vec<ProtoOption>,
 }
 
 #[derive(Clone, Debug)]
 pub(super) struct Oneof {
     pub name: String,
-    pub options: Vec<Setting>,
-    pub fields: Vec<Field>,
-    pub groups: Vec<Group>,
+    pub options: Vec<ProtoOption>,
+    pub fields: Vec<ProtoField>,
+    pub groups: Vec<ProtoGroup>,
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Group {
+pub(super) struct ProtoGroup {
     pub label: Option<Label>,
     pub name: String,
     pub number: i32,
-    pub fields: Vec<Field>,
+    pub fields: Vec<ProtoField>,
 }
 
 #[derive(Clone, Debug)]
 pub(super) struct Enum {
     pub name: String,
     pub reserved: Vec<Vec<Range>>,
-    pub options: Vec<Setting>,
+    pub options: Vec<ProtoOption>,
     pub constants: Vec<Constant>,
 }
 
@@ -120,36 +120,36 @@ pub(super) struct Enum {
 pub(super) struct Constant {
     pub name: String,
     pub number: i32,
-    pub options: Vec<Setting>,
+    pub options: Vec<ProtoOption>,
 }
 
 /// Fields that extend a message defined elsewhere.
 #[derive(Clone, Debug)]
 pub(super) struct Extend {
     pub name: String,
-    pub fields: Vec<Field>,
+    pub fields: Vec<ProtoField>,
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Service {
+pub(super) struct ProtoService {
     pub name: String,
-    pub options: Vec<Setting>,
-    pub calls: Vec<Call>,
+    pub options: Vec<ProtoOption>,
+    pub calls: Vec<Rpc>,
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Call {
+pub(super) struct Rpc {
     pub name: String,
     pub request: String,
     pub request_streams: bool,
     pub response: String,
     pub response_streams: bool,
-    pub options: Vec<Setting>,
+    pub options: Vec<ProtoOption>,
 }
 
 /// An option with its value.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Setting {
+pub(super) struct ProtoOption {
     pub name: String,
     /// Whether this is a custom option, which is written in parentheses.
     pub custom: bool,
@@ -165,7 +165,7 @@ pub(super) enum Literal {
     Map(Vec<(String, Literal)>),
     List(Vec<Literal>),
     /// The rest of a dotted name, as in `(one).two = 3`.
-    Inner(Box<Setting>),
+    Inner(Box<ProtoOption>),
 }
 
 impl Literal {
@@ -178,48 +178,48 @@ impl Literal {
     }
 }
 
-impl File {
+impl ProtoFile {
     /// Returns the top-level messages, which clients identify by index.
-    pub(super) fn messages(&self) -> impl Iterator<Item = &Message> {
+    pub(super) fn messages(&self) -> impl Iterator<Item = &ProtoMessage> {
         messages(&self.types)
     }
 }
 
-impl Message {
+impl ProtoMessage {
     /// Returns whether this is a map entry, which is how descriptors represent maps.
     pub(super) fn is_map_entry(&self) -> bool {
         self.options.iter().any(|option| option.name == "map_entry" && option.value.plain() == Some("true"))
     }
 
     /// Returns the field with this name.
-    pub(super) fn field(&self, name: &str) -> Option<&Field> {
+    pub(super) fn field(&self, name: &str) -> Option<&ProtoField> {
         let inner = self.oneofs.iter().flat_map(|oneof| &oneof.fields);
         self.fields.iter().chain(inner).find(|field| field.name == name)
     }
 }
 
-impl Type {
+impl ProtoType {
     pub(super) fn name(&self) -> &str {
         match self {
-            Type::Message(message) => &message.name,
-            Type::Enum(one) => &one.name,
+            ProtoType::Message(message) => &message.name,
+            ProtoType::Enum(one) => &one.name,
         }
     }
 }
 
 /// Returns the messages among these types.
-pub(super) fn messages(types: &[Type]) -> impl Iterator<Item = &Message> {
+pub(super) fn messages(types: &[ProtoType]) -> impl Iterator<Item = &ProtoMessage> {
     types.iter().filter_map(|one| match one {
-        Type::Message(message) => Some(message),
-        Type::Enum(_) => None,
+        ProtoType::Message(message) => Some(message),
+        ProtoType::Enum(_) => None,
     })
 }
 
 /// Returns the enums among these types.
-pub(super) fn enums(types: &[Type]) -> impl Iterator<Item = &Enum> {
+pub(super) fn enums(types: &[ProtoType]) -> impl Iterator<Item = &Enum> {
     types.iter().filter_map(|one| match one {
-        Type::Enum(one) => Some(one),
-        Type::Message(_) => None,
+        ProtoType::Enum(one) => Some(one),
+        ProtoType::Message(_) => None,
     })
 }
 

@@ -6,10 +6,10 @@
 use std::collections::HashSet;
 
 use super::file::{
-    Call, Constant, Enum, Extend, Extensions, Field, File, Group, Kind, Label, Message, Oneof, Range,
-    Service, Setting, Syntax, Type, is_scalar,
+    Constant, Enum, Extend, Extensions, Label, Oneof, ProtoField, ProtoFieldType, ProtoFile, ProtoGroup,
+    ProtoMessage, ProtoOption, ProtoService, ProtoType, Range, Rpc, Syntax, is_scalar,
 };
-use super::reader::{DEEPEST, Reader};
+use super::reader::{DEEPEST, ProtoLexer};
 use crate::Invalid;
 
 /// The largest field number.
@@ -22,22 +22,22 @@ const MOST_REPEATED: usize = 4 << 20;
 ///
 /// # Errors
 /// The syntax error and its position.
-pub(super) fn parse(text: &str) -> Result<File, Invalid> {
-    let mut parser = Parser { reader: Reader::new(text), is_proto3: false, scope: 0, repeated: 0 };
+pub(super) fn parse(text: &str) -> Result<ProtoFile, Invalid> {
+    let mut parser = ProtoParser { reader: ProtoLexer::new(text), is_proto3: false, scope: 0, repeated: 0 };
     parser.file()
 }
 
-struct Parser<'a> {
-    reader: Reader<'a>,
+struct ProtoParser<'a> {
+    reader: ProtoLexer<'a>,
     is_proto3: bool,
     /// The combined name length of the package and the enclosing messages.
     scope: usize,
     repeated: usize,
 }
 
-impl Parser<'_> {
-    fn file(&mut self) -> Result<File, Invalid> {
-        let mut file = File::default();
+impl ProtoParser<'_> {
+    fn file(&mut self) -> Result<ProtoFile, Invalid> {
+        let mut file = ProtoFile::default();
         let mut names = HashSet::new();
         let mut is_first = true;
         while !self.reader.is_at_end()? {
@@ -63,8 +63,8 @@ impl Parser<'_> {
                 }
                 "import" => self.import(&mut file)?,
                 "option" => file.options.push(self.option()?),
-                "message" => file.types.push(Type::Message(self.message()?)),
-                "enum" => file.types.push(Type::Enum(self.one_enum()?)),
+                "message" => file.types.push(ProtoType::Message(self.message()?)),
+                "enum" => file.types.push(ProtoType::Enum(self.one_enum()?)),
                 "extend" => file.extends.push(self.extend()?),
                 "service" => file.services.push(self.service()?),
                 "edition" => {
@@ -96,7 +96,7 @@ impl Parser<'_> {
         Ok(syntax)
     }
 
-    fn import(&mut self, file: &mut File) -> Result<(), Invalid> {
+    fn import(&mut self, file: &mut ProtoFile) -> Result<(), Invalid> {
         let how = if matches!(self.reader.peek()?, b'"' | b'\'') { "" } else { self.reader.word()? };
         let name = self.reader.quoted()?;
         match how {
@@ -110,14 +110,14 @@ impl Parser<'_> {
     }
 
     /// Parses what follows the `option` keyword.
-    fn option(&mut self) -> Result<Setting, Invalid> {
+    fn option(&mut self) -> Result<ProtoOption, Invalid> {
         let setting = self.reader.setting(b'=')?;
         self.reader.expect(b';')?;
         Ok(setting)
     }
 
-    fn message(&mut self) -> Result<Message, Invalid> {
-        let mut message = Message { name: self.reader.name()?, ..Message::default() };
+    fn message(&mut self) -> Result<ProtoMessage, Invalid> {
+        let mut message = ProtoMessage { name: self.reader.name()?, ..ProtoMessage::default() };
         self.reader.enter()?;
         let outer = self.scope;
         self.scope += 1 + message.name.len();
@@ -131,13 +131,13 @@ impl Parser<'_> {
                 "option" => message.options.push(self.option()?),
                 "reserved" => message.reserved.push(self.reserved(GREATEST_NUMBER)?),
                 "extensions" => message.extensions.push(self.extensions()?),
-                "message" => message.types.push(Type::Message(self.message()?)),
-                "enum" => message.types.push(Type::Enum(self.one_enum()?)),
+                "message" => message.types.push(ProtoType::Message(self.message()?)),
+                "enum" => message.types.push(ProtoType::Enum(self.one_enum()?)),
                 "extend" => message.extends.push(self.extend()?),
                 "oneof" => message.oneofs.push(self.oneof()?),
                 word => match self.member(word)? {
-                    Member::Field(field) => message.fields.push(field),
-                    Member::Group(group) => message.groups.push(group),
+                    MessageMember::Field(field) => message.fields.push(field),
+                    MessageMember::Group(group) => message.groups.push(group),
                 },
             }
         }
@@ -152,7 +152,7 @@ impl Parser<'_> {
     }
 
     /// Parses fields between braces.
-    fn fields(&mut self) -> Result<Vec<Field>, Invalid> {
+    fn fields(&mut self) -> Result<Vec<ProtoField>, Invalid> {
         let mut fields = Vec::new();
         self.reader.expect(b'{')?;
         while !self.reader.take(b'}')? {
@@ -161,15 +161,15 @@ impl Parser<'_> {
             }
             let word = self.reader.word()?;
             match self.member(word)? {
-                Member::Field(field) => fields.push(field),
-                Member::Group(_) => return Err(self.reader.wrong("a group is not allowed here")),
+                MessageMember::Field(field) => fields.push(field),
+                MessageMember::Group(_) => return Err(self.reader.wrong("a group is not allowed here")),
             }
         }
         Ok(fields)
     }
 
     /// Parses a field or group that starts with this word.
-    fn member(&mut self, word: &str) -> Result<Member, Invalid> {
+    fn member(&mut self, word: &str) -> Result<MessageMember, Invalid> {
         let label = match word {
             "optional" => Some(Label::Optional),
             "repeated" => Some(Label::Repeated),
@@ -191,13 +191,13 @@ impl Parser<'_> {
             return Err(self.reader.wrong("a map field cannot have a label"));
         }
         if word == "group" && self.reader.peek()? != b'.' {
-            return Ok(Member::Group(self.group(label)?));
+            return Ok(MessageMember::Group(self.group(label)?));
         }
-        Ok(Member::Field(self.field(label, word)?))
+        Ok(MessageMember::Field(self.field(label, word)?))
     }
 
     /// Parses the rest of a field whose type starts with this word.
-    fn field(&mut self, label: Option<Label>, word: &str) -> Result<Field, Invalid> {
+    fn field(&mut self, label: Option<Label>, word: &str) -> Result<ProtoField, Invalid> {
         let kind = if word == "map" && self.reader.peek()? == b'<' {
             self.reader.expect(b'<')?;
             let key = self.reader.name()?;
@@ -207,9 +207,9 @@ impl Parser<'_> {
             self.reader.expect(b',')?;
             let value = self.reader.full_name()?;
             self.reader.expect(b'>')?;
-            Kind::Map(key, value)
+            ProtoFieldType::Map(key, value)
         } else {
-            Kind::Named(self.reader.full_name_after(word)?)
+            ProtoFieldType::Named(self.reader.full_name_after(word)?)
         };
         let name = self.reader.name()?;
         self.reader.expect(b'=')?;
@@ -218,11 +218,11 @@ impl Parser<'_> {
         let default = self.take_out(&mut options, "default")?;
         let json_name = self.take_out(&mut options, "json_name")?;
         self.reader.expect(b';')?;
-        Ok(Field { label, kind, name, number, default, json_name, options })
+        Ok(ProtoField { label, kind, name, number, default, json_name, options })
     }
 
     /// Removes a pseudo-option, which belongs to the field itself.
-    fn take_out(&self, options: &mut Vec<Setting>, name: &str) -> Result<Option<String>, Invalid> {
+    fn take_out(&self, options: &mut Vec<ProtoOption>, name: &str) -> Result<Option<String>, Invalid> {
         let mut found = None;
         for option in options.extract_if(.., |option| !option.custom && option.name == name) {
             let Some(value) = option.value.plain() else {
@@ -235,11 +235,11 @@ impl Parser<'_> {
         Ok(found)
     }
 
-    fn group(&mut self, label: Option<Label>) -> Result<Group, Invalid> {
+    fn group(&mut self, label: Option<Label>) -> Result<ProtoGroup, Invalid> {
         let name = self.reader.name()?;
         self.reader.expect(b'=')?;
         let number = self.reader.number()?;
-        Ok(Group { label, name, number, fields: self.fields()? })
+        Ok(ProtoGroup { label, name, number, fields: self.fields()? })
     }
 
     fn oneof(&mut self) -> Result<Oneof, Invalid> {
@@ -327,8 +327,8 @@ impl Parser<'_> {
         Ok(Range::Numbers(first, last))
     }
 
-    fn service(&mut self) -> Result<Service, Invalid> {
-        let mut service = Service { name: self.reader.name()?, options: Vec::new(), calls: Vec::new() };
+    fn service(&mut self) -> Result<ProtoService, Invalid> {
+        let mut service = ProtoService { name: self.reader.name()?, options: Vec::new(), calls: Vec::new() };
         self.reader.expect(b'{')?;
         while !self.reader.take(b'}')? {
             if self.reader.take(b';')? {
@@ -343,7 +343,7 @@ impl Parser<'_> {
         Ok(service)
     }
 
-    fn call(&mut self) -> Result<Call, Invalid> {
+    fn call(&mut self) -> Result<Rpc, Invalid> {
         let name = self.reader.name()?;
         let (request, request_streams) = self.message_of_call()?;
         let word = self.reader.word()?;
@@ -365,7 +365,7 @@ impl Parser<'_> {
         } else {
             self.reader.expect(b';')?;
         }
-        Ok(Call { name, request, request_streams, response, response_streams, options })
+        Ok(Rpc { name, request, request_streams, response, response_streams, options })
     }
 
     /// Parses the type in parentheses, and whether it is a stream.
@@ -379,7 +379,7 @@ impl Parser<'_> {
     }
 }
 
-enum Member {
-    Field(Field),
-    Group(Group),
+enum MessageMember {
+    Field(ProtoField),
+    Group(ProtoGroup),
 }

@@ -17,11 +17,13 @@ const VALUE: usize = 64;
 /// Converts the message to JSON. Unset fields get their defaults, unless there are too many for a record of this size.
 pub(super) fn write(message: &DynamicMessage, size: usize, form: JsonForm) -> Result<Json, Misfit> {
     let room = size.saturating_mul(256).saturating_add(1 << 20).min(cost::MEMORY_MAX);
-    match (Writer { defaults: true, room, decoding_room: cost::MEMORY_MAX, form }).message(message, 0) {
+    match (ProtoJsonWriter { defaults: true, room, decoding_room: cost::MEMORY_MAX, form })
+        .message(message, 0)
+    {
         Err(Stop::Room) => {}
         other => return other.map_err(Misfit::from),
     }
-    Writer { defaults: false, room, decoding_room: cost::MEMORY_MAX, form }
+    ProtoJsonWriter { defaults: false, room, decoding_room: cost::MEMORY_MAX, form }
         .message(message, 0)
         .map_err(Misfit::from)
 }
@@ -44,7 +46,7 @@ impl From<Stop> for Misfit {
     }
 }
 
-struct Writer {
+struct ProtoJsonWriter {
     defaults: bool,
     room: usize,
     /// The memory budget, in bytes, for decoding the messages in `google.protobuf.Any`.
@@ -52,7 +54,7 @@ struct Writer {
     form: JsonForm,
 }
 
-impl Writer {
+impl ProtoJsonWriter {
     fn spend(&mut self, bytes: usize) -> Result<(), Stop> {
         self.room = self.room.checked_sub(bytes + VALUE).ok_or(Stop::Room)?;
         Ok(())

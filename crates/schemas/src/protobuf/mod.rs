@@ -24,9 +24,9 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use prost_reflect::DescriptorPool;
 
 use crate::{Invalid, Misfit, Referred};
-use compare::Version;
-use file::File;
-use names::Names;
+use compare::ComparedSchema;
+use file::ProtoFile;
+use names::NameResolver;
 
 /// The maximum size of one file's text. By default, topics accept no larger records.
 const LONGEST: usize = 1 << 20;
@@ -34,9 +34,9 @@ const LONGEST: usize = 1 << 20;
 /// A Protocol Buffers schema. Its functions mirror those of [`ParsedSchema`](crate::ParsedSchema).
 #[derive(Clone, Debug)]
 pub struct ProtobufSchema {
-    file: Arc<File>,
+    file: Arc<ProtoFile>,
     /// The imported files, by import name.
-    imported: Arc<[(String, File)]>,
+    imported: Arc<[(String, ProtoFile)]>,
     canonical: Arc<str>,
     pool: Arc<OnceLock<Result<DescriptorPool, Misfit>>>,
 }
@@ -78,24 +78,24 @@ impl ProtobufSchema {
 
     pub(crate) fn problems_reading(&self, writer: &Self) -> Vec<String> {
         let (before, after) = (writer.names(), self.names());
-        let writer = Version { file: &writer.file, names: &before };
-        let reader = Version { file: &self.file, names: &after };
+        let writer = ComparedSchema { file: &writer.file, names: &before };
+        let reader = ComparedSchema { file: &self.file, names: &after };
         compare::compare(writer, reader).iter().map(ToString::to_string).collect()
     }
 
-    fn names(&self) -> Names<'_> {
-        Names::new(Some(&self.file), self.imported.iter().map(|(_, file)| file), Some(known::names()))
+    fn names(&self) -> NameResolver<'_> {
+        NameResolver::new(Some(&self.file), self.imported.iter().map(|(_, file)| file), Some(known::names()))
     }
 
     /// Returns the descriptor of the schema, or of an imported file.
-    fn descriptor_of(&self, name: &str, file: &File) -> Vec<u8> {
+    fn descriptor_of(&self, name: &str, file: &ProtoFile) -> Vec<u8> {
         let has = |name: &str| known::has(name) || self.imported.iter().any(|(imported, _)| imported == name);
         descriptor::write(known::pool(), &self.names(), name, file, has)
     }
 }
 
 /// Parses a file from its text or from its base64 descriptor.
-fn read(text: &str) -> Result<File, Invalid> {
+fn read(text: &str) -> Result<ProtoFile, Invalid> {
     if text.len() > LONGEST {
         return Err(Invalid(format!(
             "the schema has {} bytes, which exceeds the limit of {LONGEST}",

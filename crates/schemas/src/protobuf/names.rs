@@ -2,20 +2,20 @@
 
 use std::collections::HashMap;
 
-use super::file::{Extend, Field, File, Message, Type};
+use super::file::{Extend, ProtoField, ProtoFile, ProtoMessage, ProtoType};
 
 /// All types and extensions that a file can name.
 #[derive(Default)]
-pub(super) struct Names<'a> {
-    types: HashMap<String, Found<'a>>,
-    extensions: HashMap<String, &'a Field>,
+pub(super) struct NameResolver<'a> {
+    types: HashMap<String, DefinedType<'a>>,
+    extensions: HashMap<String, &'a ProtoField>,
     /// The well-known types, which every file can name.
-    known: Option<&'static Names<'static>>,
+    known: Option<&'static NameResolver<'static>>,
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Found<'a> {
-    pub definition: Definition<'a>,
+pub(super) struct DefinedType<'a> {
+    pub definition: TypeDefinition<'a>,
     /// The type's package; empty if it has none.
     pub package: &'a str,
     /// Whether the type is defined in the schema itself, not in an import.
@@ -23,43 +23,43 @@ pub(super) struct Found<'a> {
 }
 
 #[derive(Clone, Copy)]
-pub(super) enum Definition<'a> {
-    Message(&'a Message),
+pub(super) enum TypeDefinition<'a> {
+    Message(&'a ProtoMessage),
     Enum,
 }
 
-impl<'a> Names<'a> {
+impl<'a> NameResolver<'a> {
     /// Collects the names of a file and its imports. On a conflict the later import wins, and the file's own names take
     /// precedence over all.
     pub(super) fn new(
-        own: Option<&'a File>,
-        imported: impl Iterator<Item = &'a File>,
-        known: Option<&'static Names<'static>>,
+        own: Option<&'a ProtoFile>,
+        imported: impl Iterator<Item = &'a ProtoFile>,
+        known: Option<&'static NameResolver<'static>>,
     ) -> Self {
-        let mut names = Names { known, ..Names::default() };
+        let mut names = NameResolver { known, ..NameResolver::default() };
         imported.for_each(|file| names.add(file, false));
         own.into_iter().for_each(|file| names.add(file, true));
         names
     }
 
-    fn add(&mut self, file: &'a File, is_own: bool) {
+    fn add(&mut self, file: &'a ProtoFile, is_own: bool) {
         let package = file.package.as_deref().unwrap_or("");
         self.add_extensions(package, &file.extends);
         self.add_types(package, package, &file.types, is_own);
     }
 
-    fn add_types(&mut self, scope: &str, package: &'a str, types: &'a [Type], is_own: bool) {
+    fn add_types(&mut self, scope: &str, package: &'a str, types: &'a [ProtoType], is_own: bool) {
         for one in types {
             let name = within(scope, one.name());
             let definition = match one {
-                Type::Enum(_) => Definition::Enum,
-                Type::Message(message) => {
+                ProtoType::Enum(_) => TypeDefinition::Enum,
+                ProtoType::Message(message) => {
                     self.add_extensions(&name, &message.extends);
                     self.add_types(&name, package, &message.types, is_own);
-                    Definition::Message(message)
+                    TypeDefinition::Message(message)
                 }
             };
-            self.types.insert(name, Found { definition, package, is_own });
+            self.types.insert(name, DefinedType { definition, package, is_own });
         }
     }
 
@@ -70,7 +70,7 @@ impl<'a> Names<'a> {
     }
 
     /// Resolves a type name in a scope. Returns the full name and the type.
-    pub(super) fn find(&self, scope: &str, name: &str) -> Option<(String, Found<'a>)> {
+    pub(super) fn find(&self, scope: &str, name: &str) -> Option<(String, DefinedType<'a>)> {
         search(scope, name, |full| {
             let known = || self.known.and_then(|known| known.types.get(full).copied());
             self.types.get(full).copied().or_else(known)
@@ -78,7 +78,7 @@ impl<'a> Names<'a> {
     }
 
     /// Resolves an extension name in a scope. Returns the full name and the field.
-    pub(super) fn find_extension(&self, scope: &str, name: &str) -> Option<(String, &'a Field)> {
+    pub(super) fn find_extension(&self, scope: &str, name: &str) -> Option<(String, &'a ProtoField)> {
         search(scope, name, |full| {
             let known = || self.known.and_then(|known| known.extensions.get(full).copied());
             self.extensions.get(full).copied().or_else(known)

@@ -4,10 +4,10 @@
 use std::collections::{HashMap, HashSet};
 
 use super::file::{
-    Call, Constant, Enum, Extend, Extensions, Field, File, Group, Kind, Label, Literal, Message, Oneof,
-    Range, Service, Setting, Syntax, Type, is_scalar,
+    Constant, Enum, Extend, Extensions, Label, Literal, Oneof, ProtoField, ProtoFieldType, ProtoFile,
+    ProtoGroup, ProtoMessage, ProtoOption, ProtoService, ProtoType, Range, Rpc, Syntax, is_scalar,
 };
-use super::names::{Definition, Names, within};
+use super::names::{NameResolver, TypeDefinition, within};
 use super::printer::own_settings;
 use crate::Invalid;
 
@@ -18,7 +18,7 @@ const MOST_JOINED: usize = 200;
 ///
 /// # Errors
 /// A type cannot be resolved.
-pub(super) fn normalize(file: &File, names: &Names) -> Result<File, Invalid> {
+pub(super) fn normalize(file: &ProtoFile, names: &NameResolver) -> Result<ProtoFile, Invalid> {
     let normalizer = Normalizer { names };
     let scope = file.package.as_deref().unwrap_or("");
     let sorted = |names: &Vec<String>| {
@@ -27,7 +27,7 @@ pub(super) fn normalize(file: &File, names: &Names) -> Result<File, Invalid> {
         names.dedup();
         names
     };
-    Ok(File {
+    Ok(ProtoFile {
         syntax: file.syntax.filter(|syntax| *syntax == Syntax::Proto3),
         package: file.package.clone(),
         imports: sorted(&file.imports),
@@ -44,7 +44,7 @@ fn all<T, U>(items: &[T], change: impl FnMut(&T) -> Result<U, Invalid>) -> Resul
 }
 
 struct Normalizer<'a> {
-    names: &'a Names<'a>,
+    names: &'a NameResolver<'a>,
 }
 
 impl Normalizer<'_> {
@@ -59,20 +59,22 @@ impl Normalizer<'_> {
     }
 
     /// Normalizes types. Map entries are omitted, because the map fields describe them.
-    fn types(&self, scope: &str, types: &[Type]) -> Result<Vec<Type>, Invalid> {
+    fn types(&self, scope: &str, types: &[ProtoType]) -> Result<Vec<ProtoType>, Invalid> {
         let mut normalized = Vec::with_capacity(types.len());
         for one in types {
             let scope = within(scope, one.name());
             match one {
-                Type::Message(message) if message.is_map_entry() => {}
-                Type::Message(message) => normalized.push(Type::Message(self.message(&scope, message)?)),
-                Type::Enum(one) => normalized.push(Type::Enum(self.one_enum(&scope, one))),
+                ProtoType::Message(message) if message.is_map_entry() => {}
+                ProtoType::Message(message) => {
+                    normalized.push(ProtoType::Message(self.message(&scope, message)?))
+                }
+                ProtoType::Enum(one) => normalized.push(ProtoType::Enum(self.one_enum(&scope, one))),
             }
         }
         Ok(normalized)
     }
 
-    fn message(&self, scope: &str, message: &Message) -> Result<Message, Invalid> {
+    fn message(&self, scope: &str, message: &ProtoMessage) -> Result<ProtoMessage, Invalid> {
         let mut oneofs = all(&message.oneofs, |oneof| self.oneof(scope, oneof))?;
         oneofs.retain(|oneof| !oneof.fields.is_empty());
         oneofs.sort_by_key(|oneof| oneof.fields.first().map(|field| field.number));
@@ -83,7 +85,7 @@ impl Normalizer<'_> {
         });
         let mut extensions = extensions.collect::<Vec<_>>();
         extensions.sort_by_key(|extensions| extensions.ranges.first().map(start));
-        Ok(Message {
+        Ok(ProtoMessage {
             name: message.name.clone(),
             reserved: reserved(&message.reserved),
             options: self.settings(scope, &message.options),
@@ -105,33 +107,34 @@ impl Normalizer<'_> {
         })
     }
 
-    fn groups(&self, scope: &str, groups: &[Group]) -> Result<Vec<Group>, Invalid> {
-        let mut groups =
-            all(groups, |group| Ok(Group { fields: self.fields(scope, &group.fields)?, ..group.clone() }))?;
+    fn groups(&self, scope: &str, groups: &[ProtoGroup]) -> Result<Vec<ProtoGroup>, Invalid> {
+        let mut groups = all(groups, |group| {
+            Ok(ProtoGroup { fields: self.fields(scope, &group.fields)?, ..group.clone() })
+        })?;
         groups.sort_by_key(|group| group.number);
         Ok(groups)
     }
 
-    fn fields(&self, scope: &str, fields: &[Field]) -> Result<Vec<Field>, Invalid> {
+    fn fields(&self, scope: &str, fields: &[ProtoField]) -> Result<Vec<ProtoField>, Invalid> {
         let mut fields = all(fields, |field| self.field(scope, field))?;
         fields.sort_by_key(|field| field.number);
         Ok(fields)
     }
 
-    fn field(&self, scope: &str, field: &Field) -> Result<Field, Invalid> {
+    fn field(&self, scope: &str, field: &ProtoField) -> Result<ProtoField, Invalid> {
         let kind = match &field.kind {
-            Kind::Named(name) if is_scalar(name) => field.kind.clone(),
-            Kind::Named(name) => match self.map_of(scope, name) {
+            ProtoFieldType::Named(name) if is_scalar(name) => field.kind.clone(),
+            ProtoFieldType::Named(name) => match self.map_of(scope, name) {
                 Some((key, value)) => self.map(scope, key, value),
-                None => Kind::Named(self.resolve(scope, name)?),
+                None => ProtoFieldType::Named(self.resolve(scope, name)?),
             },
-            Kind::Map(key, value) => self.map(scope, key, value),
+            ProtoFieldType::Map(key, value) => self.map(scope, key, value),
         };
         // Pseudo-options are sorted together with the options.
         let mut options = field.options.clone();
         options.extend(own_settings(field));
-        Ok(Field {
-            label: field.label.filter(|_| matches!(kind, Kind::Named(_))),
+        Ok(ProtoField {
+            label: field.label.filter(|_| matches!(kind, ProtoFieldType::Named(_))),
             kind,
             name: field.name.clone(),
             number: field.number,
@@ -144,17 +147,20 @@ impl Normalizer<'_> {
     /// Returns the key and value types, if this is a map entry.
     fn map_of(&self, scope: &str, name: &str) -> Option<(&str, &str)> {
         let (_, found) = self.names.find(scope, name)?;
-        let Definition::Message(message) = found.definition else { return None };
+        let TypeDefinition::Message(message) = found.definition else { return None };
         let kind = |name| match &message.field(name)?.kind {
-            Kind::Named(kind) => Some(kind.as_str()),
-            Kind::Map(..) => None,
+            ProtoFieldType::Named(kind) => Some(kind.as_str()),
+            ProtoFieldType::Map(..) => None,
         };
         message.is_map_entry().then(|| Some((kind("key")?, kind("value")?)))?
     }
 
-    fn map(&self, scope: &str, key: &str, value: &str) -> Kind {
+    fn map(&self, scope: &str, key: &str, value: &str) -> ProtoFieldType {
         let found = self.names.find(scope, value);
-        Kind::Map(key.to_owned(), found.map_or_else(|| value.to_owned(), |(full, _)| format!(".{full}")))
+        ProtoFieldType::Map(
+            key.to_owned(),
+            found.map_or_else(|| value.to_owned(), |(full, _)| format!(".{full}")),
+        )
     }
 
     fn one_enum(&self, scope: &str, one: &Enum) -> Enum {
@@ -188,29 +194,33 @@ impl Normalizer<'_> {
         Ok(normalized)
     }
 
-    fn service(&self, scope: &str, service: &Service) -> Result<Service, Invalid> {
+    fn service(&self, scope: &str, service: &ProtoService) -> Result<ProtoService, Invalid> {
         let calls = all(&service.calls, |call| {
-            Ok(Call {
+            Ok(Rpc {
                 request: self.resolve(scope, &call.request)?,
                 response: self.resolve(scope, &call.response)?,
                 options: self.settings(scope, &call.options),
                 ..call.clone()
             })
         })?;
-        Ok(Service { name: service.name.clone(), options: self.settings(scope, &service.options), calls })
+        Ok(ProtoService {
+            name: service.name.clone(),
+            options: self.settings(scope, &service.options),
+            calls,
+        })
     }
 
     /// Sorts options by name, and merges the parts of each single-valued option, however they were written.
-    fn settings(&self, scope: &str, settings: &[Setting]) -> Vec<Setting> {
+    fn settings(&self, scope: &str, settings: &[ProtoOption]) -> Vec<ProtoOption> {
         let full = settings.iter().map(|setting| match self.names.find_extension(scope, &setting.name) {
             Some((name, _)) if setting.custom => {
-                Setting { name, custom: true, value: together(setting.value.clone()) }
+                ProtoOption { name, custom: true, value: together(setting.value.clone()) }
             }
             _ => setting.clone(),
         });
         let mut full = full.collect::<Vec<_>>();
         full.sort_by(|a, b| a.name.cmp(&b.name));
-        let mut merged: Vec<Setting> = Vec::with_capacity(full.len());
+        let mut merged: Vec<ProtoOption> = Vec::with_capacity(full.len());
         let mut joined = 0;
         for setting in full {
             let extension = self.names.find_extension("", &setting.name).map(|(_, field)| field);
@@ -231,7 +241,7 @@ impl Normalizer<'_> {
     }
 
     /// Merges the values of a field that was set twice.
-    fn merge(&self, scope: &str, field: &Field, before: Literal, value: Literal) -> Literal {
+    fn merge(&self, scope: &str, field: &ProtoField, before: Literal, value: Literal) -> Literal {
         match (before, together(value)) {
             (Literal::Map(before), Literal::Map(entries)) => {
                 Literal::Map(self.merge_maps(scope, field, before, entries))
@@ -243,13 +253,13 @@ impl Normalizer<'_> {
     fn merge_maps(
         &self,
         scope: &str,
-        field: &Field,
+        field: &ProtoField,
         mut merged: Vec<(String, Literal)>,
         entries: Vec<(String, Literal)>,
     ) -> Vec<(String, Literal)> {
         let message = match &field.kind {
-            Kind::Named(name) => self.names.find(scope, name).map(|(_, found)| found.definition),
-            Kind::Map(..) => None,
+            ProtoFieldType::Named(name) => self.names.find(scope, name).map(|(_, found)| found.definition),
+            ProtoFieldType::Map(..) => None,
         };
         let mut places =
             (0..).zip(&merged).map(|(place, (name, _))| (name.clone(), place)).collect::<HashMap<_, _>>();
@@ -260,7 +270,7 @@ impl Normalizer<'_> {
                 continue;
             };
             let inner = match message {
-                Some(Definition::Message(message)) => message.field(&name),
+                Some(TypeDefinition::Message(message)) => message.field(&name),
                 _ => None,
             };
             let first = std::mem::replace(before, Literal::List(Vec::new()));
@@ -287,7 +297,7 @@ impl Normalizer<'_> {
             Literal::Number(text) => Literal::Number(number(text)),
             Literal::Inner(setting) => {
                 let value = self.literal(scope, &setting.value);
-                Literal::Inner(Box::new(Setting { value, ..(**setting).clone() }))
+                Literal::Inner(Box::new(ProtoOption { value, ..(**setting).clone() }))
             }
             Literal::List(items) => Literal::List(items.iter().map(|item| self.item(scope, item)).collect()),
             Literal::Map(entries) => {

@@ -2,13 +2,13 @@
 //! spaces and blank lines are significant.
 
 use super::file::{
-    Call, Constant, Enum, Extend, Extensions, Field, File, Group, Kind, Literal, Message, Oneof, Range,
-    Service, Setting, Syntax, Type, enums, is_scalar, messages,
+    Constant, Enum, Extend, Extensions, Literal, Oneof, ProtoField, ProtoFieldType, ProtoFile, ProtoGroup,
+    ProtoMessage, ProtoOption, ProtoService, ProtoType, Range, Rpc, Syntax, enums, is_scalar, messages,
 };
 use super::grammar::GREATEST_NUMBER;
 
 /// Returns the text of the file.
-pub(super) fn print(file: &File) -> String {
+pub(super) fn print(file: &ProtoFile) -> String {
     let mut printer = Printer { text: String::new() };
     printer.file(file);
     printer.text
@@ -25,7 +25,7 @@ struct Braces {
 }
 
 impl Printer {
-    fn file(&mut self, file: &File) {
+    fn file(&mut self, file: &ProtoFile) {
         match file.syntax {
             Some(Syntax::Proto2) => self.add("syntax = \"proto2\";\n"),
             Some(Syntax::Proto3) => self.add("syntax = \"proto3\";\n"),
@@ -103,12 +103,12 @@ impl Printer {
     }
 
     /// Messages come before enums.
-    fn types(&mut self, types: &[Type], level: usize) {
+    fn types(&mut self, types: &[ProtoType], level: usize) {
         messages(types).for_each(|message| self.message(message, level));
         enums(types).for_each(|one| self.one_enum(one, level));
     }
 
-    fn message(&mut self, message: &Message, level: usize) {
+    fn message(&mut self, message: &ProtoMessage, level: usize) {
         let inner = level + 1;
         let mut braces = self.open(level, &format!("message {}", message.name));
         self.part(&mut braces, &message.reserved);
@@ -160,7 +160,7 @@ impl Printer {
         self.close(&braces);
     }
 
-    fn group(&mut self, group: &Group, level: usize) {
+    fn group(&mut self, group: &ProtoGroup, level: usize) {
         let label = group.label.map_or(String::new(), |label| format!("{} ", label.word()));
         let mut braces = self.open(level, &format!("{label}group {} = {}", group.name, group.number));
         self.part(&mut braces, &group.fields);
@@ -191,15 +191,15 @@ impl Printer {
         self.add(";\n");
     }
 
-    fn field(&mut self, field: &Field, level: usize) {
+    fn field(&mut self, field: &ProtoField, level: usize) {
         self.indent(level);
         if let Some(label) = field.label {
             self.add(label.word());
             self.add(" ");
         }
         match &field.kind {
-            Kind::Named(name) => self.add(name),
-            Kind::Map(key, value) => self.add(&format!("map<{key}, {value}>")),
+            ProtoFieldType::Named(name) => self.add(name),
+            ProtoFieldType::Map(key, value) => self.add(&format!("map<{key}, {value}>")),
         }
         self.add(&format!(" {} = {}", field.name, field.number));
         let own = own_settings(field).collect::<Vec<_>>();
@@ -207,7 +207,7 @@ impl Printer {
         self.add(";\n");
     }
 
-    fn service(&mut self, service: &Service) {
+    fn service(&mut self, service: &ProtoService) {
         let mut braces = self.open(0, &format!("service {}", service.name));
         self.part(&mut braces, &service.options);
         self.options(&service.options, 1);
@@ -216,7 +216,7 @@ impl Printer {
         self.close(&braces);
     }
 
-    fn call(&mut self, call: &Call, level: usize) {
+    fn call(&mut self, call: &Rpc, level: usize) {
         let stream = |streams| if streams { "stream " } else { "" };
         self.indent(level);
         self.add(&format!("rpc {} ({}{})", call.name, stream(call.request_streams), call.request));
@@ -231,7 +231,7 @@ impl Printer {
     }
 
     /// Prints options as separate statements.
-    fn options(&mut self, options: &[Setting], level: usize) {
+    fn options(&mut self, options: &[ProtoOption], level: usize) {
         for option in options {
             self.indent(level);
             self.add("option ");
@@ -241,7 +241,7 @@ impl Printer {
     }
 
     /// Prints options in square brackets, if there are any.
-    fn settings(&mut self, settings: Vec<&Setting>, level: usize) {
+    fn settings(&mut self, settings: Vec<&ProtoOption>, level: usize) {
         if !settings.is_empty() {
             self.add(" ");
             self.bracketed(&settings, level, |printer, one, level| printer.setting(one, level));
@@ -266,7 +266,7 @@ impl Printer {
         self.add("]");
     }
 
-    fn setting(&mut self, setting: &Setting, level: usize) {
+    fn setting(&mut self, setting: &ProtoOption, level: usize) {
         if setting.custom {
             self.add(&format!("({})", setting.name));
         } else {
@@ -320,8 +320,8 @@ impl Printer {
 }
 
 /// Returns a field's pseudo-options: its own attributes that are written like options.
-pub(super) fn own_settings(field: &Field) -> impl Iterator<Item = Setting> {
-    let setting = |name: &str, value| Setting { name: name.to_owned(), custom: false, value };
+pub(super) fn own_settings(field: &ProtoField) -> impl Iterator<Item = ProtoOption> {
+    let setting = |name: &str, value| ProtoOption { name: name.to_owned(), custom: false, value };
     let default =
         field.default.as_ref().map(|text| setting("default", literal_of_default(&field.kind, text)));
     let json_name = field.json_name.as_ref().map(|text| setting("json_name", Literal::Text(text.clone())));
@@ -329,10 +329,12 @@ pub(super) fn own_settings(field: &Field) -> impl Iterator<Item = Setting> {
 }
 
 /// Returns a default as a literal of the field's type.
-fn literal_of_default(kind: &Kind, text: &str) -> Literal {
+fn literal_of_default(kind: &ProtoFieldType, text: &str) -> Literal {
     match kind {
-        Kind::Named(name) if matches!(name.as_str(), "string" | "bytes") => Literal::Text(text.to_owned()),
-        Kind::Named(name) if is_scalar(name) && name != "bool" => Literal::Number(text.to_owned()),
+        ProtoFieldType::Named(name) if matches!(name.as_str(), "string" | "bytes") => {
+            Literal::Text(text.to_owned())
+        }
+        ProtoFieldType::Named(name) if is_scalar(name) && name != "bool" => Literal::Number(text.to_owned()),
         _ => Literal::Word(text.to_owned()),
     }
 }

@@ -10,15 +10,15 @@ pub(super) const DEEPEST: usize = 32;
 /// repeats it at every field.
 const LONGEST_NAME: usize = 512;
 
-pub(super) struct Reader<'a> {
+pub(super) struct ProtoLexer<'a> {
     text: &'a str,
     at: usize,
     depth: usize,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> ProtoLexer<'a> {
     pub(super) fn new(text: &'a str) -> Self {
-        Reader { text, at: 0, depth: 0 }
+        ProtoLexer { text, at: 0, depth: 0 }
     }
 
     /// Returns the number of bytes read.

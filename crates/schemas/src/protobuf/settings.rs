@@ -2,13 +2,13 @@
 
 use std::collections::HashMap;
 
-use super::file::{Literal, Setting};
-use super::reader::Reader;
+use super::file::{Literal, ProtoOption};
+use super::reader::ProtoLexer;
 use crate::Invalid;
 
-impl Reader<'_> {
+impl ProtoLexer<'_> {
     /// Parses a field's options in square brackets, if there are any.
-    pub(super) fn settings(&mut self) -> Result<Vec<Setting>, Invalid> {
+    pub(super) fn settings(&mut self) -> Result<Vec<ProtoOption>, Invalid> {
         let mut settings = Vec::new();
         if !self.take(b'[')? {
             return Ok(settings);
@@ -23,7 +23,7 @@ impl Reader<'_> {
     }
 
     /// Parses `name = value`, or `name: value` within a value.
-    pub(super) fn setting(&mut self, between: u8) -> Result<Setting, Invalid> {
+    pub(super) fn setting(&mut self, between: u8) -> Result<ProtoOption, Invalid> {
         let (name, around) = self.option_name(true)?;
         let name = if around == Some(b'[') { format!("[{name}]") } else { name.to_owned() };
         let mut parts = Vec::new();
@@ -40,9 +40,9 @@ impl Reader<'_> {
         }
         let mut value = self.literal()?;
         for (name, custom) in parts.into_iter().rev() {
-            value = Literal::Inner(Box::new(Setting { name, custom, value }));
+            value = Literal::Inner(Box::new(ProtoOption { name, custom, value }));
         }
-        Ok(Setting { name, custom: around == Some(b'('), value })
+        Ok(ProtoOption { name, custom: around == Some(b'('), value })
     }
 
     fn literal(&mut self) -> Result<Literal, Invalid> {
@@ -70,7 +70,7 @@ impl Reader<'_> {
         let mut entries: Vec<(String, Literal)> = Vec::new();
         let mut places = HashMap::new();
         while !self.take(b'}')? {
-            let Setting { name, value, .. } = self.setting(b':')?;
+            let ProtoOption { name, value, .. } = self.setting(b':')?;
             let place = *places.entry(name.clone()).or_insert(entries.len());
             match entries.get_mut(place) {
                 Some((_, before)) => join(before, value),

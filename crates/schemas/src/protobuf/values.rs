@@ -7,7 +7,7 @@ use prost_reflect::prost::Message as _;
 use prost_reflect::{DescriptorPool, DynamicMessage, Kind, MessageDescriptor};
 use serde_path_to_error::{Path, Segment, Track};
 
-use super::file::{File, Message, Type, messages};
+use super::file::{ProtoFile, ProtoMessage, ProtoType, messages};
 use super::names::within;
 use super::{ProtobufSchema, cost, json, known};
 use crate::json_text::short;
@@ -37,7 +37,7 @@ impl ProtobufSchema {
     pub(crate) fn name(&self) -> Option<String> {
         let file = self.effective();
         let first = file.messages().next().map(|message| message.name.as_str());
-        let name = first.or_else(|| file.types.first().map(Type::name))?;
+        let name = first.or_else(|| file.types.first().map(ProtoType::name))?;
         Some(within(file.package.as_deref().unwrap_or_default(), name))
     }
 
@@ -67,7 +67,7 @@ impl ProtobufSchema {
     }
 
     /// Returns the file that message indexes refer to. A file that only imports another stands for that one.
-    fn effective(&self) -> &File {
+    fn effective(&self) -> &ProtoFile {
         let file = &self.file;
         let is_empty = file.types.is_empty() && file.extends.is_empty() && file.services.is_empty();
         match file.public_imports.as_slice() {
@@ -85,7 +85,7 @@ impl ProtobufSchema {
         let mut name = file.package.clone().unwrap_or_default();
         let mut types = &file.types;
         for place in places {
-            let message: &Message = messages(types)
+            let message: &ProtoMessage = messages(types)
                 .nth(*place)
                 .ok_or_else(|| Misfit(format!("the schema has no message at indexes {places:?}")))?;
             name = within(&name, &message.name);

@@ -5,16 +5,16 @@ use std::time::{Duration, Instant};
 
 use tantivy::aggregation::intermediate_agg_result::IntermediateAggregationResults;
 
-use super::answer::Refusal;
+use super::answer::EsRejection;
 use crate::collect::{parse_rank, rank_text};
 use crate::gather::{Gathered, Search};
 use crate::host::TopicInfo;
 use crate::page::cut_off;
-use crate::shard::{Order, Rank, RawHit, ShardRequest};
+use crate::shard::{HitOrder, Rank, RawHit, ShardRequest};
 
 /// The combined result of all topics.
 #[derive(Debug, Default)]
-pub(crate) struct Across {
+pub(crate) struct MultiTopicResult {
     pub(crate) count: u64,
     /// The hits in order, each with the index of its topic in the request.
     pub(crate) hits: Vec<(usize, RawHit)>,
@@ -28,28 +28,28 @@ pub(crate) struct Across {
 
 /// A hit's position in the order across all topics.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct MultiTopicCursor {
     rank: Rank,
     topic: String,
 }
 
-impl Place {
+impl MultiTopicCursor {
     pub(crate) fn of(topic: &str, hit: &RawHit) -> Self {
         Self { rank: hit.rank, topic: topic.to_owned() }
     }
 
     /// Returns the position after all hits with this timestamp.
-    pub(crate) fn after_time(order: Order, millis: i64) -> Self {
-        let by = if order == Order::Oldest { millis } else { millis.saturating_neg() };
+    pub(crate) fn after_time(order: HitOrder, millis: i64) -> Self {
+        let by = if order == HitOrder::Oldest { millis } else { millis.saturating_neg() };
         // No topic name sorts after this one.
         Self { rank: Rank { by, partition: i32::MAX, offset: i64::MAX }, topic: char::MAX.to_string() }
     }
 
-    pub(crate) fn text(&self, order: Order) -> String {
+    pub(crate) fn text(&self, order: HitOrder) -> String {
         format!("{}@{}", rank_text(order, &self.rank), self.topic)
     }
 
-    pub(crate) fn parse(text: &str, order: Order) -> Option<Self> {
+    pub(crate) fn parse(text: &str, order: HitOrder) -> Option<Self> {
         let (rank, topic) = text.split_once('@').unwrap_or((text, ""));
         let topic = if topic.is_empty() { char::MAX.to_string() } else { topic.to_owned() };
         Some(Self { rank: parse_rank(order, rank)?, topic })
@@ -71,11 +71,11 @@ impl Search {
         self: &Arc<Self>,
         topics: &[TopicInfo],
         request: &ShardRequest,
-        after: Option<&Place>,
-    ) -> Result<Across, Refusal> {
+        after: Option<&MultiTopicCursor>,
+    ) -> Result<MultiTopicResult, EsRejection> {
         let began = Instant::now();
         let timeout = Duration::from_millis(request.timeout_ms);
-        let mut all = Across::default();
+        let mut all = MultiTopicResult::default();
         let mut counts = Gathered::default();
         // If a topic has more hits than it returned, later hits of other topics must wait for the next page.
         let mut upto: Option<Rank> = None;
@@ -93,7 +93,7 @@ impl Search {
                 timeout_ms: u64::try_from(left.as_millis()).unwrap_or(u64::MAX).max(1),
                 ..request.clone()
             };
-            let page = self.page(topic, &one).await.map_err(Refusal::of_search)?;
+            let page = self.page(topic, &one).await.map_err(EsRejection::of_search)?;
             let found = page.found;
             all.count += found.count;
             all.partitions.1 += found.index.len();
@@ -101,7 +101,7 @@ impl Search {
             if let Some(part) = found.aggregations
                 && let Err(problem) = counts.add_aggregations(part)
             {
-                return Err(Refusal::of_argument(format!(
+                return Err(EsRejection::of_argument(format!(
                     "cannot merge the aggregations of the topics: {problem}"
                 )));
             }

@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value, json};
 
 use super::EsError;
-use super::formats::Formats;
+use super::formats::DateFormats;
 use super::object::{Object, object, scalar, short};
-use super::query::{Queries, Room, target, zone};
-use super::results::{Dates, Kind, Plan};
+use super::query::{Queries, QueryBudget, target, zone};
+use super::results::{AggregationKind, AggregationPlan, BucketDateFormat};
 use crate::ask::column;
 use crate::execute::BUCKETS_MAX;
 use crate::fields::EXACT;
-use crate::query::{Ast, Target};
+use crate::query::{Ast, QueryTarget};
 use crate::time::{self, Zone};
 
 /// The maximum nesting depth of aggregations.
@@ -30,33 +30,33 @@ const KINDS: &str = "terms, date_histogram, histogram, range, filter, filters, m
 
 /// The aggregations of one level: the request for the index, and how to convert its results.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Level {
+pub(crate) struct AggregationLevel {
     pub(crate) request: Map<String, Value>,
-    pub(crate) plans: BTreeMap<String, Plan>,
+    pub(crate) plans: BTreeMap<String, AggregationPlan>,
 }
 
 /// The aggregations of a search.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Aggregations {
     /// The aggregations over all hits.
-    pub(crate) all: Level,
+    pub(crate) all: AggregationLevel,
     /// The aggregations over the hits that also match a filter.
-    pub(crate) filtered: Vec<Filtered>,
+    pub(crate) filtered: Vec<FilterAggregation>,
 }
 
 /// `filter` and `filters`.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Filtered {
+pub(crate) struct FilterAggregation {
     pub(crate) name: String,
-    pub(crate) shape: Shape,
+    pub(crate) shape: BucketLayout,
     pub(crate) filters: Vec<(String, Ast)>,
-    pub(crate) level: Level,
+    pub(crate) level: AggregationLevel,
     pub(crate) meta: Option<Value>,
 }
 
 /// The response layout of filter buckets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Shape {
+pub(crate) enum BucketLayout {
     /// One bucket.
     One,
     /// An object keyed by filter name.
@@ -67,7 +67,8 @@ pub(crate) enum Shape {
 
 /// Parses the aggregations of a request body.
 pub(crate) fn read(value: &Value, path: &str, queries: Queries) -> Result<Aggregations, EsError> {
-    let mut parser = AggregationParser { queries, count: 0, filtered: Vec::new(), room: Room::default() };
+    let mut parser =
+        AggregationParser { queries, count: 0, filtered: Vec::new(), room: QueryBudget::default() };
     let all = parser.level(value, path, 0)?;
     let filters: usize = parser.filtered.iter().map(|one| one.filters.len()).sum();
     if filters > FILTERS_MAX {
@@ -79,20 +80,20 @@ pub(crate) fn read(value: &Value, path: &str, queries: Queries) -> Result<Aggreg
 struct AggregationParser {
     queries: Queries,
     count: usize,
-    filtered: Vec<Filtered>,
+    filtered: Vec<FilterAggregation>,
     /// The memory budget that all filters share.
-    room: Room,
+    room: QueryBudget,
 }
 
 impl AggregationParser {
-    fn level(&mut self, value: &Value, path: &str, depth: usize) -> Result<Level, EsError> {
+    fn level(&mut self, value: &Value, path: &str, depth: usize) -> Result<AggregationLevel, EsError> {
         if depth >= DEPTH_MAX {
             return Err(EsError::new(
                 path,
                 format!("aggregations are nested deeper than {DEPTH_MAX} levels"),
             ));
         }
-        let mut level = Level::default();
+        let mut level = AggregationLevel::default();
         object(value, path, |named| {
             for name in named.names() {
                 let path = named.at(name);
@@ -116,10 +117,10 @@ impl AggregationParser {
         name: &str,
         definition: &mut Object<'_>,
         depth: usize,
-        level: &mut Level,
+        level: &mut AggregationLevel,
     ) -> Result<(), EsError> {
         let meta = definition.take("meta").cloned();
-        let mut inner = Level::default();
+        let mut inner = AggregationLevel::default();
         for word in ["aggs", "aggregations"] {
             if let Some(value) = definition.take(word) {
                 inner = self.level(value, &definition.at(word), depth + 1)?;
@@ -138,7 +139,13 @@ impl AggregationParser {
                 return Err(EsError::new(&path, problem));
             }
             let (shape, filters) = self.filters(kind, value, &path)?;
-            self.filtered.push(Filtered { name: name.to_owned(), shape, filters, level: inner, meta });
+            self.filtered.push(FilterAggregation {
+                name: name.to_owned(),
+                shape,
+                filters,
+                level: inner,
+                meta,
+            });
             return Ok(());
         }
         let made = object(value, &path, |options| one(kind, options, self.queries.now_ms, &inner))?;
@@ -150,7 +157,7 @@ impl AggregationParser {
         level.request.insert(name.to_owned(), Value::Object(whole));
         let column = level.request.get(name).and_then(|one| one.get(*kind)?.get("field")?.as_str());
         let path = column.and_then(|column| column.strip_prefix(EXACT)?.strip_prefix('.')).map(str::to_owned);
-        let plan = Plan { path, name: (*kind).to_owned(), kind: made, meta, inner: inner.plans };
+        let plan = AggregationPlan { path, name: (*kind).to_owned(), kind: made, meta, inner: inner.plans };
         level.plans.insert(name.to_owned(), plan);
         Ok(())
     }
@@ -160,11 +167,11 @@ impl AggregationParser {
         kind: &str,
         value: &Value,
         path: &str,
-    ) -> Result<(Shape, Vec<(String, Ast)>), EsError> {
+    ) -> Result<(BucketLayout, Vec<(String, Ast)>), EsError> {
         let (queries, room) = (self.queries, &mut self.room);
         let mut read_one = |value: &Value, path: &str| room.take(queries.read(value, path, 0)?, path);
         if kind == "filter" {
-            return Ok((Shape::One, vec![(String::new(), read_one(value, path)?)]));
+            return Ok((BucketLayout::One, vec![(String::new(), read_one(value, path)?)]));
         }
         object(value, path, |options| {
             options.only("keyed", &["true"], "")?;
@@ -177,11 +184,11 @@ impl AggregationParser {
             match options.take("filters") {
                 Some(Value::Object(named)) => {
                     let all = named.iter().map(|(name, value)| read(name.clone(), value));
-                    Ok((Shape::Named, all.collect::<Result<_, EsError>>()?))
+                    Ok((BucketLayout::Named, all.collect::<Result<_, EsError>>()?))
                 }
                 Some(Value::Array(list)) => {
                     let all = list.iter().enumerate().map(|(index, value)| read(index.to_string(), value));
-                    Ok((Shape::Listed, all.collect::<Result<_, EsError>>()?))
+                    Ok((BucketLayout::Listed, all.collect::<Result<_, EsError>>()?))
                 }
                 _ => Err(EsError::new(&path, "expected an object or an array of filters")),
             }
@@ -189,16 +196,21 @@ impl AggregationParser {
     }
 }
 
-type Made = (Map<String, Value>, Kind);
+type ParsedAggregation = (Map<String, Value>, AggregationKind);
 
 /// Parses one aggregation into the index's form.
-fn one(kind: &str, options: &mut Object<'_>, now_ms: i64, inner: &Level) -> Result<Made, EsError> {
+fn one(
+    kind: &str,
+    options: &mut Object<'_>,
+    now_ms: i64,
+    inner: &AggregationLevel,
+) -> Result<ParsedAggregation, EsError> {
     let at = options.at("field");
     let name = options.required_text("field")?;
     let field = target(&name, &at)?;
     let column = column(&name).map_err(|problem| EsError::new(&at, problem))?;
     let mut request = Map::from_iter([("field".to_owned(), json!(column))]);
-    let is_time = field == Target::Timestamp;
+    let is_time = field == QueryTarget::Timestamp;
     let kind = match kind {
         "terms" => terms(options, &mut request, inner, is_time)?,
         "date_histogram" => date_histogram(options, &mut request, now_ms)?,
@@ -206,27 +218,27 @@ fn one(kind: &str, options: &mut Object<'_>, now_ms: i64, inner: &Level) -> Resu
         "range" if !is_time => ranges(options, &mut request)?,
         "min" | "max" | "avg" => {
             missing(options, &mut request)?;
-            Kind::Number { is_time }
+            AggregationKind::Number { is_time }
         }
         "value_count" => {
             missing(options, &mut request)?;
-            Kind::Count
+            AggregationKind::Count
         }
         "cardinality" => {
             options.without_effect(&["precision_threshold", "execution_hint"]);
             missing(options, &mut request)?;
-            Kind::Count
+            AggregationKind::Count
         }
         "sum" | "stats" if !is_time => {
             missing(options, &mut request)?;
-            Kind::Numbers
+            AggregationKind::Numbers
         }
         "extended_stats" if !is_time => {
             missing(options, &mut request)?;
             if let Some(sigma) = options.take("sigma") {
                 request.insert("sigma".to_owned(), sigma.clone());
             }
-            Kind::Numbers
+            AggregationKind::Numbers
         }
         "percentiles" if !is_time => {
             missing(options, &mut request)?;
@@ -235,7 +247,7 @@ fn one(kind: &str, options: &mut Object<'_>, now_ms: i64, inner: &Level) -> Resu
                 request.insert("percents".to_owned(), percents.clone());
             }
             request.insert("keyed".to_owned(), json!(options.flag("keyed")?.unwrap_or(true)));
-            Kind::Percentiles
+            AggregationKind::Percentiles
         }
         "histogram" | "range" | "sum" | "stats" | "extended_stats" | "percentiles" => {
             return Err(EsError::new(
@@ -261,9 +273,9 @@ fn missing(options: &mut Object<'_>, request: &mut Map<String, Value>) -> Result
 fn terms(
     options: &mut Object<'_>,
     request: &mut Map<String, Value>,
-    inner: &Level,
+    inner: &AggregationLevel,
     is_time: bool,
-) -> Result<Kind, EsError> {
+) -> Result<AggregationKind, EsError> {
     options.without_effect(&["shard_size", "collect_mode", "execution_hint", "shard_min_doc_count"]);
     options.only("show_term_doc_count_error", &["false"], "")?;
     options.only("value_type", &["string", "long", "double"], "")?;
@@ -293,11 +305,11 @@ fn terms(
     if let Some(order) = options.take("order") {
         request.insert("order".to_owned(), ordered(order, &at, inner)?);
     }
-    Ok(Kind::Terms { is_time })
+    Ok(AggregationKind::Terms { is_time })
 }
 
 /// Parses the bucket order, which uses one value. Only the key may follow it, since the key breaks ties anyway.
-fn ordered(order: &Value, path: &str, inner: &Level) -> Result<Value, EsError> {
+fn ordered(order: &Value, path: &str, inner: &AggregationLevel) -> Result<Value, EsError> {
     let orders = match order {
         Value::Array(orders) => orders.as_slice(),
         one => std::slice::from_ref(one),
@@ -318,7 +330,10 @@ fn ordered(order: &Value, path: &str, inner: &Level) -> Result<Value, EsError> {
             let of_inner = inner.plans.get(metric);
             let is_known = matches!(target, "_key" | "_count")
                 || of_inner.is_some_and(|plan| {
-                    matches!(plan.kind, Kind::Number { .. } | Kind::Numbers | Kind::Count)
+                    matches!(
+                        plan.kind,
+                        AggregationKind::Number { .. } | AggregationKind::Numbers | AggregationKind::Count
+                    )
                 });
             if !is_known {
                 let problem = format!(
@@ -334,7 +349,7 @@ fn ordered(order: &Value, path: &str, inner: &Level) -> Result<Value, EsError> {
     first.ok_or_else(|| EsError::new(path, "must not be empty"))
 }
 
-fn histogram(options: &mut Object<'_>, request: &mut Map<String, Value>) -> Result<Kind, EsError> {
+fn histogram(options: &mut Object<'_>, request: &mut Map<String, Value>) -> Result<AggregationKind, EsError> {
     let at = options.at("interval");
     let number = |value: &Value| value.as_f64().or_else(|| value.as_str()?.parse().ok());
     let interval =
@@ -351,17 +366,17 @@ fn histogram(options: &mut Object<'_>, request: &mut Map<String, Value>) -> Resu
     request.insert("min_doc_count".to_owned(), json!(count));
     bounds(options, request, interval, count, &number)?;
     let keyed = options.flag("keyed")?.unwrap_or(false);
-    Ok(Kind::Histogram { keyed, is_down: is_down(options)?, dates: None })
+    Ok(AggregationKind::Histogram { keyed, is_down: is_down(options)?, dates: None })
 }
 
 fn date_histogram(
     options: &mut Object<'_>,
     request: &mut Map<String, Value>,
     now_ms: i64,
-) -> Result<Kind, EsError> {
+) -> Result<AggregationKind, EsError> {
     let zone = zone(options)?.unwrap_or(Zone(0));
     let format = options.text("format")?;
-    let formats = format.as_deref().map_or_else(|| Ok(Formats::default()), Formats::parse);
+    let formats = format.as_deref().map_or_else(|| Ok(DateFormats::default()), DateFormats::parse);
     let formats = formats.map_err(|problem| EsError::new(&options.at("format"), problem))?;
     let (interval, start) = interval(options)?;
     let offset = match options.text("offset")? {
@@ -385,12 +400,17 @@ fn date_histogram(
     request.insert("min_doc_count".to_owned(), json!(count));
     let read = |value: &Value| {
         let text = scalar(value, "").ok()?;
-        let time = formats.read(&text, now_ms, zone).or_else(|| Formats::default().read(&text, now_ms, zone));
+        let time =
+            formats.read(&text, now_ms, zone).or_else(|| DateFormats::default().read(&text, now_ms, zone));
         time.map(|time| time.start_ms as f64)
     };
     bounds(options, request, interval as f64, count, &read)?;
     let keyed = options.flag("keyed")?.unwrap_or(false);
-    Ok(Kind::Histogram { keyed, is_down: is_down(options)?, dates: Some(Dates { formats, zone }) })
+    Ok(AggregationKind::Histogram {
+        keyed,
+        is_down: is_down(options)?,
+        dates: Some(BucketDateFormat { formats, zone }),
+    })
 }
 
 /// Returns whether buckets are in descending order.
@@ -490,7 +510,7 @@ fn bounds(
     Ok(())
 }
 
-fn ranges(options: &mut Object<'_>, request: &mut Map<String, Value>) -> Result<Kind, EsError> {
+fn ranges(options: &mut Object<'_>, request: &mut Map<String, Value>) -> Result<AggregationKind, EsError> {
     let keyed = options.flag("keyed")?.unwrap_or(false);
     let path = options.at("ranges");
     let list = options.take("ranges").and_then(Value::as_array).filter(|list| !list.is_empty());
@@ -526,5 +546,5 @@ fn ranges(options: &mut Object<'_>, request: &mut Map<String, Value>) -> Result<
         })?;
     }
     request.insert("ranges".to_owned(), Value::Array(ranges));
-    Ok(Kind::Ranges { keyed, asked })
+    Ok(AggregationKind::Ranges { keyed, asked })
 }

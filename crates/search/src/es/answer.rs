@@ -7,28 +7,28 @@ use chronik_http::ApiError;
 use serde_json::{Map, Value, json};
 
 use super::EsError;
-use super::across::{Across, Place};
-use super::aggregations::{Aggregations, Filtered, Level, Shape as Buckets};
-use super::body::{Body, Shape, Sort, Total, of_every_route, query_of, time_of_sort};
-use super::formats::Formats;
-use super::indices::Choice;
+use super::across::{MultiTopicCursor, MultiTopicResult};
+use super::aggregations::{AggregationLevel, Aggregations, BucketLayout as Buckets, FilterAggregation};
+use super::body::{Body, EsSort, ResponseOptions, Total, of_every_route, query_of, time_of_sort};
+use super::formats::DateFormats;
+use super::indices::IndicesOptions;
 use super::object::object;
 use super::query::Queries;
 use super::results;
-use super::show::{Shown, Source};
+use super::show::{HitProjection, SourceFilter};
 use crate::document::Paths;
 use crate::gather::{Search, now_ms};
 use crate::host::TopicInfo;
 use crate::model::Record;
 use crate::page::{is_cut_off, is_left_out};
-use crate::query::{Ast, Wanted};
+use crate::query::{Ast, HighlightTerms};
 use crate::render;
-use crate::shard::{Order, RawHit, ShardError, ShardRequest};
+use crate::shard::{HitOrder, RawHit, ShardError, ShardRequest};
 use crate::time::Zone;
 
 /// An error in Elasticsearch's format: its status, type and reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Refusal {
+pub(crate) struct EsRejection {
     pub(crate) status: u16,
     pub(crate) kind: &'static str,
     pub(crate) reason: String,
@@ -36,13 +36,13 @@ pub(crate) struct Refusal {
     pub(crate) index: Option<String>,
 }
 
-impl std::convert::From<EsError> for Refusal {
+impl std::convert::From<EsError> for EsRejection {
     fn from(error: EsError) -> Self {
         Self { status: 400, kind: "parsing_exception", reason: error.to_string(), index: None }
     }
 }
 
-impl Refusal {
+impl EsRejection {
     pub(crate) fn of_argument(reason: String) -> Self {
         Self { status: 400, kind: "illegal_argument_exception", reason, index: None }
     }
@@ -104,20 +104,20 @@ impl Search {
         index: &str,
         body: &Value,
         parameters: &Value,
-    ) -> Result<Value, Refusal> {
+    ) -> Result<Value, EsRejection> {
         let began = Instant::now();
         let mut body = Body::read(body, now_ms())?;
         let shape = body.apply(parameters)?;
         let topics = self.topics_of(index, shape.choice)?;
         self.settle(&topics, &mut body.aggregations).await?;
-        let order = body.sort.as_ref().map_or(Order::Score, |sort| sort.order);
+        let order = body.sort.as_ref().map_or(HitOrder::Score, |sort| sort.order);
         let query = std::mem::replace(&mut body.query, Ast::All);
-        let wanted = body.shown.highlight.as_ref().map(|_| Wanted::of(&query));
+        let wanted = body.shown.highlight.as_ref().map(|_| HighlightTerms::of(&query));
         let request = self.request_of(&body, order, query);
         let after = after(&body)?;
         let found = self.window(&topics, &request, &body, after).await?;
         if found.is_cut {
-            return Err(Refusal::of_limit(format!(
+            return Err(EsRejection::of_limit(format!(
                 "the records of {} of the {} hits already exceed {} bytes (search.answer.max.bytes): \
                  request fewer hits, or disable _source",
                 found.hits.len() + 1,
@@ -126,12 +126,12 @@ impl Search {
             )));
         }
         if let Some(problem) = found.problems.iter().find(|problem| is_left_out(problem)) {
-            return Err(Refusal::of_limit(problem.clone()));
+            return Err(EsRejection::of_limit(problem.clone()));
         }
         if shape.whole
             && let Some(problem) = found.problems.first()
         {
-            return Err(Refusal::of_search(ShardError::NotReady(problem.clone())));
+            return Err(EsRejection::of_search(ShardError::NotReady(problem.clone())));
         }
         let mut counted = self.counted(&body.aggregations.all, found.aggregations.clone(), shape)?;
         for filtered in &body.aggregations.filtered {
@@ -141,7 +141,7 @@ impl Search {
         let (mut shown, mut bytes) = (Vec::new(), 0);
         for (topic, hit) in &found.hits {
             if bytes > RENDERED_FACTOR_MAX * self.options.answer_bytes {
-                return Err(Refusal::of_limit(format!(
+                return Err(EsRejection::of_limit(format!(
                     "with their fields and highlights, {} hits exceed {RENDERED_FACTOR_MAX} times {} \
                      bytes (search.answer.max.bytes): request fewer hits",
                     shown.len(),
@@ -177,7 +177,7 @@ impl Search {
         index: &str,
         body: &Value,
         parameters: &Value,
-    ) -> Result<Value, Refusal> {
+    ) -> Result<Value, EsRejection> {
         let queries = Queries { now_ms: now_ms() };
         let of_body = object(body, "", |body| {
             body.take("query").map(|query| queries.read(query, "query", 0)).transpose()
@@ -186,7 +186,7 @@ impl Search {
             url.without_effect(&["preference", "ignore_throttled"]);
             url.only("terminate_after", &["0"], "")?;
             of_every_route(url)?;
-            Ok((query_of(url)?, Choice::read(url)?))
+            Ok((query_of(url)?, IndicesOptions::read(url)?))
         })?;
         let topics = self.topics_of(index, choice)?;
         let query = of_url.or(of_body).unwrap_or(Ast::All).without_scores();
@@ -196,7 +196,7 @@ impl Search {
     }
 
     /// Validates the aggregations against the known fields of the topics.
-    async fn settle(&self, topics: &[TopicInfo], aggregations: &mut Aggregations) -> Result<(), Refusal> {
+    async fn settle(&self, topics: &[TopicInfo], aggregations: &mut Aggregations) -> Result<(), EsRejection> {
         let levels =
             || std::iter::once(&aggregations.all).chain(aggregations.filtered.iter().map(|one| &one.level));
         if !levels().any(|level| results::has_path(&level.plans)) {
@@ -215,7 +215,7 @@ impl Search {
         Ok(())
     }
 
-    fn request_of(&self, body: &Body, order: Order, query: Ast) -> ShardRequest {
+    fn request_of(&self, body: &Body, order: HitOrder, query: Ast) -> ShardRequest {
         let timeout =
             body.timeout.map_or(u64::MAX, |timeout| u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX));
         let all = &body.aggregations.all.request;
@@ -227,10 +227,10 @@ impl Search {
             timeout_ms: self.options.timeout_ms.min(timeout).max(1),
             aggregations: (!all.is_empty()).then(|| Value::Object(all.clone()).to_string()),
             // Skip reading the records if the response needs nothing from them.
-            with_records: shown.source != Source::None
+            with_records: shown.source != SourceFilter::None
                 || !shown.fields.is_empty()
                 || shown.highlight.is_some(),
-            ..self.plain_of(if order == Order::Score { query } else { query.without_scores() })
+            ..self.plain_of(if order == HitOrder::Score { query } else { query.without_scores() })
         }
     }
 
@@ -240,8 +240,8 @@ impl Search {
         topics: &[TopicInfo],
         request: &ShardRequest,
         body: &Body,
-        after: Option<Place>,
-    ) -> Result<Across, Refusal> {
+        after: Option<MultiTopicCursor>,
+    ) -> Result<MultiTopicResult, EsRejection> {
         if body.from == 0 || body.size == 0 {
             return self.across(topics, request, after.as_ref()).await;
         }
@@ -250,7 +250,7 @@ impl Search {
             ShardRequest { limit: body.from, with_records: false, aggregations: None, ..request.clone() };
         let ahead = self.across(topics, &ahead, None).await?;
         let last = ahead.hits.get(body.from - 1);
-        let place = last.and_then(|(topic, hit)| Some(Place::of(&topics.get(*topic)?.name, hit)));
+        let place = last.and_then(|(topic, hit)| Some(MultiTopicCursor::of(&topics.get(*topic)?.name, hit)));
         match place {
             Some(place) => self.across(topics, request, Some(&place)).await,
             None => self.across(topics, &ShardRequest { limit: 0, ..request.clone() }, None).await,
@@ -260,17 +260,17 @@ impl Search {
     /// Returns the aggregations for the response.
     fn counted(
         &self,
-        level: &Level,
+        level: &AggregationLevel,
         merged: Option<tantivy::aggregation::intermediate_agg_result::IntermediateAggregationResults>,
-        shape: Shape,
-    ) -> Result<Map<String, Value>, Refusal> {
+        shape: ResponseOptions,
+    ) -> Result<Map<String, Value>, EsRejection> {
         if level.request.is_empty() {
             return Ok(Map::new());
         }
         let wanted = Value::Object(level.request.clone()).to_string();
-        match self.finish(&wanted, merged).map_err(Refusal::of_search)? {
+        match self.finish(&wanted, merged).map_err(EsRejection::of_search)? {
             Ok(found) => Ok(results::finish(&level.plans, &found, shape.typed_keys)),
-            Err(problem) => Err(Refusal::of_limit(problem)),
+            Err(problem) => Err(EsRejection::of_limit(problem)),
         }
     }
 
@@ -279,22 +279,22 @@ impl Search {
         self: &Arc<Self>,
         topics: &[TopicInfo],
         request: &ShardRequest,
-        filtered: &Filtered,
-        shape: Shape,
-    ) -> Result<(String, Value), Refusal> {
+        filtered: &FilterAggregation,
+        shape: ResponseOptions,
+    ) -> Result<(String, Value), EsRejection> {
         let inner = &filtered.level.request;
         let mut buckets = Vec::new();
         for (name, filter) in &filtered.filters {
             let one = ShardRequest {
                 query: Ast::all_of(vec![request.query.clone(), filter.clone()]).without_scores(),
                 limit: 0,
-                order: Order::Newest,
+                order: HitOrder::Newest,
                 aggregations: (!inner.is_empty()).then(|| Value::Object(inner.clone()).to_string()),
                 ..request.clone()
             };
             let found = self.across(topics, &one, None).await?;
             if let Some(problem) = found.problems.first() {
-                return Err(Refusal::of_limit(format!(
+                return Err(EsRejection::of_limit(format!(
                     "the result of filter {name:?} is incomplete: {problem}"
                 )));
             }
@@ -319,14 +319,14 @@ impl Search {
 }
 
 /// Parses the start of the page from `search_after`.
-fn after(body: &Body) -> Result<Option<Place>, EsError> {
+fn after(body: &Body) -> Result<Option<MultiTopicCursor>, EsError> {
     let Some(after) = &body.after else { return Ok(None) };
-    let order = body.sort.as_ref().map_or(Order::Score, |sort| sort.order);
-    let place = after.last().and_then(Value::as_str).and_then(|text| Place::parse(text, order));
+    let order = body.sort.as_ref().map_or(HitOrder::Score, |sort| sort.order);
+    let place = after.last().and_then(Value::as_str).and_then(|text| MultiTopicCursor::parse(text, order));
     let by_time = || {
         // A client may send only a timestamp. All records with that timestamp then count as seen.
-        let sort = body.sort.as_ref().filter(|_| after.len() == 1 && order != Order::Score)?;
-        Some(Place::after_time(order, time_of_sort(after.first()?, sort, body.now_ms)?))
+        let sort = body.sort.as_ref().filter(|_| after.len() == 1 && order != HitOrder::Score)?;
+        Some(MultiTopicCursor::after_time(order, time_of_sort(after.first()?, sort, body.now_ms)?))
     };
     let place = place.or_else(by_time);
     place.map(Some).ok_or_else(|| {
@@ -334,7 +334,7 @@ fn after(body: &Body) -> Result<Option<Place>, EsError> {
     })
 }
 
-fn total(total: Total, found: &Across, shape: Shape) -> Option<Value> {
+fn total(total: Total, found: &MultiTopicResult, shape: ResponseOptions) -> Option<Value> {
     let is_cut = found.problems.iter().any(|problem| is_cut_off(problem));
     let (value, relation) = match total {
         Total::None => return shape.total_as_number.then(|| json!(-1)),
@@ -344,7 +344,7 @@ fn total(total: Total, found: &Across, shape: Shape) -> Option<Value> {
     Some(if shape.total_as_number { json!(value) } else { json!({"value": value, "relation": relation}) })
 }
 
-fn shards(found: &Across) -> Value {
+fn shards(found: &MultiTopicResult) -> Value {
     let (all, searched) = found.partitions;
     let mut shards =
         json!({"total": all, "successful": searched, "skipped": 0, "failed": all.saturating_sub(searched)});
@@ -356,9 +356,9 @@ fn shards(found: &Across) -> Value {
     shards
 }
 
-fn show(topic: &str, order: Order, raw: RawHit, body: &Body, wanted: Option<&Wanted>) -> Value {
-    let Shown { source, fields, highlight, version } = &body.shown;
-    let place = Place::of(topic, &raw);
+fn show(topic: &str, order: HitOrder, raw: RawHit, body: &Body, wanted: Option<&HighlightTerms>) -> Value {
+    let HitProjection { source, fields, highlight, version } = &body.shown;
+    let place = MultiTopicCursor::of(topic, &raw);
     let offset = raw.rank.offset_in(order);
     let mut shown = json!({
         "_index": topic,
@@ -370,16 +370,16 @@ fn show(topic: &str, order: Order, raw: RawHit, body: &Body, wanted: Option<&Wan
     if *version {
         add("_version", json!(1));
     }
-    if let Some(Sort { formats, .. }) = &body.sort {
-        let millis = if order == Order::Oldest { raw.rank.by } else { raw.rank.by.saturating_neg() };
+    if let Some(EsSort { formats, .. }) = &body.sort {
+        let millis = if order == HitOrder::Oldest { raw.rank.by } else { raw.rank.by.saturating_neg() };
         let by = match formats {
-            _ if order == Order::Score => json!(raw.score),
+            _ if order == HitOrder::Score => json!(raw.score),
             Some(formats) => json!(formats.write(millis, Zone(0))),
             None => json!(millis),
         };
         add("sort", json!([by, place.text(order)]));
     }
-    if *source == Source::None && fields.is_empty() && highlight.is_none() {
+    if *source == SourceFilter::None && fields.is_empty() && highlight.is_none() {
         return shown;
     }
     let marks = highlight.as_ref().and_then(|highlight| Some((wanted?, &highlight.marks)));
@@ -395,7 +395,7 @@ fn show(topic: &str, order: Order, raw: RawHit, body: &Body, wanted: Option<&Wan
             add("highlight", Value::Object(marked));
         }
     }
-    let time = json!(Formats::default().write(hit.record.timestamp, Zone(0)));
+    let time = json!(DateFormats::default().write(hit.record.timestamp, Zone(0)));
     let mut whole = source_of(hit.record, &time);
     // As a requested field, `@timestamp` is the record's timestamp, as in queries. The source is unchanged.
     let own = whole.insert("@timestamp".to_owned(), time);

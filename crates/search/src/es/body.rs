@@ -6,14 +6,14 @@ use serde_json::Value;
 
 use super::EsError;
 use super::aggregations::{self, Aggregations};
-use super::formats::Formats;
+use super::formats::DateFormats;
 use super::highlight::Highlight;
-use super::indices::Choice;
+use super::indices::IndicesOptions;
 use super::object::{Object, object, scalar, short};
 use super::query::{Queries, of_text, target};
-use super::show::{NAMES_MAX, Shown, Source};
-use crate::query::{Ast, Target};
-use crate::shard::Order;
+use super::show::{HitProjection, NAMES_MAX, SourceFilter};
+use crate::query::{Ast, QueryTarget};
+use crate::shard::HitOrder;
 use crate::time::{Zone, span};
 
 /// The maximum of `from` plus `size`.
@@ -27,22 +27,22 @@ pub(crate) struct Body {
     pub(crate) query: Ast,
     pub(crate) size: usize,
     pub(crate) from: usize,
-    pub(crate) sort: Option<Sort>,
+    pub(crate) sort: Option<EsSort>,
     /// The `sort` of the hit after which the page begins.
     pub(crate) after: Option<Vec<Value>>,
     pub(crate) aggregations: Aggregations,
     pub(crate) total: Total,
     pub(crate) timeout: Option<Duration>,
-    pub(crate) shown: Shown,
+    pub(crate) shown: HitProjection,
     pub(crate) now_ms: i64,
 }
 
 /// The sort order. By default, the best matches come first.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Sort {
-    pub(crate) order: Order,
+pub(crate) struct EsSort {
+    pub(crate) order: HitOrder,
     /// The format of timestamps in a hit's `sort`.
-    pub(crate) formats: Option<Formats>,
+    pub(crate) formats: Option<DateFormats>,
 }
 
 /// How far hits are counted (`track_total_hits`).
@@ -55,9 +55,9 @@ pub(crate) enum Total {
 
 /// The URL parameters that are not part of the search itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Shape {
+pub(crate) struct ResponseOptions {
     /// How to handle missing indexes.
-    pub(crate) choice: Choice,
+    pub(crate) choice: IndicesOptions,
     /// Return `hits.total` as a number.
     pub(crate) total_as_number: bool,
     /// Prefix aggregation names with their type.
@@ -80,7 +80,7 @@ impl Body {
                 aggregations: Aggregations::default(),
                 total: Total::All,
                 timeout: None,
-                shown: Shown::default(),
+                shown: HitProjection::default(),
                 now_ms,
             };
             if let Some(query) = body.take("query") {
@@ -141,7 +141,7 @@ impl Body {
             self.timeout = Some(Duration::from_millis(millis));
         }
         if let Some(source) = entries.take("_source") {
-            self.shown.source = Source::read(source, "_source")?;
+            self.shown.source = SourceFilter::read(source, "_source")?;
         }
         if let Some(fields) = entries.take("docvalue_fields") {
             self.shown.add_fields(fields, "docvalue_fields")?;
@@ -150,7 +150,7 @@ impl Body {
             && !names.iter().any(|name| name == "_source")
         {
             // No field is stored separately.
-            self.shown.source = Source::None;
+            self.shown.source = SourceFilter::None;
         }
         self.shown.version = entries.flag("version")?.unwrap_or(self.shown.version);
         entries.only("explain", &["false"], "")?;
@@ -176,7 +176,7 @@ impl Body {
         if self.after.is_some() && self.from > 0 {
             return Err(EsError::new("from", "cannot be combined with `search_after`: omit one of them"));
         }
-        if let Source::Some { includes, excludes } = &self.shown.source
+        if let SourceFilter::Some { includes, excludes } = &self.shown.source
             && includes.len() + excludes.len() > NAMES_MAX
         {
             return Err(EsError::new("_source", format!("exceeds the limit of {NAMES_MAX} fields")));
@@ -185,7 +185,7 @@ impl Body {
     }
 
     /// Applies the URL parameters, which take precedence over the body.
-    pub(crate) fn apply(&mut self, parameters: &Value) -> Result<Shape, EsError> {
+    pub(crate) fn apply(&mut self, parameters: &Value) -> Result<ResponseOptions, EsError> {
         object(parameters, "", |url| {
             if let Some(query) = query_of(url)? {
                 self.query = query;
@@ -200,7 +200,7 @@ impl Body {
             self.common(url)?;
             let (includes, excludes) = (url.texts("_source_includes")?, url.texts("_source_excludes")?);
             if includes.is_some() || excludes.is_some() {
-                self.shown.source = Source::Some {
+                self.shown.source = SourceFilter::Some {
                     includes: includes.unwrap_or_default(),
                     excludes: excludes.unwrap_or_default(),
                 };
@@ -222,8 +222,8 @@ impl Body {
                 "request_cache",
             ]);
             of_every_route(url)?;
-            let shape = Shape {
-                choice: Choice::read(url)?,
+            let shape = ResponseOptions {
+                choice: IndicesOptions::read(url)?,
                 total_as_number: url.flag("rest_total_hits_as_int")?.unwrap_or(false),
                 typed_keys: url.flag("typed_keys")?.unwrap_or(false),
                 whole: !url.flag("allow_partial_search_results")?.unwrap_or(true),
@@ -255,7 +255,7 @@ pub(crate) fn query_of(url: &mut Object<'_>) -> Result<Option<Ast>, EsError> {
         }
     };
     url.without_effect(&["analyze_wildcard", "lenient"]);
-    let fields: Vec<(Target, f32)> = field.into_iter().map(|field| (field, 1.0)).collect();
+    let fields: Vec<(QueryTarget, f32)> = field.into_iter().map(|field| (field, 1.0)).collect();
     text.map(|text| of_text(&text, all, &fields, "q")).transpose()
 }
 
@@ -280,7 +280,7 @@ fn total_of(value: &Value) -> Result<Total, EsError> {
 }
 
 /// Parses a sort by timestamp or score. Only the record's position may follow, since it breaks ties anyway.
-fn sorted(value: &Value) -> Result<Option<Sort>, EsError> {
+fn sorted(value: &Value) -> Result<Option<EsSort>, EsError> {
     let all = match value {
         Value::Array(list) => list.as_slice(),
         one => std::slice::from_ref(one),
@@ -306,7 +306,7 @@ fn sorted(value: &Value) -> Result<Option<Sort>, EsError> {
             Some(options @ Value::Object(_)) => object(options, &path, |options| {
                 // Every record has exactly one timestamp and one position.
                 options.without_effect(&["missing", "unmapped_type", "mode"]);
-                let format = options.text("format")?.as_deref().map(Formats::parse).transpose();
+                let format = options.text("format")?.as_deref().map(DateFormats::parse).transpose();
                 let format = format.map_err(|problem| EsError::new(&options.at("format"), problem))?;
                 Ok((options.text("order")?, format))
             })?,
@@ -328,12 +328,12 @@ fn sorted(value: &Value) -> Result<Option<Sort>, EsError> {
         }
         let order = match field {
             _ if index > 0 => continue,
-            "_score" if is_down => Order::Score,
+            "_score" if is_down => HitOrder::Score,
             field if TIMES.contains(&field) || is_place => {
                 if is_down {
-                    Order::Newest
+                    HitOrder::Newest
                 } else {
-                    Order::Oldest
+                    HitOrder::Oldest
                 }
             }
             _ => {
@@ -341,13 +341,13 @@ fn sorted(value: &Value) -> Result<Option<Sort>, EsError> {
                 return Err(EsError::new(&path, problem));
             }
         };
-        sort = Some(Sort { order, formats });
+        sort = Some(EsSort { order, formats });
     }
     Ok(sort)
 }
 
 /// Parses the timestamp in a hit's `sort`.
-pub(crate) fn time_of_sort(value: &Value, sort: &Sort, now_ms: i64) -> Option<i64> {
+pub(crate) fn time_of_sort(value: &Value, sort: &EsSort, now_ms: i64) -> Option<i64> {
     let text = scalar(value, "search_after").ok()?;
     let formats = sort.formats.clone().unwrap_or_default();
     text.parse().ok().or_else(|| formats.read(&text, now_ms, Zone(0)).map(|time| time.start_ms))

@@ -7,15 +7,15 @@ use std::time::{Duration, Instant};
 use serde_json::{Map, Value, json};
 
 use super::EsError;
-use super::answer::Refusal;
+use super::answer::EsRejection;
 use super::body::of_every_route;
-use super::indices::Choice;
+use super::indices::IndicesOptions;
 use super::object::object;
 use super::show::matches;
 use crate::document::{Paths, kinds};
 use crate::fields::VALUE_ROOT;
 use crate::gather::Search;
-use crate::query::Target;
+use crate::query::QueryTarget;
 use crate::time::span;
 
 /// The polling interval while a client waits for a health status.
@@ -43,7 +43,7 @@ fn types(bits: u8) -> impl Iterator<Item = &'static str> {
 /// `value.`.
 fn of_values(paths: &Paths) -> impl Iterator<Item = (String, u8)> {
     paths.iter().filter_map(|(path, bits)| match path.split_once('.') {
-        Some((VALUE_ROOT, name)) if matches!(Target::of(name), Target::Json(_)) => {
+        Some((VALUE_ROOT, name)) if matches!(QueryTarget::of(name), QueryTarget::Json(_)) => {
             Some((name.to_owned(), *bits))
         }
         Some((VALUE_ROOT, name)) => Some((format!("value.{name}"), *bits)),
@@ -53,15 +53,15 @@ fn of_values(paths: &Paths) -> impl Iterator<Item = (String, u8)> {
 
 impl Search {
     /// Handles `_mapping`.
-    pub(crate) async fn es_mapping(&self, index: &str, parameters: &Value) -> Result<Value, Refusal> {
+    pub(crate) async fn es_mapping(&self, index: &str, parameters: &Value) -> Result<Value, EsRejection> {
         let choice = object(parameters, "", |url| {
             url.without_effect(&["local", "master_timeout"]);
             of_every_route(url)?;
-            Choice::read(url)
+            IndicesOptions::read(url)
         })?;
         let mut mappings = Map::new();
         for topic in self.topics_of(index, choice)? {
-            let paths = self.fields_of(&topic).await.map_err(Refusal::of_search)?;
+            let paths = self.fields_of(&topic).await.map_err(EsRejection::of_search)?;
             let mut properties: Map<String, Value> =
                 OF_RECORDS.iter().map(|(name, kind)| ((*name).to_owned(), json!({"type": kind}))).collect();
             for (name, bits) in of_values(&paths) {
@@ -80,13 +80,13 @@ impl Search {
         index: &str,
         body: &Value,
         parameters: &Value,
-    ) -> Result<Value, Refusal> {
+    ) -> Result<Value, EsRejection> {
         let of_body = object(body, "", |body| body.texts("fields"))?;
         let (of_url, choice) = object(parameters, "", |url| {
             of_every_route(url)?;
             url.only("include_unmapped", &["false"], "")?;
             url.without_effect(&["include_empty_fields"]);
-            Ok((url.texts("fields")?, Choice::read(url)?))
+            Ok((url.texts("fields")?, IndicesOptions::read(url)?))
         })?;
         let patterns = of_url
             .or(of_body)
@@ -95,7 +95,7 @@ impl Search {
         // For each field and type, the topics that have it.
         let mut found: BTreeMap<String, BTreeMap<&str, BTreeSet<&str>>> = BTreeMap::new();
         for topic in &topics {
-            let paths = self.fields_of(topic).await.map_err(Refusal::of_search)?;
+            let paths = self.fields_of(topic).await.map_err(EsRejection::of_search)?;
             let own = OF_RECORDS.iter().map(|(name, kind)| ((*name).to_owned(), vec![*kind]));
             let of_values = of_values(&paths).map(|(name, bits)| (name, types(bits).collect()));
             for (name, kinds) in own.chain(of_values) {
@@ -128,7 +128,7 @@ impl Search {
 
     /// Handles `_cluster/health` for the searchable topics. The status is 408 if the health does not reach the level
     /// that the client waits for.
-    pub(crate) async fn es_health(self: &Arc<Self>, parameters: &Value) -> Result<(u16, Value), Refusal> {
+    pub(crate) async fn es_health(self: &Arc<Self>, parameters: &Value) -> Result<(u16, Value), EsRejection> {
         let (wanted, patience) = object(parameters, "", |url| {
             url.without_effect(&["local", "master_timeout"]);
             url.only("level", &["cluster"], "")?;

@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::EsError;
 use super::object::{Object, object};
 use super::show::{NAMES_MAX, matches};
-use crate::query::Marks;
+use crate::query::HighlightOptions;
 
 /// The maximum size of a tag, which is repeated at every match.
 const TAG_BYTES_MAX: usize = 256;
@@ -13,7 +13,7 @@ const TAG_BYTES_MAX: usize = 256;
 /// The fields to highlight, and how.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Highlight {
-    pub(crate) marks: Marks,
+    pub(crate) marks: HighlightOptions,
     /// Field names or patterns.
     fields: Vec<String>,
 }
@@ -21,7 +21,7 @@ pub(crate) struct Highlight {
 impl Highlight {
     pub(crate) fn read(value: &Value) -> Result<Self, EsError> {
         object(value, "highlight", |options| {
-            let mut marks = Marks::default();
+            let mut marks = HighlightOptions::default();
             let mut fields = Vec::new();
             for (name, tag) in [("pre_tags", &mut marks.tags.0), ("post_tags", &mut marks.tags.1)] {
                 let at = options.at(name);
@@ -85,7 +85,7 @@ impl Highlight {
     }
 }
 
-fn sizes(options: &mut Object<'_>, marks: &mut Marks) -> Result<(), EsError> {
+fn sizes(options: &mut Object<'_>, marks: &mut HighlightOptions) -> Result<(), EsError> {
     if let Some(bytes) = options.number("fragment_size")? {
         marks.fragment_bytes = bytes.max(1);
     }

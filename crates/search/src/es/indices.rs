@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::EsError;
-use super::answer::Refusal;
+use super::answer::EsRejection;
 use super::object::Object;
 use super::show::{NAMES_MAX, matches};
 use crate::gather::Search;
@@ -13,20 +13,20 @@ use crate::host::TopicInfo;
 
 /// How to handle names that match no topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Choice {
+pub(crate) struct IndicesOptions {
     /// Ignore topics that are missing or not searchable.
     ignore_unavailable: bool,
     /// Allow a pattern to match nothing.
     allow_none: bool,
 }
 
-impl Default for Choice {
+impl Default for IndicesOptions {
     fn default() -> Self {
         Self { ignore_unavailable: false, allow_none: true }
     }
 }
 
-impl Choice {
+impl IndicesOptions {
     pub(crate) fn read(entries: &mut Object<'_>) -> Result<Self, EsError> {
         let default = Self::default();
         // Topics are neither closed nor hidden.
@@ -57,11 +57,15 @@ pub(crate) fn names(value: &Value) -> String {
 
 impl Search {
     /// Returns the matching topics, sorted by name.
-    pub(crate) fn topics_of(&self, index: &str, choice: Choice) -> Result<Vec<TopicInfo>, Refusal> {
+    pub(crate) fn topics_of(
+        &self,
+        index: &str,
+        choice: IndicesOptions,
+    ) -> Result<Vec<TopicInfo>, EsRejection> {
         let mut found: BTreeMap<String, TopicInfo> = BTreeMap::new();
         let names = if matches!(index, "" | "_all") { "*" } else { index };
         if names.split(',').nth(NAMES_MAX).is_some() {
-            return Err(Refusal::of_argument(format!(
+            return Err(EsRejection::of_argument(format!(
                 "the index expression exceeds the limit of {NAMES_MAX} names and patterns"
             )));
         }
@@ -76,13 +80,13 @@ impl Search {
                     "date math in index name {name:?} is not supported: expected topic names, or \
                      patterns such as logs-*"
                 );
-                return Err(Refusal::of_argument(problem));
+                return Err(EsRejection::of_argument(problem));
             }
             if name.contains('*') {
                 let all = searched.get_or_insert_with(|| self.host.topics());
                 let fit: Vec<&TopicInfo> = all.iter().filter(|topic| matches(name, &topic.name)).collect();
                 if fit.is_empty() && !choice.allow_none {
-                    return Err(Refusal::no_index(name, "no searchable topic matches the pattern"));
+                    return Err(EsRejection::no_index(name, "no searchable topic matches the pattern"));
                 }
                 for topic in fit {
                     found.entry(topic.name.clone()).or_insert_with(|| topic.clone());
@@ -92,13 +96,13 @@ impl Search {
             match self.find_searched(name) {
                 Ok(topic) => drop(found.insert(topic.name.clone(), topic)),
                 Err(_) if choice.ignore_unavailable => {}
-                Err(error) => return Err(Refusal::of_topic(name, &error)),
+                Err(error) => return Err(EsRejection::of_topic(name, &error)),
             }
         }
         if self.engine.is_none()
             && let Some(topic) = found.values().next()
         {
-            self.find_searched(&topic.name).map_err(|error| Refusal::of_topic(&topic.name, &error))?;
+            self.find_searched(&topic.name).map_err(|error| EsRejection::of_topic(&topic.name, &error))?;
         }
         Ok(found.into_values().collect())
     }

@@ -19,7 +19,7 @@ mod show;
 mod simple;
 
 #[cfg(test)]
-pub(crate) use answer::Refusal;
+pub(crate) use answer::EsRejection;
 pub(crate) use body::Body;
 #[cfg(test)]
 pub(crate) use object::parameters;
@@ -28,7 +28,7 @@ pub(crate) use routes::add;
 /// Formats a time in ISO 8601.
 #[cfg(test)]
 pub(crate) fn iso_text(millis: i64) -> String {
-    formats::Formats::default().write(millis, crate::time::Zone(0))
+    formats::DateFormats::default().write(millis, crate::time::Zone(0))
 }
 
 /// Why a request is invalid.

@@ -5,11 +5,11 @@ use std::ops::Bound;
 use serde_json::{Map, Value};
 
 use super::EsError;
-use super::formats::Formats;
+use super::formats::DateFormats;
 use super::object::{Object, object, scalar, short};
 use super::simple;
 use crate::document::PATHS_MAX;
-use crate::query::{Ast, Clauses, Lucene, Target, parse_lucene};
+use crate::query::{Ast, Clauses, Lucene, QueryTarget, parse_lucene};
 use crate::time::Zone;
 
 /// The maximum nesting depth of queries.
@@ -124,7 +124,7 @@ impl Queries {
         object(bounds, path, |bounds| {
             // A record has one value or a list of them, but never a range.
             bounds.only("relation", &["intersects", "within", "contains"], "")?;
-            let dates = Dates::read(bounds, self.now_ms)?;
+            let dates = RangeDateFormat::read(bounds, self.now_ms)?;
             let (mut from, mut to) = (Bound::Unbounded, Bound::Unbounded);
             let include_lower = bounds.flag("include_lower")?.unwrap_or(true);
             let include_upper = bounds.flag("include_upper")?.unwrap_or(true);
@@ -150,7 +150,7 @@ impl Queries {
 
     fn boolean(self, entries: &mut Object<'_>, depth: usize) -> Result<Ast, EsError> {
         let mut clauses = Clauses::default();
-        let mut room = Room::default();
+        let mut room = QueryBudget::default();
         entries.without_effect(&["adjust_pure_negative"]);
         for name in ["must", "filter", "should", "must_not"] {
             let path = entries.at(name);
@@ -181,15 +181,15 @@ impl Queries {
 }
 
 /// The remaining memory budget that several queries share.
-pub(crate) struct Room(usize);
+pub(crate) struct QueryBudget(usize);
 
-impl Default for Room {
+impl Default for QueryBudget {
     fn default() -> Self {
         Self(BYTES_MAX)
     }
 }
 
-impl Room {
+impl QueryBudget {
     /// Charges a query against the budget, and returns it if it fits.
     pub(crate) fn take(&mut self, ast: Ast, path: &str) -> Result<Ast, EsError> {
         self.0 = self.0.checked_sub(ast.bytes(1)).ok_or_else(|| too_large(path))?;
@@ -202,16 +202,16 @@ fn too_large(path: &str) -> EsError {
 }
 
 /// The format of the dates in a range.
-struct Dates {
-    formats: Option<Formats>,
+struct RangeDateFormat {
+    formats: Option<DateFormats>,
     zone: Option<Zone>,
     now_ms: i64,
 }
 
-impl Dates {
+impl RangeDateFormat {
     fn read(bounds: &mut Object<'_>, now_ms: i64) -> Result<Self, EsError> {
         let (format, zone) = (bounds.text("format")?, zone(bounds)?);
-        let formats = format.as_deref().map(Formats::parse).transpose();
+        let formats = format.as_deref().map(DateFormats::parse).transpose();
         let formats = formats.map_err(|problem| EsError::new(&bounds.at("format"), problem))?;
         Ok(Self { formats, zone, now_ms })
     }
@@ -219,7 +219,7 @@ impl Dates {
     /// Converts a range bound to the index's form. A date without a time is included or excluded as a whole.
     fn bound(
         &self,
-        target: &Target,
+        target: &QueryTarget,
         text: &str,
         path: &str,
         is_from: bool,
@@ -228,9 +228,9 @@ impl Dates {
         let plain =
             if is_included { Bound::Included(text.to_owned()) } else { Bound::Excluded(text.to_owned()) };
         let is_date = match target {
-            Target::Timestamp => true,
+            QueryTarget::Timestamp => true,
             // Only the nodes that hold the records know this field's type, so parse only text that must be a date.
-            Target::Json(_) | Target::Header(_) => {
+            QueryTarget::Json(_) | QueryTarget::Header(_) => {
                 self.formats.is_some()
                     || self.zone.is_some()
                     || text.contains("||")
@@ -243,7 +243,7 @@ impl Dates {
         }
         let (formats, zone) = (self.formats.clone().unwrap_or_default(), self.zone.unwrap_or_default());
         let Some(time) = formats.read(text, self.now_ms, zone) else {
-            if *target != Target::Timestamp && self.formats.is_none() {
+            if *target != QueryTarget::Timestamp && self.formats.is_none() {
                 return Ok(plain);
             }
             let expected = match self.formats {
@@ -253,12 +253,12 @@ impl Dates {
             return Err(EsError::new(path, format!("invalid value {text:?}: expected {expected}")));
         };
         let millis = if is_from == is_included { time.start_ms } else { time.end_ms };
-        let is_number = *target == Target::Timestamp || text.parse::<i64>().is_ok();
+        let is_number = *target == QueryTarget::Timestamp || text.parse::<i64>().is_ok();
         // A small number would be parsed as a year.
-        let written = if is_number && (*target == Target::Timestamp || millis.abs() > 9999) {
+        let written = if is_number && (*target == QueryTarget::Timestamp || millis.abs() > 9999) {
             millis.to_string()
         } else {
-            Formats::default().write(millis, Zone(0))
+            DateFormats::default().write(millis, Zone(0))
         };
         Ok(if is_included { Bound::Included(written) } else { Bound::Excluded(written) })
     }
@@ -280,7 +280,7 @@ pub(crate) fn zone(entries: &mut Object<'_>) -> Result<Option<Zone>, EsError> {
 }
 
 /// Resolves a field name.
-pub(crate) fn target(name: &str, path: &str) -> Result<Target, EsError> {
+pub(crate) fn target(name: &str, path: &str) -> Result<QueryTarget, EsError> {
     if NOT_OURS.contains(&name) {
         return Err(EsError::new(path, format!("records have no field {name}")));
     }
@@ -297,7 +297,7 @@ pub(crate) fn target(name: &str, path: &str) -> Result<Target, EsError> {
             format!("field pattern {name:?} is not supported: expected a full field name, or *"),
         ));
     }
-    Ok(Target::of(name))
+    Ok(QueryTarget::of(name))
 }
 
 /// Parses `{field: value}` or `{field: {name: value, …}}`. Every query type may have a boost.
@@ -305,7 +305,7 @@ fn of_field(
     value: &Value,
     path: &str,
     name: &'static str,
-    read: impl FnOnce(Target, String, &mut Object<'_>) -> Result<Ast, EsError>,
+    read: impl FnOnce(QueryTarget, String, &mut Object<'_>) -> Result<Ast, EsError>,
 ) -> Result<Ast, EsError> {
     let (field, inner) = only(value, path, "an object with one field")?;
     let path = &format!("{path}.{field}");
@@ -337,13 +337,13 @@ fn by_id(id: &str) -> Ast {
     });
     let Some((partition, offset)) = place else { return Ast::Nothing };
     Ast::all_of(vec![
-        Ast::Word(Target::Partition, partition.to_string()),
-        Ast::Word(Target::Offset, offset.to_string()),
+        Ast::Word(QueryTarget::Partition, partition.to_string()),
+        Ast::Word(QueryTarget::Offset, offset.to_string()),
     ])
 }
 
 /// `match`: any of the words, or all of them with `operator: and`.
-fn matching(target: Target, text: String, options: &mut Object<'_>) -> Result<Ast, EsError> {
+fn matching(target: QueryTarget, text: String, options: &mut Object<'_>) -> Result<Ast, EsError> {
     let all = is_and(options, "operator")?;
     options.without_effect(&[
         "lenient",
@@ -378,7 +378,7 @@ fn matching(target: Target, text: String, options: &mut Object<'_>) -> Result<As
 
 /// Splits a text at whitespace. Each piece matches one word, or several consecutive ones.
 fn words(
-    target: &Target,
+    target: &QueryTarget,
     text: &str,
     all: bool,
     minimum: Option<usize>,
@@ -412,7 +412,7 @@ enum Fuzziness {
 }
 
 impl Fuzziness {
-    fn of(self, target: &Target, word: &str) -> Ast {
+    fn of(self, target: &QueryTarget, word: &str) -> Ast {
         let letters = match self {
             Fuzziness::Letters(letters) => letters,
             Fuzziness::Auto => match word.chars().count() {
@@ -476,7 +476,7 @@ fn is_and(entries: &mut Object<'_>, name: &'static str) -> Result<bool, EsError>
 }
 
 /// Parses fields with their boosts, such as `title^3`.
-fn weighted(fields: Option<Vec<String>>, path: &str) -> Result<Vec<(Target, f32)>, EsError> {
+fn weighted(fields: Option<Vec<String>>, path: &str) -> Result<Vec<(QueryTarget, f32)>, EsError> {
     let read = |field: &String| {
         let (name, weight) = field.split_once('^').unwrap_or((field.as_str(), "1"));
         let weight = weight.parse::<f32>().ok().filter(|weight| (0.0..=1e6).contains(weight));
@@ -497,7 +497,7 @@ fn multi_match(options: &mut Object<'_>) -> Result<Ast, EsError> {
     let text = options.required_text("query")?;
     let mut fields = weighted(options.texts("fields")?, &options.at("fields"))?;
     if fields.is_empty() {
-        fields.push((Target::Any, 1.0));
+        fields.push((QueryTarget::Any, 1.0));
     }
     let kind = options.text("type")?;
     options.without_effect(&[
@@ -511,7 +511,7 @@ fn multi_match(options: &mut Object<'_>) -> Result<Ast, EsError> {
     let fuzziness = fuzziness(options)?;
     let minimum = minimum(options, text.split_whitespace().count())?;
     let slop = options.number("slop")?.unwrap_or(0);
-    let one = |target: &Target| match kind.as_deref() {
+    let one = |target: &QueryTarget| match kind.as_deref() {
         None | Some("best_fields" | "most_fields") => Ok(words(target, &text, all, minimum, fuzziness)),
         Some("phrase") => {
             Ok(Ast::Phrase(target.clone(), text.clone(), u32::try_from(slop).unwrap_or(100).min(100)))
@@ -521,7 +521,7 @@ fn multi_match(options: &mut Object<'_>) -> Result<Ast, EsError> {
             format!("invalid value {other:?}: expected best_fields, most_fields or phrase"),
         )),
     };
-    let (mut room, at) = (Room::default(), options.at("fields"));
+    let (mut room, at) = (QueryBudget::default(), options.at("fields"));
     let any = fields.iter().map(|(target, weight)| room.take(boosted(one(target)?, *weight), &at));
     let any = any.collect::<Result<_, EsError>>()?;
     if text.trim().is_empty() {
@@ -580,13 +580,18 @@ fn query_string(options: &mut Object<'_>) -> Result<Ast, EsError> {
 }
 
 /// Parses a query in Lucene syntax. Also used for the `q` parameter.
-pub(crate) fn of_text(text: &str, all: bool, fields: &[(Target, f32)], path: &str) -> Result<Ast, EsError> {
+pub(crate) fn of_text(
+    text: &str,
+    all: bool,
+    fields: &[(QueryTarget, f32)],
+    path: &str,
+) -> Result<Ast, EsError> {
     let found = parse_lucene(text, Lucene { all }).map_err(|error| EsError::new(path, error.to_string()))?;
     in_fields(found, fields, path)
 }
 
 /// Applies default fields to the clauses that name none.
-fn in_fields(found: Ast, fields: &[(Target, f32)], path: &str) -> Result<Ast, EsError> {
+fn in_fields(found: Ast, fields: &[(QueryTarget, f32)], path: &str) -> Result<Ast, EsError> {
     match fields {
         [] => Ok(found),
         _ if found.bytes(fields.len()) > BYTES_MAX => Err(too_large(path)),
@@ -594,7 +599,7 @@ fn in_fields(found: Ast, fields: &[(Target, f32)], path: &str) -> Result<Ast, Es
     }
 }
 
-fn fields_of_text(options: &mut Object<'_>) -> Result<Vec<(Target, f32)>, EsError> {
+fn fields_of_text(options: &mut Object<'_>) -> Result<Vec<(QueryTarget, f32)>, EsError> {
     let mut fields = weighted(options.texts("fields")?, &options.at("fields"))?;
     let at = options.at("default_field");
     if let Some(field) = options.text("default_field")? {
@@ -659,7 +664,7 @@ mod tests {
     }
 
     fn word(name: &str, text: &str) -> Ast {
-        Ast::Word(Target::of(name), text.to_owned())
+        Ast::Word(QueryTarget::of(name), text.to_owned())
     }
 
     #[test]
@@ -680,12 +685,16 @@ mod tests {
             clauses.must,
             [
                 // What filters counts nothing.
-                boosted(Ast::Exists(Target::of("user")), 0.0),
-                Ast::Range(Target::of("n"), Bound::Included("3".to_owned()), Bound::Excluded("9".to_owned())),
+                boosted(Ast::Exists(QueryTarget::of("user")), 0.0),
+                Ast::Range(
+                    QueryTarget::of("n"),
+                    Bound::Included("3".to_owned()),
+                    Bound::Excluded("9".to_owned())
+                ),
                 word("level", "error"),
             ]
         );
-        assert_eq!(clauses.must_not, [Ast::Prefix(Target::Key, "a".to_owned())]);
+        assert_eq!(clauses.must_not, [Ast::Prefix(QueryTarget::Key, "a".to_owned())]);
         assert_eq!(
             clauses.should,
             [Ast::any_of(vec![Ast::all_of(vec![word("msg", "a"), word("msg", "b")]), word("msg", "a b")])]

@@ -5,26 +5,26 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value, json};
 
 use super::EsError;
-use super::formats::Formats;
+use super::formats::DateFormats;
 use crate::document::{Paths, kinds};
 use crate::time::{Zone, iso};
 
 /// How to convert the result of one aggregation.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Plan {
+pub(crate) struct AggregationPlan {
     /// The full path of the field, if it is a JSON field or a header.
     pub(crate) path: Option<String>,
     /// The client's name for the aggregation.
     pub(crate) name: String,
-    pub(crate) kind: Kind,
+    pub(crate) kind: AggregationKind,
     /// Returned to the client unchanged.
     pub(crate) meta: Option<Value>,
-    pub(crate) inner: BTreeMap<String, Plan>,
+    pub(crate) inner: BTreeMap<String, AggregationPlan>,
 }
 
 /// The result type of an aggregation.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Kind {
+pub(crate) enum AggregationKind {
     /// Buckets by value. Timestamps arrive as strings and are converted to milliseconds.
     Terms {
         is_time: bool,
@@ -33,7 +33,7 @@ pub(crate) enum Kind {
     Histogram {
         keyed: bool,
         is_down: bool,
-        dates: Option<Dates>,
+        dates: Option<BucketDateFormat>,
     },
     /// The requested buckets, in their order.
     Ranges {
@@ -53,13 +53,17 @@ pub(crate) enum Kind {
 
 /// How dates are formatted.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Dates {
-    pub(crate) formats: Formats,
+pub(crate) struct BucketDateFormat {
+    pub(crate) formats: DateFormats,
     pub(crate) zone: Zone,
 }
 
 /// Converts the results of one level. With `typed`, names include their type, as clients request with `typed_keys`.
-pub(crate) fn finish(plans: &BTreeMap<String, Plan>, found: &Value, typed: bool) -> Map<String, Value> {
+pub(crate) fn finish(
+    plans: &BTreeMap<String, AggregationPlan>,
+    found: &Value,
+    typed: bool,
+) -> Map<String, Value> {
     let mut finished = Map::new();
     for (name, plan) in plans {
         let Some(found) = found.get(name) else { continue };
@@ -74,7 +78,7 @@ pub(crate) fn finish(plans: &BTreeMap<String, Plan>, found: &Value, typed: bool)
 }
 
 /// Returns whether any aggregation uses a JSON field or a header.
-pub(crate) fn has_path(plans: &BTreeMap<String, Plan>) -> bool {
+pub(crate) fn has_path(plans: &BTreeMap<String, AggregationPlan>) -> bool {
     plans.values().any(|plan| plan.path.is_some() || has_path(&plan.inner))
 }
 
@@ -83,7 +87,7 @@ pub(crate) fn has_path(plans: &BTreeMap<String, Plan>) -> bool {
 ///
 /// # Errors
 /// The aggregation whose field is unsuitable.
-pub(crate) fn settle(plans: &mut BTreeMap<String, Plan>, paths: &Paths) -> Result<(), EsError> {
+pub(crate) fn settle(plans: &mut BTreeMap<String, AggregationPlan>, paths: &Paths) -> Result<(), EsError> {
     for (name, plan) in plans {
         settle(&mut plan.inner, paths)?;
         let Some((path, bits)) = plan.path.as_ref().and_then(|path| paths.get_key_value(path)) else {
@@ -92,25 +96,25 @@ pub(crate) fn settle(plans: &mut BTreeMap<String, Plan>, paths: &Paths) -> Resul
         let field = path.split_once('.').map_or(path.as_str(), |(_, name)| name);
         let has = |kind| bits & kind != 0;
         let expected = match &mut plan.kind {
-            Kind::Histogram { dates: Some(_), .. } if !has(kinds::DATE) => "RFC 3339 timestamps",
-            Kind::Number { is_time } if has(kinds::NUMBER | kinds::DATE) => {
+            AggregationKind::Histogram { dates: Some(_), .. } if !has(kinds::DATE) => "RFC 3339 timestamps",
+            AggregationKind::Number { is_time } if has(kinds::NUMBER | kinds::DATE) => {
                 *is_time = !has(kinds::NUMBER);
                 continue;
             }
-            Kind::Histogram { dates: None, .. }
-            | Kind::Ranges { .. }
-            | Kind::Numbers
-            | Kind::Percentiles
-            | Kind::Number { .. }
+            AggregationKind::Histogram { dates: None, .. }
+            | AggregationKind::Ranges { .. }
+            | AggregationKind::Numbers
+            | AggregationKind::Percentiles
+            | AggregationKind::Number { .. }
                 if !has(kinds::NUMBER) =>
             {
                 "numbers"
             }
-            Kind::Terms { is_time } if *bits == kinds::DATE => {
+            AggregationKind::Terms { is_time } if *bits == kinds::DATE => {
                 *is_time = true;
                 continue;
             }
-            Kind::Terms { .. } | Kind::Count if *bits == kinds::TEXT => {
+            AggregationKind::Terms { .. } | AggregationKind::Count if *bits == kinds::TEXT => {
                 "keyword values: use search.schema to make it a keyword"
             }
             _ => continue,
@@ -123,18 +127,18 @@ pub(crate) fn settle(plans: &mut BTreeMap<String, Plan>, paths: &Paths) -> Resul
     Ok(())
 }
 
-impl Plan {
+impl AggregationPlan {
     fn finish(&self, found: &Value, typed: bool) -> Value {
         let buckets = found.get("buckets").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
         match &self.kind {
-            Kind::Terms { is_time } => {
+            AggregationKind::Terms { is_time } => {
                 let all: Vec<Value> = buckets
                     .iter()
                     .map(|bucket| {
                         let mut bucket = self.bucket(bucket, typed);
                         let time = bucket.get("key").and_then(Value::as_str).filter(|_| *is_time);
                         if let Some(time) = time.and_then(|time| iso(time, Zone(0))) {
-                            let shown = Formats::default().write(time.start_ms, Zone(0));
+                            let shown = DateFormats::default().write(time.start_ms, Zone(0));
                             bucket.insert("key".to_owned(), json!(time.start_ms));
                             bucket.insert("key_as_string".to_owned(), json!(shown));
                         }
@@ -148,12 +152,12 @@ impl Plan {
                     "buckets": all,
                 })
             }
-            Kind::Histogram { keyed, is_down, dates } => {
+            AggregationKind::Histogram { keyed, is_down, dates } => {
                 let all = buckets.iter().map(|bucket| {
                     let mut bucket = self.bucket(bucket, typed);
                     let key = bucket.get("key").and_then(Value::as_f64).unwrap_or(0.0);
                     let name = match dates {
-                        Some(Dates { formats, zone }) => {
+                        Some(BucketDateFormat { formats, zone }) => {
                             let millis = key.round() as i64;
                             let shown = formats.write(millis, *zone);
                             bucket.insert("key".to_owned(), json!(millis));
@@ -169,7 +173,7 @@ impl Plan {
                 });
                 if *is_down { gathered(all.rev(), *keyed) } else { gathered(all, *keyed) }
             }
-            Kind::Ranges { keyed, asked } => {
+            AggregationKind::Ranges { keyed, asked } => {
                 let by_place: BTreeMap<&str, &Value> = buckets
                     .iter()
                     .filter_map(|bucket| Some((bucket.get("key")?.as_str()?, bucket)))
@@ -184,15 +188,19 @@ impl Plan {
                 });
                 gathered(all, *keyed)
             }
-            Kind::Number { is_time: true } => {
+            AggregationKind::Number { is_time: true } => {
                 let Some(nanos) = found.get("value").and_then(Value::as_f64) else {
                     return json!({"value": null});
                 };
                 let millis = (nanos / 1e6).round();
-                json!({"value": millis, "value_as_string": Formats::default().write(millis as i64, Zone(0))})
+                json!({"value": millis, "value_as_string": DateFormats::default().write(millis as i64, Zone(0))})
             }
-            Kind::Count => json!({"value": found.get("value").and_then(Value::as_f64).unwrap_or(0.0) as u64}),
-            Kind::Number { is_time: false } | Kind::Numbers | Kind::Percentiles => found.clone(),
+            AggregationKind::Count => {
+                json!({"value": found.get("value").and_then(Value::as_f64).unwrap_or(0.0) as u64})
+            }
+            AggregationKind::Number { is_time: false }
+            | AggregationKind::Numbers
+            | AggregationKind::Percentiles => found.clone(),
         }
     }
 
@@ -215,12 +223,12 @@ impl Plan {
     /// Returns Elasticsearch's name for the result type.
     fn type_of(&self, found: &Value) -> &str {
         match &self.kind {
-            Kind::Terms { .. } => match found.pointer("/buckets/0/key") {
+            AggregationKind::Terms { .. } => match found.pointer("/buckets/0/key") {
                 Some(Value::Number(number)) if number.is_f64() => "dterms",
                 Some(Value::Number(_)) => "lterms",
                 _ => "sterms",
             },
-            Kind::Percentiles => "tdigest_percentiles",
+            AggregationKind::Percentiles => "tdigest_percentiles",
             _ => &self.name,
         }
     }
@@ -252,8 +260,14 @@ mod tests {
     fn each_of_many_ranges_is_found_at_once() {
         let count = 50_000;
         let asked = (0..count).map(|at| Map::from_iter([("from".to_owned(), json!(at))])).collect();
-        let kind = Kind::Ranges { keyed: false, asked };
-        let plan = Plan { path: None, name: "range".to_owned(), kind, meta: None, inner: BTreeMap::new() };
+        let kind = AggregationKind::Ranges { keyed: false, asked };
+        let plan = AggregationPlan {
+            path: None,
+            name: "range".to_owned(),
+            kind,
+            meta: None,
+            inner: BTreeMap::new(),
+        };
         let buckets = (0..count).rev().map(|at| json!({"key": at.to_string(), "doc_count": at}));
         let found = json!({"buckets": buckets.collect::<Vec<_>>()});
         let began = std::time::Instant::now();

@@ -13,7 +13,7 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 use tokio::task::JoinSet;
 
-use super::answer::{Refusal, response_bytes};
+use super::answer::{EsRejection, response_bytes};
 use super::indices::names;
 use super::object::{object, parameters};
 use crate::gather::Search;
@@ -35,18 +35,18 @@ const REFUSED: &str = "An error in Elasticsearch's format, with its cause and lo
 /// A JSON object in Elasticsearch's format.
 #[derive(Serialize, JsonSchema)]
 #[serde(transparent)]
-struct Answer(Map<String, Value>);
+struct EsObject(Map<String, Value>);
 
 /// Declares the error responses that all topic operations share.
 fn shaped(operation: Operation) -> Operation {
     operation
         .reads_all()
         .body_limit(BODY_BYTES_MAX)
-        .refuses_as::<Answer>(400, REFUSED)
-        .refuses_as::<Answer>(404, "The topic does not exist")
-        .refuses_as::<Answer>(409, "Search is disabled for the topic or the node")
-        .refuses_as::<Answer>(429, "A limit was exceeded; the error names it")
-        .refuses_as::<Answer>(503, "The index is not ready")
+        .refuses_as::<EsObject>(400, REFUSED)
+        .refuses_as::<EsObject>(404, "The topic does not exist")
+        .refuses_as::<EsObject>(409, "Search is disabled for the topic or the node")
+        .refuses_as::<EsObject>(429, "A limit was exceeded; the error names it")
+        .refuses_as::<EsObject>(503, "The index is not ready")
 }
 
 fn of_index(operation: Operation) -> Operation {
@@ -59,7 +59,7 @@ fn search(operation: Operation) -> Operation {
         .query::<u32>("size", "The maximum number of hits (default 10)")
         .query::<u32>("from", "The number of hits to skip")
         .query::<String>("sort", "The sort order, such as @timestamp:desc")
-        .answers::<Answer>("The search results, in Elasticsearch's format")
+        .answers::<EsObject>("The search results, in Elasticsearch's format")
 }
 
 fn with_query(operation: Operation) -> Operation {
@@ -71,7 +71,7 @@ fn with_query(operation: Operation) -> Operation {
 
 fn with_body(operation: Operation) -> Operation {
     operation
-        .body_as::<Answer>("application/json", "A search in Elasticsearch's query DSL")
+        .body_as::<EsObject>("application/json", "A search in Elasticsearch's query DSL")
         .body_is_optional()
 }
 
@@ -83,27 +83,27 @@ pub(crate) fn add(routes: Routes<Arc<Search>>) -> Routes<Arc<Search>> {
     let about_several = "Runs several searches, each a header line and a body line";
     let lines = |operation: Operation| {
         shaped(operation)
-            .body_as::<Answer>("application/x-ndjson", "Newline-delimited JSON")
-            .answers::<Answer>("The results of each search")
+            .body_as::<EsObject>("application/x-ndjson", "Newline-delimited JSON")
+            .answers::<EsObject>("The results of each search")
     };
     let info_about = "Gets the cluster information that Elasticsearch clients check";
-    let count = |operation| with_query(operation).answers::<Answer>("The number of matching records");
+    let count = |operation| with_query(operation).answers::<EsObject>("The number of matching records");
     let fields = |operation: Operation| {
         operation
             .query::<String>("fields", "Comma-separated field names or patterns")
-            .answers::<Answer>("The fields, each with its types")
+            .answers::<EsObject>("The fields, each with its types")
     };
     let routes = routes
         .add(
             Operation::get("/v1/es", "es_info", info_about)
                 .for_everybody()
-                .answers::<Answer>("The name and the version"),
+                .answers::<EsObject>("The name and the version"),
             info,
         )
         .add(
             Operation::get("/v1/es/", "es_info_at_root", info_about)
                 .for_everybody()
-                .answers::<Answer>("The name and the version"),
+                .answers::<EsObject>("The name and the version"),
             info,
         )
         .add(
@@ -118,8 +118,8 @@ pub(crate) fn add(routes: Routes<Arc<Search>>) -> Routes<Arc<Search>> {
                 "Wait until the status is at least this good: green, yellow or red",
             )
             .query::<String>("timeout", "How long to wait for the status")
-            .answers::<Answer>("The health status")
-            .refuses_as::<Answer>(408, "The requested status was not reached before the timeout"),
+            .answers::<EsObject>("The health status")
+            .refuses_as::<EsObject>(408, "The requested status was not reached before the timeout"),
             health,
         );
     let routes = routes
@@ -143,7 +143,7 @@ pub(crate) fn add(routes: Routes<Arc<Search>>) -> Routes<Arc<Search>> {
             count(with_body(of_index(Operation::post("/v1/es/{index}/_count", "es_count", about_count)))),
             count_index,
         );
-    let by_get = |operation: Operation| shaped(operation).answers::<Answer>("The results of each search");
+    let by_get = |operation: Operation| shaped(operation).answers::<EsObject>("The results of each search");
     routes
         .add(by_get(Operation::get("/v1/es/_msearch", "es_get_msearch", about_several)), several)
         .add(
@@ -159,7 +159,7 @@ pub(crate) fn add(routes: Routes<Arc<Search>>) -> Routes<Arc<Search>> {
         )
         .add(
             of_index(Operation::get("/v1/es/{index}/_mapping", "es_mapping", "Lists the known fields"))
-                .answers::<Answer>("The fields and their types"),
+                .answers::<EsObject>("The fields and their types"),
             mapping,
         )
         .add(
@@ -279,7 +279,7 @@ impl Search {
         index: &str,
         body: &[u8],
         parameters: &Value,
-    ) -> Result<Value, Refusal> {
+    ) -> Result<Value, EsRejection> {
         let began = std::time::Instant::now();
         // Common parameters apply to each search.
         let mut common = parameters.as_object().cloned().unwrap_or_default();
@@ -289,7 +289,7 @@ impl Search {
             lines.pop();
         }
         if lines.is_empty() || !lines.len().is_multiple_of(2) || lines.len() > 2 * SEARCHES_MAX {
-            return Err(Refusal::of_argument(format!(
+            return Err(EsRejection::of_argument(format!(
                 "found {} lines: expected up to {SEARCHES_MAX} pairs of a header and a body",
                 lines.len()
             )));
@@ -302,7 +302,7 @@ impl Search {
                 let [header, body] = pair else { continue };
                 let asked = match bytes < bytes_max {
                     true => header_of(header, index, &common).and_then(|header| Ok((header, read(body)?))),
-                    false => Err(Refusal::of_limit(format!(
+                    false => Err(EsRejection::of_limit(format!(
                         "the earlier responses of this _msearch exceed {bytes_max} bytes \
                          (search.answer.max.bytes): send this search separately"
                     ))),
@@ -330,7 +330,7 @@ impl Search {
                 Err(refusal) => refused(&refusal),
             };
         }
-        let failed = Refusal {
+        let failed = EsRejection {
             status: 500,
             kind: "exception",
             reason: "the search terminated unexpectedly".to_owned(),
@@ -345,7 +345,7 @@ impl Search {
 }
 
 /// Parses a header line into its index and, from the other entries, the search parameters.
-fn header_of(line: &[u8], index: &str, common: &Map<String, Value>) -> Result<(String, Value), Refusal> {
+fn header_of(line: &[u8], index: &str, common: &Map<String, Value>) -> Result<(String, Value), EsRejection> {
     let header = read(line)?;
     let mut parameters = common.clone();
     let index = object(&header, "header", |header| {
@@ -366,11 +366,11 @@ fn is_blank(bytes: &[u8]) -> bool {
 }
 
 /// Parses a body. A missing body counts as an empty object.
-fn read(body: &[u8]) -> Result<Value, Refusal> {
+fn read(body: &[u8]) -> Result<Value, EsRejection> {
     if is_blank(body) {
         return Ok(json!({}));
     }
-    serde_json::from_slice(body).map_err(|error| Refusal {
+    serde_json::from_slice(body).map_err(|error| EsRejection {
         status: 400,
         kind: "parsing_exception",
         reason: format!("the body is not valid JSON: {error}"),
@@ -378,11 +378,11 @@ fn read(body: &[u8]) -> Result<Value, Refusal> {
     })
 }
 
-fn url(query: Option<String>) -> Result<Value, Refusal> {
+fn url(query: Option<String>) -> Result<Value, EsRejection> {
     Ok(parameters(&query.unwrap_or_default())?)
 }
 
-fn respond(found: Result<Value, Refusal>) -> Response {
+fn respond(found: Result<Value, EsRejection>) -> Response {
     match found {
         Ok(found) => ok(found),
         Err(refusal) => with_status(refusal.status, refused(&refusal)),
@@ -394,7 +394,7 @@ fn with_status(status: u16, body: Value) -> Response {
     (status, [PRODUCT], PlainJson(body)).into_response()
 }
 
-fn refused(refusal: &Refusal) -> Value {
+fn refused(refusal: &EsRejection) -> Value {
     let mut cause = json!({"type": refusal.kind, "reason": refusal.reason});
     if let (Some(index), Some(entries)) = (&refusal.index, cause.as_object_mut()) {
         entries.insert("index".to_owned(), json!(index));

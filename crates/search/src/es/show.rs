@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::EsError;
-use super::formats::Formats;
+use super::formats::DateFormats;
 use super::highlight::Highlight;
 use super::object::{object, scalar, short};
 use crate::time::{Zone, parse_date};
@@ -17,9 +17,9 @@ pub(crate) const NAMES_MAX: usize = 1024;
 
 /// The parts of each hit that a client requests.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Shown {
-    pub(crate) source: Source,
-    pub(crate) fields: Vec<Field>,
+pub(crate) struct HitProjection {
+    pub(crate) source: SourceFilter,
+    pub(crate) fields: Vec<RequestedField>,
     pub(crate) highlight: Option<Highlight>,
     /// Return a version for each record. It is always 1.
     pub(crate) version: bool,
@@ -27,7 +27,7 @@ pub(crate) struct Shown {
 
 /// The source filter.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) enum Source {
+pub(crate) enum SourceFilter {
     #[default]
     All,
     None,
@@ -40,25 +40,25 @@ pub(crate) enum Source {
 
 /// An individually requested field.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Field {
+pub(crate) struct RequestedField {
     name: String,
-    formats: Option<Formats>,
+    formats: Option<DateFormats>,
 }
 
-impl Source {
+impl SourceFilter {
     pub(crate) fn read(value: &Value, path: &str) -> Result<Self, EsError> {
         match value {
-            Value::Bool(true) => Ok(Source::All),
-            Value::Bool(false) => Ok(Source::None),
-            Value::String(text) if text == "true" || text.is_empty() => Ok(Source::All),
-            Value::String(text) if text == "false" => Ok(Source::None),
-            Value::String(text) => Ok(Source::Some {
+            Value::Bool(true) => Ok(SourceFilter::All),
+            Value::Bool(false) => Ok(SourceFilter::None),
+            Value::String(text) if text == "true" || text.is_empty() => Ok(SourceFilter::All),
+            Value::String(text) if text == "false" => Ok(SourceFilter::None),
+            Value::String(text) => Ok(SourceFilter::Some {
                 includes: text.split(',').map(str::to_owned).collect(),
                 excludes: Vec::new(),
             }),
             Value::Array(list) => {
                 let includes = list.iter().map(|name| scalar(name, path)).collect::<Result<_, _>>()?;
-                Ok(Source::Some { includes, excludes: Vec::new() })
+                Ok(SourceFilter::Some { includes, excludes: Vec::new() })
             }
             Value::Object(_) => object(value, path, |source| {
                 let (mut includes, mut excludes) = (Vec::new(), Vec::new());
@@ -68,7 +68,7 @@ impl Source {
                 for name in ["excludes", "exclude"] {
                     excludes.extend(source.texts(name)?.unwrap_or_default());
                 }
-                Ok(Source::Some { includes, excludes })
+                Ok(SourceFilter::Some { includes, excludes })
             }),
             other => Err(EsError::new(
                 path,
@@ -80,9 +80,9 @@ impl Source {
     /// Filters a source. Returns `None` if the source is disabled.
     pub(crate) fn of(&self, source: Map<String, Value>) -> Option<Value> {
         match self {
-            Source::All => Some(Value::Object(source)),
-            Source::None => None,
-            Source::Some { includes, excludes } => {
+            SourceFilter::All => Some(Value::Object(source)),
+            SourceFilter::None => None,
+            SourceFilter::Some { includes, excludes } => {
                 Some(Value::Object(part(source, &mut String::new(), includes, excludes)))
             }
         }
@@ -133,7 +133,7 @@ fn part_of_value(value: Value, path: &mut String, includes: &[String], excludes:
     }
 }
 
-impl Shown {
+impl HitProjection {
     /// Adds field names, or objects with a name and a format.
     pub(crate) fn add_fields(&mut self, value: &Value, path: &str) -> Result<(), EsError> {
         let list = match value {
@@ -151,11 +151,11 @@ impl Shown {
             let field = match one {
                 Value::Object(_) => object(one, &path, |field| {
                     let format = field.text("format")?.filter(|format| format != "use_field_mapping");
-                    let formats = format.as_deref().map(Formats::parse).transpose();
+                    let formats = format.as_deref().map(DateFormats::parse).transpose();
                     let formats = formats.map_err(|problem| EsError::new(&field.at("format"), problem))?;
-                    Ok(Field { name: field.required_text("field")?, formats })
+                    Ok(RequestedField { name: field.required_text("field")?, formats })
                 })?,
-                name => Field { name: scalar(name, &path)?, formats: None },
+                name => RequestedField { name: scalar(name, &path)?, formats: None },
             };
             self.fields.push(field);
             if self.fields.len() > FIELDS_MAX {
@@ -213,7 +213,7 @@ fn leaves_of(value: &Value, path: &mut String, found: &mut impl FnMut(&str, &Val
 }
 
 /// Reformats a date. Returns `None` if the value is not a date.
-fn reformat(value: &Value, formats: &Formats) -> Option<Value> {
+fn reformat(value: &Value, formats: &DateFormats) -> Option<Value> {
     let text = scalar(value, "").ok()?;
     Some(json!(formats.write(parse_date(&text, 0)?.start_ms, Zone(0))))
 }
@@ -263,7 +263,7 @@ mod tests {
 
     #[test]
     fn a_part_of_the_source_is_shown() {
-        let of = |value| Source::read(&value, "_source").unwrap().of(source());
+        let of = |value| SourceFilter::read(&value, "_source").unwrap().of(source());
         assert_eq!(of(json!(true)), Some(Value::Object(source())));
         assert_eq!(of(json!(false)), None);
         assert_eq!(of(json!("user.id")), Some(json!({"user": {"id": 7}})));
@@ -274,12 +274,12 @@ mod tests {
         let both = of(json!({"includes": ["user", "n"], "excludes": "*.name"}));
         assert_eq!(both, Some(json!({"user": {"id": 7}, "n": 1})));
         assert_eq!(of(json!({"excludes": ["user", "tags", "n"]})), Some(json!({"e": {}})));
-        assert!(Source::read(&json!({"only": "a"}), "_source").is_err());
+        assert!(SourceFilter::read(&json!({"only": "a"}), "_source").is_err());
     }
 
     #[test]
     fn fields_are_shown_by_themselves() {
-        let mut shown = Shown::default();
+        let mut shown = HitProjection::default();
         let asked = json!(["user.name.keyword", "tags.*", {"field": "at", "format": "epoch_millis"}, "user"]);
         shown.add_fields(&asked, "fields").unwrap();
         let mut source = source();
@@ -291,7 +291,7 @@ mod tests {
 
     #[test]
     fn a_field_is_returned_once_however_many_patterns_match_it() {
-        let mut shown = Shown::default();
+        let mut shown = HitProjection::default();
         shown.add_fields(&json!(["*", "n", "n*"]), "fields").unwrap();
         assert_eq!(shown.fields_of(&source())["n"], json!([1]));
     }

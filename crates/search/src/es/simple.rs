@@ -1,7 +1,7 @@
 //! The `simple_query_string` syntax, in which every input is valid: `+` for AND, `|` for OR, `-` for NOT, `"…"`, `(…)`,
 //! `word*`, `word~1`.
 
-use crate::query::{Ast, Clauses, Target};
+use crate::query::{Ast, Clauses, QueryTarget};
 
 /// The maximum query size.
 const BYTES_MAX: usize = 16 << 10;
@@ -113,7 +113,7 @@ impl SimpleParser {
         self.eat('"');
         let slop = self.letters().unwrap_or(0).min(100);
         self.words += 1;
-        (!text.trim().is_empty()).then_some(Ast::Phrase(Target::Any, text, slop))
+        (!text.trim().is_empty()).then_some(Ast::Phrase(QueryTarget::Any, text, slop))
     }
 
     fn word(&mut self) -> Option<Ast> {
@@ -133,9 +133,9 @@ impl SimpleParser {
         Some(match letters {
             _ if text.is_empty() && is_prefix => Ast::All,
             _ if text.is_empty() => return None,
-            _ if is_prefix => Ast::Prefix(Target::Any, text),
-            Some(letters @ 1..) => Ast::Fuzzy(Target::Any, text, if letters == 1 { 1 } else { 2 }),
-            _ => Ast::Word(Target::Any, text),
+            _ if is_prefix => Ast::Prefix(QueryTarget::Any, text),
+            Some(letters @ 1..) => Ast::Fuzzy(QueryTarget::Any, text, if letters == 1 { 1 } else { 2 }),
+            _ => Ast::Word(QueryTarget::Any, text),
         })
     }
 
@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     fn any(text: &str) -> Ast {
-        Ast::Word(Target::Any, text.to_owned())
+        Ast::Word(QueryTarget::Any, text.to_owned())
     }
 
     #[test]
@@ -188,18 +188,18 @@ mod tests {
             ("a b + c", false, Ast::all_of(vec![Ast::any_of(vec![any("a"), any("b")]), any("c")])),
             ("a + (b | c)", false, Ast::all_of(vec![any("a"), Ast::any_of(vec![any("b"), any("c")])])),
             ("a + -b", false, Ast::all_of(vec![any("a"), not(any("b"))])),
-            ("\"a b\"~3", false, Ast::Phrase(Target::Any, "a b".to_owned(), 3)),
+            ("\"a b\"~3", false, Ast::Phrase(QueryTarget::Any, "a b".to_owned(), 3)),
             (
                 "ab* cd~1",
                 true,
                 Ast::all_of(vec![
-                    Ast::Prefix(Target::Any, "ab".to_owned()),
-                    Ast::Fuzzy(Target::Any, "cd".to_owned(), 1),
+                    Ast::Prefix(QueryTarget::Any, "ab".to_owned()),
+                    Ast::Fuzzy(QueryTarget::Any, "cd".to_owned(), 1),
                 ]),
             ),
             ("a-b \\+c", true, Ast::all_of(vec![any("a-b"), any("+c")])),
             (")( + ) | ~ ", false, Ast::Nothing),
-            ("\"a", false, Ast::Phrase(Target::Any, "a".to_owned(), 0)),
+            ("\"a", false, Ast::Phrase(QueryTarget::Any, "a".to_owned(), 0)),
             ("a:b AND", true, Ast::all_of(vec![any("a:b"), any("AND")])),
         ];
         for (text, all, expected) in cases {

@@ -4,7 +4,7 @@ use std::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
-use super::target::Target;
+use super::target::QueryTarget;
 
 /// The approximate size of a query node, excluding its strings.
 const PART_BYTES: usize = 100;
@@ -17,17 +17,17 @@ pub enum Ast {
     /// Matches no record.
     Nothing,
     /// The field contains the text, as its whole value or as consecutive words.
-    Word(Target, String),
+    Word(QueryTarget, String),
     /// The field contains these words in order, with at most this many other words in between.
-    Phrase(Target, String, u32),
+    Phrase(QueryTarget, String, u32),
     /// A word of the field has this prefix.
-    Prefix(Target, String),
+    Prefix(QueryTarget, String),
     /// A word of the field is within this edit distance, 1 or 2.
-    Fuzzy(Target, String, u8),
+    Fuzzy(QueryTarget, String, u8),
     /// The field's value is between the bounds.
-    Range(Target, Bound<String>, Bound<String>),
+    Range(QueryTarget, Bound<String>, Bound<String>),
     /// The record has the field.
-    Exists(Target),
+    Exists(QueryTarget),
     /// A boolean combination of queries.
     Bool(Clauses),
     /// Multiplies the score.
@@ -92,16 +92,18 @@ impl Ast {
             Ast::Exists(target) => (target, 0),
         };
         match target {
-            Target::Any | Target::Value => (PART_BYTES + texts).saturating_mul(fields),
-            Target::Json(name) | Target::Header(name) => PART_BYTES + name.len() + texts,
-            Target::Key | Target::Timestamp | Target::Partition | Target::Offset => PART_BYTES + texts,
+            QueryTarget::Any | QueryTarget::Value => (PART_BYTES + texts).saturating_mul(fields),
+            QueryTarget::Json(name) | QueryTarget::Header(name) => PART_BYTES + name.len() + texts,
+            QueryTarget::Key | QueryTarget::Timestamp | QueryTarget::Partition | QueryTarget::Offset => {
+                PART_BYTES + texts
+            }
         }
     }
 
     /// Applies default fields, each with its boost, to the clauses that name none.
-    pub(crate) fn in_fields(self, fields: &[(Target, f32)]) -> Ast {
-        let any = |make: &dyn Fn(Target) -> Ast| {
-            let one = |(target, weight): &(Target, f32)| match make(target.clone()) {
+    pub(crate) fn in_fields(self, fields: &[(QueryTarget, f32)]) -> Ast {
+        let any = |make: &dyn Fn(QueryTarget) -> Ast| {
+            let one = |(target, weight): &(QueryTarget, f32)| match make(target.clone()) {
                 ast if *weight == 1.0 => ast,
                 ast => Ast::Boost(Box::new(ast), *weight),
             };
@@ -111,10 +113,12 @@ impl Ast {
             }
         };
         match self {
-            Ast::Word(Target::Any, text) => any(&|target| Ast::Word(target, text.clone())),
-            Ast::Phrase(Target::Any, text, slop) => any(&|target| Ast::Phrase(target, text.clone(), slop)),
-            Ast::Prefix(Target::Any, text) => any(&|target| Ast::Prefix(target, text.clone())),
-            Ast::Fuzzy(Target::Any, text, letters) => {
+            Ast::Word(QueryTarget::Any, text) => any(&|target| Ast::Word(target, text.clone())),
+            Ast::Phrase(QueryTarget::Any, text, slop) => {
+                any(&|target| Ast::Phrase(target, text.clone(), slop))
+            }
+            Ast::Prefix(QueryTarget::Any, text) => any(&|target| Ast::Prefix(target, text.clone())),
+            Ast::Fuzzy(QueryTarget::Any, text, letters) => {
                 any(&|target| Ast::Fuzzy(target, text.clone(), letters))
             }
             other => other.map(&|ast| ast.in_fields(fields)),

@@ -12,9 +12,11 @@ use tantivy::{DateTime, Term};
 
 use super::ast::{Ast, Clauses};
 use super::forward::Forward;
-use super::target::Target;
+use super::target::QueryTarget;
 use crate::document::{PATHS_MAX, Paths, kinds};
-use crate::fields::{EXACT, Fields, HEADERS_ROOT, VALUE_ROOT, WORD_BYTES_MAX, key_term, lower_cases, words};
+use crate::fields::{
+    EXACT, HEADERS_ROOT, IndexFields, VALUE_ROOT, WORD_BYTES_MAX, key_term, lower_cases, words,
+};
 use crate::time::{self, Time, Zone};
 
 /// Why a syntactically valid query cannot be executed.
@@ -39,14 +41,14 @@ type Compiled = Result<Box<dyn Query>, CompileError>;
 
 /// Compiles queries for the index of one topic.
 pub(crate) struct Compiler<'a> {
-    pub(crate) fields: &'a Fields,
+    pub(crate) fields: &'a IndexFields,
     pub(crate) paths: &'a Paths,
     /// The value of `now` in queries, in ms since the Unix epoch.
     pub(crate) now_ms: i64,
 }
 
 /// An index field that can contain words.
-enum Place {
+enum IndexedField {
     Key,
     Value,
     /// A field's full path, and its value types.
@@ -97,9 +99,9 @@ impl Compiler<'_> {
         }
     }
 
-    fn phrase(&self, target: &Target, text: &str, slop: u32) -> Compiled {
+    fn phrase(&self, target: &QueryTarget, text: &str, slop: u32) -> Compiled {
         match target {
-            Target::Timestamp | Target::Partition | Target::Offset => {
+            QueryTarget::Timestamp | QueryTarget::Partition | QueryTarget::Offset => {
                 let bound = Bound::Included(text.to_owned());
                 self.range(target, &bound, &bound)
             }
@@ -110,8 +112,8 @@ impl Compiler<'_> {
     /// Matches in any of the index fields that a name stands for.
     fn everywhere(
         &self,
-        target: &Target,
-        mut make: impl FnMut(&Place) -> Result<Vec<Box<dyn Query>>, CompileError>,
+        target: &QueryTarget,
+        mut make: impl FnMut(&IndexedField) -> Result<Vec<Box<dyn Query>>, CompileError>,
     ) -> Compiled {
         let mut any = Vec::new();
         for place in self.places(target)? {
@@ -120,19 +122,21 @@ impl Compiler<'_> {
         Ok(either(any))
     }
 
-    fn places(&self, target: &Target) -> Result<Vec<Place>, CompileError> {
+    fn places(&self, target: &QueryTarget) -> Result<Vec<IndexedField>, CompileError> {
         let within = |root: &str| {
             let begin = format!("{root}.");
             let paths = self.paths.iter().filter(move |(path, _)| path.starts_with(&begin));
-            paths.map(|(path, bits)| Place::Path(path.clone(), *bits))
+            paths.map(|(path, bits)| IndexedField::Path(path.clone(), *bits))
         };
         Ok(match target {
-            Target::Any => [Place::Key, Place::Value].into_iter().chain(within(VALUE_ROOT)).collect(),
-            Target::Value => std::iter::once(Place::Value).chain(within(VALUE_ROOT)).collect(),
-            Target::Key => vec![Place::Key],
-            Target::Json(name) => self.named(VALUE_ROOT, name),
-            Target::Header(name) => self.named(HEADERS_ROOT, name),
-            Target::Timestamp | Target::Partition | Target::Offset => {
+            QueryTarget::Any => {
+                [IndexedField::Key, IndexedField::Value].into_iter().chain(within(VALUE_ROOT)).collect()
+            }
+            QueryTarget::Value => std::iter::once(IndexedField::Value).chain(within(VALUE_ROOT)).collect(),
+            QueryTarget::Key => vec![IndexedField::Key],
+            QueryTarget::Json(name) => self.named(VALUE_ROOT, name),
+            QueryTarget::Header(name) => self.named(HEADERS_ROOT, name),
+            QueryTarget::Timestamp | QueryTarget::Partition | QueryTarget::Offset => {
                 return Err(CompileError::Unsupported(
                     "timestamp, partition and offset are numeric: they support values and ranges, not \
                      text queries"
@@ -142,27 +146,27 @@ impl Compiler<'_> {
         })
     }
 
-    fn named(&self, root: &str, name: &str) -> Vec<Place> {
+    fn named(&self, root: &str, name: &str) -> Vec<IndexedField> {
         let path = format!("{root}.{name}");
         match self.paths.get(&path) {
-            Some(bits) => vec![Place::Path(path, *bits)],
+            Some(bits) => vec![IndexedField::Path(path, *bits)],
             // The field may exceed the path limit, and be indexed only as words of the value.
-            None if self.paths.len() >= PATHS_MAX => vec![Place::Value],
+            None if self.paths.len() >= PATHS_MAX => vec![IndexedField::Value],
             None => Vec::new(),
         }
     }
 
-    fn phrase_at(&self, place: &Place, text: &str, slop: u32) -> Vec<Box<dyn Query>> {
+    fn phrase_at(&self, place: &IndexedField, text: &str, slop: u32) -> Vec<Box<dyn Query>> {
         match place {
-            Place::Key => {
+            IndexedField::Key => {
                 let term = Term::from_field_text(self.fields.key, &key_term(text.as_bytes()));
                 vec![Box::new(TermQuery::new(term, IndexRecordOption::Basic))]
             }
-            Place::Value => {
+            IndexedField::Value => {
                 let term = |word: &str| Term::from_field_text(self.fields.value, word);
                 self.in_order(text, slop, term).into_iter().collect()
             }
-            Place::Path(path, bits) => {
+            IndexedField::Path(path, bits) => {
                 let mut any: Vec<Box<dyn Query>> = Vec::new();
                 for term in self.exact_terms(path, *bits, text) {
                     any.push(Box::new(TermQuery::new(term, IndexRecordOption::Basic)));
@@ -171,7 +175,7 @@ impl Compiler<'_> {
                 if bits & kinds::DATE != 0 && text.contains('-') && time::iso(text, Zone::default()).is_some()
                 {
                     let day = Bound::Included(text.to_owned());
-                    any.extend(self.range_at(&Place::Path(path.clone(), kinds::DATE), &day, &day));
+                    any.extend(self.range_at(&IndexedField::Path(path.clone(), kinds::DATE), &day, &day));
                 }
                 if bits & kinds::TEXT != 0 {
                     any.extend(self.in_order(text, slop, |word| self.str_term(self.fields.text, path, word)));
@@ -230,14 +234,14 @@ impl Compiler<'_> {
         term
     }
 
-    fn prefix_at(&self, place: &Place, text: &str) -> Vec<Box<dyn Query>> {
+    fn prefix_at(&self, place: &IndexedField, text: &str) -> Vec<Box<dyn Query>> {
         let lower = lower_cases(text);
         match place {
-            Place::Key => vec![starts_with(Term::from_field_text(self.fields.key, text))],
-            Place::Value => {
+            IndexedField::Key => vec![starts_with(Term::from_field_text(self.fields.key, text))],
+            IndexedField::Value => {
                 lower.iter().map(|text| starts_with(Term::from_field_text(self.fields.value, text))).collect()
             }
-            Place::Path(path, bits) => {
+            IndexedField::Path(path, bits) => {
                 let mut any = Vec::new();
                 for text in &lower {
                     let fields = self.word_fields(*bits);
@@ -248,16 +252,16 @@ impl Compiler<'_> {
         }
     }
 
-    fn fuzzy_at(&self, place: &Place, text: &str, distance: u8) -> Vec<Box<dyn Query>> {
+    fn fuzzy_at(&self, place: &IndexedField, text: &str, distance: u8) -> Vec<Box<dyn Query>> {
         let lower = text.to_lowercase();
         if lower.len() > WORD_BYTES_MAX {
             return Vec::new();
         }
         let fuzzy = |term| Box::new(FuzzyTermQuery::new(term, distance, true)) as Box<dyn Query>;
         match place {
-            Place::Key => vec![fuzzy(Term::from_field_text(self.fields.key, text))],
-            Place::Value => vec![fuzzy(Term::from_field_text(self.fields.value, &lower))],
-            Place::Path(path, bits) => {
+            IndexedField::Key => vec![fuzzy(Term::from_field_text(self.fields.key, text))],
+            IndexedField::Value => vec![fuzzy(Term::from_field_text(self.fields.value, &lower))],
+            IndexedField::Path(path, bits) => {
                 self.word_fields(*bits).map(|field| fuzzy(self.str_term(field, path, &lower))).collect()
             }
         }
@@ -269,9 +273,9 @@ impl Compiler<'_> {
         word.into_iter().chain(text)
     }
 
-    fn range(&self, target: &Target, from: &Bound<String>, to: &Bound<String>) -> Compiled {
+    fn range(&self, target: &QueryTarget, from: &Bound<String>, to: &Bound<String>) -> Compiled {
         match target {
-            Target::Timestamp => {
+            QueryTarget::Timestamp => {
                 let time = |text: &String, end: bool| {
                     let time = time::parse(text, self.now_ms);
                     let Time { start_ms, end_ms } = time.ok_or_else(|| CompileError::Value {
@@ -295,7 +299,7 @@ impl Compiler<'_> {
                 };
                 Ok(between(from, to))
             }
-            Target::Offset => {
+            QueryTarget::Offset => {
                 let term = |text: &String| {
                     let number = text.parse::<i64>();
                     let number = number.map_err(|_| wrong_number("offset", text))?;
@@ -303,7 +307,7 @@ impl Compiler<'_> {
                 };
                 Ok(between(bound(from, term)?, bound(to, term)?))
             }
-            Target::Partition => {
+            QueryTarget::Partition => {
                 let term = |text: &String| {
                     let number = text.parse::<u64>().map_err(|_| wrong_number("partition", text))?;
                     Ok(Term::from_field_u64(self.fields.partition, number))
@@ -311,26 +315,31 @@ impl Compiler<'_> {
                 Ok(between(bound(from, term)?, bound(to, term)?))
             }
             // The index has no unbounded range query. Any record with a value matches.
-            Target::Key | Target::Json(_) | Target::Header(_)
+            QueryTarget::Key | QueryTarget::Json(_) | QueryTarget::Header(_)
                 if matches!((from, to), (Bound::Unbounded, Bound::Unbounded)) =>
             {
                 self.exists(target)
             }
-            Target::Key => {
+            QueryTarget::Key => {
                 let term = |text: &String| Ok(Term::from_field_text(self.fields.key, text));
                 Ok(Box::new(InvertedIndexRangeQuery::new(bound(from, term)?, bound(to, term)?)))
             }
-            Target::Json(_) | Target::Header(_) => {
+            QueryTarget::Json(_) | QueryTarget::Header(_) => {
                 self.everywhere(target, |place| Ok(self.range_at(place, from, to)))
             }
-            Target::Any | Target::Value => Err(CompileError::Unsupported(
+            QueryTarget::Any | QueryTarget::Value => Err(CompileError::Unsupported(
                 "a range requires a field, such as latency:[10 TO 20]".to_owned(),
             )),
         }
     }
 
-    fn range_at(&self, place: &Place, from: &Bound<String>, to: &Bound<String>) -> Vec<Box<dyn Query>> {
-        let Place::Path(path, bits) = place else { return Vec::new() };
+    fn range_at(
+        &self,
+        place: &IndexedField,
+        from: &Bound<String>,
+        to: &Bound<String>,
+    ) -> Vec<Box<dyn Query>> {
+        let IndexedField::Path(path, bits) = place else { return Vec::new() };
         let base = || Term::from_field_json_path(self.fields.exact, path, true);
         let mut any: Vec<Box<dyn Query>> = Vec::new();
         let as_number = |text: &String| {
@@ -397,16 +406,20 @@ impl Compiler<'_> {
         })
     }
 
-    fn exists(&self, target: &Target) -> Compiled {
+    fn exists(&self, target: &QueryTarget) -> Compiled {
         let (root, name) = match target {
-            Target::Json(name) => (VALUE_ROOT, name),
-            Target::Header(name) => (HEADERS_ROOT, name),
-            Target::Key => {
+            QueryTarget::Json(name) => (VALUE_ROOT, name),
+            QueryTarget::Header(name) => (HEADERS_ROOT, name),
+            QueryTarget::Key => {
                 let least = Term::from_field_text(self.fields.key, "");
                 return Ok(Box::new(InvertedIndexRangeQuery::new(Bound::Included(least), Bound::Unbounded)));
             }
             // Every record has these.
-            Target::Any | Target::Value | Target::Timestamp | Target::Partition | Target::Offset => {
+            QueryTarget::Any
+            | QueryTarget::Value
+            | QueryTarget::Timestamp
+            | QueryTarget::Partition
+            | QueryTarget::Offset => {
                 return Ok(Box::new(AllQuery));
             }
         };

@@ -13,12 +13,12 @@ const LOOK_EVERY: u32 = 1024;
 
 /// A query's deadline, and whether the query hit it.
 #[derive(Debug)]
-pub(crate) struct Cut {
+pub(crate) struct QueryDeadline {
     at: Instant,
     cut: AtomicBool,
 }
 
-impl Cut {
+impl QueryDeadline {
     pub(crate) fn new(at: Instant) -> Arc<Self> {
         Arc::new(Self { at, cut: AtomicBool::new(false) })
     }
@@ -43,18 +43,18 @@ impl Cut {
 
 /// A query that stops matching at its deadline.
 #[derive(Clone)]
-pub(crate) struct Limited {
+pub(crate) struct TimeLimitedQuery {
     pub(crate) query: Arc<dyn Query>,
-    pub(crate) cut: Arc<Cut>,
+    pub(crate) cut: Arc<QueryDeadline>,
 }
 
-impl fmt::Debug for Limited {
+impl fmt::Debug for TimeLimitedQuery {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.query.fmt(f)
     }
 }
 
-impl Query for Limited {
+impl Query for TimeLimitedQuery {
     fn weight(&self, scoring: EnableScoring<'_>) -> tantivy::Result<Box<dyn Weight>> {
         Ok(Box::new(LimitedWeight { weight: self.query.weight(scoring)?, cut: self.cut.clone() }))
     }
@@ -62,7 +62,7 @@ impl Query for Limited {
 
 struct LimitedWeight {
     weight: Box<dyn Weight>,
-    cut: Arc<Cut>,
+    cut: Arc<QueryDeadline>,
 }
 
 impl Weight for LimitedWeight {
@@ -81,7 +81,7 @@ impl Weight for LimitedWeight {
 
 struct LimitedScorer {
     scorer: Box<dyn Scorer>,
-    cut: Arc<Cut>,
+    cut: Arc<QueryDeadline>,
     seen: u32,
     over: bool,
 }

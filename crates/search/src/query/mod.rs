@@ -10,7 +10,7 @@ mod wanted;
 
 pub(crate) use ast::{Ast, Clauses};
 pub(crate) use compile::Compiler;
-pub(crate) use deadline::{Cut, Limited};
+pub(crate) use deadline::{QueryDeadline, TimeLimitedQuery};
 pub(crate) use parse::{Lucene, parse, parse_lucene};
-pub(crate) use target::Target;
-pub(crate) use wanted::{Marks, Wanted};
+pub(crate) use target::QueryTarget;
+pub(crate) use wanted::{HighlightOptions, HighlightTerms};

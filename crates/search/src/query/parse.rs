@@ -17,7 +17,7 @@
 use std::ops::Bound;
 
 use super::ast::{Ast, Clauses};
-use super::target::Target;
+use super::target::QueryTarget;
 
 /// The maximum query size.
 pub const QUERY_BYTES_MAX: usize = 16 << 10;
@@ -69,19 +69,19 @@ fn read(text: &str, lucene: Option<Lucene>) -> Result<Ast, ParseError> {
             found: format!("{} bytes", text.len()),
         });
     }
-    let mut parser = Parser { chars: text.chars().collect(), at: 0, clauses: 0, lucene };
+    let mut parser = QueryStringParser { chars: text.chars().collect(), at: 0, clauses: 0, lucene };
     parser.skip_space();
     if parser.peek().is_none() {
         return Ok(if lucene.is_some() { Ast::Nothing } else { Ast::All });
     }
-    let ast = parser.either(&Target::Any, 0)?;
+    let ast = parser.either(&QueryTarget::Any, 0)?;
     match parser.peek() {
         None => Ok(ast),
         Some(_) => Err(parser.expected("AND, OR, or the end")),
     }
 }
 
-struct Parser {
+struct QueryStringParser {
     chars: Vec<char>,
     at: usize,
     clauses: usize,
@@ -97,7 +97,7 @@ enum Occur {
 }
 
 /// A word as it was written.
-struct Word {
+struct QueryWord {
     text: String,
     /// Whether the word ends with an unescaped `*`.
     prefix: bool,
@@ -105,7 +105,7 @@ struct Word {
     escaped: bool,
 }
 
-impl Parser {
+impl QueryStringParser {
     fn peek(&self) -> Option<char> {
         self.chars.get(self.at).copied()
     }
@@ -159,7 +159,7 @@ impl Parser {
 
     /// Parses by Lucene's rules. Each operator applies to its two adjacent clauses, without precedence: in `a OR b AND
     /// c`, `b` and `c` are required.
-    fn classic(&mut self, target: &Target, depth: usize, all: bool) -> Result<Ast, ParseError> {
+    fn classic(&mut self, target: &QueryTarget, depth: usize, all: bool) -> Result<Ast, ParseError> {
         let mut parts: Vec<(Occur, Ast)> = Vec::new();
         let (mut after_and, mut after_or) = (false, false);
         loop {
@@ -201,7 +201,7 @@ impl Parser {
         Ok(Ast::Bool(clauses))
     }
 
-    fn either(&mut self, target: &Target, depth: usize) -> Result<Ast, ParseError> {
+    fn either(&mut self, target: &QueryTarget, depth: usize) -> Result<Ast, ParseError> {
         if let Some(Lucene { all }) = self.lucene {
             return self.classic(target, depth, all);
         }
@@ -212,7 +212,7 @@ impl Parser {
         Ok(if any.len() == 1 { any.swap_remove(0) } else { Ast::any_of(any) })
     }
 
-    fn both(&mut self, target: &Target, depth: usize) -> Result<Ast, ParseError> {
+    fn both(&mut self, target: &QueryTarget, depth: usize) -> Result<Ast, ParseError> {
         let mut clauses = Clauses::default();
         loop {
             let must_not = self.eat_operator("NOT", "!") || self.eat_sign('-');
@@ -257,7 +257,7 @@ impl Parser {
         is
     }
 
-    fn boosted(&mut self, target: &Target, depth: usize) -> Result<Ast, ParseError> {
+    fn boosted(&mut self, target: &QueryTarget, depth: usize) -> Result<Ast, ParseError> {
         let mut ast = self.primary(target, depth)?;
         if self.eat('^') {
             let start = self.at;
@@ -271,21 +271,21 @@ impl Parser {
         Ok(ast)
     }
 
-    fn primary(&mut self, target: &Target, depth: usize) -> Result<Ast, ParseError> {
+    fn primary(&mut self, target: &QueryTarget, depth: usize) -> Result<Ast, ParseError> {
         if depth >= DEPTH_MAX {
             return Err(self.expected(&format!("at most {DEPTH_MAX} levels of parentheses")));
         }
         if self.peek() == Some('(') {
             return self.parenthesised(target, depth);
         }
-        if *target == Target::Any && self.peek() != Some('"') {
+        if *target == QueryTarget::Any && self.peek() != Some('"') {
             let start = self.at;
             if let Some(word) = self.word(true)?
                 && self.peek() == Some(':')
             {
                 if word.prefix && word.text.is_empty() {
                     self.at += 1;
-                    return self.value(&Target::Any, depth);
+                    return self.value(&QueryTarget::Any, depth);
                 }
                 if word.prefix {
                     return Err(self.expected_at(start, "a full field name before \":\""));
@@ -296,9 +296,9 @@ impl Parser {
                     let start = self.at;
                     let name = self.word(false)?.filter(|name| !name.prefix && !name.text.is_empty());
                     let name = name.ok_or_else(|| self.expected_at(start, "a full field name"))?;
-                    return Ok(Ast::Exists(Target::of(&name.text)));
+                    return Ok(Ast::Exists(QueryTarget::of(&name.text)));
                 }
-                let target = Target::of(&word.text);
+                let target = QueryTarget::of(&word.text);
                 return if self.peek() == Some('(') {
                     self.parenthesised(&target, depth)
                 } else {
@@ -310,7 +310,7 @@ impl Parser {
         self.value(target, depth)
     }
 
-    fn parenthesised(&mut self, target: &Target, depth: usize) -> Result<Ast, ParseError> {
+    fn parenthesised(&mut self, target: &QueryTarget, depth: usize) -> Result<Ast, ParseError> {
         self.at += 1;
         self.skip_space();
         let ast = self.either(target, depth + 1)?;
@@ -320,7 +320,7 @@ impl Parser {
         Ok(ast)
     }
 
-    fn value(&mut self, target: &Target, _depth: usize) -> Result<Ast, ParseError> {
+    fn value(&mut self, target: &QueryTarget, _depth: usize) -> Result<Ast, ParseError> {
         self.clauses += 1;
         if self.clauses > CLAUSES_MAX {
             return Err(self.expected(&format!("at most {CLAUSES_MAX} words, phrases and ranges")));
@@ -336,9 +336,9 @@ impl Parser {
         }
     }
 
-    fn plain(&mut self, target: &Target) -> Result<Ast, ParseError> {
+    fn plain(&mut self, target: &QueryTarget) -> Result<Ast, ParseError> {
         let start = self.at;
-        let word = self.word(*target == Target::Any)?;
+        let word = self.word(*target == QueryTarget::Any)?;
         let Some(word) = word else {
             return Err(self.expected("a word, a \"phrase\", a range, or \"(\""));
         };
@@ -351,7 +351,7 @@ impl Parser {
         }
         if word.prefix {
             return Ok(match (word.text.is_empty(), target) {
-                (true, Target::Any) => Ast::All,
+                (true, QueryTarget::Any) => Ast::All,
                 (true, _) => Ast::Exists(target.clone()),
                 (false, _) => Ast::Prefix(target.clone(), word.text),
             });
@@ -376,7 +376,7 @@ impl Parser {
         Ok(Ast::Word(target.clone(), word.text))
     }
 
-    fn phrase(&mut self, target: &Target) -> Result<Ast, ParseError> {
+    fn phrase(&mut self, target: &QueryTarget) -> Result<Ast, ParseError> {
         let text = self.quoted()?;
         let slop = if self.eat('~') {
             let start = self.at;
@@ -410,8 +410,8 @@ impl Parser {
         }
     }
 
-    fn range(&mut self, target: &Target) -> Result<Ast, ParseError> {
-        if *target == Target::Any {
+    fn range(&mut self, target: &QueryTarget) -> Result<Ast, ParseError> {
+        if *target == QueryTarget::Any {
             return Err(self.expected("FIELD: before a range"));
         }
         let inclusive = self.peek() == Some('[');
@@ -463,8 +463,8 @@ impl Parser {
         Ok(bound)
     }
 
-    fn comparison(&mut self, target: &Target) -> Result<Ast, ParseError> {
-        if *target == Target::Any {
+    fn comparison(&mut self, target: &QueryTarget) -> Result<Ast, ParseError> {
+        if *target == QueryTarget::Any {
             return Err(self.expected("FIELD: before a comparison"));
         }
         let greater = self.eat('>');
@@ -486,8 +486,8 @@ impl Parser {
     }
 
     /// Parses the word at this position. With `is_name`, a colon ends it.
-    fn word(&mut self, is_name: bool) -> Result<Option<Word>, ParseError> {
-        let mut word = Word { text: String::new(), prefix: false, escaped: false };
+    fn word(&mut self, is_name: bool) -> Result<Option<QueryWord>, ParseError> {
+        let mut word = QueryWord { text: String::new(), prefix: false, escaped: false };
         let start = self.at;
         while let Some(next) = self.peek() {
             match next {
@@ -545,8 +545,8 @@ impl Parser {
 mod tests {
     use super::*;
 
-    fn json(name: &str) -> Target {
-        Target::Json(name.to_owned())
+    fn json(name: &str) -> QueryTarget {
+        QueryTarget::Json(name.to_owned())
     }
 
     fn word(name: &str, text: &str) -> Ast {
@@ -554,7 +554,7 @@ mod tests {
     }
 
     fn any(text: &str) -> Ast {
-        Ast::Word(Target::Any, text.to_owned())
+        Ast::Word(QueryTarget::Any, text.to_owned())
     }
 
     #[test]
@@ -576,9 +576,9 @@ mod tests {
             ("NOT a", Ast::Bool(Clauses { must_not: vec![any("a")], ..Clauses::default() })),
             ("level:(a OR b)", Ast::any_of(vec![word("level", "a"), word("level", "b")])),
             ("msg:\"a \\\"b\\\"\"~2", Ast::Phrase(json("msg"), text("a \"b\""), 2)),
-            ("key:ord*", Ast::Prefix(Target::Key, text("ord"))),
+            ("key:ord*", Ast::Prefix(QueryTarget::Key, text("ord"))),
             ("name:smith~", Ast::Fuzzy(json("name"), text("smith"), 1)),
-            ("headers.trace:abc", Ast::Word(Target::Header(text("trace")), text("abc"))),
+            ("headers.trace:abc", Ast::Word(QueryTarget::Header(text("trace")), text("abc"))),
             ("n:>=10", Ast::Range(json("n"), Bound::Included(text("10")), Bound::Unbounded)),
             ("n:{1 TO 5]", Ast::Range(json("n"), Bound::Excluded(text("1")), Bound::Included(text("5")))),
             (
@@ -588,7 +588,7 @@ mod tests {
             (
                 "timestamp:[2026-01-01T00:00:00Z TO *]",
                 Ast::Range(
-                    Target::Timestamp,
+                    QueryTarget::Timestamp,
                     Bound::Included(text("2026-01-01T00:00:00Z")),
                     Bound::Unbounded,
                 ),

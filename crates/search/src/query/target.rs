@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// The part of a record that a clause searches.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Target {
+pub enum QueryTarget {
     /// The key and the whole value; the default if no field is named.
     Any,
     /// The record's key, as a whole.
@@ -23,20 +23,20 @@ pub enum Target {
     Offset,
 }
 
-impl Target {
+impl QueryTarget {
     /// Resolves a name. Record fields and JSON fields are both used by name; JSON fields may have the prefix `value.`.
-    pub(crate) fn of(name: &str) -> Target {
+    pub(crate) fn of(name: &str) -> QueryTarget {
         match name {
-            "key" | "_key" => Target::Key,
-            "value" | "_value" => Target::Value,
-            "timestamp" | "@timestamp" | "_timestamp" => Target::Timestamp,
-            "partition" | "_partition" => Target::Partition,
-            "offset" | "_offset" => Target::Offset,
-            "*" | "_all" => Target::Any,
+            "key" | "_key" => QueryTarget::Key,
+            "value" | "_value" => QueryTarget::Value,
+            "timestamp" | "@timestamp" | "_timestamp" => QueryTarget::Timestamp,
+            "partition" | "_partition" => QueryTarget::Partition,
+            "offset" | "_offset" => QueryTarget::Offset,
+            "*" | "_all" => QueryTarget::Any,
             _ => match name.split_once('.') {
-                Some(("headers" | "_headers", header)) => Target::Header(header.to_owned()),
-                Some(("value" | "_value", field)) => Target::Json(without_suffix(field)),
-                _ => Target::Json(without_suffix(name)),
+                Some(("headers" | "_headers", header)) => QueryTarget::Header(header.to_owned()),
+                Some(("value" | "_value", field)) => QueryTarget::Json(without_suffix(field)),
+                _ => QueryTarget::Json(without_suffix(name)),
             },
         }
     }

@@ -4,12 +4,12 @@ use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 
 use super::ast::Ast;
-use super::target::Target;
+use super::target::QueryTarget;
 use crate::fields::{lower_cases, words};
 
 /// Highlighting options.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Marks {
+pub(crate) struct HighlightOptions {
     /// The tags before and after a match.
     pub(crate) tags: (String, String),
     /// The size of a fragment, in bytes.
@@ -18,7 +18,7 @@ pub(crate) struct Marks {
     pub(crate) fragments_max: usize,
 }
 
-impl Default for Marks {
+impl Default for HighlightOptions {
     fn default() -> Self {
         Self { tags: ("<em>".to_owned(), "</em>".to_owned()), fragment_bytes: 160, fragments_max: 3 }
     }
@@ -26,16 +26,16 @@ impl Default for Marks {
 
 /// The terms that a query searches for.
 #[derive(Debug, Default)]
-pub(crate) struct Wanted {
-    words: Places,
+pub(crate) struct HighlightTerms {
+    words: TermTargets,
     /// Word prefixes.
-    prefixes: Places,
+    prefixes: TermTargets,
 }
 
 /// The fields in which each term is searched.
-type Places = HashMap<String, HashSet<Target>>;
+type TermTargets = HashMap<String, HashSet<QueryTarget>>;
 
-impl Wanted {
+impl HighlightTerms {
     /// Collects the terms of a query, except the excluded ones.
     pub(crate) fn of(ast: &Ast) -> Self {
         let mut wanted = Self::default();
@@ -73,12 +73,12 @@ impl Wanted {
 
     /// Returns fragments of a field's text with the matches marked. The text is not escaped: escape it before rendering
     /// it as HTML.
-    pub(crate) fn fragments(&self, field: &Target, text: &str, marks: &Marks) -> Vec<String> {
-        let has_field = |places: &Places, word: &str| {
+    pub(crate) fn fragments(&self, field: &QueryTarget, text: &str, marks: &HighlightOptions) -> Vec<String> {
+        let has_field = |places: &TermTargets, word: &str| {
             places.get(word).is_some_and(|targets| {
                 targets.contains(field)
-                    || targets.contains(&Target::Any)
-                    || matches!(field, Target::Json(_)) && targets.contains(&Target::Value)
+                    || targets.contains(&QueryTarget::Any)
+                    || matches!(field, QueryTarget::Json(_)) && targets.contains(&QueryTarget::Value)
             })
         };
         let has_prefix = |word: &str| {
@@ -140,17 +140,17 @@ mod tests {
 
     #[test]
     fn what_was_found_is_marked() {
-        let marks = Marks::default();
-        let wanted = Wanted::of(&parse("reset msg:conn* -other").unwrap());
-        let field = Target::Json("msg".to_owned());
+        let marks = HighlightOptions::default();
+        let wanted = HighlightTerms::of(&parse("reset msg:conn* -other").unwrap());
+        let field = QueryTarget::Json("msg".to_owned());
         assert_eq!(
             wanted.fragments(&field, "Connection reset by other", &marks),
             ["<em>Connection</em> <em>reset</em> by other"]
         );
-        let other = Target::Json("b".to_owned());
+        let other = QueryTarget::Json("b".to_owned());
         assert_eq!(wanted.fragments(&other, "connection, Reset!", &marks), ["connection, <em>Reset</em>!"]);
         assert!(wanted.fragments(&other, "nothing", &marks).is_empty());
-        let short = Wanted::of(&parse("é* b:conn").unwrap());
+        let short = HighlightTerms::of(&parse("é* b:conn").unwrap());
         assert_eq!(short.fragments(&other, "conn Éa connect", &marks), ["<em>conn</em> <em>Éa</em> connect"]);
         let long = format!("{} reset {}", "é".repeat(300), "ü".repeat(300));
         let fragments = wanted.fragments(&other, &long, &marks);
@@ -160,11 +160,11 @@ mod tests {
     #[test]
     fn long_texts_are_marked_for_long_queries_in_time() {
         let numbers = |count: usize| (0..count).map(|at| at.to_string()).collect::<Vec<_>>().join(" ");
-        let wanted = Wanted::of(&Ast::Word(Target::Any, numbers(50_000)));
-        let marks = Marks { fragments_max: 1, ..Marks::default() };
+        let wanted = HighlightTerms::of(&Ast::Word(QueryTarget::Any, numbers(50_000)));
+        let marks = HighlightOptions { fragments_max: 1, ..HighlightOptions::default() };
         let began = std::time::Instant::now();
         for _ in 0..5 {
-            assert_eq!(wanted.fragments(&Target::Value, &numbers(50_000), &marks).len(), 1);
+            assert_eq!(wanted.fragments(&QueryTarget::Value, &numbers(50_000), &marks).len(), 1);
         }
         assert!(began.elapsed().as_secs() < 20, "{:?}", began.elapsed());
     }

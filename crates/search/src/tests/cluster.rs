@@ -1,7 +1,7 @@
 //! Searches over several nodes.
 
 use super::*;
-use crate::shard::From;
+use crate::shard::ReadStart;
 
 /// Two nodes: partition 0 is on the first, 1 on the second, 2 on both.
 fn two_nodes() -> (Node, Node) {
@@ -51,7 +51,7 @@ async fn every_node_finds_the_same() {
     assert_eq!(answers[0], answers[1]);
     for node in [&one, &two] {
         assert_eq!(node.search.latest("logs", "k28").await.unwrap().record.timestamp, 1028);
-        let records = node.search.records("logs", 1, From::Offset(4), 3, usize::MAX).await.unwrap();
+        let records = node.search.records("logs", 1, ReadStart::Offset(4), 3, usize::MAX).await.unwrap();
         let offsets: Vec<i64> = records.records.iter().map(|record| record.offset).collect();
         assert_eq!((offsets, records.next_offset), (vec![4, 5, 6], 7));
     }
@@ -69,7 +69,7 @@ async fn what_can_not_be_reached_is_said() {
     let searched: Vec<u32> = answer.index.iter().map(|index| index.partition).collect();
     assert_eq!(searched, [0, 2]);
     assert_eq!(
-        one.search.records("logs", 1, From::Start, 1, usize::MAX).await.unwrap_err().status().as_u16(),
+        one.search.records("logs", 1, ReadStart::Start, 1, usize::MAX).await.unwrap_err().status().as_u16(),
         503
     );
 }

@@ -1,7 +1,7 @@
 //! Requests of Elasticsearch's clients, and the answers.
 
 use super::*;
-use crate::es::{Refusal, parameters};
+use crate::es::{EsRejection, parameters};
 
 /// Asks once everything is indexed.
 async fn ask(node: &Node, index: &str, body: Value, url: &str) -> Value {
@@ -11,7 +11,7 @@ async fn ask(node: &Node, index: &str, body: Value, url: &str) -> Value {
     }
 }
 
-async fn try_ask(node: &Node, index: &str, body: Value, url: &str) -> Result<Value, Refusal> {
+async fn try_ask(node: &Node, index: &str, body: Value, url: &str) -> Result<Value, EsRejection> {
     node.search.es_search(index, &body, &parameters(url)?).await
 }
 

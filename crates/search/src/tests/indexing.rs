@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use chronik_base::TopicId;
 
 use super::*;
-use crate::arena::Pending;
-use crate::fields::Fields;
+use crate::arena::PendingIndexBytes;
+use crate::fields::IndexFields;
 use crate::indexer::Indexer;
 
 fn fill(fake: &Fake, from: i64, count: i64) {
@@ -228,11 +228,11 @@ fn indexer(fake: &Arc<Fake>, dir: &tempfile::TempDir) -> Indexer {
         host: fake.clone(),
         shared: Arc::default(),
         dir: dir.path().to_owned(),
-        fields: Fields::new(),
+        fields: IndexFields::new(),
         memory: 32 << 20,
         max_decompressed: 1 << 20,
         room_min: 0,
-        pending: Pending::default(),
+        pending: PendingIndexBytes::default(),
         open: HashMap::new(),
         open_again: None,
     }

@@ -11,7 +11,7 @@ fn large(number: i64, bytes: usize) -> String {
     json!({"n": number, "pad": pad}).to_string()
 }
 
-fn places(answer: &SearchAnswer) -> Vec<(u32, i64)> {
+fn places(answer: &SearchResponse) -> Vec<(u32, i64)> {
     answer.hits.iter().map(|hit| (hit.record.partition, hit.record.offset)).collect()
 }
 

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::model::{SearchAnswer, SearchRequest};
+use crate::model::{SearchRequest, SearchResponse};
 use crate::{Options, Search};
 use fake::Fake;
 
@@ -63,8 +63,8 @@ impl Node {
     pub(crate) async fn until(
         &self,
         request: &SearchRequest,
-        is_good: impl Fn(&SearchAnswer) -> bool,
-    ) -> SearchAnswer {
+        is_good: impl Fn(&SearchResponse) -> bool,
+    ) -> SearchResponse {
         let began = Instant::now();
         loop {
             let answer = self.search.search("logs", request.clone()).await;
@@ -77,7 +77,7 @@ impl Node {
     }
 
     /// Waits until everything is indexed, and answers then.
-    pub(crate) async fn ask(&self, request: SearchRequest) -> SearchAnswer {
+    pub(crate) async fn ask(&self, request: SearchRequest) -> SearchResponse {
         self.until(&request, |answer| {
             !answer.index.is_empty()
                 && answer.index.iter().all(|index| index.indexed_to >= index.high_watermark)

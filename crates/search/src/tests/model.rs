@@ -7,7 +7,7 @@ use std::ops::Bound;
 
 use super::*;
 use crate::model::Sort;
-use crate::query::{Ast, Target, parse};
+use crate::query::{Ast, QueryTarget, parse};
 use crate::time;
 
 const SEEDS: std::ops::Range<u64> = 0..6;
@@ -236,7 +236,7 @@ impl Doc {
     /// Whether a test of words finds something, in the key as a whole or in the single words.
     fn any(
         &self,
-        target: &Target,
+        target: &QueryTarget,
         key: impl Fn(&str) -> bool,
         words: impl Fn(&[String]) -> bool,
         leaf: impl Fn(&Leaf) -> bool,
@@ -254,10 +254,10 @@ impl Doc {
             (None, None) => false,
         };
         match target {
-            Target::Any => has_key() || is_in(None),
-            Target::Key => has_key(),
-            Target::Value => is_in(None),
-            Target::Json(name) => is_in(Some(name)),
+            QueryTarget::Any => has_key() || is_in(None),
+            QueryTarget::Key => has_key(),
+            QueryTarget::Value => is_in(None),
+            QueryTarget::Json(name) => is_in(Some(name)),
             other => panic!("{other:?} has no words"),
         }
     }
@@ -266,7 +266,7 @@ impl Doc {
         match ast {
             Ast::All => true,
             Ast::Nothing => false,
-            Ast::Word(Target::Partition, text) => self.partition.to_string() == *text,
+            Ast::Word(QueryTarget::Partition, text) => self.partition.to_string() == *text,
             Ast::Word(target, text) | Ast::Phrase(target, text, _) => {
                 let phrase = tokens(text);
                 let leaf = |leaf: &Leaf| match leaf {
@@ -308,8 +308,8 @@ impl Doc {
                 };
                 self.any(target, |key| distance(key, text) <= usize::from(*letters), any, leaf)
             }
-            Ast::Range(Target::Timestamp, from, to) => in_time(self.timestamp, from, to),
-            Ast::Range(Target::Offset, from, to) => {
+            Ast::Range(QueryTarget::Timestamp, from, to) => in_time(self.timestamp, from, to),
+            Ast::Range(QueryTarget::Offset, from, to) => {
                 let number = |text: &str| text.parse::<i64>().ok();
                 within(self.offset, read(from, number).unwrap(), read(to, number).unwrap())
             }
@@ -328,7 +328,7 @@ impl Doc {
                 };
                 self.any(target, |_| false, |_| false, leaf)
             }
-            Ast::Exists(Target::Json(name)) => {
+            Ast::Exists(QueryTarget::Json(name)) => {
                 let json = self.value.as_deref().and_then(|value| serde_json::from_str::<Value>(value).ok());
                 let mut all = Vec::new();
                 leaves(&json.filter(Value::is_object).unwrap_or(Value::Null), "", &mut all);
@@ -398,7 +398,7 @@ impl Doc {
             .iter()
             .next()
             .map_or(("", &Value::Null), |(name, value)| (name, value));
-        let target = Target::of(field);
+        let target = QueryTarget::of(field);
         let word = |word: &str| self.fits(&Ast::Word(target.clone(), word.to_owned()));
         match kind.as_str() {
             "match_all" => true,
@@ -418,7 +418,7 @@ impl Doc {
                 };
                 self.fits(&Ast::Range(target.clone(), bound("gte", "gt"), bound("lte", "lt")))
             }
-            "exists" => self.fits(&Ast::Exists(Target::of(&text(value)))),
+            "exists" => self.fits(&Ast::Exists(QueryTarget::of(&text(value)))),
             "prefix" => self.fits(&Ast::Prefix(target.clone(), text(&value["value"]))),
             "ids" => value.as_array().unwrap().contains(&json!(self.id())),
             "bool" => {
@@ -472,7 +472,8 @@ async fn random_bodies_find_what_a_model_finds() {
                 .map(|day| (day["key"].as_i64().unwrap(), day["doc_count"].as_i64().unwrap() as i32))
                 .collect();
             assert_eq!(counted, days.into_iter().collect::<Vec<_>>(), "seed {seed}: {query}");
-            let users = expected.iter().filter(|doc| doc.fits(&Ast::Exists(Target::of("user.id")))).count();
+            let users =
+                expected.iter().filter(|doc| doc.fits(&Ast::Exists(QueryTarget::of("user.id")))).count();
             assert_eq!(found["aggregations"]["n"]["value"], users, "seed {seed}: {query}");
         }
     }

@@ -2,11 +2,11 @@
 
 use prost_reflect::{DescriptorPool, DynamicMessage, Kind, ReflectMessage, Value};
 
-use crate::protobuf::file::{Literal, Setting};
+use crate::protobuf::file::{Literal, ProtoOption};
 
 /// Reads the options that are set in this message: the built-in ones in the given order, then Confluent's metadata.
 /// Other custom options cannot be read, because a descriptor does not define them.
-pub(super) fn read(options: &DynamicMessage, names: &[&str], notes: &str) -> Vec<Setting> {
+pub(super) fn read(options: &DynamicMessage, names: &[&str], notes: &str) -> Vec<ProtoOption> {
     let mut settings = Vec::new();
     for name in names {
         let Some(field) = options.descriptor().get_field_by_name(name) else { continue };
@@ -17,7 +17,11 @@ pub(super) fn read(options: &DynamicMessage, names: &[&str], notes: &str) -> Vec
         let values =
             if let Value::List(values) = value.as_ref() { values.as_slice() } else { &[value.into_owned()] };
         settings.extend(values.iter().filter_map(|value| {
-            Some(Setting { name: (*name).to_owned(), custom: false, value: literal(&field.kind(), value)? })
+            Some(ProtoOption {
+                name: (*name).to_owned(),
+                custom: false,
+                value: literal(&field.kind(), value)?,
+            })
         }));
     }
     let notes = options.extensions().find(|(extension, _)| extension.full_name() == notes);
@@ -25,7 +29,7 @@ pub(super) fn read(options: &DynamicMessage, names: &[&str], notes: &str) -> Vec
         let entries = entries_of_notes(meta);
         if !entries.is_empty() {
             let name = extension.full_name().to_owned();
-            settings.push(Setting { name, custom: true, value: Literal::Map(entries) });
+            settings.push(ProtoOption { name, custom: true, value: Literal::Map(entries) });
         }
     }
     settings
@@ -74,7 +78,7 @@ fn entries_of_notes(meta: &DynamicMessage) -> Vec<(String, Literal)> {
 }
 
 /// Builds an element's options message, such as `google.protobuf.FieldOptions`. Returns `None` if it is empty.
-pub(super) fn write(pool: &DescriptorPool, place: &str, settings: &[Setting]) -> Option<DynamicMessage> {
+pub(super) fn write(pool: &DescriptorPool, place: &str, settings: &[ProtoOption]) -> Option<DynamicMessage> {
     if settings.is_empty() {
         return None;
     }

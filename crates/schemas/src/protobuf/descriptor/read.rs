@@ -7,10 +7,10 @@ use prost_reflect::{DescriptorPool, DynamicMessage, Value};
 use super::options;
 use crate::Invalid;
 use crate::protobuf::file::{
-    Call, Constant, Enum, Extend, Extensions, Field, File, Kind, Label, Message, Oneof, Range, Service,
-    Setting, Syntax, Type,
+    Constant, Enum, Extend, Extensions, Label, Oneof, ProtoField, ProtoFieldType, ProtoFile, ProtoMessage,
+    ProtoOption, ProtoService, ProtoType, Range, Rpc, Syntax,
 };
-use crate::protobuf::reader::Reader;
+use crate::protobuf::reader::ProtoLexer;
 
 const OF_FILE: &[&str] = &[
     "java_package",
@@ -55,18 +55,18 @@ const OF_CALL: &[&str] = &["deprecated", "idempotency_level", "features"];
 ///
 /// # Errors
 /// The bytes are not a valid descriptor.
-pub(in crate::protobuf) fn read(pool: &DescriptorPool, bytes: &[u8]) -> Result<File, Invalid> {
+pub(in crate::protobuf) fn read(pool: &DescriptorPool, bytes: &[u8]) -> Result<ProtoFile, Invalid> {
     let kind = pool.get_message_by_name("google.protobuf.FileDescriptorProto");
     let kind = kind.ok_or_else(|| Invalid("cannot read descriptors".to_owned()))?;
     let message = DynamicMessage::decode(kind, bytes)
         .map_err(|error| Invalid(format!("invalid file descriptor: {error}")))?;
-    Ok(file(&Part(&message)))
+    Ok(file(&DescriptorView(&message)))
 }
 
 /// A message of the descriptor.
-struct Part<'a>(&'a DynamicMessage);
+struct DescriptorView<'a>(&'a DynamicMessage);
 
-impl Part<'_> {
+impl DescriptorView<'_> {
     fn text(&self, name: &str) -> Option<String> {
         self.0.has_field_by_name(name).then(|| self.0.get_field_by_name(name)?.as_str().map(str::to_owned))?
     }
@@ -88,8 +88,8 @@ impl Part<'_> {
         self.list(name, |value| value.as_str().map(str::to_owned))
     }
 
-    fn parts<T>(&self, name: &str, mut make: impl FnMut(&Part) -> T) -> Vec<T> {
-        self.list(name, |value| value.as_message().map(|message| make(&Part(message))))
+    fn parts<T>(&self, name: &str, mut make: impl FnMut(&DescriptorView) -> T) -> Vec<T> {
+        self.list(name, |value| value.as_message().map(|message| make(&DescriptorView(message))))
     }
 
     fn list<T>(&self, name: &str, make: impl FnMut(&Value) -> Option<T>) -> Vec<T> {
@@ -99,7 +99,7 @@ impl Part<'_> {
             .unwrap_or_default()
     }
 
-    fn options(&self, names: &[&str], notes: &str) -> Vec<Setting> {
+    fn options(&self, names: &[&str], notes: &str) -> Vec<ProtoOption> {
         let value = self.0.get_field_by_name("options");
         value
             .and_then(|value| value.as_message().map(|one| options::read(one, names, notes)))
@@ -107,7 +107,7 @@ impl Part<'_> {
     }
 }
 
-fn file(part: &Part) -> File {
+fn file(part: &DescriptorView) -> ProtoFile {
     let syntax = match part.text("syntax").as_deref() {
         Some("proto2") => Some(Syntax::Proto2),
         Some("proto3") => Some(Syntax::Proto3),
@@ -116,14 +116,14 @@ fn file(part: &Part) -> File {
     let is_proto3 = syntax == Some(Syntax::Proto3);
     let places = |name| part.list(name, Value::as_i32).into_iter().collect::<HashSet<_>>();
     let (public, weak) = (places("public_dependency"), places("weak_dependency"));
-    let mut file = File {
+    let mut file = ProtoFile {
         syntax,
         package: part.text("package").filter(|package| !package.is_empty()),
         options: part.options(OF_FILE, "confluent.file_meta"),
         types: types(part, "message_type", is_proto3),
         extends: extends(part, is_proto3),
         services: part.parts("service", service),
-        ..File::default()
+        ..ProtoFile::default()
     };
     for (place, name) in (0..).zip(part.texts("dependency")) {
         if public.contains(&place) {
@@ -135,14 +135,14 @@ fn file(part: &Part) -> File {
     file
 }
 
-fn types(part: &Part, messages: &str, is_proto3: bool) -> Vec<Type> {
-    let mut types = part.parts(messages, |part| Type::Message(message(part, is_proto3)));
-    types.extend(part.parts("enum_type", |part| Type::Enum(one_enum(part))));
+fn types(part: &DescriptorView, messages: &str, is_proto3: bool) -> Vec<ProtoType> {
+    let mut types = part.parts(messages, |part| ProtoType::Message(message(part, is_proto3)));
+    types.extend(part.parts("enum_type", |part| ProtoType::Enum(one_enum(part))));
     types
 }
 
-fn message(part: &Part, is_proto3: bool) -> Message {
-    let mut message = Message {
+fn message(part: &DescriptorView, is_proto3: bool) -> ProtoMessage {
+    let mut message = ProtoMessage {
         name: part.name(),
         reserved: reserved(part, 1),
         options: part.options(OF_MESSAGE, "confluent.message_meta"),
@@ -158,7 +158,7 @@ fn message(part: &Part, is_proto3: bool) -> Message {
         }),
         extends: extends(part, is_proto3),
         types: types(part, "nested_type", is_proto3),
-        ..Message::default()
+        ..ProtoMessage::default()
     };
     for (mut field, oneof) in part.parts("field", |part| (field(part, is_proto3), oneof_of(part))) {
         match oneof.and_then(|place| message.oneofs.get_mut(place)) {
@@ -174,12 +174,12 @@ fn message(part: &Part, is_proto3: bool) -> Message {
 }
 
 /// Returns the oneof that a field is in, ignoring the synthetic oneofs of proto3 optional fields.
-fn oneof_of(part: &Part) -> Option<usize> {
+fn oneof_of(part: &DescriptorView) -> Option<usize> {
     let is_in_one = part.0.has_field_by_name("oneof_index") && !part.flag("proto3_optional");
     is_in_one.then(|| usize::try_from(part.number("oneof_index")).ok())?
 }
 
-fn field(part: &Part, is_proto3: bool) -> Field {
+fn field(part: &DescriptorView, is_proto3: bool) -> ProtoField {
     let label = match part.number("label") {
         _ if part.flag("proto3_optional") => Some(Label::Optional),
         3 => Some(Label::Repeated),
@@ -187,9 +187,11 @@ fn field(part: &Part, is_proto3: bool) -> Field {
         2 => Some(Label::Required),
         _ => Some(Label::Optional),
     };
-    Field {
+    ProtoField {
         label,
-        kind: Kind::Named(part.text("type_name").unwrap_or_else(|| scalar(part.number("type")).to_owned())),
+        kind: ProtoFieldType::Named(
+            part.text("type_name").unwrap_or_else(|| scalar(part.number("type")).to_owned()),
+        ),
         name: part.name(),
         number: part.number("number"),
         default: part
@@ -203,7 +205,11 @@ fn field(part: &Part, is_proto3: bool) -> Field {
 
 /// Converts a default. Bytes are escaped as in source code.
 fn default(kind: i32, text: String) -> String {
-    if scalar(kind) == "bytes" { Reader::new(&format!("\"{text}\"")).quoted().unwrap_or(text) } else { text }
+    if scalar(kind) == "bytes" {
+        ProtoLexer::new(&format!("\"{text}\"")).quoted().unwrap_or(text)
+    } else {
+        text
+    }
 }
 
 /// Returns the scalar type with this number. Groups and messages have names instead.
@@ -213,18 +219,18 @@ fn scalar(number: i32) -> &'static str {
 }
 
 /// Reads reserved ranges, one per statement. The end is exclusive for messages and inclusive for enums.
-fn reserved(part: &Part, beyond: i32) -> Vec<Vec<Range>> {
+fn reserved(part: &DescriptorView, beyond: i32) -> Vec<Vec<Range>> {
     let ranges = part.parts("reserved_range", |part| vec![range(part, beyond)]);
     let names = part.texts("reserved_name").into_iter().map(|name| vec![Range::Name(name)]);
     ranges.into_iter().chain(names).collect()
 }
 
-fn range(part: &Part, beyond: i32) -> Range {
+fn range(part: &DescriptorView, beyond: i32) -> Range {
     let (first, last) = (part.number("start"), part.number("end").saturating_sub(beyond));
     if first == last { Range::Number(first) } else { Range::Numbers(first, last) }
 }
 
-fn one_enum(part: &Part) -> Enum {
+fn one_enum(part: &DescriptorView) -> Enum {
     Enum {
         name: part.name(),
         reserved: reserved(part, 0),
@@ -238,7 +244,7 @@ fn one_enum(part: &Part) -> Enum {
 }
 
 /// Groups extension fields by the message that they extend.
-fn extends(part: &Part, is_proto3: bool) -> Vec<Extend> {
+fn extends(part: &DescriptorView, is_proto3: bool) -> Vec<Extend> {
     let mut extends: Vec<Extend> = Vec::new();
     let fields =
         part.parts("extension", |part| (part.text("extendee").unwrap_or_default(), field(part, is_proto3)));
@@ -253,11 +259,11 @@ fn extends(part: &Part, is_proto3: bool) -> Vec<Extend> {
     extends
 }
 
-fn service(part: &Part) -> Service {
-    Service {
+fn service(part: &DescriptorView) -> ProtoService {
+    ProtoService {
         name: part.name(),
         options: part.options(&["deprecated", "features"], ""),
-        calls: part.parts("method", |part| Call {
+        calls: part.parts("method", |part| Rpc {
             name: part.name(),
             request: part.text("input_type").unwrap_or_default(),
             request_streams: part.flag("client_streaming"),

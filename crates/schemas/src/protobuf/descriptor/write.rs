@@ -5,10 +5,10 @@ use prost_reflect::prost::Message as _;
 
 use super::options;
 use crate::protobuf::file::{
-    Call, Enum, Extend, Field, File, Group, Kind, Label, Message, Range, Service, Setting, Syntax, Type,
-    enums, is_scalar, messages,
+    Enum, Extend, Label, ProtoField, ProtoFieldType, ProtoFile, ProtoGroup, ProtoMessage, ProtoOption,
+    ProtoService, ProtoType, Range, Rpc, Syntax, enums, is_scalar, messages,
 };
-use crate::protobuf::names::{Definition, Names, within};
+use crate::protobuf::names::{NameResolver, TypeDefinition, within};
 
 /// The scalar types with their descriptor type numbers.
 pub(super) const SCALARS: &[(&str, i32)] = &[
@@ -35,14 +35,14 @@ const ENUM: i32 = 14;
 /// Writes the descriptor of the file with this import name. Imports that `has` does not know are omitted.
 pub(in crate::protobuf) fn write(
     pool: &DescriptorPool,
-    names: &Names,
+    names: &NameResolver,
     name: &str,
-    file: &File,
+    file: &ProtoFile,
     has: impl Fn(&str) -> bool,
 ) -> Vec<u8> {
-    let writer = Writer { pool, names, is_proto3: file.syntax == Some(Syntax::Proto3) };
+    let writer = DescriptorWriter { pool, names, is_proto3: file.syntax == Some(Syntax::Proto3) };
     let package = file.package.as_deref().unwrap_or("");
-    let mut out = Part::default();
+    let mut out = DescriptorBuffer::default();
     out.text(1, name);
     if !package.is_empty() {
         out.text(2, package);
@@ -63,25 +63,31 @@ pub(in crate::protobuf) fn write(
     out.0
 }
 
-struct Writer<'a> {
+struct DescriptorWriter<'a> {
     pool: &'a DescriptorPool,
-    names: &'a Names<'a>,
+    names: &'a NameResolver<'a>,
     is_proto3: bool,
 }
 
-impl Writer<'_> {
-    fn options(&self, out: &mut Part, tag: u8, place: &str, settings: &[Setting]) {
+impl DescriptorWriter<'_> {
+    fn options(&self, out: &mut DescriptorBuffer, tag: u8, place: &str, settings: &[ProtoOption]) {
         if let Some(message) = options::write(self.pool, place, settings) {
             out.bytes(tag, &message.encode_to_vec());
         }
     }
 
-    fn types(&self, out: &mut Part, (of_messages, of_enums): (u8, u8), scope: &str, types: &[Type]) {
+    fn types(
+        &self,
+        out: &mut DescriptorBuffer,
+        (of_messages, of_enums): (u8, u8),
+        scope: &str,
+        types: &[ProtoType],
+    ) {
         messages(types).for_each(|message| out.part(of_messages, |out| self.message(out, scope, message)));
         enums(types).for_each(|one| out.part(of_enums, |out| self.one_enum(out, one)));
     }
 
-    fn message(&self, out: &mut Part, scope: &str, message: &Message) {
+    fn message(&self, out: &mut DescriptorBuffer, scope: &str, message: &ProtoMessage) {
         let scope = within(scope, &message.name);
         out.text(1, &message.name);
         // Declared oneofs come first, then the synthetic ones of proto3 optional fields.
@@ -98,7 +104,7 @@ impl Writer<'_> {
                 .for_each(|group| out.part(2, |out| group_field(out, &scope, group, Some(place))));
         }
         for field in &message.fields {
-            if let Kind::Map(key, value) = &field.kind {
+            if let ProtoFieldType::Map(key, value) = &field.kind {
                 entries.push((entry_name(&field.name), key, value));
             }
             let is_optional = self.is_proto3 && field.label == Some(Label::Optional);
@@ -117,8 +123,11 @@ impl Writer<'_> {
         message.groups.iter().for_each(|group| out.part(2, |out| group_field(out, &scope, group, None)));
         messages(&message.types).for_each(|one| out.part(3, |out| self.message(out, &scope, one)));
         for group in message.groups.iter().chain(in_oneofs) {
-            let inner =
-                Message { name: group.name.clone(), fields: group.fields.clone(), ..Message::default() };
+            let inner = ProtoMessage {
+                name: group.name.clone(),
+                fields: group.fields.clone(),
+                ..ProtoMessage::default()
+            };
             out.part(3, |out| self.message(out, &scope, &inner));
         }
         entries
@@ -149,7 +158,7 @@ impl Writer<'_> {
     }
 
     /// Writes the synthetic message for a map entry.
-    fn entry(&self, out: &mut Part, scope: &str, name: &str, key: &str, value: &str) {
+    fn entry(&self, out: &mut DescriptorBuffer, scope: &str, name: &str, key: &str, value: &str) {
         let scope = within(scope, name);
         out.text(1, name);
         for (number, name, kind) in [(1, "key", key), (2, "value", value)] {
@@ -165,9 +174,9 @@ impl Writer<'_> {
 
     fn field(
         &self,
-        out: &mut Part,
+        out: &mut DescriptorBuffer,
         scope: &str,
-        field: &Field,
+        field: &ProtoField,
         oneof: Option<usize>,
         extended: Option<&str>,
     ) {
@@ -177,15 +186,15 @@ impl Writer<'_> {
         }
         out.number(3, field.number);
         let label = match (&field.kind, field.label) {
-            (Kind::Map(..), _) | (_, Some(Label::Repeated)) => Some(3),
+            (ProtoFieldType::Map(..), _) | (_, Some(Label::Repeated)) => Some(3),
             (_, Some(Label::Required)) => Some(2),
             (_, Some(Label::Optional)) => Some(1),
             _ => oneof.map(|_| 1),
         };
         label.into_iter().for_each(|label| out.number(4, label));
         match &field.kind {
-            Kind::Named(name) => self.kind(out, scope, name),
-            Kind::Map(..) => {
+            ProtoFieldType::Named(name) => self.kind(out, scope, name),
+            ProtoFieldType::Map(..) => {
                 out.number(5, MESSAGE);
                 out.text(6, &format!(".{}", within(scope, &entry_name(&field.name))));
             }
@@ -201,12 +210,12 @@ impl Writer<'_> {
     }
 
     /// Writes a type's number, and its full name if it has one.
-    fn kind(&self, out: &mut Part, scope: &str, name: &str) {
+    fn kind(&self, out: &mut DescriptorBuffer, scope: &str, name: &str) {
         if let Some((_, number)) = SCALARS.iter().find(|(scalar, _)| *scalar == name) {
             return out.number(5, *number);
         }
         let found = self.names.find(scope, name);
-        let is_enum = matches!(found, Some((_, found)) if matches!(found.definition, Definition::Enum));
+        let is_enum = matches!(found, Some((_, found)) if matches!(found.definition, TypeDefinition::Enum));
         out.number(5, if is_enum { ENUM } else { MESSAGE });
         out.text(6, &self.full_name(scope, name));
     }
@@ -216,7 +225,7 @@ impl Writer<'_> {
         self.names.find(scope, name).map_or_else(|| name.to_owned(), |(full, _)| format!(".{full}"))
     }
 
-    fn one_enum(&self, out: &mut Part, one: &Enum) {
+    fn one_enum(&self, out: &mut DescriptorBuffer, one: &Enum) {
         out.text(1, &one.name);
         for constant in &one.constants {
             out.part(2, |out| {
@@ -229,22 +238,22 @@ impl Writer<'_> {
         reserved(out, (4, 5), 0, &one.reserved);
     }
 
-    fn extends(&self, out: &mut Part, tag: u8, scope: &str, extends: &[Extend]) {
+    fn extends(&self, out: &mut DescriptorBuffer, tag: u8, scope: &str, extends: &[Extend]) {
         for extend in extends {
             let extended = self.full_name(scope, &extend.name);
-            let fields = extend.fields.iter().filter(|field| matches!(field.kind, Kind::Named(_)));
+            let fields = extend.fields.iter().filter(|field| matches!(field.kind, ProtoFieldType::Named(_)));
             fields
                 .for_each(|field| out.part(tag, |out| self.field(out, scope, field, None, Some(&extended))));
         }
     }
 
-    fn service(&self, out: &mut Part, scope: &str, service: &Service) {
+    fn service(&self, out: &mut DescriptorBuffer, scope: &str, service: &ProtoService) {
         out.text(1, &service.name);
         service.calls.iter().for_each(|call| out.part(2, |out| self.call(out, scope, call)));
         self.options(out, 3, "google.protobuf.ServiceOptions", &service.options);
     }
 
-    fn call(&self, out: &mut Part, scope: &str, call: &Call) {
+    fn call(&self, out: &mut DescriptorBuffer, scope: &str, call: &Rpc) {
         out.text(1, &call.name);
         out.text(2, &self.full_name(scope, &call.request));
         out.text(3, &self.full_name(scope, &call.response));
@@ -258,7 +267,7 @@ impl Writer<'_> {
     }
 }
 
-fn group_field(out: &mut Part, scope: &str, group: &Group, oneof: Option<usize>) {
+fn group_field(out: &mut DescriptorBuffer, scope: &str, group: &ProtoGroup, oneof: Option<usize>) {
     let label = match group.label {
         Some(Label::Repeated) => 3,
         Some(Label::Required) => 2,
@@ -284,15 +293,15 @@ fn entry_name(field: &str) -> String {
 }
 
 /// Returns whether a message is a valid map entry. Decoders rely on this if the message is marked as one.
-fn is_entry(message: &Message) -> bool {
+fn is_entry(message: &ProtoMessage) -> bool {
     let [key, value] = message.fields.as_slice() else { return false };
     let is_key = |name: &str| is_scalar(name) && !matches!(name, "bytes" | "double" | "float");
-    (key.number, value.number) == (1, 2) && matches!(&key.kind, Kind::Named(name) if is_key(name))
+    (key.number, value.number) == (1, 2) && matches!(&key.kind, ProtoFieldType::Named(name) if is_key(name))
 }
 
 /// Converts a default. Descriptors store bytes as text, with numeric escapes for non-printable bytes.
-fn default(kind: &Kind, text: &str) -> String {
-    if !matches!(kind, Kind::Named(name) if name == "bytes") {
+fn default(kind: &ProtoFieldType, text: &str) -> String {
+    if !matches!(kind, ProtoFieldType::Named(name) if name == "bytes") {
         return text.to_owned();
     }
     let mut escaped = String::with_capacity(text.len());
@@ -316,7 +325,7 @@ fn bounds(range: &Range) -> Option<(i32, i32)> {
     }
 }
 
-fn reserved(out: &mut Part, (of_ranges, of_names): (u8, u8), beyond: i32, lines: &[Vec<Range>]) {
+fn reserved(out: &mut DescriptorBuffer, (of_ranges, of_names): (u8, u8), beyond: i32, lines: &[Vec<Range>]) {
     for (first, last) in lines.iter().flatten().filter_map(bounds) {
         out.part(of_ranges, |out| {
             out.number(1, first);
@@ -332,9 +341,9 @@ fn reserved(out: &mut Part, (of_ranges, of_names): (u8, u8), beyond: i32, lines:
 
 /// An encoded message. Tags are below 32.
 #[derive(Default)]
-struct Part(Vec<u8>);
+struct DescriptorBuffer(Vec<u8>);
 
-impl Part {
+impl DescriptorBuffer {
     fn varint(&mut self, mut value: u64) {
         while value > 127 {
             self.0.push((value & 127) as u8 | 128);
@@ -370,8 +379,8 @@ impl Part {
         self.bytes(tag, text.as_bytes());
     }
 
-    fn part(&mut self, tag: u8, write: impl FnOnce(&mut Part)) {
-        let mut part = Part::default();
+    fn part(&mut self, tag: u8, write: impl FnOnce(&mut DescriptorBuffer)) {
+        let mut part = DescriptorBuffer::default();
         write(&mut part);
         self.bytes(tag, &part.0);
     }

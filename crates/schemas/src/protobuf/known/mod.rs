@@ -6,8 +6,8 @@ use std::sync::LazyLock;
 
 use prost_reflect::DescriptorPool;
 
-use super::file::File;
-use super::names::Names;
+use super::file::ProtoFile;
+use super::names::NameResolver;
 use super::{descriptor, grammar};
 
 const CONFLUENTS: &[(&str, &str)] = &[
@@ -17,7 +17,7 @@ const CONFLUENTS: &[(&str, &str)] = &[
 ];
 
 /// The files by import name. Like all statics here, they are built on first use.
-static FILES: LazyLock<Vec<(String, File)>> = LazyLock::new(|| {
+static FILES: LazyLock<Vec<(String, ProtoFile)>> = LazyLock::new(|| {
     let pool = DescriptorPool::global();
     // The decoding library bundles the files under `google/protobuf/`.
     let brought = pool.files().filter_map(|file| {
@@ -37,8 +37,8 @@ fn texts() -> impl Iterator<Item = (String, String)> {
     confluents.chain(googles)
 }
 
-static NAMES: LazyLock<Names<'static>> =
-    LazyLock::new(|| Names::new(None, FILES.iter().map(|(_, file)| file), None));
+static NAMES: LazyLock<NameResolver<'static>> =
+    LazyLock::new(|| NameResolver::new(None, FILES.iter().map(|(_, file)| file), None));
 
 static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
     let mut pool = DescriptorPool::global();
@@ -53,7 +53,7 @@ static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
 });
 
 /// Returns the types in the well-known files.
-pub(super) fn names() -> &'static Names<'static> {
+pub(super) fn names() -> &'static NameResolver<'static> {
     &NAMES
 }
 
@@ -68,7 +68,7 @@ pub(super) fn has(name: &str) -> bool {
 }
 
 /// Returns the well-known file with this name.
-pub(super) fn file(name: &str) -> Option<&'static File> {
+pub(super) fn file(name: &str) -> Option<&'static ProtoFile> {
     FILES.iter().find(|(known, _)| known == name).map(|(_, file)| file)
 }
 
