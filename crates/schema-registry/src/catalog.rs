@@ -9,12 +9,12 @@ use chronik_http::Asker;
 use chronik_records::{RecordPart, written_by};
 use chronik_schemas::{ParsedSchema, SchemaType};
 
+use crate::authorization::SubjectAuthorizer;
 use crate::contract::Reference;
+use crate::error::Refusal;
 use crate::names::{Prefix, split, topic};
 use crate::parser::ParseStrictness;
-use crate::refusal::Refusal;
 use crate::registry::Registry;
-use crate::rights::SubjectAuthorizer;
 use crate::state::{RegistryState, SchemaVersion};
 
 /// A subject with its versions.
@@ -121,7 +121,7 @@ impl Registry {
         schema: SchemaName,
     ) -> Result<Option<Arc<ParsedSchema>>, String> {
         let subject = format!("{topic}-value");
-        let found = self.read_often(move |state, parser| {
+        let found = self.read_recent(move |state, parser| {
             let (subject, version) = scope.find(state, schema, &subject).ok_or_else(Refusal::no_schema)?;
             parser.parse(state, subject, &version.schema, ParseStrictness::Stored)
         });
@@ -155,12 +155,12 @@ impl Registry {
         let subject = format!("{topic}-{}", part.name());
         // A missing schema may be new, or the topic may not be loaded yet. If the read fails, use the cached state.
         let within = subject.clone();
-        let all_there = self.read_often(move |state, _| {
+        let all_there = self.read_recent(move |state, _| {
             let is_there = |name: &SchemaName| state.by_name(*name, &within).is_some();
             if names.iter().all(is_there) { Ok(()) } else { Err(Refusal::no_schema()) }
         });
         let _ = all_there.await;
-        let found = self.read_lasting(move |state, parser| {
+        let found = self.read_immutable(move |state, parser| {
             let mut room = Some(bytes_max);
             let decode = |(bytes, header): &(Bytes, Option<Bytes>)| {
                 let left = room?;

@@ -6,9 +6,11 @@
 //!   concurrent append; otherwise the request is evaluated again.
 //! - `routes/` is the HTTP API.
 
+mod authorization;
 mod catalog;
 mod contract;
 mod decide;
+mod error;
 mod log;
 #[cfg(test)]
 mod model_tests;
@@ -16,9 +18,7 @@ mod names;
 mod on_behalf;
 mod parser;
 mod record;
-mod refusal;
 mod registry;
-mod rights;
 mod routes;
 mod schema;
 mod settings;
@@ -28,9 +28,9 @@ mod uses;
 pub use catalog::{Decoded, SchemaScope, Subject, SubjectVersion};
 pub use chronik_schemas::{ParsedSchema, SchemaType};
 pub use contract::Reference;
+pub use error::Refusal;
 pub use log::{Log, LogError, Position, Read, TOPIC};
 pub use on_behalf::{NewSchema, SubjectSchema, Which};
-pub use refusal::Refusal;
 pub use registry::Registry;
 pub use routes::routes;
 pub use uses::RegisteredSchemas;

@@ -5,9 +5,9 @@
 use std::collections::{BTreeMap, HashMap};
 
 use crate::decide::{RegistryDecision, SchemaRequest, delete_subject, delete_version, register, set_config};
+use crate::error::Refusal;
 use crate::parser::CachingParser;
 use crate::record::RegistryKey;
-use crate::refusal::Refusal;
 use crate::state::{DeletedFilter, RegistryState};
 
 /// SplitMix64.

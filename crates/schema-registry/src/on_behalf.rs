@@ -6,12 +6,12 @@ use chronik_access::Operation as Right;
 use chronik_http::Asker;
 use chronik_schemas::{ParsedSchema, SchemaType};
 
+use crate::authorization::SubjectAuthorizer;
 use crate::contract::Reference;
 use crate::decide::{self, RegistryDecision, SchemaRequest};
+use crate::error::Refusal;
 use crate::parser::{CachingParser, ParseStrictness};
-use crate::refusal::Refusal;
 use crate::registry::Registry;
-use crate::rights::SubjectAuthorizer;
 use crate::routes::aliased;
 use crate::state::{DeletedFilter, RegistryState};
 
@@ -83,7 +83,7 @@ impl Registry {
         match which {
             Which::Latest => self.read(look).await,
             // These are immutable.
-            Which::Version(_) | Which::Id(_) => self.read_lasting(look).await,
+            Which::Version(_) | Which::Id(_) => self.read_immutable(look).await,
         }
     }
 
@@ -104,7 +104,7 @@ impl Registry {
             let (subject, version) = rights.visible(state, found)?;
             parser.parse(state, subject, &version.schema, ParseStrictness::Stored)
         };
-        self.read_lasting(look).await
+        self.read_immutable(look).await
     }
 
     /// Registers a schema under a subject, unless it is already registered. The returned flag is true if it is new.

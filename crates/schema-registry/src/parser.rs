@@ -8,8 +8,8 @@ use chronik_base::SchemaGuid;
 use chronik_schemas::{ParsedSchema, Referred, SchemaType};
 
 use crate::contract::Reference;
+use crate::error::Refusal;
 use crate::names::{seen_from, split};
-use crate::refusal::Refusal;
 use crate::schema::Schema;
 use crate::state::{DeletedFilter, RegistryState};
 

@@ -13,10 +13,10 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::decide::RegistryDecision;
+use crate::error::Refusal;
 use crate::log::{Log, LogError, Position, Read, TOPIC};
 use crate::parser::CachingParser;
 use crate::record::{InvalidRegistryRecord, RegistryKey, RegistryValue};
-use crate::refusal::Refusal;
 use crate::state::{RegistryChange, RegistryState, SkipReason};
 
 /// How long a write is retried while the topic has no leader.
@@ -24,7 +24,7 @@ const WRITE_WAIT: Duration = Duration::from_secs(15);
 /// How long a read waits for the leader before it falls back to this node's cached state.
 const READ_WAIT: Duration = Duration::from_secs(2);
 /// The interval after which cached schemas are checked for deletion.
-const LASTING: Duration = Duration::from_secs(5);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// Reads of at least this many bytes are parsed by several threads.
 const SHARED_BYTES: usize = 128 << 10;
 /// The maximum number of parsing threads. A single thread applies their output, so more would only wait for it.
@@ -60,13 +60,13 @@ struct RegistryCache {
     loaded: RwLock<LoadedState>,
     parser: CachingParser,
     /// A copy of the progress in `loaded`, for callers that cannot wait for its lock.
-    place: std::sync::Mutex<LoadProgress>,
+    progress: std::sync::Mutex<LoadProgress>,
 }
 
 #[derive(Default)]
 struct LoadedState {
     state: RegistryState,
-    place: LoadProgress,
+    progress: LoadProgress,
 }
 
 /// How much of the topic the state reflects.
@@ -118,7 +118,7 @@ impl Registry {
     /// # Errors
     /// A human-readable message if the topic is unavailable.
     pub(crate) async fn catch_up_soon(&self) -> Result<(), String> {
-        let is_whole = self.known.place.lock().unwrap_or_else(PoisonError::into_inner).is_whole;
+        let is_whole = self.known.progress.lock().unwrap_or_else(PoisonError::into_inner).is_whole;
         // The initial load has no timeout.
         let caught_up = match is_whole {
             true => tokio::time::timeout(READ_WAIT, self.catch_up()).await,
@@ -137,7 +137,7 @@ impl Registry {
     ) -> LookupResult<T> {
         let problem = self.catch_up_soon().await.err();
         self.look(move |loaded, parser| match problem {
-            Some(problem) if !loaded.place.is_whole => Err(Refusal::store(problem)),
+            Some(problem) if !loaded.progress.is_whole => Err(Refusal::store(problem)),
             // Anything missing from the cached state may be new.
             Some(problem) => look(&loaded.state, parser).map_err(|refusal| match refusal.status() == 404 {
                 true => Refusal::store(problem),
@@ -150,7 +150,7 @@ impl Registry {
 
     /// Runs a lookup on the cached state, and falls back to [`Registry::read`] if that fails. For immutable data, such
     /// as the schema of an id. A schema that another node hard-deleted may be served a little longer.
-    pub(crate) async fn read_lasting<T: Send + 'static>(
+    pub(crate) async fn read_immutable<T: Send + 'static>(
         self: &Arc<Self>,
         look: impl Fn(&RegistryState, &CachingParser) -> LookupResult<T> + Clone + Send + 'static,
     ) -> LookupResult<T> {
@@ -158,21 +158,21 @@ impl Registry {
         let Ok(found) = self.look(move |loaded, parser| first(&loaded.state, parser)).await else {
             return self.read(look).await;
         };
-        self.look_for_deleted();
+        self.refresh_in_background();
         Ok(found)
     }
 
     /// Runs a lookup on the cached state, unless the state is being updated.
-    pub(crate) fn glance<T>(self: &Arc<Self>, look: impl FnOnce(&RegistryState) -> T) -> Option<T> {
+    pub(crate) fn try_peek<T>(self: &Arc<Self>, look: impl FnOnce(&RegistryState) -> T) -> Option<T> {
         let found = look(&self.known.loaded.try_read().ok()?.state);
-        self.look_for_deleted();
+        self.refresh_in_background();
         Some(found)
     }
 
     /// Catches up in the background, unless the topic was read recently.
-    fn look_for_deleted(self: &Arc<Self>) {
+    fn refresh_in_background(self: &Arc<Self>) {
         if let Ok(last) = self.reads.try_lock()
-            && last.ended.is_none_or(|ended| ended.elapsed() > LASTING)
+            && last.ended.is_none_or(|ended| ended.elapsed() > REFRESH_INTERVAL)
         {
             let registry = self.clone();
             // The result is ignored: the next request retries.
@@ -182,7 +182,7 @@ impl Registry {
 
     /// Runs a lookup of immutable data that may never have existed, such as bytes that only look like a schema id. May
     /// miss what other nodes wrote within the last second.
-    pub(crate) async fn read_often<T: Send + 'static>(
+    pub(crate) async fn read_recent<T: Send + 'static>(
         self: &Arc<Self>,
         look: impl Fn(&RegistryState, &CachingParser) -> LookupResult<T> + Clone + Send + 'static,
     ) -> LookupResult<T> {
@@ -190,7 +190,7 @@ impl Registry {
         if self.reads.try_lock().is_ok_and(|last| is_fresh(&last)) {
             return self.look(move |loaded, parser| look(&loaded.state, parser)).await;
         }
-        self.read_lasting(look).await
+        self.read_immutable(look).await
     }
 
     /// Evaluates a request on the latest state and writes the resulting records. Evaluates it again after a write
@@ -246,7 +246,7 @@ impl Registry {
                 check_size(&loaded.state, &records, bytes_max)?;
                 let batch =
                     if records.is_empty() { None } else { Some(batch(&loaded.state, &records, now_ms)?) };
-                Ok((answer, batch, loaded.place.position))
+                Ok((answer, batch, loaded.progress.position))
             })
             .await;
         match decided {
@@ -275,7 +275,7 @@ impl Registry {
         }
         let number = self.reads_begun.fetch_add(1, SeqCst) + 1;
         loop {
-            let from = *self.known.place.lock().unwrap_or_else(PoisonError::into_inner);
+            let from = *self.known.progress.lock().unwrap_or_else(PoisonError::into_inner);
             let read = self.log.read(from.position.unwrap_or_default()).await?;
             let is_end = matches!(read, Read::Missing | Read::Batches { at_end: true, .. });
             let is_news = matches!(&read, Read::Batches { bytes, .. } if !bytes.is_empty());
@@ -308,7 +308,7 @@ impl RegistryCache {
     /// Applies `read`, which started at `from`, to the state.
     fn take(&self, from: LoadProgress, read: Read) -> Result<(), LogError> {
         let mut loaded = self.loaded.write().unwrap_or_else(PoisonError::into_inner);
-        if loaded.place != from {
+        if loaded.progress != from {
             // The task of a cancelled request has already done the same work.
             return Ok(());
         }
@@ -324,13 +324,13 @@ impl RegistryCache {
                 }
             }
         }
-        loaded.place = from.after(&read);
-        self.note(loaded.place);
+        loaded.progress = from.after(&read);
+        self.note(loaded.progress);
         Ok(())
     }
 
-    fn note(&self, place: LoadProgress) {
-        *self.place.lock().unwrap_or_else(PoisonError::into_inner) = place;
+    fn note(&self, progress: LoadProgress) {
+        *self.progress.lock().unwrap_or_else(PoisonError::into_inner) = progress;
     }
 }
 

@@ -169,7 +169,8 @@ async fn what_never_changes_is_answered_from_memory() {
     let registry = Arc::new(Registry::new(Box::new(log.clone())));
     add(&registry, "s", 1).await.unwrap();
     let get = |id| {
-        registry.read_lasting(move |state, _| state.by_id(id, "").map(|_| ()).ok_or_else(Refusal::no_schema))
+        registry
+            .read_immutable(move |state, _| state.by_id(id, "").map(|_| ()).ok_or_else(Refusal::no_schema))
     };
     assert_eq!(get(1).await, Ok(()));
     let reads = log.reads.load(Ordering::SeqCst);

@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::contract::{Metadata, RuleSet};
+use crate::error::Refusal;
 use crate::names::{GLOBAL_CONTEXT, join};
-use crate::refusal::Refusal;
 
 /// The compatibility that a new version must have with earlier versions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

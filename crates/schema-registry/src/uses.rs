@@ -15,7 +15,7 @@ pub struct RegisteredSchemas(pub Weak<Registry>);
 impl Schemas for RegisteredSchemas {
     fn has(&self, schema: SchemaName, subjects: &SchemaSubjects) -> bool {
         let found =
-            self.0.upgrade().and_then(|registry| registry.glance(|state| is_in(state, schema, subjects)));
+            self.0.upgrade().and_then(|registry| registry.try_peek(|state| is_in(state, schema, subjects)));
         found.unwrap_or(false)
     }
 
@@ -24,7 +24,7 @@ impl Schemas for RegisteredSchemas {
         Box::pin(async move {
             let registry = registry.upgrade().ok_or("the node is shutting down")?;
             registry.catch_up_soon().await?;
-            let found = registry.read_lasting(move |state, _| {
+            let found = registry.read_immutable(move |state, _| {
                 Ok(wanted.iter().map(|(schema, subjects)| is_in(state, *schema, subjects)).collect())
             });
             found.await.map_err(|refusal| refusal.message)

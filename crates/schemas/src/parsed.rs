@@ -160,12 +160,12 @@ impl ParsedSchema {
     /// Returns the reasons why this schema cannot read data written with `writer`, an older schema, in the wording that
     /// registries use. Empty if the schemas are compatible.
     pub fn problems_reading(&self, writer: &ParsedSchema) -> Vec<String> {
-        told(&problems(self, writer), "new", "old")
+        format_problems(&problems(self, writer), "new", "old")
     }
 
     /// Returns the reasons why `reader`, an older schema, cannot read data written with this one.
     pub fn problems_read_by(&self, reader: &ParsedSchema) -> Vec<String> {
-        told(&problems(reader, self), "old", "new")
+        format_problems(&problems(reader, self), "old", "new")
     }
 
     /// Decodes a value that was written with exactly this schema. `bytes` is what follows the schema id in a record; in
@@ -233,12 +233,12 @@ fn problems(reader: &ParsedSchema, writer: &ParsedSchema) -> Vec<String> {
 }
 
 /// Fills in the placeholders and limits the list to a readable size. Keeps at least one problem, if there are any.
-fn told(problems: &[String], reader: &str, writer: &str) -> Vec<String> {
+fn format_problems(problems: &[String], reader: &str, writer: &str) -> Vec<String> {
     let mut bytes = 0;
     let few = problems.iter().take(MAX_PROBLEMS).take_while(|message| {
-        let is_told = bytes < MAX_BYTES;
+        let is_reported = bytes < MAX_BYTES;
         bytes += message.len();
-        is_told
+        is_reported
     });
     few.map(|message| fill(message, reader, writer)).collect()
 }

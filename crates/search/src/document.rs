@@ -226,7 +226,7 @@ impl<'a> DocumentBuilder<'a> {
                 self.close_root(root);
             }
             Some(RecordValue::Text(value)) => {
-                let value = self.arena.text(cut(value));
+                let value = self.arena.text(indexed_prefix(value));
                 self.arena.add(fields.value, value);
             }
             Some(RecordValue::Other(value)) => self.words_of(&value),
@@ -325,7 +325,7 @@ impl<'a> DocumentBuilder<'a> {
             (FieldType::Auto, BorrowedJson::Str(string)) => automatic(string),
             (FieldType::Text, value) => {
                 plain = as_text(value);
-                (None, plain.as_deref().map(cut))
+                (None, plain.as_deref().map(indexed_prefix))
             }
             (FieldType::Keyword, value) => {
                 plain = as_text(value);
@@ -471,7 +471,7 @@ fn automatic(string: &str) -> (Option<Leaf<'_>>, Option<&str>) {
     }
     let has_space = string.contains(char::is_whitespace);
     let one = string.len() <= if has_space { FEW_WORDS_BYTES_MAX } else { ONE_WORD_BYTES_MAX };
-    (one.then_some(Leaf::Str(string)), (has_space || !one).then(|| cut(string)))
+    (one.then_some(Leaf::Str(string)), (has_space || !one).then(|| indexed_prefix(string)))
 }
 
 /// Parses an RFC 3339 timestamp.
@@ -544,7 +544,7 @@ fn as_date(value: &BorrowedJson<'_>) -> Option<DateTime> {
 }
 
 /// Returns the indexed prefix of a text.
-fn cut(text: &str) -> &str {
+fn indexed_prefix(text: &str) -> &str {
     let mut end = text.len().min(TEXT_BYTES_MAX);
     while !text.is_char_boundary(end) {
         end -= 1;

@@ -18,7 +18,7 @@ use crate::engine::Engine;
 use crate::fields::tokenizers;
 use crate::hits::HitReader;
 use crate::host::{Host, HostError};
-use crate::page::{aggregation_problem, cut_off};
+use crate::page::{aggregation_problem, timed_out};
 use crate::prune::{OffsetQuery, OffsetSelection};
 use crate::query::{Compiler, QueryDeadline, TimeLimitedQuery};
 use crate::shard::{
@@ -28,7 +28,7 @@ use crate::shard::{
 use crate::topic_index::IndexSnapshot;
 
 /// The maximum bytes of records in one response. The first record is always complete.
-pub(crate) const ANSWER_BYTES_MAX: usize = 8 << 20;
+pub(crate) const RESPONSE_BYTES_MAX: usize = 8 << 20;
 /// The maximum number of buckets across all aggregations of one query.
 pub(crate) const BUCKETS_MAX: u32 = 65_000;
 /// The minimum time allowed for reading records, however long the search took.
@@ -49,10 +49,10 @@ impl Engine {
         let snapshot = known
             .snapshot
             .ok_or_else(|| ShardError::NotReady("the topic's index is being opened".to_owned()))?;
-        let cut = QueryDeadline::new(began + Duration::from_millis(request.timeout_ms));
+        let deadline = QueryDeadline::new(began + Duration::from_millis(request.timeout_ms));
         let mut answer = ShardResponse::default();
         let query = self.query(&id, &snapshot, request)?;
-        let limited = TimeLimitedQuery { query: Arc::from(query), cut: cut.clone() };
+        let limited = TimeLimitedQuery { query: Arc::from(query), deadline: deadline.clone() };
         // A panic in the index must not crash the node.
         let searched =
             catch_unwind(AssertUnwindSafe(|| self.collect(&snapshot, &limited, request, &mut answer)));
@@ -60,9 +60,9 @@ impl Engine {
             Err(ShardError::Failed("the query failed inside the index; see the node's log".to_owned()))
         })?;
         answer.count = found.count;
-        if cut.was_cut() {
-            self.shared.counters.cut_off.fetch_add(1, Ordering::Relaxed);
-            answer.problems.push(cut_off(request.timeout_ms));
+        if deadline.has_timed_out() {
+            self.shared.counters.timed_out.fetch_add(1, Ordering::Relaxed);
+            answer.problems.push(timed_out(request.timeout_ms));
         }
         if let Some(problem) = known.problem {
             answer.problems.push(format!("indexing is stalled: {problem}"));
@@ -161,7 +161,7 @@ impl Engine {
             }
             Err(error) => {
                 answer.problems.push(aggregation_problem(error)?);
-                self.shared.counters.cut_off.fetch_add(1, Ordering::Relaxed);
+                self.shared.counters.timed_out.fetch_add(1, Ordering::Relaxed);
                 snapshot.searcher.search(query, &first()).map_err(failed)
             }
         }
@@ -196,12 +196,12 @@ impl Engine {
             };
             bytes += record.bytes();
             let is_over = request.with_records && Instant::now() >= until;
-            if (bytes > ANSWER_BYTES_MAX || is_over)
+            if (bytes > RESPONSE_BYTES_MAX || is_over)
                 && let Some(last) = answer.hits.last()
             {
                 answer.upto = Some(last.rank);
                 if is_over {
-                    answer.problems.push(cut_off(request.timeout_ms));
+                    answer.problems.push(timed_out(request.timeout_ms));
                 }
                 break;
             }

@@ -12,10 +12,10 @@ use tokio::task::JoinSet;
 
 use crate::document::Paths;
 use crate::engine::{Engine, Options};
-use crate::execute::{ANSWER_BYTES_MAX, read_records};
+use crate::execute::{RESPONSE_BYTES_MAX, read_records};
 use crate::host::{Host, TopicInfo};
 use crate::model::PartitionIndex;
-use crate::page::left_out;
+use crate::page::aggregations_omitted;
 use crate::shard::{
     Rank, RawHit, RecordsRequest, SearchPeerRequest, SearchPeerResponse, ShardError, ShardRecordsResponse,
     ShardRequest, ShardResponse,
@@ -24,9 +24,9 @@ use crate::shard::{
 /// The protocol version, which is the first byte of messages between nodes.
 const VERSION: u8 = 1;
 /// The maximum bytes of hits in memory at once.
-const HELD_BYTES_MAX: usize = 4 * ANSWER_BYTES_MAX;
+const HELD_BYTES_MAX: usize = 4 * RESPONSE_BYTES_MAX;
 /// The extra time allowed for the round trip to another node.
-const WAY: Duration = Duration::from_secs(2);
+const ROUND_TRIP_ALLOWANCE: Duration = Duration::from_secs(2);
 /// The maximum number of concurrent queries on a node. Further queries wait.
 const AT_ONCE: usize = 4;
 
@@ -134,10 +134,10 @@ impl Search {
         let mut failed: BTreeMap<(i32, NodeId), String> = BTreeMap::new();
         let began = Instant::now();
         while !left.is_empty() {
-            let mut asked: BTreeMap<NodeId, Vec<i32>> = BTreeMap::new();
+            let mut queried: BTreeMap<NodeId, Vec<i32>> = BTreeMap::new();
             left.retain(|partition| match self.choose(topic, *partition, &failed) {
                 Some(node) => {
-                    asked.entry(node).or_default().push(*partition);
+                    queried.entry(node).or_default().push(*partition);
                     true
                 }
                 None => {
@@ -147,16 +147,16 @@ impl Search {
                     false
                 }
             });
-            let mut answers = JoinSet::new();
-            for (node, partitions) in &asked {
+            let mut responses = JoinSet::new();
+            for (node, partitions) in &queried {
                 let spent = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
                 let timeout_ms = request.timeout_ms.saturating_sub(spent).max(1);
                 let part = ShardRequest { partitions: partitions.clone(), timeout_ms, ..request.clone() };
                 let (search, node) = (self.clone(), *node);
-                answers.spawn(async move { (node, search.ask(node, part).await) });
+                responses.spawn(async move { (node, search.query_node(node, part).await) });
             }
             let mut why: BTreeMap<NodeId, String> = BTreeMap::new();
-            while let Some(answer) = answers.join_next().await {
+            while let Some(answer) = responses.join_next().await {
                 match answer {
                     Ok((node, Ok(answer))) => {
                         for indexed in &answer.indexed {
@@ -180,7 +180,7 @@ impl Search {
                 }
             }
             // Retry on another node the partitions that a node did not cover.
-            for (node, partitions) in asked {
+            for (node, partitions) in queried {
                 for partition in partitions.into_iter().filter(|partition| left.contains(partition)) {
                     let why = why.get(&node).cloned();
                     let why = why.unwrap_or_else(|| format!("node {node} no longer has a replica of it"));
@@ -207,11 +207,15 @@ impl Search {
         here.or_else(|| nodes.iter().find(usable)).copied()
     }
 
-    async fn ask(self: Arc<Self>, node: NodeId, request: ShardRequest) -> Result<ShardResponse, ShardError> {
+    async fn query_node(
+        self: Arc<Self>,
+        node: NodeId,
+        request: ShardRequest,
+    ) -> Result<ShardResponse, ShardError> {
         if node == self.host.node_id() {
             return self.search_here(request).await;
         }
-        let timeout = Duration::from_millis(request.timeout_ms) + WAY;
+        let timeout = Duration::from_millis(request.timeout_ms) + ROUND_TRIP_ALLOWANCE;
         match self.call(node, &SearchPeerRequest::Search(request), timeout).await? {
             SearchPeerResponse::Search(answer) => answer,
             _ => Err(ShardError::Failed("unexpected response type".to_owned())),
@@ -231,7 +235,10 @@ impl Search {
             let answer = if *node == me {
                 self.read_here(request.clone()).await
             } else {
-                match self.call(*node, &SearchPeerRequest::Records(request.clone()), WAY).await {
+                match self
+                    .call(*node, &SearchPeerRequest::Records(request.clone()), ROUND_TRIP_ALLOWANCE)
+                    .await
+                {
                     Ok(SearchPeerResponse::Records(answer)) => answer,
                     Ok(_) => continue,
                     Err(error) => Err(error),
@@ -259,28 +266,29 @@ impl Search {
     /// No replica of some partition responds.
     pub(crate) async fn fields_of(&self, topic: &TopicInfo) -> Result<Paths, ShardError> {
         let id = topic.id.to_hex();
-        let (mut all, mut asked) = (Paths::new(), BTreeMap::new());
+        let (mut all, mut queried) = (Paths::new(), BTreeMap::new());
         for (partition, nodes) in topic.replicas.iter().enumerate() {
             let mut problem = ShardError::NotReady("no replica is reachable".to_owned());
-            let mut is_known = nodes.iter().any(|node| asked.get(node) == Some(&true));
+            let mut is_known = nodes.iter().any(|node| queried.get(node) == Some(&true));
             for node in nodes {
                 if is_known {
                     break;
                 }
-                if asked.contains_key(node) {
+                if queried.contains_key(node) {
                     continue;
                 }
                 let answer = if *node == self.host.node_id() {
                     self.fields_here(&id)
                 } else {
-                    match self.call(*node, &SearchPeerRequest::Fields(id.clone()), WAY).await {
+                    match self.call(*node, &SearchPeerRequest::Fields(id.clone()), ROUND_TRIP_ALLOWANCE).await
+                    {
                         Ok(SearchPeerResponse::Fields(answer)) => answer,
                         Ok(_) => Err(ShardError::Failed("unexpected response type".to_owned())),
                         Err(error) => Err(error),
                     }
                 };
                 is_known = answer.is_ok();
-                asked.insert(*node, is_known);
+                queried.insert(*node, is_known);
                 match answer {
                     Ok(paths) => {
                         paths.into_iter().for_each(|(path, bits)| *all.entry(path).or_insert(0) |= bits)
@@ -345,7 +353,9 @@ impl Gathered {
         let Some(bytes) = answer.aggregations else { return };
         let part = postcard::from_bytes(&bytes).map_err(|error| error.to_string());
         if let Err(problem) = part.and_then(|part| self.add_aggregations(part)) {
-            self.add_problem(left_out(&format!("cannot decode the results of node {node}: {problem}")));
+            self.add_problem(aggregations_omitted(&format!(
+                "cannot decode the results of node {node}: {problem}"
+            )));
         }
     }
 

@@ -6,7 +6,7 @@ use chronik_http::axum::extract::State;
 use chronik_http::{ApiError, Asker, Json, Operation, Path, Query, Routes};
 use serde::Deserialize;
 
-use crate::ask::bad;
+use crate::api::bad;
 use crate::es;
 use crate::gather::Search;
 use crate::model::{KeyResponse, RecordsResponse, SearchRequest, SearchResponse, Sort};

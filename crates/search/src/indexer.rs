@@ -299,7 +299,7 @@ impl Indexer {
             skipped: 0,
         });
         // The log may have been truncated and grown again. That is undetectable once its new records are indexed.
-        self.follow_cut(open, partition, &mut at)?;
+        self.follow_truncation(open, partition, &mut at)?;
         let from = at.next.max(bounds.log_start);
         if from >= bounds.high_watermark {
             return Ok(0);
@@ -427,7 +427,7 @@ impl Indexer {
                 open.index.state.partitions.remove(&partition);
                 continue;
             };
-            self.follow_cut(open, partition, &mut state)?;
+            self.follow_truncation(open, partition, &mut state)?;
             if bounds.log_start > state.start {
                 self.delete(open, partition, OffsetSelection::Below(bounds.log_start))?;
                 state.start = bounds.log_start;
@@ -451,7 +451,7 @@ impl Indexer {
 
     /// If the log was truncated below what was read, removes the documents of the lost records. Records after the last
     /// batch read may belong to a later epoch.
-    fn follow_cut(
+    fn follow_truncation(
         &mut self,
         open: &mut OpenIndex,
         partition: i32,
@@ -619,5 +619,5 @@ pub(crate) struct IndexerCounters {
     pub(crate) commit_nanos: AtomicU64,
     pub(crate) rebuilt: AtomicU64,
     pub(crate) queries: AtomicU64,
-    pub(crate) cut_off: AtomicU64,
+    pub(crate) timed_out: AtomicU64,
 }

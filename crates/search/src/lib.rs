@@ -9,8 +9,8 @@
 //!   (`execute.rs`). The records of the hits are read from the log, because the index stores none.
 //! - `http.rs` has the routes, and `metrics.rs` the metrics.
 
+mod api;
 mod arena;
-mod ask;
 mod blob;
 mod collect;
 mod directory;

@@ -11,7 +11,7 @@ const TOPICS_MAX: usize = 100;
 
 /// All metric families.
 pub static FAMILIES: &[&Family] =
-    &[&LAG, &BYTES, &INDEXED, &READ, &SKIPPED, &COMMITS, &COMMIT_SECONDS, &REBUILT, &QUERIES, &CUT_OFF];
+    &[&LAG, &BYTES, &INDEXED, &READ, &SKIPPED, &COMMITS, &COMMIT_SECONDS, &REBUILT, &QUERIES, &TIMED_OUT];
 
 static LAG: Family = Family::gauge(
     "chronik_search_lag_records",
@@ -39,7 +39,7 @@ static REBUILT: Family = Family::counter(
 );
 static QUERIES: Family =
     Family::counter("chronik_search_queries", "Per-node search requests executed by this node", &[]);
-static CUT_OFF: Family = Family::counter(
+static TIMED_OUT: Family = Family::counter(
     "chronik_search_cut_off_queries",
     "Searches terminated early by search.timeout.ms or search.memory",
     &[],
@@ -82,6 +82,6 @@ impl Search {
         page.value(&COMMIT_SECONDS, count(&counters.commit_nanos) as f64 / 1e9);
         page.value(&REBUILT, count(&counters.rebuilt));
         page.value(&QUERIES, count(&counters.queries));
-        page.value(&CUT_OFF, count(&counters.cut_off));
+        page.value(&TIMED_OUT, count(&counters.timed_out));
     }
 }

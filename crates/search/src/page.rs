@@ -23,7 +23,7 @@ const STEPS_MAX: f64 = 1e16;
 pub(crate) struct HitPage {
     pub(crate) found: Gathered,
     /// Whether the page has fewer hits than requested, because more would exceed `search.answer.max.bytes`.
-    pub(crate) is_cut: bool,
+    pub(crate) is_truncated: bool,
 }
 
 impl Search {
@@ -40,18 +40,18 @@ impl Search {
         let timeout = Duration::from_millis(request.timeout_ms);
         let bytes_max = self.options.answer_bytes;
         let mut found = self.gather(topic, request).await?;
-        let mut is_cut = false;
+        let mut is_truncated = false;
         while let Some(upto) = found.upto
             && found.hits.len() < request.limit
         {
             let bytes: usize = found.hits.iter().map(|hit| hit.record.bytes()).sum();
             if bytes >= bytes_max {
-                is_cut = true;
+                is_truncated = true;
                 break;
             }
             let left = timeout.saturating_sub(began.elapsed());
             if left.is_zero() {
-                found.add_problem(cut_off(request.timeout_ms));
+                found.add_problem(timed_out(request.timeout_ms));
                 break;
             }
             let more = ShardRequest {
@@ -68,8 +68,8 @@ impl Search {
         }
         let before = found.hits.len();
         found.hold(request.limit, bytes_max);
-        is_cut |= found.hits.len() < before;
-        if is_cut {
+        is_truncated |= found.hits.len() < before;
+        if is_truncated {
             found.add_problem(format!(
                 "returned {} of {} hits: the records of one response are limited to {bytes_max} bytes \
                  (search.answer.max.bytes)",
@@ -77,7 +77,7 @@ impl Search {
                 request.limit
             ));
         }
-        Ok(HitPage { found, is_cut })
+        Ok(HitPage { found, is_truncated })
     }
 
     /// Finalizes the aggregation results. Returns a problem instead if a limit was reached.
@@ -115,31 +115,31 @@ fn limit_gaps(wanted: &mut Aggregations) {
 }
 
 /// The prefix of the problem for a query that timed out.
-const CUT_OFF: &str = "the query was cut off after";
+const TIMED_OUT: &str = "the query was cut off after";
 /// The prefix of the problem for aggregations that exceed a limit.
-const LEFT_OUT: &str = "aggregations were left out";
+const AGGREGATIONS_OMITTED: &str = "aggregations were left out";
 
 /// Returns the problem for a query that timed out.
-pub(crate) fn cut_off(timeout_ms: u64) -> String {
+pub(crate) fn timed_out(timeout_ms: u64) -> String {
     format!(
-        "{CUT_OFF} {timeout_ms} ms (search.timeout.ms): counts and hits cover only the records searched \
+        "{TIMED_OUT} {timeout_ms} ms (search.timeout.ms): counts and hits cover only the records searched \
          until then"
     )
 }
 
 /// Returns whether a problem reports a timeout.
-pub(crate) fn is_cut_off(problem: &str) -> bool {
-    problem.starts_with(CUT_OFF)
+pub(crate) fn is_timeout(problem: &str) -> bool {
+    problem.starts_with(TIMED_OUT)
 }
 
 /// Returns the problem for incomplete aggregations.
-pub(crate) fn left_out(why: &str) -> String {
-    format!("{LEFT_OUT}: {why}")
+pub(crate) fn aggregations_omitted(why: &str) -> String {
+    format!("{AGGREGATIONS_OMITTED}: {why}")
 }
 
 /// Returns whether a problem reports incomplete aggregations.
-pub(crate) fn is_left_out(problem: &str) -> bool {
-    problem.starts_with(LEFT_OUT)
+pub(crate) fn is_aggregations_omitted(problem: &str) -> bool {
+    problem.starts_with(AGGREGATIONS_OMITTED)
 }
 
 /// Returns the problem for aggregations that exceed a limit.
@@ -149,10 +149,10 @@ pub(crate) fn is_left_out(problem: &str) -> bool {
 pub(crate) fn aggregation_problem(error: TantivyError) -> Result<String, ShardError> {
     match error {
         TantivyError::AggregationError(error @ AggregationError::MemoryExceeded { .. }) => {
-            Ok(left_out(&format!("{error} (search.memory)")))
+            Ok(aggregations_omitted(&format!("{error} (search.memory)")))
         }
         TantivyError::AggregationError(error @ AggregationError::BucketLimitExceeded { .. }) => {
-            Ok(left_out(&error.to_string()))
+            Ok(aggregations_omitted(&error.to_string()))
         }
         TantivyError::AggregationError(AggregationError::InternalError(error)) => {
             Err(ShardError::Failed(error))

@@ -24,8 +24,8 @@ const MISSING_MAX: usize = 32;
 /// The maximum number of missing schemas that are tracked per partition.
 const NOTED_MAX: usize = 64;
 /// The initial retry interval for missing schemas. It doubles while none is found.
-const LOOK_AGAIN: Duration = Duration::from_secs(2);
-const LOOK_AGAIN_MAX: Duration = Duration::from_secs(60);
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
 /// How a record's value is interpreted.
 pub(crate) enum ValueInterpretation {
@@ -42,7 +42,7 @@ pub(crate) struct TopicSchemaCache {
     known: HashMap<SchemaName, Arc<ParsedSchema>>,
     missing: HashSet<SchemaName>,
     /// Whether the registry is unresponsive.
-    is_silent: bool,
+    is_unresponsive: bool,
     look_at: Instant,
     wait: Duration,
 }
@@ -50,7 +50,13 @@ pub(crate) struct TopicSchemaCache {
 impl Default for TopicSchemaCache {
     fn default() -> Self {
         let (known, missing) = (HashMap::new(), HashSet::new());
-        Self { known, missing, is_silent: false, look_at: Instant::now() + LOOK_AGAIN, wait: LOOK_AGAIN }
+        Self {
+            known,
+            missing,
+            is_unresponsive: false,
+            look_at: Instant::now() + RETRY_INTERVAL,
+            wait: RETRY_INTERVAL,
+        }
     }
 }
 
@@ -89,7 +95,7 @@ impl TopicSchemaCache {
         name: SchemaName,
     ) -> Option<&ParsedSchema> {
         if !self.known.contains_key(&name) {
-            if self.is_silent || self.missing.len() >= MISSING_MAX || self.missing.contains(&name) {
+            if self.is_unresponsive || self.missing.len() >= MISSING_MAX || self.missing.contains(&name) {
                 return None;
             }
             match host.schema(topic, name) {
@@ -98,14 +104,14 @@ impl TopicSchemaCache {
                         self.known.clear();
                     }
                     self.known.insert(name, schema);
-                    self.wait = LOOK_AGAIN;
+                    self.wait = RETRY_INTERVAL;
                 }
                 Ok(None) => {
                     self.missing.insert(name);
                 }
                 Err(problem) => {
                     tracing::debug!(schema = %name, error = %problem, "schema lookup failed");
-                    self.is_silent = true;
+                    self.is_unresponsive = true;
                 }
             }
         }
@@ -117,9 +123,9 @@ impl TopicSchemaCache {
         let now = Instant::now();
         if now >= self.look_at {
             self.missing.clear();
-            self.is_silent = false;
+            self.is_unresponsive = false;
             self.look_at = now + self.wait;
-            self.wait = (self.wait * 2).min(LOOK_AGAIN_MAX);
+            self.wait = (self.wait * 2).min(RETRY_INTERVAL_MAX);
         }
     }
 }

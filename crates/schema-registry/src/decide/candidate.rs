@@ -10,9 +10,9 @@ use serde::Deserialize;
 use crate::contract::{
     Metadata, Reference, RuleSet, merge_metadata, merge_rules, object, objects, or_default,
 };
+use crate::error::Refusal;
 use crate::names::{DEFAULT_CONTEXT, seen_from, split};
 use crate::parser::{CachingParser, ParseStrictness};
-use crate::refusal::Refusal;
 use crate::schema::Schema;
 use crate::settings::Config;
 use crate::state::{DeletedFilter, RegistryState, SchemaVersion};
@@ -50,7 +50,7 @@ pub(crate) struct SchemaRequest {
 
 impl SchemaRequest {
     /// Returns the requested schema id.
-    pub(super) fn wanted_id(&self) -> Option<i32> {
+    pub(super) fn requested_id(&self) -> Option<i32> {
         self.id.filter(|id| *id >= 0)
     }
 

@@ -1,8 +1,8 @@
 //! Checks a schema's compatibility with earlier versions.
 
 use super::candidate::{CandidateSchema, SchemaRequest};
+use crate::error::Refusal;
 use crate::parser::{CachingParser, ParseStrictness};
-use crate::refusal::Refusal;
 use crate::settings::{Compatibility, Config};
 use crate::state::{DeletedFilter, RegistryState, SchemaVersion};
 
@@ -44,13 +44,14 @@ impl Incompatibility {
 fn in_words(reason: &str) -> String {
     // The description contains quotes, and only this field follows it.
     const DETAIL: &str = "', additionalInfo:'";
-    let Some((_, said)) = reason.split_once("description:") else { return reason.to_owned() };
-    let said = said.trim_start_matches(['\'', '"']);
-    let said = said.strip_suffix("'}").or_else(|| said.strip_suffix("\"}")).unwrap_or(said);
-    match said.split_once(DETAIL) {
-        Some((said, detail)) if said.contains(detail) => said.to_owned(),
-        Some((said, detail)) => format!("{said} ({detail})"),
-        None => said.to_owned(),
+    let Some((_, description)) = reason.split_once("description:") else { return reason.to_owned() };
+    let description = description.trim_start_matches(['\'', '"']);
+    let description =
+        description.strip_suffix("'}").or_else(|| description.strip_suffix("\"}")).unwrap_or(description);
+    match description.split_once(DETAIL) {
+        Some((description, detail)) if description.contains(detail) => description.to_owned(),
+        Some((description, detail)) => format!("{description} ({detail})"),
+        None => description.to_owned(),
     }
 }
 
@@ -76,12 +77,12 @@ pub(crate) fn check(
     let config = state.config_in_scope(subject);
     let normalize = normalize || config.normalize == Some(true);
     let candidate = CandidateSchema::read_new(state, parser, subject, request.plain()?, normalize, &config)?;
-    let misfit = misfit(state, parser, subject, &config, &candidate, previous)?;
-    Ok(misfit.map(Incompatibility::messages).unwrap_or_default())
+    let incompatibility = incompatibility(state, parser, subject, &config, &candidate, previous)?;
+    Ok(incompatibility.map(Incompatibility::messages).unwrap_or_default())
 }
 
 /// Checks the compatibility of a parsed schema. `previous` is in ascending version order.
-pub(super) fn misfit(
+pub(super) fn incompatibility(
     state: &RegistryState,
     parser: &CachingParser,
     subject: &str,

@@ -3,9 +3,9 @@
 
 use super::register::{read_only, schema_value};
 use super::{RegistryDecision, remember_ids};
+use crate::error::Refusal;
 use crate::names::join;
 use crate::record::{DeleteSubjectValue, RegistryKey, RegistryValue};
-use crate::refusal::Refusal;
 use crate::state::{DeletedFilter, RegistryState};
 
 /// Deletes one version of a subject (-1 for the latest) and returns its number.

@@ -3,10 +3,10 @@
 use super::candidate::{CandidateSchema, SchemaRequest};
 use super::{RegistryDecision, compatibility};
 use crate::contract::RuleSet;
+use crate::error::Refusal;
 use crate::names::{is_valid, split};
 use crate::parser::{CachingParser, ParseStrictness};
 use crate::record::{ContextValue, RegistryKey, RegistryValue, SchemaValue};
-use crate::refusal::Refusal;
 use crate::schema::Schema;
 use crate::state::{DeletedFilter, RegistryState, SchemaVersion};
 
@@ -41,8 +41,8 @@ pub(crate) fn register(
     }
     let (config, mode) = (state.config_in_scope(subject), state.mode_in_scope(subject));
     let normalize = (normalize || config.normalize == Some(true)) && !mode.imports();
-    let wanted = request.wanted_id();
-    let has_id = |version: &&SchemaVersion| wanted.is_none_or(|id| id == version.id);
+    let requested = request.requested_id();
+    let has_id = |version: &&SchemaVersion| requested.is_none_or(|id| id == version.id);
     // An existing schema is found even in read-only mode.
     if !config.adds_to_schemas()
         && let Ok(sent) = request.plain()
@@ -59,7 +59,7 @@ pub(crate) fn register(
             return Ok(RegistryDecision::known(RegisteredVersion::of(version)));
         }
     }
-    check_mode(state, subject, wanted)?;
+    check_mode(state, subject, requested)?;
 
     let versions = state.versions(subject);
     let next = versions.last().map_or(1, |last| last.version.saturating_add(1));
@@ -80,8 +80,10 @@ pub(crate) fn register(
     }
     if !mode.imports() && !force {
         let previous = versions.iter().filter(|version| !version.deleted).collect();
-        if let Some(misfit) = compatibility::misfit(state, parser, subject, &config, &candidate, previous)? {
-            return Err(Refusal::incompatible(subject, misfit));
+        if let Some(incompatibility) =
+            compatibility::incompatibility(state, parser, subject, &config, &candidate, previous)?
+        {
+            return Err(Refusal::incompatible(subject, incompatibility));
         }
     }
     let version = match request.version {
@@ -93,19 +95,19 @@ pub(crate) fn register(
             )));
         }
     };
-    let id = id_for(state, subject, &candidate.schema, wanted)?;
+    let id = id_for(state, subject, &candidate.schema, requested)?;
     let registered = RegisteredVersion { id, version, schema: candidate.schema };
     let records = records(state, subject, &registered);
     Ok(RegistryDecision { answer: registered, records })
 }
 
 /// Rejects requests that the mode does not allow. An id is required when importing, and forbidden otherwise.
-fn check_mode(state: &RegistryState, subject: &str, wanted: Option<i32>) -> Result<(), Refusal> {
+fn check_mode(state: &RegistryState, subject: &str, requested: Option<i32>) -> Result<(), Refusal> {
     let mode = state.mode_in_scope(subject);
     if mode.is_readonly() {
         return Err(read_only(subject));
     }
-    match (wanted, mode.imports()) {
+    match (requested, mode.imports()) {
         (Some(_), false) => Err(Refusal::not_permitted(format!(
             "subject '{subject}' is not in IMPORT mode, which is required to register a schema with an id"
         ))),
@@ -127,14 +129,14 @@ fn id_for(
     state: &RegistryState,
     subject: &str,
     schema: &Schema,
-    wanted: Option<i32>,
+    requested: Option<i32>,
 ) -> Result<i32, Refusal> {
     let context = split(subject).0;
     let known = state.id_of(context, schema.kind, schema.guid);
-    if let Some(id) = known.filter(|id| wanted.is_none_or(|wanted| wanted == *id)) {
+    if let Some(id) = known.filter(|id| requested.is_none_or(|requested| requested == *id)) {
         return Ok(id);
     }
-    let Some(id) = wanted else {
+    let Some(id) = requested else {
         let next = state.last_id(context).checked_add(1);
         return next.ok_or_else(|| Refusal::store(format!("context {context} has run out of schema ids")));
     };

@@ -4,9 +4,9 @@ use serde_json::{Map, Value as Json};
 
 use super::register::read_only;
 use super::{RegistryDecision, remember_ids};
+use crate::error::Refusal;
 use crate::names::{is_valid, split};
 use crate::record::{ClearSubjectValue, ConfigValue, ModeValue, RegistryKey, RegistryValue};
-use crate::refusal::Refusal;
 use crate::settings::{Config, Mode};
 use crate::state::{DeletedFilter, RegistryState};
 

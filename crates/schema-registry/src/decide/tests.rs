@@ -3,9 +3,9 @@
 use serde_json::{Value as Json, json};
 
 use super::*;
+use crate::error::Refusal;
 use crate::parser::CachingParser;
 use crate::record::RegistryKey;
-use crate::refusal::Refusal;
 use crate::settings::Mode;
 use crate::state::DeletedFilter;
 
@@ -255,13 +255,13 @@ fn metadata_come_from_the_settings_and_the_version_before() {
 #[test]
 fn defaults_must_fit_only_where_schemas_are_normalized_or_checked() {
     let mut registry = Registry::default();
-    let misfit = text(record("A", json!([{"name": "a", "type": "string", "default": null}])));
+    let incompatibility = text(record("A", json!([{"name": "a", "type": "string", "default": null}])));
     registry.set("strict", json!({"normalize": true}));
-    assert_eq!(registry.register("strict", misfit.clone()), Err(42201));
-    assert_eq!(registry.register("orders", misfit.clone()), Ok((1, 1)));
+    assert_eq!(registry.register("strict", incompatibility.clone()), Err(42201));
+    assert_eq!(registry.register("orders", incompatibility.clone()), Ok((1, 1)));
     registry.set("checked", json!({"validateNewSchemas": true}));
-    assert_eq!(registry.register("checked", misfit.clone()), Err(42201));
-    assert_eq!(registry.find("orders", misfit), Ok(("orders".to_owned(), 1)));
+    assert_eq!(registry.register("checked", incompatibility.clone()), Err(42201));
+    assert_eq!(registry.find("orders", incompatibility), Ok(("orders".to_owned(), 1)));
     let unusual = text(record("Größe", json!([])));
     assert_eq!(registry.register("sizes", unusual.clone()), Err(42201));
     registry.set("sizes", json!({"validateNewSchemas": false}));

@@ -34,6 +34,6 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
         )
 }
 
-async fn list(asked: RegistryRequest) -> Response {
-    asked.respond(Ok([(); 0]))
+async fn list(incoming: RegistryRequest) -> Response {
+    incoming.respond(Ok([(); 0]))
 }

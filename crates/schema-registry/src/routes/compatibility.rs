@@ -7,12 +7,12 @@ use chronik_http::axum::extract::State as Shared;
 use chronik_http::axum::response::Response;
 use chronik_http::{Json, Operation, Query, Routes};
 
-use super::answer::CompatibilityResponse;
 use super::options::{SubjectQuery, of_subject, of_version, with_schema};
+use super::response::CompatibilityResponse;
 use super::{RegistryRequest, aliased, with_response};
 use crate::decide::{self, SchemaRequest};
+use crate::error::Refusal;
 use crate::parser::CachingParser;
-use crate::refusal::Refusal;
 use crate::registry::Registry;
 use crate::state::RegistryState;
 
@@ -37,31 +37,31 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
 
 async fn check(
     registry: Shared<Arc<Registry>>,
-    asked: RegistryRequest,
+    incoming: RegistryRequest,
     options: Query<SubjectQuery>,
     request: Json<SchemaRequest>,
 ) -> Response {
-    fits(registry, asked, None, options, request).await
+    fits(registry, incoming, None, options, request).await
 }
 
 async fn check_version(
     registry: Shared<Arc<Registry>>,
-    asked: RegistryRequest,
+    incoming: RegistryRequest,
     options: Query<SubjectQuery>,
     request: Json<SchemaRequest>,
 ) -> Response {
-    let version = asked.version();
-    fits(registry, asked, Some(version), options, request).await
+    let version = incoming.version();
+    fits(registry, incoming, Some(version), options, request).await
 }
 
 async fn fits(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: RegistryRequest,
+    incoming: RegistryRequest,
     version: Option<Result<i32, Refusal>>,
     Query(SubjectQuery { normalize, verbose, .. }): Query<SubjectQuery>,
     Json(request): Json<SchemaRequest>,
 ) -> Response {
-    let (name, rights) = (asked.name(), asked.rights.clone());
+    let (name, rights) = (incoming.name(), incoming.rights.clone());
     let look = move |state: &RegistryState, parser: &CachingParser| {
         let version = version.transpose()?;
         let name = aliased(state, name);
@@ -76,5 +76,5 @@ async fn fits(
             messages: verbose.then_some(problems),
         })
     };
-    asked.respond(registry.read(look).await)
+    incoming.respond(registry.read(look).await)
 }

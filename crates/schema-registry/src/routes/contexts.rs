@@ -40,27 +40,27 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
 
 async fn list(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: RegistryRequest,
+    incoming: RegistryRequest,
     Query(options): Query<SubjectQuery>,
 ) -> Response {
     let look = move |state: &RegistryState, _: &CachingParser| {
         let shown = state.contexts().filter(|name| name.starts_with(&options.context_prefix));
         Ok(options.page().of(shown.map(str::to_owned), usize::MAX))
     };
-    asked.respond(registry.read(look).await)
+    incoming.respond(registry.read(look).await)
 }
 
-async fn delete(Shared(registry): Shared<Arc<Registry>>, asked: RegistryRequest) -> Response {
-    let context = asked.place.context.clone().unwrap_or_else(|| DEFAULT_CONTEXT.to_owned());
+async fn delete(Shared(registry): Shared<Arc<Registry>>, incoming: RegistryRequest) -> Response {
+    let context = incoming.path_params.context.clone().unwrap_or_else(|| DEFAULT_CONTEXT.to_owned());
     let what = format!("deleted context {context}");
-    let rights = asked.rights.clone();
+    let rights = incoming.rights.clone();
     let done = registry.write(move |state, _| {
         rights.check(Right::Alter, "")?;
         decide::delete_context(state, &context)
     });
     let done = done.await;
     let is_done = done.is_ok();
-    let mut response = asked.changed(done.map(|()| ((), what)));
+    let mut response = incoming.changed(done.map(|()| ((), what)));
     if is_done {
         let extensions = std::mem::take(response.extensions_mut());
         response = StatusCode::NO_CONTENT.into_response();

@@ -1,10 +1,10 @@
 //! The HTTP API of Confluent's registry: its paths, parameters, bodies, error codes and content types.
 
-mod answer;
 mod associations;
 mod compatibility;
 mod contexts;
 mod options;
+mod response;
 mod schemas;
 mod settings;
 mod subjects;
@@ -22,10 +22,10 @@ use chronik_schemas::SchemaType;
 use serde::de::{Deserializer, Error};
 use serde::{Deserialize, Serialize};
 
+use crate::authorization::SubjectAuthorizer;
+use crate::error::Refusal;
 use crate::names;
-use crate::refusal::Refusal;
 use crate::registry::Registry;
-use crate::rights::SubjectAuthorizer;
 use crate::state::RegistryState;
 
 /// The content types, in order of preference. All carry the same JSON.
@@ -86,7 +86,7 @@ struct RegistryPath {
 
 /// The request context of a handler: everything except the query and body.
 struct RegistryRequest {
-    place: RegistryPath,
+    path_params: RegistryPath,
     rights: SubjectAuthorizer,
     /// The content type that the client accepts.
     media_type: &'static str,
@@ -97,8 +97,8 @@ impl<S: Send + Sync> FromRequestParts<S> for RegistryRequest {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
         let rights = SubjectAuthorizer(Asker::from_request_parts(parts, state).await?);
-        let Path(mut place): Path<RegistryPath> = Path::from_request_parts(parts, state).await?;
-        if let Some(written) = &place.context {
+        let Path(mut path_params): Path<RegistryPath> = Path::from_request_parts(parts, state).await?;
+        if let Some(written) = &path_params.context {
             let context = names::context(written).ok_or_else(|| {
                 ApiError::new(
                     StatusCode::BAD_REQUEST,
@@ -106,12 +106,12 @@ impl<S: Send + Sync> FromRequestParts<S> for RegistryRequest {
                     format!("invalid context {written:?}: it must not contain a colon"),
                 )
             })?;
-            place.context = Some(context);
+            path_params.context = Some(context);
         }
         let accepted = parts.headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
         let accepted: Vec<&str> = accepted.flat_map(|value| value.split(',')).map(bare).collect();
         let named = TYPES.into_iter().find(|known| accepted.contains(known));
-        Ok(Self { place, rights, media_type: named.unwrap_or(TYPES[0]) })
+        Ok(Self { path_params, rights, media_type: named.unwrap_or(TYPES[0]) })
     }
 }
 
@@ -123,17 +123,17 @@ fn bare(accepted: &str) -> &str {
 impl RegistryRequest {
     /// Returns the subject in the path, or the name of the context or global scope that the path addresses.
     fn name(&self) -> String {
-        self.named(self.place.subject.as_deref().unwrap_or_default())
+        self.named(self.path_params.subject.as_deref().unwrap_or_default())
     }
 
     /// Resolves a subject that a parameter names.
     fn named(&self, subject: &str) -> String {
-        names::below(self.place.context.as_deref(), subject)
+        names::below(self.path_params.context.as_deref(), subject)
     }
 
     /// Returns the version in the path; -1 for the latest.
     fn version(&self) -> Result<i32, Refusal> {
-        let written = self.place.version.as_deref().unwrap_or_default().trim();
+        let written = self.path_params.version.as_deref().unwrap_or_default().trim();
         if written.eq_ignore_ascii_case("latest") {
             return Ok(-1);
         }

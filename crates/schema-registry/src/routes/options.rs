@@ -12,7 +12,7 @@ const SUBJECT: &str = "The subject: usually the topic name followed by -key or -
 const VERSION: &str = "The version: a positive integer or `latest`";
 const NO_SUBJECT: &str = "Subject (40401), version (40402) or schema (40403) not found, or already or not yet soft-deleted \
      (40404 to 40407)";
-const UNFIT: &str =
+const UNPROCESSABLE: &str =
     "The schema is invalid (42201), or a limit, the mode or a reference prevents the operation";
 /// The description of `format`.
 pub(super) const FORMAT: &str = "`serialized`: the Protobuf descriptor in base64; `resolved`: the Avro schema with its references \
@@ -74,7 +74,7 @@ pub(super) fn of_version(operation: Operation) -> Operation {
 pub(super) fn with_schema(operation: Operation) -> Operation {
     takes::<SchemaRequest>(operation, "The schema")
         .query::<bool>("normalize", "Normalize the schema, so that equivalent schemas are treated as equal")
-        .refuses(422, UNFIT)
+        .refuses(422, UNPROCESSABLE)
 }
 
 /// Describes a delete operation.
@@ -82,7 +82,7 @@ pub(super) fn deletes(path: &'static str, id: &'static str, about: &'static str)
     Operation::new(Method::DELETE, path, id, about)
         .writes_data()
         .query::<bool>("permanent", "Permanently delete soft-deleted versions")
-        .refuses(422, UNFIT)
+        .refuses(422, UNPROCESSABLE)
 }
 
 /// Describes an operation that returns a paginated list.

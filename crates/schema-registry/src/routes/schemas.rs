@@ -9,14 +9,14 @@ use chronik_http::{Operation, Path, Query, Routes};
 
 use serde::Deserialize;
 
-use super::answer::{ContextId, SchemaResponse, SubjectVersionPair};
 use super::options::{DELETED, FORMAT, SubjectQuery, paged};
+use super::response::{ContextId, SchemaResponse, SubjectVersionPair};
 use super::{Pagination, RegistryRequest, aliased, common, flag, text, with_response};
+use crate::authorization::SubjectAuthorizer;
+use crate::error::Refusal;
 use crate::names::{Prefix, seen_from, split};
 use crate::parser::{CachingParser, ParseStrictness};
-use crate::refusal::Refusal;
 use crate::registry::Registry;
-use crate::rights::SubjectAuthorizer;
 use crate::schema::Schema;
 use crate::state::{DeletedFilter, RegistryState, SchemaVersion};
 
@@ -203,11 +203,11 @@ pub(super) fn shown(
 
 async fn list(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: RegistryRequest,
+    incoming: RegistryRequest,
     Query(query): Query<SchemaListQuery>,
 ) -> Response {
-    let rights = asked.rights.clone();
-    let prefix = asked.named(&query.subject_prefix);
+    let rights = incoming.rights.clone();
+    let prefix = incoming.named(&query.subject_prefix);
     let found = registry.read(move |state, _| {
         let deleted = DeletedFilter::shown(query.deleted);
         let prefix = Prefix::of(&prefix);
@@ -235,20 +235,20 @@ async fn list(
         }
         Ok(schemas.map(|(subject, version)| SchemaResponse::of_version(subject, version)).collect::<Vec<_>>())
     });
-    asked.respond(found.await)
+    incoming.respond(found.await)
 }
 
-async fn types(asked: RegistryRequest) -> Response {
-    asked.respond(Ok(["JSON", "PROTOBUF", "AVRO"]))
+async fn types(incoming: RegistryRequest) -> Response {
+    incoming.respond(Ok(["JSON", "PROTOBUF", "AVRO"]))
 }
 
 async fn get_by_id(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: RegistryRequest,
+    incoming: RegistryRequest,
     Path(IdPath { id }): Path<IdPath>,
     Query(query): Query<SchemaByIdQuery>,
 ) -> Response {
-    let (name, rights) = (asked.named(&query.subject), asked.rights.clone());
+    let (name, rights) = (incoming.named(&query.subject), incoming.rights.clone());
     let look = move |state: &RegistryState, parser: &CachingParser| {
         let name = aliased(state, name.clone());
         let (subject, version) =
@@ -262,32 +262,32 @@ async fn get_by_id(
         qualify(&mut answer, subject, &query.reference_format);
         Ok(answer)
     };
-    asked.respond(registry.read_lasting(look).await)
+    incoming.respond(registry.read_immutable(look).await)
 }
 
 async fn get_text(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: RegistryRequest,
+    incoming: RegistryRequest,
     Path(IdPath { id }): Path<IdPath>,
     Query(query): Query<SchemaByIdQuery>,
 ) -> Response {
-    let (name, rights) = (asked.named(&query.subject), asked.rights.clone());
+    let (name, rights) = (incoming.named(&query.subject), incoming.rights.clone());
     let look = move |state: &RegistryState, parser: &CachingParser| {
         let (subject, version) =
             rights.visible(state, state.by_id(id, &name).ok_or_else(Refusal::no_schema)?)?;
         Ok((version.schema.kind, formatted(state, parser, subject, &version.schema, &query.format)?))
     };
-    asked.text(registry.read_lasting(look).await)
+    incoming.text(registry.read_immutable(look).await)
 }
 
 async fn uses<T: Send + 'static>(
     registry: &Registry,
-    asked: &RegistryRequest,
+    incoming: &RegistryRequest,
     id: i32,
     query: SchemaUsesQuery,
     shown: impl Fn(&str, &SchemaVersion) -> T + Send + 'static,
 ) -> Result<Vec<T>, Refusal> {
-    let (name, rights) = (asked.named(&query.subject), asked.rights.clone());
+    let (name, rights) = (incoming.named(&query.subject), incoming.rights.clone());
     let look = move |state: &RegistryState, _: &CachingParser| {
         let name = aliased(state, name);
         let (subject, _) = rights.visible(state, state.by_id(id, &name).ok_or_else(Refusal::no_schema)?)?;
@@ -302,12 +302,12 @@ async fn uses<T: Send + 'static>(
 
 async fn subjects(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: RegistryRequest,
+    incoming: RegistryRequest,
     Path(IdPath { id }): Path<IdPath>,
     Query(query): Query<SchemaUsesQuery>,
 ) -> Response {
-    let found = uses(&registry, &asked, id, query, |subject, _| subject.to_owned()).await;
-    asked.respond(found.map(|mut subjects| {
+    let found = uses(&registry, &incoming, id, query, |subject, _| subject.to_owned()).await;
+    incoming.respond(found.map(|mut subjects| {
         subjects.dedup();
         subjects
     }))
@@ -315,7 +315,7 @@ async fn subjects(
 
 async fn versions(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: RegistryRequest,
+    incoming: RegistryRequest,
     Path(IdPath { id }): Path<IdPath>,
     Query(query): Query<SchemaUsesQuery>,
 ) -> Response {
@@ -323,7 +323,7 @@ async fn versions(
         subject: subject.to_owned(),
         version: version.version,
     };
-    asked.respond(uses(&registry, &asked, id, query, shown).await)
+    incoming.respond(uses(&registry, &incoming, id, query, shown).await)
 }
 
 /// Finds a schema by GUID in each context, under a subject that is visible to the caller.
@@ -339,11 +339,11 @@ fn seen_by_guid<'s>(
 
 async fn get_by_guid(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: RegistryRequest,
+    incoming: RegistryRequest,
     Path(GuidPath { guid }): Path<GuidPath>,
     Query(query): Query<SchemaByIdQuery>,
 ) -> Response {
-    let rights = asked.rights.clone();
+    let rights = incoming.rights.clone();
     let look = move |state: &RegistryState, parser: &CachingParser| {
         let found = seen_by_guid(state, &rights, &guid).reduce(Result::or);
         let (subject, version) = found.ok_or_else(Refusal::no_schema)??;
@@ -351,15 +351,15 @@ async fn get_by_guid(
         answer.schema = formatted(state, parser, subject, &version.schema, &query.format)?;
         Ok(answer)
     };
-    asked.respond(registry.read_lasting(look).await)
+    incoming.respond(registry.read_immutable(look).await)
 }
 
 async fn ids(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: RegistryRequest,
+    incoming: RegistryRequest,
     Path(GuidPath { guid }): Path<GuidPath>,
 ) -> Response {
-    let rights = asked.rights.clone();
+    let rights = incoming.rights.clone();
     let look = move |state: &RegistryState, _: &CachingParser| {
         let seen = seen_by_guid(state, &rights, &guid).flatten();
         let id = |(subject, version): (&str, &SchemaVersion)| ContextId {
@@ -368,5 +368,5 @@ async fn ids(
         };
         Ok(seen.map(id).collect::<Vec<_>>())
     };
-    asked.respond(registry.read(look).await)
+    incoming.respond(registry.read(look).await)
 }

@@ -12,18 +12,18 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::{RegistryRequest, common, flag, takes, with_response};
+use crate::authorization::SubjectAuthorizer;
 use crate::decide;
+use crate::error::Refusal;
 use crate::names::topic;
 use crate::parser::CachingParser;
-use crate::refusal::Refusal;
 use crate::registry::Registry;
-use crate::rights::SubjectAuthorizer;
 use crate::settings::{Config, Mode};
 use crate::state::RegistryState;
 
 const SUBJECT: &str = "A subject, or a context such as `:.lab:`";
 const OR_GLOBAL: &str = "Return the effective value if none is set at this level";
-const NOT_SAID: &str = "Not set at this level";
+const NOT_SET: &str = "Not set at this level";
 const NOT_ALLOWED: &str = "The value is invalid, or the change is not currently permitted";
 
 #[derive(Clone, Default, Deserialize)]
@@ -65,7 +65,7 @@ pub(super) fn add(mut routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
             let [of_all, of_one] = id;
             let operation =
                 common(Operation::new(method, path, if ids.is_empty() { of_all } else { of_one }, about));
-            let operation = operation.refuses(404, NOT_SAID).refuses(422, NOT_ALLOWED);
+            let operation = operation.refuses(404, NOT_SET).refuses(422, NOT_ALLOWED);
             if ids.is_empty() { operation } else { operation.path::<String>("subject", SUBJECT) }
         };
         routes = routes
@@ -151,10 +151,10 @@ fn check_visible(rights: &SubjectAuthorizer, name: &str) -> Result<(), Refusal> 
 
 async fn get_config(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: RegistryRequest,
+    incoming: RegistryRequest,
     Query(options): Query<ConfigQuery>,
 ) -> Response {
-    let (name, rights) = (asked.name(), asked.rights.clone());
+    let (name, rights) = (incoming.name(), incoming.rights.clone());
     let look = move |state: &RegistryState, _: &CachingParser| {
         check_visible(&rights, &name)?;
         match options.default_to_global {
@@ -162,55 +162,55 @@ async fn get_config(
             false => state.config(&name).ok_or_else(|| Refusal::no_config(&name)),
         }
     };
-    asked.respond(registry.read(look).await)
+    incoming.respond(registry.read(look).await)
 }
 
 async fn set_config(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: RegistryRequest,
+    incoming: RegistryRequest,
     Json(ConfigRequest(request)): Json<ConfigRequest>,
 ) -> Response {
-    let (name, rights) = (asked.name(), asked.rights.clone());
+    let (name, rights) = (incoming.name(), incoming.rights.clone());
     let what = format!("set schema config of '{name}': {}", Value::Object(request.clone()));
     let done = registry.write(move |state, _| {
         rights.check(Right::Alter, &name)?;
         decide::set_config(state, &name, request.clone())
     });
-    asked.changed(done.await.map(|config| (config.as_request(), what)))
+    incoming.changed(done.await.map(|config| (config.as_request(), what)))
 }
 
-async fn delete_config(Shared(registry): Shared<Arc<Registry>>, asked: RegistryRequest) -> Response {
-    let (name, rights) = (asked.name(), asked.rights.clone());
+async fn delete_config(Shared(registry): Shared<Arc<Registry>>, incoming: RegistryRequest) -> Response {
+    let (name, rights) = (incoming.name(), incoming.rights.clone());
     let what = format!("deleted schema config of '{name}'");
     let done = registry.write(move |state, _| {
         rights.check(Right::Alter, &name)?;
         decide::delete_config(state, &name)
     });
-    asked.changed(done.await.map(|config| (config, what)))
+    incoming.changed(done.await.map(|config| (config, what)))
 }
 
 async fn get_mode(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: RegistryRequest,
+    incoming: RegistryRequest,
     Query(options): Query<ConfigQuery>,
 ) -> Response {
-    let (name, rights) = (asked.name(), asked.rights.clone());
+    let (name, rights) = (incoming.name(), incoming.rights.clone());
     let look = move |state: &RegistryState, _: &CachingParser| {
         check_visible(&rights, &name)?;
         let mode =
             if options.default_to_global { Some(state.mode_in_scope(&name)) } else { state.mode(&name) };
         mode.map(|mode| ModeResponse { mode: Some(mode) }).ok_or_else(|| Refusal::no_mode(&name))
     };
-    asked.respond(registry.read(look).await)
+    incoming.respond(registry.read(look).await)
 }
 
 async fn set_mode(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: RegistryRequest,
+    incoming: RegistryRequest,
     Query(options): Query<ConfigQuery>,
     Json(request): Json<ModeBody>,
 ) -> Response {
-    let (name, rights) = (asked.name(), asked.rights.clone());
+    let (name, rights) = (incoming.name(), incoming.rights.clone());
     let mode = match request.mode.as_deref().filter(|mode| !mode.is_empty()) {
         None => Ok(None),
         Some(written) => Mode::from_name(written, &name).map(Some).ok_or_else(|| Refusal::mode(written)),
@@ -220,19 +220,19 @@ async fn set_mode(
         rights.check(Right::Alter, &name)?;
         decide::set_mode(state, &name, mode.clone()?, options.force)
     });
-    asked.changed(done.await.map(|()| (request, what)))
+    incoming.changed(done.await.map(|()| (request, what)))
 }
 
 async fn delete_mode(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: RegistryRequest,
+    incoming: RegistryRequest,
     Query(options): Query<ConfigQuery>,
 ) -> Response {
-    let (name, rights) = (asked.name(), asked.rights.clone());
+    let (name, rights) = (incoming.name(), incoming.rights.clone());
     let what = format!("deleted schema mode of '{name}', recursive={}", options.recursive);
     let done = registry.write(move |state, _| {
         rights.check(Right::Alter, &name)?;
         decide::delete_mode(state, &name, options.recursive)
     });
-    asked.changed(done.await.map(|mode| (ModeResponse { mode }, what)))
+    incoming.changed(done.await.map(|mode| (ModeResponse { mode }, what)))
 }

@@ -7,14 +7,14 @@ use chronik_http::axum::extract::State as Shared;
 use chronik_http::axum::response::Response;
 use chronik_http::{Json, Operation, Query, Routes};
 
-use super::answer::SchemaResponse;
 use super::options::{DELETED, DELETED_ONLY, FORMAT, SubjectQuery, deletes, of_subject, paged, with_schema};
+use super::response::SchemaResponse;
 use super::schemas::shown;
 use super::{RegistryRequest, aliased, common, with_response};
 use crate::decide::{self, SchemaRequest};
+use crate::error::Refusal;
 use crate::names::Prefix;
 use crate::parser::CachingParser;
-use crate::refusal::Refusal;
 use crate::registry::Registry;
 use crate::state::{DeletedFilter, RegistryState, SchemaVersion};
 
@@ -75,12 +75,12 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
 
 async fn list(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: RegistryRequest,
+    incoming: RegistryRequest,
     Query(options): Query<SubjectQuery>,
 ) -> Response {
-    let everywhere = if asked.place.context.is_some() { "" } else { ":*:" };
-    let prefix = asked.named(options.subject_prefix.as_deref().unwrap_or(everywhere));
-    let rights = asked.rights.clone();
+    let everywhere = if incoming.path_params.context.is_some() { "" } else { ":*:" };
+    let prefix = incoming.named(options.subject_prefix.as_deref().unwrap_or(everywhere));
+    let rights = incoming.rights.clone();
     let look = move |state: &RegistryState, _: &CachingParser| {
         let prefix = Prefix::of(&prefix);
         let deleted = options.deleted();
@@ -90,16 +90,16 @@ async fn list(
         let shown = shown.filter(|(name, _)| rights.sees(name));
         Ok(options.page().of(shown.map(|(name, _)| name.to_owned()), usize::MAX))
     };
-    asked.respond(registry.read(look).await)
+    incoming.respond(registry.read(look).await)
 }
 
 async fn lookup(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: RegistryRequest,
+    incoming: RegistryRequest,
     Query(options): Query<SubjectQuery>,
     Json(request): Json<SchemaRequest>,
 ) -> Response {
-    let (name, rights) = (asked.name(), asked.rights.clone());
+    let (name, rights) = (incoming.name(), incoming.rights.clone());
     let look = move |state: &RegistryState, parser: &CachingParser| {
         let name = aliased(state, name);
         rights.check_schema(Right::Describe, &name, &request.references)?;
@@ -107,32 +107,32 @@ async fn lookup(
         let (subject, version) = decide::lookup(state, parser, &name, &request, options.normalize, deleted)?;
         shown(state, parser, &subject, version, &options)
     };
-    asked.respond(registry.read(look).await)
+    incoming.respond(registry.read(look).await)
 }
 
 async fn delete(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: RegistryRequest,
+    incoming: RegistryRequest,
     Query(SubjectQuery { permanent, .. }): Query<SubjectQuery>,
 ) -> Response {
-    let (name, rights) = (asked.name(), asked.rights.clone());
+    let (name, rights) = (incoming.name(), incoming.rights.clone());
     let what = format!("deleted subject {name}, permanent={permanent}");
     let done = registry.write(move |state, _| {
         let name = aliased(state, name.clone());
         rights.check(Right::Alter, &name)?;
         decide::delete_subject(state, &name, permanent)
     });
-    asked.changed(done.await.map(|versions| (versions, what)))
+    incoming.changed(done.await.map(|versions| (versions, what)))
 }
 
 async fn by_metadata(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: RegistryRequest,
+    incoming: RegistryRequest,
     Query(pairs): Query<Vec<(String, String)>>,
     Query(options): Query<SubjectQuery>,
 ) -> Response {
-    let (name, rights) = (asked.name(), asked.rights.clone());
-    let wanted = properties(&pairs);
+    let (name, rights) = (incoming.name(), incoming.rights.clone());
+    let requested = properties(&pairs);
     let look = move |state: &RegistryState, parser: &CachingParser| {
         let name = aliased(state, name);
         rights.check(Right::Describe, &name)?;
@@ -140,7 +140,7 @@ async fn by_metadata(
         let has = |version: &&SchemaVersion| {
             let metadata = version.schema.metadata.as_ref();
             metadata.is_some_and(|found| {
-                wanted.iter().all(|(key, value)| found.properties.get(key) == Some(value))
+                requested.iter().all(|(key, value)| found.properties.get(key) == Some(value))
             })
         };
         let versions = state.versions(&name).iter().rev().filter(|version| deleted.admits(version.deleted));
@@ -150,7 +150,7 @@ async fn by_metadata(
             None => Err(Refusal::no_schema()),
         }
     };
-    asked.respond(registry.read(look).await)
+    incoming.respond(registry.read(look).await)
 }
 
 /// Pairs each `key` parameter with the `value` at the same position.

@@ -7,17 +7,17 @@ use chronik_http::axum::extract::State as Shared;
 use chronik_http::axum::response::Response;
 use chronik_http::{Json, Operation, Query, Routes};
 
-use super::answer::SchemaResponse;
 use super::options::{
     DELETED, DELETED_ONLY, FORMAT, SubjectQuery, deletes, of_subject, of_version, paged, with_schema,
 };
+use super::response::SchemaResponse;
 use super::schemas::{formatted, shown};
 use super::{RegistryRequest, aliased, text, with_response};
+use crate::authorization::SubjectAuthorizer;
 use crate::decide::{self, RegistryDecision, SchemaRequest};
+use crate::error::Refusal;
 use crate::parser::CachingParser;
-use crate::refusal::Refusal;
 use crate::registry::Registry;
-use crate::rights::SubjectAuthorizer;
 use crate::state::{DeletedFilter, RegistryState, SchemaVersion};
 
 /// The maximum number of referencing schema ids in one response.
@@ -86,10 +86,10 @@ pub(super) fn add(routes: Routes<Arc<Registry>>) -> Routes<Arc<Registry>> {
 
 async fn list(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: RegistryRequest,
+    incoming: RegistryRequest,
     Query(options): Query<SubjectQuery>,
 ) -> Response {
-    let (name, rights) = (asked.name(), asked.rights.clone());
+    let (name, rights) = (incoming.name(), incoming.rights.clone());
     let look = move |state: &RegistryState, _: &CachingParser| {
         let name = aliased(state, name);
         rights.check(Right::Describe, &name)?;
@@ -103,16 +103,16 @@ async fn list(
         };
         Ok(options.page().of(versions.map(number), usize::MAX))
     };
-    asked.respond(registry.read(look).await)
+    incoming.respond(registry.read(look).await)
 }
 
 async fn register(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: RegistryRequest,
+    incoming: RegistryRequest,
     Query(options): Query<SubjectQuery>,
     Json(request): Json<SchemaRequest>,
 ) -> Response {
-    let (name, rights) = (asked.name(), asked.rights.clone());
+    let (name, rights) = (incoming.name(), incoming.rights.clone());
     let what = name.clone();
     let done = registry.write(move |state, parser| {
         let name = aliased(state, name.clone());
@@ -128,7 +128,7 @@ async fn register(
         shown.schema = formatted(state, parser, &name, &answer.schema, &options.format)?;
         Ok(RegistryDecision { answer: (shown, is_new), records })
     });
-    asked.changed(done.await.map(|(answer, is_new)| {
+    incoming.changed(done.await.map(|(answer, is_new)| {
         let (version, id) = (answer.version.unwrap_or_default(), answer.id.unwrap_or_default());
         let what = if is_new {
             format!("registered version {version} of {what} as schema {id}")
@@ -147,20 +147,20 @@ struct RequestedVersion {
 }
 
 impl RequestedVersion {
-    fn of(asked: &RegistryRequest) -> Self {
-        Self { name: asked.name(), version: asked.version(), rights: asked.rights.clone() }
+    fn of(incoming: &RegistryRequest) -> Self {
+        Self { name: incoming.name(), version: incoming.version(), rights: incoming.rights.clone() }
     }
 }
 
 /// Finds the requested version in the subject, or in the same subject of another context.
 fn find(
     state: &RegistryState,
-    wanted: &RequestedVersion,
+    requested: &RequestedVersion,
     deleted: bool,
 ) -> Result<(String, SchemaVersion), Refusal> {
-    let (name, deleted) = (&*aliased(state, wanted.name.clone()), DeletedFilter::shown(deleted));
-    wanted.rights.check(Right::Describe, name)?;
-    let version = wanted.version.clone()?;
+    let (name, deleted) = (&*aliased(state, requested.name.clone()), DeletedFilter::shown(deleted));
+    requested.rights.check(Right::Describe, name)?;
+    let version = requested.version.clone()?;
     let found = state.in_any_context(name, |name| {
         state.version(name, version, deleted).map(|version| (name.to_owned(), version.clone()))
     });
@@ -172,55 +172,55 @@ fn find(
 
 async fn get_one(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: RegistryRequest,
+    incoming: RegistryRequest,
     Query(options): Query<SubjectQuery>,
 ) -> Response {
-    let wanted = RequestedVersion::of(&asked);
+    let requested = RequestedVersion::of(&incoming);
     let look = move |state: &RegistryState, parser: &CachingParser| {
-        let (subject, version) = find(state, &wanted, options.deleted)?;
+        let (subject, version) = find(state, &requested, options.deleted)?;
         shown(state, parser, &subject, &version, &options)
     };
-    asked.respond(registry.read(look).await)
+    incoming.respond(registry.read(look).await)
 }
 
 async fn get_text(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: RegistryRequest,
+    incoming: RegistryRequest,
     Query(options): Query<SubjectQuery>,
 ) -> Response {
-    let wanted = RequestedVersion::of(&asked);
+    let requested = RequestedVersion::of(&incoming);
     let look = move |state: &RegistryState, parser: &CachingParser| {
-        let (subject, version) = find(state, &wanted, options.deleted)?;
+        let (subject, version) = find(state, &requested, options.deleted)?;
         Ok((version.schema.kind, formatted(state, parser, &subject, &version.schema, &options.format)?))
     };
-    asked.text(registry.read(look).await)
+    incoming.text(registry.read(look).await)
 }
 
 async fn referrers(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: RegistryRequest,
+    incoming: RegistryRequest,
     Query(options): Query<SubjectQuery>,
 ) -> Response {
-    let wanted = RequestedVersion::of(&asked);
+    let requested = RequestedVersion::of(&incoming);
     let look = move |state: &RegistryState, _: &CachingParser| {
-        let (subject, version) = find(state, &wanted, true)?;
+        let (subject, version) = find(state, &requested, true)?;
         let ids = state.referrers(&subject, version.version, DeletedFilter::shown(options.deleted));
         Ok(options.page().of(ids.into_iter().map(|(_, id)| id), REFERRERS_MAX))
     };
-    asked.respond(registry.read(look).await)
+    incoming.respond(registry.read(look).await)
 }
 
 async fn delete(
     Shared(registry): Shared<Arc<Registry>>,
-    asked: RegistryRequest,
+    incoming: RegistryRequest,
     Query(SubjectQuery { permanent, .. }): Query<SubjectQuery>,
 ) -> Response {
-    let (name, version, rights) = (asked.name(), asked.version(), asked.rights.clone());
+    let (name, version, rights) = (incoming.name(), incoming.version(), incoming.rights.clone());
     let what = format!("of {name}, permanent={permanent}");
     let done = registry.write(move |state, _| {
         let name = aliased(state, name.clone());
         rights.check(Right::Alter, &name)?;
         decide::delete_version(state, &name, version.clone()?, permanent)
     });
-    asked.changed(done.await.map(|version| (version, format!("deleted version {version} {what}"))))
+    incoming.changed(done.await.map(|version| (version, format!("deleted version {version} {what}"))))
 }

@@ -3,7 +3,7 @@
 
 mod apply;
 mod context;
-mod look;
+mod lookup;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::settings::{Config, Mode};
 use context::SchemaContext;
 
 pub(crate) use apply::{RegistryChange, SkipReason};
-pub(crate) use look::DeletedFilter;
+pub(crate) use lookup::DeletedFilter;
 
 /// The registry's state.
 #[derive(Debug, Default)]
@@ -106,9 +106,9 @@ impl RegistryState {
     }
 
     /// Returns the value that is set for a name's context, or for all contexts.
-    fn in_scope<'a, T>(&self, name: &str, said: &'a BTreeMap<String, T>) -> Option<&'a T> {
+    fn in_scope<'a, T>(&self, name: &str, by_name: &'a BTreeMap<String, T>) -> Option<&'a T> {
         let (context, _) = split(name);
-        said.get(&join(context, "")).or_else(|| said.get(&join(GLOBAL_CONTEXT, "")))
+        by_name.get(&join(context, "")).or_else(|| by_name.get(&join(GLOBAL_CONTEXT, "")))
     }
 
     /// Returns all contexts, the default context first.

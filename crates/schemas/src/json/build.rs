@@ -47,8 +47,8 @@ pub(super) fn build(documents: &SchemaDocuments, model: &mut Model) -> Result<Ru
     let mut builder =
         ModelBuilder { index: &index, draft, model, known: HashMap::new(), referred: Vec::new() };
     let root = builder.schema(documents.root())?;
-    while let Some((id, place)) = builder.referred.pop() {
-        builder.fill(id, place)?;
+    while let Some((id, location)) = builder.referred.pop() {
+        builder.fill(id, location)?;
     }
     model.settle();
     Ok(root)
@@ -65,17 +65,17 @@ struct ModelBuilder<'a> {
 }
 
 impl<'a> ModelBuilder<'a> {
-    fn schema(&mut self, place: DocumentLocation<'a>) -> Result<RuleId, Invalid> {
-        let (id, new) = self.id_of(place);
+    fn schema(&mut self, location: DocumentLocation<'a>) -> Result<RuleId, Invalid> {
+        let (id, new) = self.id_of(location);
         if new {
-            self.fill(id, place)?;
+            self.fill(id, location)?;
         }
         Ok(id)
     }
 
     /// Returns the rule for a location, and whether it is yet to be built.
-    fn id_of(&mut self, place: DocumentLocation<'a>) -> (RuleId, bool) {
-        let address = std::ptr::from_ref(place.value);
+    fn id_of(&mut self, location: DocumentLocation<'a>) -> (RuleId, bool) {
+        let address = std::ptr::from_ref(location.value);
         if let Some(id) = self.known.get(&address) {
             return (*id, false);
         }
@@ -84,11 +84,11 @@ impl<'a> ModelBuilder<'a> {
         (id, true)
     }
 
-    fn fill(&mut self, id: RuleId, place: DocumentLocation<'a>) -> Result<(), Invalid> {
-        let kind = match place.value {
+    fn fill(&mut self, id: RuleId, location: DocumentLocation<'a>) -> Result<(), Invalid> {
+        let kind = match location.value {
             Value::Bool(true) => Constraint::Anything,
             Value::Bool(false) => Constraint::Nothing,
-            Value::Object(object) => self.object(place, object)?,
+            Value::Object(object) => self.object(location, object)?,
             other => {
                 return Err(Invalid(format!(
                     "a schema must be an object, true or false, but found {}",
@@ -98,16 +98,16 @@ impl<'a> ModelBuilder<'a> {
         };
         let leftover = match self.draft {
             JsonSchemaDraft::Of2019 | JsonSchemaDraft::Of2020 => [
-                self.optional(place, place.value.get("unevaluatedProperties"))?,
-                self.optional(place, place.value.get("unevaluatedItems"))?,
+                self.optional(location, location.value.get("unevaluatedProperties"))?,
+                self.optional(location, location.value.get("unevaluatedItems"))?,
             ],
             _ => [None; 2],
         };
         if let Some(rule) = self.model.rules.get_mut(id) {
             rule.kind = kind;
             rule.leftover = leftover;
-            rule.has_default = place.value.get("default").is_some();
-            rule.connect_bytes = place.value.get("connect.type").and_then(Value::as_str) == Some("bytes");
+            rule.has_default = location.value.get("default").is_some();
+            rule.connect_bytes = location.value.get("connect.type").and_then(Value::as_str) == Some("bytes");
         }
         Ok(())
     }
@@ -125,14 +125,14 @@ impl<'a> ModelBuilder<'a> {
     /// Builds the conjunction of a schema's keywords. Most schemas have keywords for only one type.
     fn object(
         &mut self,
-        place: DocumentLocation<'a>,
+        location: DocumentLocation<'a>,
         object: &'a Map<String, Value>,
     ) -> Result<Constraint, Invalid> {
         let mut parts = Vec::new();
         for word in ["$ref", "$dynamicRef", "$recursiveRef"] {
             let Some(reference) = object.get(word) else { continue };
             let reference = reference.as_str().ok_or_else(|| wrong(word, "a URI reference", reference))?;
-            parts.push(match self.index.find(place, reference)? {
+            parts.push(match self.index.find(location, reference)? {
                 Some(found) => {
                     let (id, new) = self.id_of(found);
                     self.referred.extend(new.then_some((id, found)));
@@ -160,12 +160,12 @@ impl<'a> ModelBuilder<'a> {
                     }
                 }
                 let all =
-                    seen.into_iter().map(|each| self.schema(place.at(each))).collect::<Result<_, _>>()?;
+                    seen.into_iter().map(|each| self.schema(location.at(each))).collect::<Result<_, _>>()?;
                 parts.push(Constraint::Group(how, all));
             }
         }
         if let Some(schema) = object.get("not") {
-            parts.push(Constraint::Not(self.schema(place.at(schema))?));
+            parts.push(Constraint::Not(self.schema(location.at(schema))?));
         }
         if let Some(value) = object.get("const").filter(|_| self.draft > JsonSchemaDraft::Four) {
             parts.push(Constraint::Const(value.clone()));
@@ -179,11 +179,11 @@ impl<'a> ModelBuilder<'a> {
                     (OF_TEXTS, "string"),
                 ] {
                     if words.iter().any(|word| object.contains_key(*word)) {
-                        parts.push(self.typed(place, object, name, false)?);
+                        parts.push(self.typed(location, object, name, false)?);
                     }
                 }
             }
-            Some(Value::String(name)) => parts.push(self.typed(place, object, name, true)?),
+            Some(Value::String(name)) => parts.push(self.typed(location, object, name, true)?),
             Some(names) => {
                 let mut all = Vec::new();
                 let mut seen = HashSet::new();
@@ -193,7 +193,7 @@ impl<'a> ModelBuilder<'a> {
                     if !seen.insert(name) {
                         continue;
                     }
-                    let kind = self.typed(place, object, name, true)?;
+                    let kind = self.typed(location, object, name, true)?;
                     all.push(self.add(kind));
                 }
                 parts.push(Constraint::Group(Combinator::Any, all));
@@ -204,9 +204,9 @@ impl<'a> ModelBuilder<'a> {
         {
             let [test, then, or_else] = ["if", "then", "else"].map(|word| object.get(word));
             parts.push(Constraint::Conditional([
-                self.optional(place, test)?,
-                self.optional(place, then)?,
-                self.optional(place, or_else)?,
+                self.optional(location, test)?,
+                self.optional(location, then)?,
+                self.optional(location, or_else)?,
             ]));
         }
         Ok(match parts.len() {
@@ -219,7 +219,7 @@ impl<'a> ModelBuilder<'a> {
     /// Builds the constraints for one type, and optionally rejects all other types.
     fn typed(
         &mut self,
-        place: DocumentLocation<'a>,
+        location: DocumentLocation<'a>,
         object: &'a Map<String, Value>,
         name: &str,
         only: bool,
@@ -274,7 +274,7 @@ impl<'a> ModelBuilder<'a> {
                     unique: object.get("uniqueItems") == Some(&Value::Bool(true)),
                     ..ArrayRules::default()
                 };
-                self.items(place, object, &mut lists)?;
+                self.items(location, object, &mut lists)?;
                 if self.draft >= JsonSchemaDraft::Of2019 && object.contains_key("contains") {
                     lists.most_alike = number("maxContains")?;
                     lists.least_alike = number("minContains")?.or(Some(1.0));
@@ -286,11 +286,11 @@ impl<'a> ModelBuilder<'a> {
                     only,
                     most: number("maxProperties")?,
                     least: number("minProperties")?,
-                    others: self.others(place, object.get("additionalProperties"))?,
-                    unevaluated: self.optional(place, object.get("unevaluatedProperties"))?,
+                    others: self.others(location, object.get("additionalProperties"))?,
+                    unevaluated: self.optional(location, object.get("unevaluatedProperties"))?,
                     ..ObjectRules::default()
                 };
-                self.properties(place, object, &mut objects)?;
+                self.properties(location, object, &mut objects)?;
                 Constraint::Object(Box::new(objects))
             }
             _ => {
@@ -304,7 +304,7 @@ impl<'a> ModelBuilder<'a> {
 
     fn items(
         &mut self,
-        place: DocumentLocation<'a>,
+        location: DocumentLocation<'a>,
         object: &'a Map<String, Value>,
         lists: &mut ArrayRules,
     ) -> Result<(), Invalid> {
@@ -321,35 +321,35 @@ impl<'a> ModelBuilder<'a> {
                     Some(Value::Bool(true)) if self.draft >= JsonSchemaDraft::Of2019 => {
                         lists.others = AdditionalRule::Allowed
                     }
-                    _ => lists.each = self.optional(place, each)?,
+                    _ => lists.each = self.optional(location, each)?,
                 }
                 (None, object.get("additionalItems").filter(|_| self.draft < JsonSchemaDraft::Of2019))
             }
         };
         if let Some(first) = first {
-            let all = list("items", first)?.iter().map(|each| self.schema(place.at(each)));
+            let all = list("items", first)?.iter().map(|each| self.schema(location.at(each)));
             lists.first = all.collect::<Result<_, _>>()?;
         }
         if others.is_some() {
-            lists.others = self.others(place, others)?;
+            lists.others = self.others(location, others)?;
         }
         lists.some =
-            self.optional(place, object.get("contains").filter(|_| self.draft > JsonSchemaDraft::Four))?;
-        lists.unevaluated = self.optional(place, object.get("unevaluatedItems"))?;
+            self.optional(location, object.get("contains").filter(|_| self.draft > JsonSchemaDraft::Four))?;
+        lists.unevaluated = self.optional(location, object.get("unevaluatedItems"))?;
         Ok(())
     }
 
     fn properties(
         &mut self,
-        place: DocumentLocation<'a>,
+        location: DocumentLocation<'a>,
         object: &'a Map<String, Value>,
         into: &mut ObjectRules,
     ) -> Result<(), Invalid> {
-        into.properties = self.schemas(place, object, "properties")?;
-        let patterns = self.schemas(place, object, "patternProperties")?;
+        into.properties = self.schemas(location, object, "properties")?;
+        let patterns = self.schemas(location, object, "patternProperties")?;
         into.patterns = patterns.into_iter().map(|(text, id)| (LazyRegex::new(&text), id)).collect();
-        into.names =
-            self.optional(place, object.get("propertyNames").filter(|_| self.draft > JsonSchemaDraft::Four))?;
+        into.names = self
+            .optional(location, object.get("propertyNames").filter(|_| self.draft > JsonSchemaDraft::Four))?;
         if let Some(names) =
             object.get("required").filter(|names| !names.is_boolean() || self.draft > JsonSchemaDraft::Four)
         {
@@ -368,7 +368,7 @@ impl<'a> ModelBuilder<'a> {
                         into.companions.insert(name.clone(), names_in(word, needs)?);
                     }
                     (Value::Object(_) | Value::Bool(_), 1) => {
-                        into.conditions.insert(name.clone(), self.schema(place.at(needs))?);
+                        into.conditions.insert(name.clone(), self.schema(location.at(needs))?);
                     }
                     _ if word == "dependencies" => {}
                     _ => return Err(wrong(word, "an array of names or a schema", needs)),
@@ -380,33 +380,33 @@ impl<'a> ModelBuilder<'a> {
 
     fn schemas(
         &mut self,
-        place: DocumentLocation<'a>,
+        location: DocumentLocation<'a>,
         object: &'a Map<String, Value>,
         word: &str,
     ) -> Result<BTreeMap<String, RuleId>, Invalid> {
         let Some(all) = object.get(word) else { return Ok(BTreeMap::new()) };
         let all = all.as_object().ok_or_else(|| wrong(word, "an object", all))?;
-        all.iter().map(|(name, schema)| Ok((name.clone(), self.schema(place.at(schema))?))).collect()
+        all.iter().map(|(name, schema)| Ok((name.clone(), self.schema(location.at(schema))?))).collect()
     }
 
     fn optional(
         &mut self,
-        place: DocumentLocation<'a>,
+        location: DocumentLocation<'a>,
         schema: Option<&'a Value>,
     ) -> Result<Option<RuleId>, Invalid> {
-        schema.map(|schema| self.schema(place.at(schema))).transpose()
+        schema.map(|schema| self.schema(location.at(schema))).transpose()
     }
 
     fn others(
         &mut self,
-        place: DocumentLocation<'a>,
+        location: DocumentLocation<'a>,
         schema: Option<&'a Value>,
     ) -> Result<AdditionalRule, Invalid> {
         Ok(match schema {
             None => AdditionalRule::Free,
             Some(Value::Bool(true)) => AdditionalRule::Allowed,
             Some(Value::Bool(false)) => AdditionalRule::Forbidden,
-            Some(schema) => AdditionalRule::Fit(self.schema(place.at(schema))?),
+            Some(schema) => AdditionalRule::Fit(self.schema(location.at(schema))?),
         })
     }
 }

@@ -7,10 +7,10 @@ use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
 
 use super::matching;
+use super::messages;
 use super::model::{
     AdditionalRule, ArrayRules, Combinator, Constraint, Model, NumberRules, ObjectRules, RuleId, StringRules,
 };
-use super::words;
 
 /// The work limit: each comparison of a schema pair, property or value is one step.
 const MAX_STEPS: usize = 2_000_000;
@@ -55,7 +55,7 @@ pub(super) fn problems(model: &Model, old: RuleId, new: RuleId) -> Vec<String> {
             return vec!["the schemas are too large or nest too deeply to be compared".to_owned()];
         }
         if !check.was_wrong() {
-            return found.iter().map(|problem| words::message(problem.name, &problem.path)).collect();
+            return found.iter().map(|problem| messages::message(problem.name, &problem.path)).collect();
         }
         check.again();
     }

@@ -75,15 +75,15 @@ impl SchemaDocuments {
             left: Cell::new(MAX_ADDRESSES),
         };
         for (document, (address, value)) in self.list.iter().enumerate() {
-            let place = DocumentLocation { value, document };
-            index.named.insert(without_fragment(address).to_owned(), place);
+            let location = DocumentLocation { value, document };
+            index.named.insert(without_fragment(address).to_owned(), location);
             // Referenced documents inherit the draft, unless they declare their own.
             let draft = if value.get("$schema").is_some() {
                 JsonSchemaDraft::of(value)
             } else {
                 JsonSchemaDraft::of(self.root().value)
             };
-            index.add(place, &address.as_str().into(), draft, false)?;
+            index.add(location, &address.as_str().into(), draft, false)?;
         }
         Ok(index)
     }
@@ -93,19 +93,19 @@ impl<'a> ReferenceIndex<'a> {
     /// Indexes the named schemas from this location down. `by_name` is true within one of [`OF_NAMES`].
     fn add(
         &mut self,
-        place: DocumentLocation<'a>,
+        location: DocumentLocation<'a>,
         base: &Rc<str>,
         draft: JsonSchemaDraft,
         by_name: bool,
     ) -> Result<(), Invalid> {
         let mut base = base.clone();
-        match place.value {
+        match location.value {
             Value::Object(object) => {
                 // Older drafts ignore the siblings of a `$ref`.
                 let alone = draft < JsonSchemaDraft::Of2019 && object.contains_key("$ref");
-                if let Some(id) = id(place.value, draft).filter(|_| !alone) {
+                if let Some(id) = id(location.value, draft).filter(|_| !alone) {
                     let address = self.resolve(&base, id)?;
-                    self.named.entry(address.trim_end_matches('#').to_owned()).or_insert(place);
+                    self.named.entry(address.trim_end_matches('#').to_owned()).or_insert(location);
                     if !id.starts_with('#') {
                         base = without_fragment(&address).into();
                     }
@@ -113,14 +113,14 @@ impl<'a> ReferenceIndex<'a> {
                 for word in ["$anchor", "$dynamicAnchor"] {
                     if let Some(anchor) = object.get(word).and_then(Value::as_str) {
                         let address = self.resolve(&base, &format!("#{anchor}"))?;
-                        self.named.entry(address).or_insert(place);
+                        self.named.entry(address).or_insert(location);
                     }
                 }
                 if object.contains_key("$ref")
                     || object.contains_key("$dynamicRef")
                     || object.contains_key("$recursiveRef")
                 {
-                    self.bases.insert(place.value, base.clone());
+                    self.bases.insert(location.value, base.clone());
                 }
                 // The contents of these keywords are not schemas, even if they look like one.
                 let mut inner = object.iter().filter(|(name, _)| {
@@ -128,11 +128,11 @@ impl<'a> ReferenceIndex<'a> {
                 });
                 inner.try_for_each(|(name, value)| {
                     let by_name = !by_name && OF_NAMES.contains(&name.as_str());
-                    self.add(place.at(value), &base, draft, by_name)
+                    self.add(location.at(value), &base, draft, by_name)
                 })
             }
             Value::Array(list) => {
-                list.iter().try_for_each(|value| self.add(place.at(value), &base, draft, false))
+                list.iter().try_for_each(|value| self.add(location.at(value), &base, draft, false))
             }
             _ => Ok(()),
         }
@@ -164,12 +164,12 @@ impl<'a> ReferenceIndex<'a> {
                 without_fragment(reference)
             ))
         };
-        if let Some(place) = self.named.get(address.trim_end_matches('#')) {
-            return Ok(Some(*place));
+        if let Some(location) = self.named.get(address.trim_end_matches('#')) {
+            return Ok(Some(*location));
         }
         let (document, pointer) = address.split_once('#').unwrap_or((&address, ""));
         let document = match self.named.get(document) {
-            Some(place) => *place,
+            Some(location) => *location,
             // In a schema without its own URI, a fragment refers to the schema itself.
             None if reference.starts_with('#') => {
                 let home = self.documents.list.get(from.document).ok_or_else(missing)?;

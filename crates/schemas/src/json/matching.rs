@@ -1,14 +1,14 @@
 //! Maximum bipartite matching.
 
 /// The maximum number of candidates to try. Beyond it the result may be too small, which is the conservative direction.
-const MAX_ASKED: usize = 20_000_000;
+const MAX_CANDIDATES: usize = 20_000_000;
 
 /// Returns the size of a maximum matching. `edges` lists, for each member of one group, the indexes of its candidates
 /// in the other group.
 pub(super) fn size(edges: &[Vec<usize>], others: usize) -> usize {
     let mut partners = vec![None; others];
     let mut pairs = 0;
-    let mut left = MAX_ASKED;
+    let mut left = MAX_CANDIDATES;
     for start in 0..edges.len() {
         let mut seen = vec![false; others];
         pairs += usize::from(find(edges, start, &mut seen, &mut partners, 0, &mut left));

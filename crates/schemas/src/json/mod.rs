@@ -7,11 +7,11 @@ mod documents;
 mod draft;
 mod exact;
 mod matching;
+mod messages;
 mod model;
 mod pattern;
 #[cfg(test)]
 mod tests;
-mod words;
 
 use std::sync::{Arc, OnceLock};
 

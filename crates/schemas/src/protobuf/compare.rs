@@ -33,20 +33,20 @@ pub(super) fn compare(writer: ComparedSchema, reader: ComparedSchema) -> Vec<Dif
         fields: 0,
     };
     let scopes = [writer, reader].map(|version| version.file.package.as_deref().unwrap_or("").to_owned());
-    let place = CompareLocation { pair: 0, path: "#/".to_owned(), scopes };
+    let location = CompareLocation { pair: 0, path: "#/".to_owned(), scopes };
     comparison.pairs.push(None);
     if writer.file.package != reader.file.package {
-        comparison.add(&place, DifferenceKind::Package);
+        comparison.add(&location, DifferenceKind::Package);
     }
-    comparison.types(&place, &writer.file.types, &reader.file.types);
+    comparison.types(&location, &writer.file.types, &reader.file.types);
     // Comparing one pair can add others.
     let mut next = 1;
     comparison.fields = 0;
-    while let Some(Some((place, writer, reader))) = comparison.pairs.get(next).cloned() {
+    while let Some(Some((location, writer, reader))) = comparison.pairs.get(next).cloned() {
         if comparison.fields > MOST_FIELDS {
-            comparison.add(&place, DifferenceKind::FieldNamedType);
+            comparison.add(&location, DifferenceKind::FieldNamedType);
         } else {
-            comparison.messages(&place, writer, reader);
+            comparison.messages(&location, writer, reader);
         }
         next += 1;
     }
@@ -106,28 +106,28 @@ fn fields(message: &ProtoMessage) -> FieldsByNumber<'_> {
 }
 
 impl<'a> Comparison<'a> {
-    fn add(&mut self, place: &CompareLocation, kind: DifferenceKind) {
-        let difference = Difference { kind, path: place.path.clone() };
-        self.found.push(PendingDifference { pair: place.pair, difference, only_if: None });
+    fn add(&mut self, location: &CompareLocation, kind: DifferenceKind) {
+        let difference = Difference { kind, path: location.path.clone() };
+        self.found.push(PendingDifference { pair: location.pair, difference, only_if: None });
     }
 
-    fn types(&mut self, place: &CompareLocation, writer: &'a [ProtoType], reader: &'a [ProtoType]) {
+    fn types(&mut self, location: &CompareLocation, writer: &'a [ProtoType], reader: &'a [ProtoType]) {
         let later =
             messages(reader).map(|message| (message.name.as_str(), message)).collect::<HashMap<_, _>>();
         for message in messages(writer) {
-            let place = place.of(&message.name);
+            let location = location.of(&message.name);
             match later.get(message.name.as_str()) {
-                Some(later) => self.messages(&place, message, later),
+                Some(later) => self.messages(&location, message, later),
                 None if message.is_map_entry() => {}
-                None => self.add(&place, DifferenceKind::MessageRemoved),
+                None => self.add(&location, DifferenceKind::MessageRemoved),
             }
         }
     }
 
-    fn messages(&mut self, place: &CompareLocation, writer: &'a ProtoMessage, reader: &'a ProtoMessage) {
+    fn messages(&mut self, location: &CompareLocation, writer: &'a ProtoMessage, reader: &'a ProtoMessage) {
         let (before, after) = (fields(writer), fields(reader));
         self.fields += before.len() + after.len() + 1;
-        self.oneofs(place, &before, reader);
+        self.oneofs(location, &before, reader);
         // Removing a oneof with all its fields does not affect readers.
         let names = reader.oneofs.iter().map(|oneof| oneof.name.as_str()).collect::<HashSet<_>>();
         let gone = writer.oneofs.iter().filter(|oneof| {
@@ -138,26 +138,27 @@ impl<'a> Comparison<'a> {
         for number in before.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
             match (before.get(number), after.get(number)) {
                 (Some((_, Some(oneof))), None) if !gone.contains(oneof) => {
-                    self.add(&place.at(oneof).at(number), DifferenceKind::OneofFieldRemoved);
+                    self.add(&location.at(oneof).at(number), DifferenceKind::OneofFieldRemoved);
                 }
                 (Some((field, None)), None) if field.label == Some(Label::Required) => {
-                    self.add(&place.at(number), DifferenceKind::RequiredFieldRemoved);
+                    self.add(&location.at(number), DifferenceKind::RequiredFieldRemoved);
                 }
                 (None, Some((field, None))) if field.label == Some(Label::Required) => {
-                    self.add(&place.at(number), DifferenceKind::RequiredFieldAdded);
+                    self.add(&location.at(number), DifferenceKind::RequiredFieldAdded);
                 }
                 (Some((before, _)), Some((after, oneof))) => {
-                    let place = oneof.map_or_else(|| place.clone(), |oneof| place.at(oneof)).at(number);
-                    self.kinds(&place, (&before.kind, before.label), (&after.kind, after.label));
+                    let location =
+                        oneof.map_or_else(|| location.clone(), |oneof| location.at(oneof)).at(number);
+                    self.kinds(&location, (&before.kind, before.label), (&after.kind, after.label));
                 }
                 _ => {}
             }
         }
-        self.types(place, &writer.types, &reader.types);
+        self.types(location, &writer.types, &reader.types);
     }
 
     /// Finds fields that could be set together before, and no longer can.
-    fn oneofs(&mut self, place: &CompareLocation, before: &FieldsByNumber, reader: &ProtoMessage) {
+    fn oneofs(&mut self, location: &CompareLocation, before: &FieldsByNumber, reader: &ProtoMessage) {
         for oneof in &reader.oneofs {
             let known = oneof.fields.iter().filter_map(|field| before.get(&field.number));
             let (alone, together): (Vec<_>, Vec<_>) = known.partition(|(_, oneof)| oneof.is_none());
@@ -168,71 +169,76 @@ impl<'a> Comparison<'a> {
                 } else {
                     DifferenceKind::FieldMovedToExistingOneof
                 };
-                self.add(&place.at(&oneof.name), changed);
+                self.add(&location.at(&oneof.name), changed);
             }
         }
     }
 
     fn kinds(
         &mut self,
-        place: &CompareLocation,
+        location: &CompareLocation,
         (before, label_before): (&'a ProtoFieldType, Option<Label>),
         (after, label_after): (&'a ProtoFieldType, Option<Label>),
     ) {
-        let [scope_before, scope_after] = &place.scopes;
+        let [scope_before, scope_after] = &location.scopes;
         let (before, after) = (
             ResolvedType::of(self.writer, scope_before, before),
             ResolvedType::of(self.reader, scope_after, after),
         );
         match (before, after) {
             (ResolvedType::Scalar(before), ResolvedType::Scalar(after)) if before != after => {
-                self.add(place, DifferenceKind::FieldScalarKind);
+                self.add(location, DifferenceKind::FieldScalarKind);
             }
             (ResolvedType::Scalar(scalar), ResolvedType::Scalar(_)) => {
                 let labels = label_before.zip(label_after).is_some_and(|(before, after)| before != after);
                 // For these types, a single value is encoded like a list of one.
                 if labels && scalar != Scalar::StringOrBytes {
-                    self.add(place, DifferenceKind::FieldNumericLabel);
+                    self.add(location, DifferenceKind::FieldNumericLabel);
                 }
             }
             (ResolvedType::Map(key_before, value_before), ResolvedType::Map(key_after, value_after)) => {
-                self.named(place, key_before, key_after);
-                self.named(place, value_before, value_after);
+                self.named(location, key_before, key_after);
+                self.named(location, value_before, value_after);
             }
             (ResolvedType::Message(before), ResolvedType::Message(after)) => {
-                self.message_types(place, before, after)
+                self.message_types(location, before, after)
             }
-            _ => self.add(place, DifferenceKind::FieldKind),
+            _ => self.add(location, DifferenceKind::FieldKind),
         }
     }
 
     /// Compares the types of a map's keys or values.
-    fn named(&mut self, place: &CompareLocation, before: &'a str, after: &'a str) {
-        let [scope_before, scope_after] = &place.scopes;
+    fn named(&mut self, location: &CompareLocation, before: &'a str, after: &'a str) {
+        let [scope_before, scope_after] = &location.scopes;
         let before = ResolvedType::of_name(self.writer, scope_before, before);
         let after = ResolvedType::of_name(self.reader, scope_after, after);
         match (before, after) {
             (ResolvedType::Scalar(before), ResolvedType::Scalar(after)) if before == after => {}
             (ResolvedType::Scalar(_), ResolvedType::Scalar(_)) => {
-                self.add(place, DifferenceKind::FieldScalarKind)
+                self.add(location, DifferenceKind::FieldScalarKind)
             }
             (ResolvedType::Message(before), ResolvedType::Message(after)) => {
-                self.message_types(place, before, after)
+                self.message_types(location, before, after)
             }
-            _ => self.add(place, DifferenceKind::FieldKind),
+            _ => self.add(location, DifferenceKind::FieldKind),
         }
     }
 
-    fn message_types(&mut self, place: &CompareLocation, before: ResolvedName<'a>, after: ResolvedName<'a>) {
+    fn message_types(
+        &mut self,
+        location: &CompareLocation,
+        before: ResolvedName<'a>,
+        after: ResolvedName<'a>,
+    ) {
         let (Some(one), Some(other)) = (before.found, after.found) else {
             if before.name != after.name {
-                self.add(place, DifferenceKind::FieldNamedType);
+                self.add(location, DifferenceKind::FieldNamedType);
             }
             return;
         };
         let local = before.local_name().to_owned();
         if local != after.local_name() {
-            return self.add(place, DifferenceKind::FieldNamedType);
+            return self.add(location, DifferenceKind::FieldNamedType);
         }
         let (TypeDefinition::Message(writer), TypeDefinition::Message(reader)) =
             (one.definition, other.definition)
@@ -246,7 +252,9 @@ impl<'a> Comparison<'a> {
         let names = (before.name, after.name);
         let pair = match self.known.get(&names) {
             Some(pair) => *pair,
-            None if self.pairs.len() >= MOST_PAIRS => return self.add(place, DifferenceKind::FieldNamedType),
+            None if self.pairs.len() >= MOST_PAIRS => {
+                return self.add(location, DifferenceKind::FieldNamedType);
+            }
             None => {
                 let pair = self.pairs.len();
                 let path = format!("#/{}", local.replace('.', "/"));
@@ -256,8 +264,8 @@ impl<'a> Comparison<'a> {
                 pair
             }
         };
-        let difference = Difference { kind: DifferenceKind::FieldNamedType, path: place.path.clone() };
-        self.found.push(PendingDifference { pair: place.pair, difference, only_if: Some(pair) });
+        let difference = Difference { kind: DifferenceKind::FieldNamedType, path: location.path.clone() };
+        self.found.push(PendingDifference { pair: location.pair, difference, only_if: Some(pair) });
     }
 
     /// Propagates differences: a field whose type differs is a difference of its message, transitively.

@@ -20,8 +20,8 @@ const DEEPEST: usize = 100;
 
 impl ProtobufSchema {
     pub(crate) fn decode_as(&self, form: JsonForm, bytes: &[u8]) -> Result<serde_json::Value, Misfit> {
-        let (places, bytes) = places(bytes)?;
-        let kind = self.message(&places)?;
+        let (indexes, bytes) = indexes(bytes)?;
+        let kind = self.message(&indexes)?;
         if cost::of_decoding(&kind, bytes) > cost::MEMORY_MAX {
             let most = cost::MEMORY_MAX >> 20;
             return Err(Misfit(format!(
@@ -44,22 +44,22 @@ impl ProtobufSchema {
     /// Encodes the value as the first top-level message that it matches.
     pub(crate) fn encode(&self, value: &serde_json::Value) -> Result<Vec<u8>, Misfit> {
         let mut first_error = None;
-        for place in 0..self.effective().messages().count().clamp(1, MOST_TRIED) {
-            let message = self.message(&[place])?;
+        for index in 0..self.effective().messages().count().clamp(1, MOST_TRIED) {
+            let message = self.message(&[index])?;
             let mut track = Track::new();
             let tracked = serde_path_to_error::Deserializer::new(value, &mut track);
             match DynamicMessage::deserialize(message.clone(), tracked) {
                 Ok(message) => {
-                    let mut bytes = if place == 0 { vec![0] } else { [number(1), number(place)].concat() };
+                    let mut bytes = if index == 0 { vec![0] } else { [number(1), number(index)].concat() };
                     bytes.extend(message.encode_to_vec());
                     return Ok(bytes);
                 }
                 Err(error) => {
-                    let told = || match unfit(message, value, &track.path()) {
+                    let describe = || match unfit(message, value, &track.path()) {
                         Some(unfit) => format!("{unfit} ({error})"),
                         None => error.to_string(),
                     };
-                    first_error.get_or_insert_with(told);
+                    first_error.get_or_insert_with(describe);
                 }
             }
         }
@@ -80,14 +80,14 @@ impl ProtobufSchema {
     }
 
     /// Returns the message at these indexes.
-    fn message(&self, places: &[usize]) -> Result<MessageDescriptor, Misfit> {
+    fn message(&self, indexes: &[usize]) -> Result<MessageDescriptor, Misfit> {
         let file = self.effective();
         let mut name = file.package.clone().unwrap_or_default();
         let mut types = &file.types;
-        for place in places {
+        for index in indexes {
             let message: &ProtoMessage = messages(types)
-                .nth(*place)
-                .ok_or_else(|| Misfit(format!("the schema has no message at indexes {places:?}")))?;
+                .nth(*index)
+                .ok_or_else(|| Misfit(format!("the schema has no message at indexes {indexes:?}")))?;
             name = within(&name, &message.name);
             types = &message.types;
         }
@@ -143,33 +143,33 @@ fn add_known(pool: &mut DescriptorPool, name: &str) {
 }
 
 /// Splits a payload into its message indexes and the remaining bytes.
-fn places(bytes: &[u8]) -> Result<(Vec<usize>, &[u8]), Misfit> {
-    let cut = || Misfit("the message indexes are truncated".to_owned());
-    let (count, mut rest) = read_number(bytes).ok_or_else(cut)?;
+fn indexes(bytes: &[u8]) -> Result<(Vec<usize>, &[u8]), Misfit> {
+    let truncated = || Misfit("the message indexes are truncated".to_owned());
+    let (count, mut rest) = read_number(bytes).ok_or_else(truncated)?;
     if count == 0 {
         return Ok((vec![0], rest));
     }
-    let mut places = Vec::new();
+    let mut indexes = Vec::new();
     for _ in 0..count {
-        let place;
-        (place, rest) = read_number(rest).ok_or_else(cut)?;
-        places.push(place);
-        if places.len() > DEEPEST {
+        let index;
+        (index, rest) = read_number(rest).ok_or_else(truncated)?;
+        indexes.push(index);
+        if indexes.len() > DEEPEST {
             return Err(Misfit(format!("the message indexes exceed {DEEPEST} levels")));
         }
     }
-    Ok((places, rest))
+    Ok((indexes, rest))
 }
 
 /// Reads a zigzag varint, as Kafka encodes them.
 fn read_number(bytes: &[u8]) -> Option<(usize, &[u8])> {
     let mut number = 0_u64;
-    for (place, byte) in bytes.iter().enumerate().take(5) {
-        number |= u64::from(byte & 127) << (7 * place);
+    for (index, byte) in bytes.iter().enumerate().take(5) {
+        number |= u64::from(byte & 127) << (7 * index);
         if byte & 128 == 0 {
             let is_negative = number & 1 == 1;
             return (!is_negative)
-                .then(|| Some((usize::try_from(number >> 1).ok()?, bytes.get(place + 1..)?)))?;
+                .then(|| Some((usize::try_from(number >> 1).ok()?, bytes.get(index + 1..)?)))?;
         }
     }
     None

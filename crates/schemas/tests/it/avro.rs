@@ -197,13 +197,13 @@ fn apache_avro_answers_the_same() {
     let writing = std::thread::spawn(move || input.write_all(lines.as_bytes()));
     let output = java.wait_with_output().expect("answers");
     writing.join().expect("a thread").expect("a pipe that is read");
-    let answers = String::from_utf8(output.stdout).expect("text");
-    assert_eq!(answers.lines().count(), cases.len());
+    let responses = String::from_utf8(output.stdout).expect("text");
+    assert_eq!(responses.lines().count(), cases.len());
 
     let mut problems = 0;
-    for ((reader, writer), answer) in cases.iter().zip(answers.lines()) {
-        let mut answer = answer.split('\t');
-        let mut next = || answer.next().unwrap_or_default();
+    for ((reader, writer), response) in cases.iter().zip(responses.lines()) {
+        let mut response = response.split('\t');
+        let mut next = || response.next().unwrap_or_default();
         let (text, value, json) = (next(), next(), next());
         let schemas = read(reader).zip(read(writer));
         assert_eq!(schemas.is_none(), text == "refused", "{reader}\n{writer}");
@@ -230,7 +230,7 @@ fn apache_avro_answers_the_same() {
         }
 
         let found = schema.problems_reading(&old);
-        let expected: Vec<&str> = answer.collect();
+        let expected: Vec<&str> = response.collect();
         if expected == ["refused"] {
             // A field of the reader fits two of the writer's.
             assert!(found[0].contains("matches multiple fields"), "{reader}\n{writer}\n{found:?}");

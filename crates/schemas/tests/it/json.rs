@@ -18,7 +18,7 @@ const DRAFTS: [(&str, &str); 5] = [
 
 /// What isn't checked, by words that are in a schema or in the name of its group of tests: references that depend
 /// on how a schema was reached, schemas as values, and vocabularies.
-const LEFT_OUT: [&str; 6] = [
+const SKIPPED: [&str; 6] = [
     "dynamic",
     "$recursiveRef",
     "metaschema",
@@ -74,7 +74,7 @@ fn the_official_tests_pass() {
                     object.entry("$schema").or_insert_with(|| json!(address));
                 }
                 let text = group["schema"].to_string();
-                if LEFT_OUT.iter().any(|word| text.contains(word) || name.contains(word)) {
+                if SKIPPED.iter().any(|word| text.contains(word) || name.contains(word)) {
                     continue;
                 }
                 let remote = text.contains("localhost:1234");

@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 
 use tantivy::aggregation::intermediate_agg_result::IntermediateAggregationResults;
 
-use super::answer::EsRejection;
+use super::response::EsRejection;
 use crate::collect::{parse_rank, rank_text};
 use crate::gather::{Gathered, Search};
 use crate::host::TopicInfo;
-use crate::page::cut_off;
+use crate::page::timed_out;
 use crate::shard::{HitOrder, Rank, RawHit, ShardRequest};
 
 /// The combined result of all topics.
@@ -23,7 +23,7 @@ pub(crate) struct MultiTopicResult {
     pub(crate) partitions: (usize, usize),
     pub(crate) problems: Vec<String>,
     /// Whether the byte limit reduced the hits below the requested number.
-    pub(crate) is_cut: bool,
+    pub(crate) is_truncated: bool,
 }
 
 /// A hit's position in the order across all topics.
@@ -83,7 +83,7 @@ impl Search {
             all.partitions.0 += topic.replicas.len();
             let left = timeout.saturating_sub(began.elapsed());
             if left.is_zero() && index > 0 {
-                counts.add_problem(cut_off(request.timeout_ms));
+                counts.add_problem(timed_out(request.timeout_ms));
                 continue;
             }
             let one = ShardRequest {
@@ -105,7 +105,7 @@ impl Search {
                     "cannot merge the aggregations of the topics: {problem}"
                 )));
             }
-            if page.is_cut {
+            if page.is_truncated {
                 upto = upto.into_iter().chain(found.upto).min();
             }
             all.hits.extend(found.hits.into_iter().map(|hit| (index, hit)));
@@ -125,7 +125,7 @@ impl Search {
         }
         if let Some(upto) = upto {
             all.hits.retain(|(_, hit)| hit.rank <= upto);
-            all.is_cut = all.hits.len() < request.limit;
+            all.is_truncated = all.hits.len() < request.limit;
         }
         all.aggregations = counts.aggregations;
         all.problems = counts.problems;

@@ -10,7 +10,7 @@ use super::formats::DateFormats;
 use super::object::{Object, object, scalar, short};
 use super::query::{Queries, QueryBudget, target, zone};
 use super::results::{AggregationKind, AggregationPlan, BucketDateFormat};
-use crate::ask::column;
+use crate::api::column;
 use crate::execute::BUCKETS_MAX;
 use crate::fields::EXACT;
 use crate::query::{Ast, QueryTarget};
@@ -515,7 +515,7 @@ fn ranges(options: &mut Object<'_>, request: &mut Map<String, Value>) -> Result<
     let path = options.at("ranges");
     let list = options.take("ranges").and_then(Value::as_array).filter(|list| !list.is_empty());
     let list = list.ok_or_else(|| EsError::new(&path, "expected an array of ranges"))?;
-    let (mut asked, mut ranges) = (Vec::new(), Vec::new());
+    let (mut requested, mut ranges) = (Vec::new(), Vec::new());
     for (index, range) in list.iter().enumerate() {
         let path = format!("{path}[{index}]");
         object(range, &path, |range| {
@@ -541,10 +541,10 @@ fn ranges(options: &mut Object<'_>, request: &mut Map<String, Value>) -> Result<
                 }
             }
             ranges.push(Value::Object(one));
-            asked.push(shown);
+            requested.push(shown);
             Ok(())
         })?;
     }
     request.insert("ranges".to_owned(), Value::Array(ranges));
-    Ok(AggregationKind::Ranges { keyed, asked })
+    Ok(AggregationKind::Ranges { keyed, requested })
 }

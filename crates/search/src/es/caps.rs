@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use serde_json::{Map, Value, json};
 
 use super::EsError;
-use super::answer::EsRejection;
 use super::body::of_every_route;
 use super::indices::IndicesOptions;
 use super::object::object;
+use super::response::EsRejection;
 use super::show::matches;
 use crate::document::{Paths, kinds};
 use crate::fields::VALUE_ROOT;
@@ -129,7 +129,7 @@ impl Search {
     /// Handles `_cluster/health` for the searchable topics. The status is 408 if the health does not reach the level
     /// that the client waits for.
     pub(crate) async fn es_health(self: &Arc<Self>, parameters: &Value) -> Result<(u16, Value), EsRejection> {
-        let (wanted, patience) = object(parameters, "", |url| {
+        let (wanted, max_wait) = object(parameters, "", |url| {
             url.without_effect(&["local", "master_timeout"]);
             url.only("level", &["cluster"], "")?;
             of_every_route(url)?;
@@ -152,7 +152,7 @@ impl Search {
         let began = Instant::now();
         loop {
             let (status, mut health) = self.health();
-            let timed_out = status < wanted && began.elapsed() >= patience;
+            let timed_out = status < wanted && began.elapsed() >= max_wait;
             if status >= wanted || timed_out {
                 if let Some(entries) = health.as_object_mut() {
                     entries.insert("timed_out".to_owned(), json!(timed_out));
@@ -183,8 +183,8 @@ impl Search {
             mine.filter(|topic| engine.shared.topic(&topic.id).is_none_or(|known| known.snapshot.is_none()))
                 .count()
         };
-        let opening = self.engine.as_deref().map_or(0, is_open);
-        let (status, name) = match (lost, opening) {
+        let initializing = self.engine.as_deref().map_or(0, is_open);
+        let (status, name) = match (lost, initializing) {
             _ if !self.host.is_ready() || lost > 0 => (0, "red"),
             (_, 0) => (2, "green"),
             _ => (1, "yellow"),
@@ -199,7 +199,7 @@ impl Search {
             "active_primary_shards": active,
             "active_shards": copies,
             "relocating_shards": 0,
-            "initializing_shards": opening,
+            "initializing_shards": initializing,
             "unassigned_shards": lost,
             "delayed_unassigned_shards": 0,
             "number_of_pending_tasks": 0,

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::EsError;
-use super::answer::EsRejection;
 use super::object::Object;
+use super::response::EsRejection;
 use super::show::{NAMES_MAX, matches};
 use crate::gather::Search;
 use crate::host::TopicInfo;

@@ -5,7 +5,6 @@
 
 mod across;
 mod aggregations;
-mod answer;
 mod body;
 mod caps;
 mod formats;
@@ -13,16 +12,17 @@ mod highlight;
 mod indices;
 mod object;
 mod query;
+mod response;
 mod results;
 mod routes;
 mod show;
 mod simple;
 
-#[cfg(test)]
-pub(crate) use answer::EsRejection;
 pub(crate) use body::Body;
 #[cfg(test)]
 pub(crate) use object::parameters;
+#[cfg(test)]
+pub(crate) use response::EsRejection;
 pub(crate) use routes::add;
 
 /// Formats a time in ISO 8601.

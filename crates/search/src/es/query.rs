@@ -21,7 +21,7 @@ const NAME_BYTES_MAX: usize = 1 << 10;
 /// The memory limit of a parsed query, in bytes. A few kilobytes of words and fields can expand to millions of pairs.
 const BYTES_MAX: usize = 8 << 20;
 /// The memory limit of a query during execution, on a topic with the maximum number of fields.
-const ANSWERED_BYTES_MAX: usize = 64 << 20;
+const EXECUTION_BYTES_MAX: usize = 64 << 20;
 
 const KINDS: &str = "match_all, match_none, match, match_phrase, multi_match, term, terms, ids, range, exists, prefix, fuzzy, \
                      bool, constant_score, query_string or simple_query_string";
@@ -52,7 +52,7 @@ impl Queries {
     /// Parses a query.
     pub(crate) fn read(self, value: &Value, path: &str, depth: usize) -> Result<Ast, EsError> {
         let ast = self.read_any(value, path, depth)?;
-        if ast.bytes(PATHS_MAX) > ANSWERED_BYTES_MAX {
+        if ast.bytes(PATHS_MAX) > EXECUTION_BYTES_MAX {
             return Err(too_large(path));
         }
         Ok(ast)

@@ -38,7 +38,7 @@ pub(crate) enum AggregationKind {
     /// The requested buckets, in their order.
     Ranges {
         keyed: bool,
-        asked: Vec<Map<String, Value>>,
+        requested: Vec<Map<String, Value>>,
     },
     /// One number. Timestamps arrive in nanoseconds and are converted to milliseconds.
     Number {
@@ -173,12 +173,12 @@ impl AggregationPlan {
                 });
                 if *is_down { gathered(all.rev(), *keyed) } else { gathered(all, *keyed) }
             }
-            AggregationKind::Ranges { keyed, asked } => {
+            AggregationKind::Ranges { keyed, requested } => {
                 let by_place: BTreeMap<&str, &Value> = buckets
                     .iter()
                     .filter_map(|bucket| Some((bucket.get("key")?.as_str()?, bucket)))
                     .collect();
-                let all = asked.iter().enumerate().map(|(index, shown)| {
+                let all = requested.iter().enumerate().map(|(index, shown)| {
                     let mut bucket = match by_place.get(index.to_string().as_str()) {
                         Some(bucket) => self.bucket(bucket, typed),
                         None => Map::from_iter([("doc_count".to_owned(), json!(0))]),
@@ -259,8 +259,8 @@ mod tests {
     #[test]
     fn each_of_many_ranges_is_found_at_once() {
         let count = 50_000;
-        let asked = (0..count).map(|at| Map::from_iter([("from".to_owned(), json!(at))])).collect();
-        let kind = AggregationKind::Ranges { keyed: false, asked };
+        let requested = (0..count).map(|at| Map::from_iter([("from".to_owned(), json!(at))])).collect();
+        let kind = AggregationKind::Ranges { keyed: false, requested };
         let plan = AggregationPlan {
             path: None,
             name: "range".to_owned(),

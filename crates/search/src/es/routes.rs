@@ -13,9 +13,9 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 use tokio::task::JoinSet;
 
-use super::answer::{EsRejection, response_bytes};
 use super::indices::names;
 use super::object::{object, parameters};
+use super::response::{EsRejection, response_bytes};
 use crate::gather::Search;
 
 /// Clients check this header before they continue.
@@ -300,7 +300,7 @@ impl Search {
         loop {
             for (place, pair) in waiting.by_ref().take(SEARCHES_AT_ONCE - running.len()) {
                 let [header, body] = pair else { continue };
-                let asked = match bytes < bytes_max {
+                let searched = match bytes < bytes_max {
                     true => header_of(header, index, &common).and_then(|header| Ok((header, read(body)?))),
                     false => Err(EsRejection::of_limit(format!(
                         "the earlier responses of this _msearch exceed {bytes_max} bytes \
@@ -309,7 +309,7 @@ impl Search {
                 };
                 let search = self.clone();
                 running.spawn(async move {
-                    let found = match asked {
+                    let found = match searched {
                         Ok(((index, parameters), body)) => search.es_search(&index, &body, &parameters).await,
                         Err(refusal) => Err(refusal),
                     };

@@ -280,8 +280,9 @@ mod tests {
     #[test]
     fn fields_are_shown_by_themselves() {
         let mut shown = HitProjection::default();
-        let asked = json!(["user.name.keyword", "tags.*", {"field": "at", "format": "epoch_millis"}, "user"]);
-        shown.add_fields(&asked, "fields").unwrap();
+        let requested =
+            json!(["user.name.keyword", "tags.*", {"field": "at", "format": "epoch_millis"}, "user"]);
+        shown.add_fields(&requested, "fields").unwrap();
         let mut source = source();
         source.insert("at".to_owned(), json!("1970-01-01T00:00:01Z"));
         let expected = json!({"user.name.keyword": ["Ann"], "tags.a": [1], "tags.b": [2, 3], "at": ["1000"]});

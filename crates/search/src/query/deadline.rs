@@ -15,29 +15,29 @@ const LOOK_EVERY: u32 = 1024;
 #[derive(Debug)]
 pub(crate) struct QueryDeadline {
     at: Instant,
-    cut: AtomicBool,
+    deadline: AtomicBool,
 }
 
 impl QueryDeadline {
     pub(crate) fn new(at: Instant) -> Arc<Self> {
-        Arc::new(Self { at, cut: AtomicBool::new(false) })
+        Arc::new(Self { at, deadline: AtomicBool::new(false) })
     }
 
     /// Returns true once the deadline has passed.
     pub(crate) fn is_over(&self) -> bool {
-        if self.was_cut() {
+        if self.has_timed_out() {
             return true;
         }
         let over = Instant::now() >= self.at;
         if over {
-            self.cut.store(true, Ordering::Relaxed);
+            self.deadline.store(true, Ordering::Relaxed);
         }
         over
     }
 
     /// Returns whether the query timed out.
-    pub(crate) fn was_cut(&self) -> bool {
-        self.cut.load(Ordering::Relaxed)
+    pub(crate) fn has_timed_out(&self) -> bool {
+        self.deadline.load(Ordering::Relaxed)
     }
 }
 
@@ -45,7 +45,7 @@ impl QueryDeadline {
 #[derive(Clone)]
 pub(crate) struct TimeLimitedQuery {
     pub(crate) query: Arc<dyn Query>,
-    pub(crate) cut: Arc<QueryDeadline>,
+    pub(crate) deadline: Arc<QueryDeadline>,
 }
 
 impl fmt::Debug for TimeLimitedQuery {
@@ -56,22 +56,22 @@ impl fmt::Debug for TimeLimitedQuery {
 
 impl Query for TimeLimitedQuery {
     fn weight(&self, scoring: EnableScoring<'_>) -> tantivy::Result<Box<dyn Weight>> {
-        Ok(Box::new(LimitedWeight { weight: self.query.weight(scoring)?, cut: self.cut.clone() }))
+        Ok(Box::new(LimitedWeight { weight: self.query.weight(scoring)?, deadline: self.deadline.clone() }))
     }
 }
 
 struct LimitedWeight {
     weight: Box<dyn Weight>,
-    cut: Arc<QueryDeadline>,
+    deadline: Arc<QueryDeadline>,
 }
 
 impl Weight for LimitedWeight {
     fn scorer(&self, reader: &SegmentReader, boost: Score) -> tantivy::Result<Box<dyn Scorer>> {
-        if self.cut.is_over() {
+        if self.deadline.is_over() {
             return Ok(Box::new(EmptyScorer));
         }
         let scorer = self.weight.scorer(reader, boost)?;
-        Ok(Box::new(LimitedScorer { scorer, cut: self.cut.clone(), seen: 0, over: false }))
+        Ok(Box::new(LimitedScorer { scorer, deadline: self.deadline.clone(), seen: 0, over: false }))
     }
 
     fn explain(&self, reader: &SegmentReader, doc: DocId) -> tantivy::Result<Explanation> {
@@ -81,7 +81,7 @@ impl Weight for LimitedWeight {
 
 struct LimitedScorer {
     scorer: Box<dyn Scorer>,
-    cut: Arc<QueryDeadline>,
+    deadline: Arc<QueryDeadline>,
     seen: u32,
     over: bool,
 }
@@ -92,7 +92,7 @@ impl LimitedScorer {
         self.seen += documents;
         if self.seen >= LOOK_EVERY {
             self.seen = 0;
-            self.over |= self.cut.is_over();
+            self.over |= self.deadline.is_over();
         }
         self.over
     }

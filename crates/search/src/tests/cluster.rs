@@ -30,7 +30,7 @@ async fn every_node_finds_the_same() {
         highlight: true,
         ..query("word:w* AND n:[3 TO 25]")
     };
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for node in [&one, &two] {
         let mut request = request.clone();
         let mut hits = Vec::new();
@@ -41,14 +41,14 @@ async fn every_node_finds_the_same() {
             match answer.next {
                 Some(ref next) => request.cursor = Some(next.clone()),
                 None => {
-                    answers.push((hits, answer.terms, answer.histogram));
+                    responses.push((hits, answer.terms, answer.histogram));
                     break;
                 }
             }
         }
     }
-    assert_eq!(answers[0].0.len(), 23);
-    assert_eq!(answers[0], answers[1]);
+    assert_eq!(responses[0].0.len(), 23);
+    assert_eq!(responses[0], responses[1]);
     for node in [&one, &two] {
         assert_eq!(node.search.latest("logs", "k28").await.unwrap().record.timestamp, 1028);
         let records = node.search.records("logs", 1, ReadStart::Offset(4), 3, usize::MAX).await.unwrap();

@@ -5,13 +5,13 @@ use crate::es::{EsRejection, parameters};
 
 /// Asks once everything is indexed.
 async fn ask(node: &Node, index: &str, body: Value, url: &str) -> Value {
-    match try_ask(node, index, body.clone(), url).await {
+    match try_es_search(node, index, body.clone(), url).await {
         Ok(found) => found,
         Err(refusal) => panic!("{body} {url}: {}", refusal.reason),
     }
 }
 
-async fn try_ask(node: &Node, index: &str, body: Value, url: &str) -> Result<Value, EsRejection> {
+async fn try_es_search(node: &Node, index: &str, body: Value, url: &str) -> Result<Value, EsRejection> {
     node.search.es_search(index, &body, &parameters(url)?).await
 }
 
@@ -139,11 +139,12 @@ async fn what_is_not_known_is_refused_by_its_name() {
             "extended_bounds",
         ),
     ] {
-        let refusal = try_ask(&node, "logs", body.clone(), url).await.expect_err(&format!("{body} {url}"));
+        let refusal =
+            try_es_search(&node, "logs", body.clone(), url).await.expect_err(&format!("{body} {url}"));
         assert_eq!(refusal.status, 400, "{body} {url}: {}", refusal.reason);
         assert!(refusal.reason.contains(name), "{body} {url}: {}", refusal.reason);
     }
-    let refusal = try_ask(&node, "nothing", json!({}), "").await.unwrap_err();
+    let refusal = try_es_search(&node, "nothing", json!({}), "").await.unwrap_err();
     assert_eq!((refusal.status, refusal.kind), (404, "index_not_found_exception"));
 }
 
@@ -174,7 +175,7 @@ async fn pages_go_on_to_the_end() {
         assert_eq!(seen, (0..50).rev().collect::<Vec<i64>>(), "search_after: {is_after}");
     }
     // A page that can't be complete is refused, not cut.
-    let refusal = try_ask(&node, "logs", json!({"size": 50}), "").await.unwrap_err();
+    let refusal = try_es_search(&node, "logs", json!({"size": 50}), "").await.unwrap_err();
     assert!(
         refusal.status == 429 && refusal.reason.contains("search.answer.max.bytes"),
         "{}",
@@ -267,7 +268,7 @@ async fn more_empty_buckets_than_can_be_counted_are_refused() {
     }
     let node = ready(&fake).await;
     let per = |step: f64| json!({"size": 0, "aggs": {"a": {"histogram": {"field": "n", "interval": step}}}});
-    let refusal = try_ask(&node, "logs", per(1.0), "").await.unwrap_err();
+    let refusal = try_es_search(&node, "logs", per(1.0), "").await.unwrap_err();
     assert!(refusal.status == 429 && refusal.reason.contains("search.memory"), "{}", refusal.reason);
     let found = ask(&node, "logs", per(1e17), "").await;
     let buckets = found["aggregations"]["a"]["buckets"].as_array().unwrap();
@@ -308,10 +309,11 @@ async fn several_topics_are_searched_as_one() {
         other.add(0, None, Some("{\"o\":1}"), 1);
     }
     let node = ready(&fake).await;
-    let count =
-        async |index: &str| try_ask(&node, index, json!({"size": 0}), "").await.map(|found| total(&found));
+    let count = async |index: &str| {
+        try_es_search(&node, index, json!({"size": 0}), "").await.map(|found| total(&found))
+    };
     let began = Instant::now();
-    while count("_all").await != Ok(30) && began.elapsed() < PATIENCE {
+    while count("_all").await != Ok(30) && began.elapsed() < TIMEOUT {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     for (index, expected) in
@@ -322,7 +324,10 @@ async fn several_topics_are_searched_as_one() {
     assert_eq!(count("logs,nothing").await.unwrap_err().status, 404);
     let url = "ignore_unavailable=true";
     assert_eq!(total(&ask(&node, "logs,nothing", json!({"size": 0}), url).await), 10);
-    assert_eq!(try_ask(&node, "x*", json!({}), "allow_no_indices=false").await.unwrap_err().status, 404);
+    assert_eq!(
+        try_es_search(&node, "x*", json!({}), "allow_no_indices=false").await.unwrap_err().status,
+        404
+    );
     // Several records have the same time. None may be lost between two pages, and none may come twice.
     let (mut seen, mut after) = (Vec::new(), Value::Null);
     loop {

@@ -215,7 +215,7 @@ async fn an_index_that_could_not_be_opened_is_opened_later() {
     let shared = &node.search.engine.as_ref().unwrap().shared;
     let began = Instant::now();
     while shared.topic(&fake.id()).is_none_or(|known| known.problem.is_none()) {
-        assert!(began.elapsed() < PATIENCE);
+        assert!(began.elapsed() < TIMEOUT);
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     fs::remove_file(&obstacle).unwrap();
@@ -254,7 +254,7 @@ fn the_thread_rests_while_the_disk_is_full() {
         snapshot.is_some_and(|snapshot| snapshot.searcher.num_docs() == 1)
     };
     while !is_indexed(&indexer) {
-        assert!(began.elapsed() < PATIENCE);
+        assert!(began.elapsed() < TIMEOUT);
         std::thread::sleep(Duration::from_millis(20));
         indexer.round();
     }
@@ -281,7 +281,7 @@ fn a_commit_that_fails_while_another_topic_waits_for_the_memory_loses_nothing() 
         if snapshot.state.partitions.get(&0).is_some_and(|state| state.next == 1) {
             break snapshot.searcher.num_docs();
         }
-        assert!(began.elapsed() < PATIENCE);
+        assert!(began.elapsed() < TIMEOUT);
         std::thread::sleep(Duration::from_millis(20));
     };
     assert_eq!(found, 1);
@@ -298,7 +298,7 @@ async fn an_index_goes_with_its_topic() {
     assert!(dir.exists());
     fake.change(|topic| topic.enabled = false);
     let began = Instant::now();
-    while dir.exists() && began.elapsed() < PATIENCE {
+    while dir.exists() && began.elapsed() < TIMEOUT {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     assert!(!dir.exists());

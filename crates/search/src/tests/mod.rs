@@ -19,7 +19,7 @@ use crate::{Options, Search};
 use fake::Fake;
 
 /// How long a test waits for an expected result. A busy machine is slow.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) struct Node {
     pub(crate) fake: Arc<Fake>,
@@ -69,8 +69,8 @@ impl Node {
         loop {
             let answer = self.search.search("logs", request.clone()).await;
             match answer {
-                Ok(answer) if is_good(&answer) || began.elapsed() > PATIENCE => return answer,
-                Err(error) if began.elapsed() > PATIENCE => panic!("{error:?}"),
+                Ok(answer) if is_good(&answer) || began.elapsed() > TIMEOUT => return answer,
+                Err(error) if began.elapsed() > TIMEOUT => panic!("{error:?}"),
                 _ => tokio::time::sleep(Duration::from_millis(20)).await,
             }
         }

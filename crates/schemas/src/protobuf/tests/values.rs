@@ -79,13 +79,13 @@ fn what_does_not_fit_is_refused_with_the_reason() {
     let schema = parsed(
         "syntax = \"proto3\"; message A { map<string, B> b = 1; } message B { repeated int32 some_n = 1; }",
     );
-    for (value, says) in [
+    for (value, expected) in [
         (json!({"b": {"k": {"someN": [1, "x"]}}}), "b.k.someN[1]: \"x\" is no int32 ("),
         (json!({"b": {"k": {"some_n": [1.5]}}}), "b.k.some_n[0]: 1.5 is no int32 ("),
         (json!({"b": {"k": {"n": 1}}}), "b.k: {\"n\":1} is no B ("),
     ] {
         let error = schema.encode(&value).unwrap_err().0;
-        assert!(error.starts_with(says), "{error}");
+        assert!(error.starts_with(expected), "{error}");
     }
 }
 

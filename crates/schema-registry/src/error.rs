@@ -122,9 +122,9 @@ impl Refusal {
         )
     }
 
-    pub(crate) fn incompatible(subject: &str, misfit: Incompatibility) -> Self {
-        let words = misfit.in_words();
-        let details = misfit.messages().join(", ");
+    pub(crate) fn incompatible(subject: &str, incompatibility: Incompatibility) -> Self {
+        let words = incompatibility.in_words();
+        let details = incompatibility.messages().join(", ");
         let message =
             format!("the schema is incompatible with earlier versions of '{subject}', details: [{details}]");
         Self { words, ..Self::new(40901, message) }

@@ -15,7 +15,7 @@ use crate::host::TopicInfo;
 use crate::model::{
     KeyResponse, RecordsResponse, SearchRequest, SearchResponse, Sort, TermBucket, Terms, TimeBucket,
 };
-use crate::page::{HitPage, cut_off};
+use crate::page::{HitPage, timed_out};
 use crate::query::{Ast, HighlightOptions, HighlightTerms, QueryTarget, parse};
 use crate::render;
 use crate::shard::{HitOrder, Rank, RawHit, ReadStart, RecordsRequest, ShardError, ShardRequest};
@@ -172,7 +172,7 @@ impl Search {
         let topic = self.find_searched(topic)?;
         let began = Instant::now();
         let timeout_ms = self.options.timeout_ms;
-        let mut asked = ShardRequest {
+        let mut shard_request = ShardRequest {
             partitions: partitions(&topic, &[])?,
             order: HitOrder::Offset,
             limit: KEY_HITS,
@@ -183,7 +183,7 @@ impl Search {
         // In each partition, the latest record has the highest offset. A partition with lower offsets may sort after
         // all the records of another one.
         loop {
-            let some = self.gather(&topic, &asked).await.map_err(api_error)?;
+            let some = self.gather(&topic, &shard_request).await.map_err(api_error)?;
             some.problems.into_iter().for_each(|problem| found.add_problem(problem));
             if found.index.is_empty() {
                 found.index = some.index;
@@ -191,22 +191,22 @@ impl Search {
             for RawHit { record, .. } in some.hits {
                 // Long keys can share a term, so compare the record's key.
                 if record.key.as_deref() == Some(key.as_bytes())
-                    && asked.partitions.contains(&record.partition)
+                    && shard_request.partitions.contains(&record.partition)
                 {
-                    asked.partitions.retain(|partition| *partition != record.partition);
+                    shard_request.partitions.retain(|partition| *partition != record.partition);
                     latest.push(record);
                 }
             }
-            asked.after = some.upto;
-            if some.upto.is_none() || asked.partitions.is_empty() {
+            shard_request.after = some.upto;
+            if some.upto.is_none() || shard_request.partitions.is_empty() {
                 break;
             }
             let spent = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
             if spent >= timeout_ms {
-                found.add_problem(cut_off(timeout_ms));
+                found.add_problem(timed_out(timeout_ms));
                 break;
             }
-            asked.timeout_ms = timeout_ms - spent;
+            shard_request.timeout_ms = timeout_ms - spent;
         }
         let Gathered { index, problems, .. } = found;
         let newest = latest.into_iter().max_by_key(|record| (record.timestamp, record.offset));

@@ -5,9 +5,9 @@ use chronik_access::{CLUSTER_NAME, Operation, ResourceKind};
 use chronik_http::Asker;
 
 use crate::contract::Reference;
+use crate::error::Refusal;
 use crate::names::{seen_from, topic};
 use crate::parser::check_reference_count;
-use crate::refusal::Refusal;
 use crate::state::{RegistryState, SchemaVersion};
 
 /// The permissions of a request's principal.

@@ -20,7 +20,7 @@ use crate::document::Paths;
 use crate::gather::{Search, now_ms};
 use crate::host::TopicInfo;
 use crate::model::Record;
-use crate::page::{is_cut_off, is_left_out};
+use crate::page::{is_aggregations_omitted, is_timeout};
 use crate::query::{Ast, HighlightTerms};
 use crate::render;
 use crate::shard::{HitOrder, RawHit, ShardError, ShardRequest};
@@ -116,7 +116,7 @@ impl Search {
         let request = self.request_of(&body, order, query);
         let after = after(&body)?;
         let found = self.window(&topics, &request, &body, after).await?;
-        if found.is_cut {
+        if found.is_truncated {
             return Err(EsRejection::of_limit(format!(
                 "the records of {} of the {} hits already exceed {} bytes (search.answer.max.bytes): \
                  request fewer hits, or disable _source",
@@ -125,7 +125,7 @@ impl Search {
                 self.options.answer_bytes
             )));
         }
-        if let Some(problem) = found.problems.iter().find(|problem| is_left_out(problem)) {
+        if let Some(problem) = found.problems.iter().find(|problem| is_aggregations_omitted(problem)) {
             return Err(EsRejection::of_limit(problem.clone()));
         }
         if shape.whole
@@ -160,7 +160,7 @@ impl Search {
         }
         let mut answer = json!({
             "took": u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX),
-            "timed_out": found.problems.iter().any(|problem| is_cut_off(problem)),
+            "timed_out": found.problems.iter().any(|problem| is_timeout(problem)),
             "_shards": shards(&found),
             "hits": hits,
         });
@@ -335,11 +335,11 @@ fn after(body: &Body) -> Result<Option<MultiTopicCursor>, EsError> {
 }
 
 fn total(total: Total, found: &MultiTopicResult, shape: ResponseOptions) -> Option<Value> {
-    let is_cut = found.problems.iter().any(|problem| is_cut_off(problem));
+    let is_truncated = found.problems.iter().any(|problem| is_timeout(problem));
     let (value, relation) = match total {
         Total::None => return shape.total_as_number.then(|| json!(-1)),
         Total::UpTo(most) if found.count > most as u64 => (most as u64, "gte"),
-        _ => (found.count, if is_cut { "gte" } else { "eq" }),
+        _ => (found.count, if is_truncated { "gte" } else { "eq" }),
     };
     Some(if shape.total_as_number { json!(value) } else { json!({"value": value, "relation": relation}) })
 }
