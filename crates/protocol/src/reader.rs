@@ -502,7 +502,7 @@ mod tests {
             Ok(true)
         });
         assert_eq!((result, seen, r.remaining()), (Ok(()), 7, 1));
-        // The field wants two bytes, the tag gives it one although the frame has more.
+        // The field needs two bytes, but the tag declares one, although the frame has more.
         let result = reader(&[1, 1, 1, 0, 7]).tagged(true, "f", |r, _| r.i16("f.one").map(|_| true));
         assert_eq!(result, Err(DecodeError::Truncated { field: "f.one", needed: 2, remaining: 1 }));
         let result = reader(&[1, 1, 3, 0, 7, 0]).tagged(true, "f", |r, _| r.i16("f.one").map(|_| true));

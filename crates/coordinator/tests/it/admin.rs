@@ -140,7 +140,7 @@ fn a_group_is_deleted_with_its_offsets_once_that_is_in_the_log() {
     assert_eq!(h.coordinator.topics().count(), 0);
 }
 
-/// With the whole filter compared with each group, this would take minutes.
+/// Comparing the whole filter with each group would take minutes.
 #[test]
 fn a_long_filter_does_not_hold_up_the_groups() {
     let mut h = Harness::new();

@@ -4,7 +4,7 @@ use chronik_coordinator::*;
 
 use crate::harness::*;
 
-/// The reasons that were given since this was last asked, in words.
+/// Returns the departure reasons reported since the last call, as text.
 fn reasons(h: &mut Harness) -> Vec<String> {
     std::mem::take(&mut h.gone).iter().map(|gone| gone.why.to_string()).collect()
 }
@@ -25,7 +25,7 @@ fn who_leaves_says_why() {
     let gone = &h.gone[0];
     assert_eq!((&*gone.group, &gone.member, gone.generation), (GROUP, &ids[1], 1));
     assert!(gone.client_host.starts_with('/') && !gone.client_id.is_empty());
-    // What a client says can't pass for another line of the log.
+    // A client-supplied reason cannot forge a log line.
     assert_eq!(
         reasons(&mut h),
         ["the member left the group: \"closed\\nERROR\"", "the member left the group"]
@@ -45,7 +45,7 @@ fn who_is_silent_or_late_is_named() {
         reasons(&mut h),
         ["session timed out: no heartbeat for 10000 ms (the client's session.timeout.ms)"]
     );
-    // The others have to join again. One does, the other one only sends a heartbeat.
+    // The other members must rejoin. One does, while the other only sends heartbeats.
     assert_eq!(h.state(), Some(GroupState::PreparingRebalance));
     h.send(rejoin(0, &ids[0]));
     for _ in 0..2 * REBALANCE_MS / SESSION_MS {
@@ -54,7 +54,7 @@ fn who_is_silent_or_late_is_named() {
     }
     assert_eq!(h.gone.iter().map(|gone| &gone.member).collect::<Vec<_>>(), [&ids[1]]);
     assert!(reasons(&mut h)[0].starts_with("the member did not rejoin within 60000 ms"));
-    // And that one never asks for its assignment.
+    // The member that rejoined never sends SyncGroup.
     for _ in 0..2 * REBALANCE_MS / SESSION_MS {
         h.send(heartbeat(&ids[0], 2));
         h.pass(SESSION_MS as u64 / 2);

@@ -1,4 +1,4 @@
-//! Offsets and groups that expire (KIP-211).
+//! Expiry of offsets and groups (KIP-211).
 
 use chronik_base::ErrorCode;
 use chronik_coordinator::*;
@@ -7,7 +7,7 @@ use crate::harness::*;
 
 const MINUTE: u64 = 60_000;
 
-/// Offsets expire after ten minutes, looked for every minute.
+/// Creates a harness in which offsets expire after ten minutes, with a scan every minute.
 fn harness() -> Harness {
     Harness::with(CoordinatorConfig {
         offsets_retention_ms: 10 * MINUTE as i64,
@@ -21,7 +21,7 @@ fn committed(h: &mut Harness, request: OffsetCommitRequest) {
     h.persist_all(actions);
 }
 
-/// Lets time pass and carries out the writes.
+/// Advances time and completes the resulting writes.
 fn pass(h: &mut Harness, ms: u64) {
     let actions = h.pass(ms);
     h.persist_all(actions);

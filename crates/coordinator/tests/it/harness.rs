@@ -1,4 +1,4 @@
-//! A coordinator with a clock that the test moves, and short ways to say things.
+//! A coordinator with a test-controlled clock, and helper functions.
 
 use std::sync::Arc;
 
@@ -11,19 +11,19 @@ pub const START_WALL_MS: i64 = 1_700_000_000_000;
 pub const SESSION_MS: i32 = 10_000;
 pub const REBALANCE_MS: i32 = 60_000;
 
-/// What a consumer of topic `t` sends as its metadata.
+/// The subscription metadata of a consumer of topic `t`.
 pub const SUBSCRIBED_TO_T: &[u8] = b"\0\0\0\0\0\x01\0\x01t";
 
 pub struct Harness {
     pub coordinator: GroupCoordinator,
     pub now: Now,
-    /// Members that have left since this was last taken. They are not among the other actions.
+    /// The departures since this was last drained. They are filtered out of the returned actions.
     pub gone: Vec<Departure>,
     next_request: u64,
 }
 
 impl Harness {
-    /// An empty coordinator that has loaded; the first rebalance waits 50 ms.
+    /// Creates an empty, loaded coordinator with an initial rebalance delay of 50 ms.
     pub fn new() -> Self {
         Self::with(CoordinatorConfig::default())
     }
@@ -34,7 +34,7 @@ impl Harness {
         harness
     }
 
-    /// A coordinator that is still to be loaded.
+    /// Creates a coordinator in the loading state.
     pub fn loading(config: CoordinatorConfig) -> Self {
         let now = Now { monotonic_ms: 1_000, wall_ms: START_WALL_MS };
         Self { coordinator: GroupCoordinator::new(config), now, gone: Vec::new(), next_request: 0 }
@@ -60,19 +60,19 @@ impl Harness {
         actions
     }
 
-    /// Sends a request; the next one after request n is named n + 1.
+    /// Sends a request. Request ids are consecutive.
     pub fn send(&mut self, request: Request) -> Vec<Action> {
         self.next_request += 1;
         let id = RequestId(self.next_request);
         self.handle(Event::Request { id, request })
     }
 
-    /// The name of the request that was sent last.
+    /// Returns the id of the last request sent.
     pub fn last(&self) -> RequestId {
         RequestId(self.next_request)
     }
 
-    /// Lets time pass, with a tick at each deadline on the way.
+    /// Advances time, with a tick at each deadline on the way.
     pub fn pass(&mut self, ms: u64) -> Vec<Action> {
         let end = self.now.monotonic_ms + ms;
         let mut actions = Vec::new();
@@ -98,7 +98,7 @@ impl Harness {
         self.handle(Event::Persisted { token: WriteToken(token), result: Err(error) })
     }
 
-    /// Carries out every write among the actions; the actions that follow are added.
+    /// Completes every write among the actions, and appends the resulting actions.
     pub fn persist_all(&mut self, actions: Vec<Action>) -> Vec<Action> {
         let mut all = Vec::new();
         let mut todo = std::collections::VecDeque::from(actions);
@@ -111,7 +111,7 @@ impl Harness {
         all
     }
 
-    /// Joins as a new member by KIP-394 and returns its id. The join waits for the rebalance to end.
+    /// Joins as a new member (KIP-394) and returns its id. The JoinGroup request waits for the rebalance to complete.
     pub fn new_member(&mut self, request: JoinGroupRequest) -> Arc<str> {
         let (error, member_id) = match &self.send(Request::JoinGroup(request.clone()))[..] {
             [Action::Reply { response: Response::JoinGroup(response), .. }] => {
@@ -126,8 +126,7 @@ impl Harness {
         member_id
     }
 
-    /// Makes a stable group of `count` consumers of topic `t`, generation 1. Returns their ids, the leader
-    /// first.
+    /// Creates a stable group of `count` consumers of topic `t`, in generation 1. Returns their ids, the leader first.
     pub fn stable_group(&mut self, count: u8) -> Vec<Arc<str>> {
         let mut members: Vec<_> = (0..count).map(|i| self.new_member(consumer_join(i))).collect();
         let actions = self.pass(1_000);
@@ -149,7 +148,7 @@ pub fn assignment_of(member: &str) -> Bytes {
     Bytes::from(format!("for {member}"))
 }
 
-/// The first join of a consumer, whose client id is `c0`, `c1` …
+/// Builds a consumer's first JoinGroup request, with client id `c0`, `c1` and so on.
 pub fn consumer_join(client: u8) -> JoinGroupRequest {
     JoinGroupRequest {
         api_version: 9,
@@ -165,7 +164,7 @@ pub fn consumer_join(client: u8) -> JoinGroupRequest {
     }
 }
 
-/// A later join of the same consumer.
+/// Builds a later JoinGroup request of the same consumer.
 pub fn rejoin(client: u8, member: &Arc<str>) -> Request {
     Request::JoinGroup(JoinGroupRequest { member_id: member.clone(), ..consumer_join(client) })
 }
@@ -224,19 +223,19 @@ pub fn fetch_request() -> Request {
     })
 }
 
-/// The offset of partition `t-0` that OffsetFetch shows, or -1.
+/// Returns the offset of partition `t-0` according to OffsetFetch, or -1.
 pub fn fetch(harness: &mut Harness) -> i64 {
     fetched(&harness.send(fetch_request())[0])
 }
 
-/// The offset that an answer to [`fetch_request`] shows, or -1.
+/// Returns the offset in a response to [`fetch_request`], or -1.
 pub fn fetched(action: &Action) -> i64 {
     match action {
         Action::Reply { response: Response::OffsetFetch(response), .. } => {
             assert_eq!(response.error, ErrorCode::None);
             response.topics[0].partitions[0].1.as_ref().map_or(-1, |committed| committed.offset)
         }
-        other => panic!("expected an answer to OffsetFetch, got {other:?}"),
+        other => panic!("expected an OffsetFetch response, got {other:?}"),
     }
 }
 
@@ -260,7 +259,7 @@ pub fn join_refused(request: RequestId, error: ErrorCode, member_id: &str) -> Ac
     )
 }
 
-/// A successful answer to the join of a consumer.
+/// Builds a consumer's successful JoinGroup response.
 pub fn join_ok(generation: i32, leader: &Arc<str>, member: &Arc<str>) -> JoinGroupResponse {
     JoinGroupResponse {
         error: ErrorCode::None,
@@ -304,7 +303,7 @@ pub fn commit_reply(request: RequestId, error: ErrorCode) -> Action {
     )
 }
 
-/// The answers to joins among the actions.
+/// Returns the JoinGroup responses among the actions.
 pub fn joins(actions: &[Action]) -> Vec<(RequestId, &JoinGroupResponse)> {
     actions
         .iter()
@@ -315,7 +314,7 @@ pub fn joins(actions: &[Action]) -> Vec<(RequestId, &JoinGroupResponse)> {
         .collect()
 }
 
-/// The writes among the actions.
+/// Returns the writes among the actions.
 pub fn writes(actions: &[Action]) -> Vec<(u64, &[Record])> {
     actions
         .iter()

@@ -1,4 +1,4 @@
-//! Heartbeat, and what happens without.
+//! Heartbeat and session timeouts.
 
 use chronik_base::ErrorCode;
 use chronik_coordinator::*;
@@ -21,7 +21,7 @@ fn silence_ends_a_membership_and_the_last_one_empties_the_group() {
     let mut h = Harness::new();
     h.stable_group(1);
     let actions = h.pass(SESSION_MS as u64);
-    // The session began when the rebalance ended, 950 ms before this test got the group.
+    // The session started when the rebalance completed, 950 ms before the group was returned to this test.
     let value = GroupMetadataRecord {
         protocol_type: "consumer".into(),
         generation: 2,
@@ -79,7 +79,7 @@ fn refusals() {
     let cases = [
         (HeartbeatRequest { group_id: "".into(), ..base.clone() }, ErrorCode::InvalidGroupId),
         (HeartbeatRequest { group_id: "other".into(), ..base.clone() }, ErrorCode::UnknownMemberId),
-        (HeartbeatRequest { member_id: "nobody".into(), ..base.clone() }, ErrorCode::UnknownMemberId),
+        (HeartbeatRequest { member_id: "unknown".into(), ..base.clone() }, ErrorCode::UnknownMemberId),
         (HeartbeatRequest { generation: 0, ..base.clone() }, ErrorCode::IllegalGeneration),
         (
             HeartbeatRequest { group_instance_id: Some("i".into()), ..base.clone() },

@@ -95,7 +95,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What a client knows. Clients 4 and 5 are static members.
+/// A client's state. Clients 4 and 5 are static members.
 #[derive(Clone, Default)]
 struct Client {
     member_id: Arc<str>,
@@ -104,7 +104,7 @@ struct Client {
     protocol: Option<Arc<str>>,
 }
 
-/// What the log holds.
+/// An entry in the log.
 enum Entry {
     /// A record, and the producer whose transaction it belongs to.
     Record(Record, Option<i64>),
@@ -115,7 +115,7 @@ enum Entry {
 /// A write, the producer whose transaction it belongs to, and whether it has succeeded.
 type Write = (WriteToken, (Vec<Record>, Option<i64>), Option<bool>);
 
-/// The log, as far as it is written.
+/// The part of the log that has been written.
 #[derive(Default)]
 struct Log {
     entries: Vec<Entry>,
@@ -127,14 +127,14 @@ struct World {
     now: Now,
     clients: Vec<Client>,
     next_request: u64,
-    /// Requests without an answer, and which client sent them.
+    /// Requests without a response, and the client that sent each.
     waiting: BTreeMap<RequestId, (Option<usize>, Request)>,
-    /// Writes in the order of the log, and how they ended.
+    /// Writes in log order, with their results.
     writes: VecDeque<Write>,
     limits: Limits,
     epochs: [i16; PRODUCERS],
     log: Log,
-    /// Of each group: the generation, and who was told to lead it.
+    /// For each group, the generation and the member announced as its leader.
     generations: BTreeMap<Arc<str>, (i32, Option<Arc<str>>)>,
 }
 
@@ -197,12 +197,12 @@ impl World {
                 Action::MemberLeft(_) | Action::LimitExceeded(_) => {}
                 Action::Persist { token, records } | Action::PersistInTransaction { token, records, .. } => {
                     assert!(!records.is_empty());
-                    assert!(self.writes.back().is_none_or(|(last, ..)| *last < token), "tokens rise");
+                    assert!(self.writes.back().is_none_or(|(last, ..)| *last < token), "tokens increase");
                     self.writes.push_back((token, (records, producer), None));
                 }
                 Action::Reply { request, response } => {
                     let (client, sent) =
-                        self.waiting.remove(&request).expect("answered once, and only if asked");
+                        self.waiting.remove(&request).expect("exactly one response per request");
                     self.check_response(client, &sent, response);
                 }
             }
@@ -234,7 +234,7 @@ impl World {
                     let group = &self.log.groups[&request.group_id];
                     let member = group.members.iter().find(|member| member.member_id == request.member_id);
                     let member = member.expect("a member that has an assignment is in the log");
-                    assert_eq!(member.assignment, response.assignment, "the log has what the client is told");
+                    assert_eq!(member.assignment, response.assignment, "the log matches the response");
                     assert_eq!(group.generation, request.generation);
                 }
             }
@@ -249,7 +249,7 @@ impl World {
                         assert_eq!(
                             shown,
                             self.log.offsets().get(&key).copied(),
-                            "what is shown is in the log"
+                            "visible offsets are in the log"
                         );
                     }
                 }
@@ -259,7 +259,7 @@ impl World {
             | (Request::OffsetDelete(_), Response::OffsetDelete(_))
             | (Request::DescribeGroups(_), Response::DescribeGroups(_))
             | (Request::DeleteGroups(_), Response::DeleteGroups(_)) => {}
-            (sent, response) => panic!("{sent:?} was answered {response:?}"),
+            (sent, response) => panic!("{sent:?} got the response {response:?}"),
         }
     }
 
@@ -268,7 +268,7 @@ impl World {
         match response.error {
             ErrorCode::None => {
                 assert!(response.protocol_name.is_some(), "the members have a protocol in common");
-                // A generation may begin and end within one event; its first answer tells of it.
+                // A generation may start and end within one event, so detect it from its first response.
                 let leads = response.leader == response.member_id;
                 if leads && !response.skip_assignment {
                     let (generation, leader) = self
@@ -321,7 +321,7 @@ impl World {
             self.handle(Event::Tick);
             assert!(
                 self.coordinator.next_deadline() > Some(self.now.monotonic_ms),
-                "a tick does what is due"
+                "a tick handles everything that is due"
             );
         }
         self.set_time(end);
@@ -489,7 +489,7 @@ impl World {
             .collect()
     }
 
-    /// When all writes have ended, nothing may be left over, and the log and the memory must agree.
+    /// Checks that nothing is pending once all writes have completed, and that the log matches the in-memory state.
     fn finish(mut self) {
         while !self.writes.is_empty() {
             self.end_write(0, true);
@@ -520,7 +520,11 @@ impl World {
 
         let actions = self.coordinator.resign();
         self.carry_out(actions);
-        assert_eq!(self.waiting.keys().collect::<Vec<_>>(), Vec::<&RequestId>::new(), "all are answered");
+        assert_eq!(
+            self.waiting.keys().collect::<Vec<_>>(),
+            Vec::<&RequestId>::new(),
+            "every request got a response"
+        );
         assert_eq!(Resource::ALL.map(|resource| self.limits.used(resource)), [0; 6]);
     }
 }
@@ -538,7 +542,7 @@ impl Log {
         }
     }
 
-    /// The last value of each key, among the records that are not part of an open or aborted transaction.
+    /// Returns the last value of each key, ignoring records of open and aborted transactions.
     fn offsets(&self) -> BTreeMap<(Arc<str>, Arc<str>, i32), i64> {
         let (mut last, mut committed) = (BTreeMap::new(), BTreeMap::new());
         for entry in self.entries.iter().rev() {

@@ -104,7 +104,7 @@ fn who_does_not_join_in_time_is_out() {
     let mut h = Harness::new();
     let ids = h.stable_group(2);
     h.send(rejoin(0, &ids[0]));
-    // The other one lives, but does not join.
+    // The other member is alive but does not rejoin.
     let mut actions = Vec::new();
     for _ in 0..REBALANCE_MS / 5_000 {
         h.send(heartbeat(&ids[1], 1));
@@ -131,12 +131,12 @@ fn who_finds_no_room_does_not_hold_the_rebalance_up() {
     let mut h = Harness::with(CoordinatorConfig { max_group_size: 2, ..Default::default() });
     let ids = h.stable_group(2);
     assert_eq!(h.send(rejoin(0, &ids[0])), []);
-    // There is room for it as long as only one has joined anew.
+    // The group has room for a new member as long as only one member has rejoined.
     let third = joins(&h.send(Request::JoinGroup(consumer_join(7))))[0].1.member_id.clone();
     assert_eq!(h.send(rejoin(1, &ids[1])), []);
     let actions = h.send(rejoin(7, &third));
     assert_eq!(actions[0], join_refused(h.last(), ErrorCode::GroupMaxSizeReached, ""));
-    assert_eq!(joins(&actions).len(), 3, "the others go on at once");
+    assert_eq!(joins(&actions).len(), 3, "the other members continue immediately");
 }
 
 #[test]
@@ -148,7 +148,7 @@ fn who_has_no_protocol_in_common_does_not_hold_the_rebalance_up() {
     assert_eq!(h.send(rejoin(0, &ids[0])), []);
     let actions = h.send(Request::JoinGroup(JoinGroupRequest { member_id: id.clone(), ..other }));
     assert_eq!(actions[0], join_refused(h.last(), ErrorCode::InconsistentGroupProtocol, &id));
-    assert_eq!(joins(&actions).len(), 2, "the other one goes on at once");
+    assert_eq!(joins(&actions).len(), 2, "the other member continues immediately");
 }
 
 #[test]
@@ -213,7 +213,7 @@ fn refusals() {
     let mut h = Harness::with(CoordinatorConfig { max_group_size: 1, ..Default::default() });
     let ids = h.stable_group(1);
     let base = consumer_join(0);
-    let unknown: Arc<str> = "nobody".into();
+    let unknown: Arc<str> = "unknown".into();
     let cases = [
         (JoinGroupRequest { group_id: "".into(), ..base.clone() }, ErrorCode::InvalidGroupId, ""),
         (
@@ -229,7 +229,7 @@ fn refusals() {
         (
             JoinGroupRequest { group_id: "other".into(), member_id: unknown.clone(), ..base.clone() },
             ErrorCode::UnknownMemberId,
-            "nobody",
+            "unknown",
         ),
         (
             JoinGroupRequest { protocol_type: "".into(), group_id: "other".into(), ..base.clone() },
@@ -270,7 +270,7 @@ fn refusals() {
         let actions = h.send(Request::JoinGroup(request.clone()));
         assert_eq!(actions, [join_refused(h.last(), error, member_id)], "{request:?}");
     }
-    assert_eq!(h.coordinator.group_state("other"), None, "a refused join leaves no group behind");
+    assert_eq!(h.coordinator.group_state("other"), None, "a rejected join leaves no group behind");
     assert_eq!(h.state(), Some(GroupState::Stable));
 }
 
@@ -278,6 +278,6 @@ fn refusals() {
 fn an_unknown_member_of_a_group_with_room_is_told_so() {
     let mut h = Harness::new();
     h.stable_group(1);
-    let actions = h.send(rejoin(0, &"nobody".into()));
-    assert_eq!(actions, [join_refused(h.last(), ErrorCode::UnknownMemberId, "nobody")]);
+    let actions = h.send(rejoin(0, &"unknown".into()));
+    assert_eq!(actions, [join_refused(h.last(), ErrorCode::UnknownMemberId, "unknown")]);
 }

@@ -54,7 +54,7 @@ fn the_last_member_leaves_an_empty_group_behind() {
 fn several_leave_with_one_rebalance() {
     let mut h = Harness::new();
     let ids = h.stable_group(3);
-    let actions = h.send(leave(&[(&ids[0], None), (&ids[1], None), ("nobody", None)]));
+    let actions = h.send(leave(&[(&ids[0], None), (&ids[1], None), ("unknown", None)]));
     assert_eq!(
         actions,
         [left(
@@ -62,7 +62,7 @@ fn several_leave_with_one_rebalance() {
             &[
                 (&ids[0], None, ErrorCode::None),
                 (&ids[1], None, ErrorCode::None),
-                ("nobody", None, ErrorCode::UnknownMemberId)
+                ("unknown", None, ErrorCode::UnknownMemberId)
             ]
         )]
     );

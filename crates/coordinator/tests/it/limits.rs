@@ -1,4 +1,4 @@
-//! Limits on the state that clients can make the coordinators of a node hold.
+//! Limits on the state that clients can create in the coordinators of a node.
 
 use bytes::Bytes;
 use chronik_base::ErrorCode;
@@ -109,7 +109,7 @@ fn member_ids_that_were_handed_out_count_as_members() {
     let actions = h.send(Request::JoinGroup(consumer_join(2)));
     assert_eq!(actions, [exceeded(GROUP, Resource::Members, 1), join_refused(h.last(), REJECTED, "")]);
     assert_eq!(h.state(), Some(GroupState::Stable));
-    // Those that have a place rebalance as usual.
+    // Existing members rebalance as usual.
     assert_eq!(h.send(rejoin(1, &joins(&handed_out)[0].1.member_id)), []);
     assert_eq!(joins(&h.send(rejoin(0, &members[0]))).len(), 2);
     h.pass(100_000);

@@ -94,7 +94,7 @@ fn a_group_goes_on_where_it_was() {
     h.pass(SESSION_MS as u64 - 1);
     h.send(heartbeat(&"b".into(), 7));
     h.pass(1);
-    assert_eq!(h.state(), Some(GroupState::PreparingRebalance), "a has not been heard of");
+    assert_eq!(h.state(), Some(GroupState::PreparingRebalance), "a has sent no heartbeat");
 }
 
 #[test]
@@ -133,7 +133,7 @@ fn a_group_that_is_too_large_now_is_rebalanced() {
     assert_eq!(h.send(rejoin(0, &"a".into())), []);
     let actions = h.send(rejoin(0, &"b".into()));
     assert_eq!(actions[0], join_refused(h.last(), ErrorCode::GroupMaxSizeReached, ""));
-    assert_eq!(joins(&actions)[1].1.members.len(), 1, "the other one goes on at once");
+    assert_eq!(joins(&actions)[1].1.members.len(), 1, "the other member continues immediately");
 }
 
 #[test]

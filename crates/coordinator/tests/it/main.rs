@@ -1,4 +1,4 @@
-//! Tests of the group coordinator by its events and actions: one file for each event.
+//! Black-box tests of the group coordinator's events and actions, with one file per event.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "tests")]
 

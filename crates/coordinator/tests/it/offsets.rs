@@ -93,7 +93,7 @@ fn who_may_commit() {
     let cases = [
         (commit(&ids[0], 0, 1), ErrorCode::IllegalGeneration),
         (commit(&ids[0], -1, 1), ErrorCode::IllegalGeneration),
-        (commit("nobody", 1, 1), ErrorCode::UnknownMemberId),
+        (commit("unknown", 1, 1), ErrorCode::UnknownMemberId),
         (commit("", -1, 1), ErrorCode::UnknownMemberId),
         (with_instance(commit(&ids[0], 1, 1)), ErrorCode::UnknownMemberId),
         (OffsetCommitRequest { group_id: "other".into(), ..commit("m", 1, 1) }, ErrorCode::IllegalGeneration),
@@ -111,7 +111,7 @@ fn who_may_commit() {
 
     h.new_member(consumer_join(5));
     let actions = h.send(Request::OffsetCommit(commit(&ids[0], 1, 2)));
-    assert_eq!(writes(&actions).len(), 1, "before it joins anew, a member commits what it has done");
+    assert_eq!(writes(&actions).len(), 1, "a member commits its progress before it rejoins");
     h.send(rejoin(0, &ids[0]));
     assert_eq!(h.state(), Some(GroupState::CompletingRebalance));
     let actions = h.send(Request::OffsetCommit(commit(&ids[0], 2, 3)));
@@ -170,7 +170,7 @@ fn too_much_metadata_is_refused_for_its_partition_only() {
     assert_eq!(h.persisted(0), [reply(h.last(), Response::OffsetCommit(OffsetCommitResponse { topics }))]);
 }
 
-/// Each record has the group's name, so these would take 90 MB.
+/// Each record repeats the group id, so these requests would write 90 MB.
 #[test]
 fn small_requests_have_no_large_writes() {
     let mut h = Harness::new();

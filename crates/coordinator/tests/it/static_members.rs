@@ -12,7 +12,7 @@ fn static_join(instance: &str, random: u8) -> JoinGroupRequest {
     JoinGroupRequest { group_instance_id: Some(instance.into()), random: [random; 16], ..consumer_join(0) }
 }
 
-/// A stable group of the static members `i0` (the leader) and `i1`, generation 1.
+/// Creates a stable group of the static members `i0` (the leader) and `i1`, in generation 1.
 fn stable(h: &mut Harness) -> [Arc<str>; 2] {
     h.send(Request::JoinGroup(static_join("i0", 0)));
     h.send(Request::JoinGroup(static_join("i1", 1)));
@@ -50,7 +50,7 @@ fn one_that_comes_back_causes_no_rebalance() {
     };
     let member = record.members.iter().find(|member| member.member_id == new_id).unwrap();
     assert_eq!(member.assignment, assignment_of(&ids[1]), "the assignment stays with the instance");
-    assert_eq!(actions.len(), 1, "the answer waits for the log");
+    assert_eq!(actions.len(), 1, "the response waits for the log");
 
     let expected = reply(h.last(), Response::JoinGroup(join_ok(1, &ids[0], &new_id)));
     assert_eq!(h.persisted(1), [expected]);
@@ -85,9 +85,13 @@ fn a_session_begins_with_the_answer_that_waited_for_the_log() {
         assert_eq!(joins(&actions).len(), 1);
         h.pass(9_000);
         h.send(heartbeat(&ids[0], 1));
-        assert_eq!((h.state(), h.gone.len()), (Some(GroupState::Stable), 0), "its client has time to go on");
+        assert_eq!(
+            (h.state(), h.gone.len()),
+            (Some(GroupState::Stable), 0),
+            "the client has time to continue"
+        );
         h.pass(1_000);
-        assert_eq!(h.gone.len(), 1, "a client that does not is missed");
+        assert_eq!(h.gone.len(), 1, "a client without heartbeats times out");
     }
 }
 
@@ -191,7 +195,7 @@ fn a_rebalance_that_begins_while_the_new_id_is_written_answers_the_join() {
     let lead = JoinGroupRequest { member_id: ids[0].clone(), ..static_join("i0", 0) };
     let actions = h.send(Request::JoinGroup(lead));
     assert!(joins(&actions).iter().any(|(request, response)| *request == join && response.generation == 2));
-    assert_eq!(h.persisted(1), [], "it is answered already");
+    assert_eq!(h.persisted(1), [], "the response was already sent");
 }
 
 #[test]
@@ -217,7 +221,7 @@ fn another_choice_of_protocol_causes_a_rebalance() {
 #[test]
 fn one_that_comes_back_with_other_topics_causes_a_rebalance() {
     let cases: [(&[u8], GroupState); 2] = [
-        // What an assignor adds is no reason.
+        // A change in the assignor's own data does not trigger a rebalance.
         (b"\0\0\0\0\0\x01\0\x01t, and more", GroupState::Stable),
         (b"\0\0\0\0\0\x02\0\x01t\0\x01u", GroupState::PreparingRebalance),
     ];
@@ -252,7 +256,8 @@ fn one_that_is_away_keeps_its_place_until_its_session_ends() {
         ..static_join("i0", 0)
     };
     assert_eq!(h.send(Request::JoinGroup(lead)), []);
-    // i1 is silent, and its session of 10 s ends before the rebalance's 60 s: it is out, and i0 goes on.
+    // i1 sends no heartbeats, so its 10 s session expires before the 60 s rebalance timeout. It is removed, and i0
+    // continues.
     let actions = h.pass(SESSION_MS as u64);
     assert_eq!(joins(&actions).len(), 1);
     assert_eq!(joins(&actions)[0].1.members.len(), 1);

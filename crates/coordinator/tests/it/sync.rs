@@ -6,7 +6,7 @@ use chronik_coordinator::*;
 
 use crate::harness::*;
 
-/// Two members that have joined generation 1; the leader first.
+/// Returns two members that have joined generation 1, the leader first.
 fn joined(h: &mut Harness) -> [std::sync::Arc<str>; 2] {
     let mut ids = [h.new_member(consumer_join(0)), h.new_member(consumer_join(1))];
     let actions = h.pass(1_000);
@@ -19,7 +19,7 @@ fn leader_sync(ids: &[std::sync::Arc<str>; 2]) -> Request {
     let assignments = vec![
         (ids[0].clone(), assignment_of(&ids[0])),
         (ids[1].clone(), assignment_of(&ids[1])),
-        ("stranger".into(), Bytes::from_static(b"nothing")),
+        ("non-member".into(), Bytes::from_static(b"nothing")),
     ];
     Request::SyncGroup(SyncGroupRequest { assignments, ..sync_request(&ids[0], 1) })
 }
@@ -159,7 +159,7 @@ fn refusals() {
     let cases = [
         (SyncGroupRequest { group_id: "".into(), ..base.clone() }, ErrorCode::InvalidGroupId),
         (SyncGroupRequest { group_id: "other".into(), ..base.clone() }, ErrorCode::UnknownMemberId),
-        (SyncGroupRequest { member_id: "nobody".into(), ..base.clone() }, ErrorCode::UnknownMemberId),
+        (SyncGroupRequest { member_id: "unknown".into(), ..base.clone() }, ErrorCode::UnknownMemberId),
         (SyncGroupRequest { generation: 2, ..base.clone() }, ErrorCode::IllegalGeneration),
         (SyncGroupRequest { protocol_type: None, ..base.clone() }, ErrorCode::InconsistentGroupProtocol),
         (SyncGroupRequest { protocol_name: None, ..base.clone() }, ErrorCode::InconsistentGroupProtocol),

@@ -19,7 +19,7 @@ fn first_epoch(id: i64) -> ProducerIdAndEpoch {
     ProducerIdAndEpoch { id, epoch: 0 }
 }
 
-/// Commits with a transaction; gives what was written.
+/// Commits in a transaction and returns the resulting write.
 fn written(h: &mut Harness, producer_id: i64, offset: i64) -> (WriteToken, Vec<Record>) {
     match &h.send(commit_with(producer_id, 0, offset))[..] {
         [Action::PersistInTransaction { token, transaction, records }] => {
@@ -34,7 +34,7 @@ fn ended(h: &mut Harness, producer_id: i64, is_committed: bool) {
     assert_eq!(h.handle(Event::TransactionEnded { producer_id, next_epoch: 1, is_committed }), []);
 }
 
-/// The offset, where only stable ones are asked for; `None` if it is not stable.
+/// Fetches the offset with `require_stable`. Returns `None` if it is unstable.
 fn stable(h: &mut Harness) -> Option<i64> {
     let Request::OffsetFetch(request) = fetch_request() else { panic!() };
     match &h.send(Request::OffsetFetch(OffsetFetchRequest { require_stable: true, ..request }))[..] {
@@ -61,7 +61,7 @@ fn an_offset_counts_when_its_transaction_is_committed() {
     assert_eq!((fetch(&mut h), stable(&mut h)), (5, Some(5)));
 }
 
-/// With each partition compared with each open offset, this would take minutes.
+/// Comparing each partition with each pending offset would take minutes.
 #[test]
 fn unstable_offsets_are_looked_up() {
     let mut h = Harness::new();
@@ -279,7 +279,7 @@ fn an_offset_does_not_expire_while_a_transaction_writes_it() {
     let actions = h.send(Request::OffsetCommit(commit("", -1, 5)));
     h.persist_all(actions);
     let (token, _) = written(&mut h, PRODUCER, 9);
-    // The search for expired offsets comes before the replicas have what is written.
+    // The scan for expired offsets runs before the write is replicated.
     assert_eq!(h.pass(60_000), []);
     h.persisted(token.0);
     ended(&mut h, PRODUCER, true);

@@ -1,4 +1,4 @@
-//! Transactions are committed and aborted.
+//! Committing and aborting transactions.
 
 use chronik_base::ErrorCode;
 use chronik_coordinator::transactions::TransactionState::*;
@@ -23,12 +23,12 @@ fn a_transaction_from_begin_to_end() {
     assert_eq!(states, [Empty, Ongoing, Ongoing, PrepareCommit, CompleteCommit]);
 }
 
-/// The table of KIP-890, and what holds for clients that keep their epoch.
+/// Checks the table in KIP-890, and the behaviour for clients that keep their epoch.
 #[test]
 fn what_an_end_means_depends_on_what_was() {
     use ErrorCode::{InvalidTxnState, ProducerFenced};
-    // How the last transaction ended; commit; whether it is asked again; the answer with and without new
-    // epochs.
+    // Columns: how the last transaction ended, commit or abort, whether the request is a retry, and the response with
+    // and without epoch bumps.
     let cases = [
         (Empty, false, true, Err(ProducerFenced), Err(ProducerFenced)),
         (Empty, false, false, Ok(1), Err(InvalidTxnState)),
@@ -77,7 +77,7 @@ fn a_fenced_producer_does_not_get_the_epoch_of_one_that_keeps_its_own() {
     }
 }
 
-/// KAFKA-14402: an EndTxn that came late ended the producer's next transaction, before it was whole.
+/// KAFKA-14402: a late EndTxn ended the producer's next transaction before it was complete.
 #[test]
 fn an_end_that_comes_late_does_not_end_the_next_transaction() {
     for (commits, comes_late) in [(true, true), (true, false), (false, true), (false, false)] {
@@ -87,7 +87,7 @@ fn an_end_that_comes_late_does_not_end_the_next_transaction() {
         let next = h.end(producer, commits).unwrap();
         h.add(next, &[0, 1]).unwrap();
         assert_eq!(h.end(producer, comes_late), Err(ErrorCode::ProducerFenced));
-        // Neither do partitions join that were written to before.
+        // A late write cannot add its partition either.
         assert_eq!(h.add(producer, &[2]), Err(ErrorCode::ProducerFenced));
         assert_eq!((h.state(), h.value().partitions.len(), h.markers.len()), (Ongoing, 2, 1));
         h.end(next, true).unwrap();
@@ -107,7 +107,7 @@ fn a_decision_outlives_the_coordinator() {
     h.fail_over();
     assert_eq!(h.markers.len(), 1);
     assert_eq!((h.markers[0].1, h.state()), (marker, CompleteCommit));
-    // The client did not hear of it, and asks the new coordinator.
+    // The client missed the response, and retries with the new coordinator.
     assert_eq!(h.end(producer, true), Ok(next));
     assert_eq!(h.end(producer, false), Err(ErrorCode::InvalidTxnState));
 }
@@ -131,14 +131,14 @@ fn a_transaction_that_takes_too_long_is_aborted() {
     let producer = h.init();
     h.add(producer, &[0]).unwrap();
     h.pass(u64::try_from(TIMEOUT_MS).unwrap() - 1);
-    // Further partitions don't prolong it, and neither does another coordinator.
+    // Neither adding partitions nor a coordinator failover extends the timeout.
     h.add(producer, &[1]).unwrap();
     h.fail_over();
     assert_eq!(h.state(), Ongoing);
     h.pass(1);
     assert_eq!((h.state(), h.timed_out.len()), (CompleteAbort, 1));
     assert_eq!(h.markers[0].1.producer, with_epoch(producer, 1));
-    // The client finds out, and can go on after an abort.
+    // The client gets an error, and can continue after an abort.
     assert_eq!(h.add(producer, &[0]), Err(ErrorCode::ProducerFenced));
     assert_eq!(h.end(producer, true), Err(ErrorCode::ProducerFenced));
     assert_eq!(h.end(producer, false), Ok(with_epoch(producer, 1)));
@@ -236,7 +236,7 @@ fn a_producer_with_the_last_epoch_goes_on_after_a_transaction_that_took_too_long
     assert_eq!(h.end(producer, true), Err(ErrorCode::ProducerFenced));
     let next = h.end(producer, false).unwrap();
     assert!(next.id != first.id && next.epoch == 0, "{next:?}");
-    // The answer was lost.
+    // The response was lost.
     assert_eq!(h.end(producer, false), Ok(next));
     h.fail_over();
     assert_eq!(h.end(producer, false), Ok(next));

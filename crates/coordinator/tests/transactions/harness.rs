@@ -1,4 +1,4 @@
-//! A coordinator with a clock that the test moves, a log, and partitions that take markers.
+//! A coordinator with a test-controlled clock, a log, and partitions that accept markers.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -13,15 +13,15 @@ pub const TIMEOUT_MS: i32 = 60_000;
 pub struct Harness {
     pub coordinator: TransactionCoordinator,
     pub now: Now,
-    /// What `__transaction_state` has.
+    /// The contents of `__transaction_state`.
     pub log: Vec<TransactionRecord>,
-    /// Writes fail with this.
+    /// The error with which writes fail, if set.
     pub write_error: Option<ErrorCode>,
-    /// Ends of writes that the test reports itself, if there is a list.
+    /// If set, collects write completions so that the test can report them itself.
     pub held: Option<Vec<TransactionEvent>>,
-    /// Markers are written at once.
+    /// Whether markers are written immediately.
     pub writes_markers: bool,
-    /// Markers that were asked for, and not written yet.
+    /// Markers that were requested but not written yet.
     pub markers: Vec<(EndingId, Marker, Vec<TopicPartition>)>,
     pub responses: BTreeMap<RequestId, TransactionResponse>,
     pub timed_out: Vec<Arc<str>>,
@@ -53,7 +53,7 @@ impl Harness {
         }
     }
 
-    /// Another node takes over, and reads the log.
+    /// Fails over to a new coordinator, which loads the log.
     pub fn fail_over(&mut self) {
         self.coordinator.resign().into_iter().for_each(|action| {
             if let TransactionAction::Reply { request, response } = action {
@@ -77,7 +77,7 @@ impl Harness {
         while let Some(action) = todo.pop_front() {
             let event = match action {
                 TransactionAction::Reply { request, response } => {
-                    assert_eq!(self.responses.insert(request, response), None, "answered twice");
+                    assert_eq!(self.responses.insert(request, response), None, "duplicate response");
                     continue;
                 }
                 TransactionAction::Persist { token, records, .. } => {
@@ -113,7 +113,7 @@ impl Harness {
         }
     }
 
-    /// Sends a request. The answer may come later.
+    /// Sends a request. The response may arrive later.
     pub fn send(&mut self, request: TransactionRequest) -> RequestId {
         self.next_request += 1;
         let id = RequestId(self.next_request);
@@ -121,13 +121,13 @@ impl Harness {
         id
     }
 
-    /// Sends a request that is answered at once.
+    /// Sends a request and returns its immediate response.
     pub fn ask(&mut self, request: TransactionRequest) -> TransactionResponse {
         let id = self.send(request.clone());
-        self.responses.get(&id).cloned().unwrap_or_else(|| panic!("no answer to {request:?}"))
+        self.responses.get(&id).cloned().unwrap_or_else(|| panic!("no response to {request:?}"))
     }
 
-    /// Lets time pass, with a tick at each deadline on the way.
+    /// Advances time, with a tick at each deadline on the way.
     pub fn pass(&mut self, ms: u64) {
         let end = self.now.monotonic_ms + ms;
         while let Some(deadline) = self.coordinator.next_deadline().filter(|deadline| *deadline <= end) {
@@ -151,7 +151,7 @@ impl Harness {
         self.value().state
     }
 
-    // Requests in short.
+    // Request helpers.
 
     pub fn init(&mut self) -> ProducerIdAndEpoch {
         self.init_as(None).unwrap()
@@ -171,7 +171,7 @@ impl Harness {
         }
     }
 
-    /// Ends a transaction as a client does that takes a new epoch with each.
+    /// Ends a transaction as a client that bumps its epoch with each transaction.
     pub fn end(
         &mut self,
         producer: ProducerIdAndEpoch,

@@ -1,6 +1,6 @@
-//! Random histories: several producers with one transactional id write to partitions, while coordinators
-//! change, writes fail, and answers and markers come late, twice or never. Whatever happens, a transaction is
-//! there whole or not at all, and as its producer was told.
+//! Random histories in which several producers with one transactional id write to partitions while coordinators fail
+//! over, writes fail, and responses and markers are delayed, duplicated or lost. Every transaction must be atomic, and
+//! its outcome must match what was acknowledged to its producer.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,7 +16,7 @@ const PARTITIONS: usize = 3;
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// A producer begins; `anew` where it goes on with what it has (KIP-360).
+    /// A producer initializes. With `anew`, it passes its current id and epoch (KIP-360).
     Init {
         client: usize,
         anew: bool,
@@ -29,20 +29,20 @@ enum Step {
         client: usize,
         commit: bool,
     },
-    /// A producer stops waiting for an answer, and asks the same again.
+    /// A producer stops waiting for a response and retries the request.
     Retry {
         client: usize,
     },
-    /// A leader that has asked the coordinator appends.
+    /// A partition leader appends after verifying with the coordinator.
     Append {
         which: usize,
     },
-    /// A marker arrives; `stays` where it will arrive once more.
+    /// A marker arrives. With `stays`, it will arrive again.
     Marker {
         which: usize,
         stays: bool,
     },
-    /// A write of the coordinator ends. It may fail, and be in the log all the same.
+    /// A coordinator write completes. It may fail and still be in the log.
     EndWrite {
         which: usize,
         is_ok: bool,
@@ -52,7 +52,7 @@ enum Step {
         ms: u64,
     },
     FailOver,
-    /// All writes end well, and with `markers` every marker arrives, so that histories get far.
+    /// All writes succeed and, with `markers`, every marker arrives, so that histories make progress.
     Settle {
         markers: bool,
     },
@@ -75,24 +75,24 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What a producer thinks.
+/// A producer's client-side state.
 #[derive(Default)]
 struct Client {
     producer: Option<ProducerIdAndEpoch>,
-    /// The transaction that it writes to now: a number that no other one has.
+    /// The unique number of the producer's current transaction.
     transaction: Option<usize>,
-    /// Writes that are not answered yet.
+    /// The number of unacknowledged writes.
     writing: usize,
-    /// A write failed, or the producer was fenced: it may only abort, or begin anew.
+    /// A write failed or the producer was fenced, so it may only abort or reinitialize.
     failed: bool,
     in_flight: Option<(RequestId, TransactionRequest)>,
 }
 
-/// A producer, as a partition knows it.
+/// A producer's state in a partition.
 #[derive(Default)]
 struct Known {
     epoch: i16,
-    /// Epoch and records of its open transaction.
+    /// The epoch and records of its open transaction.
     open: Option<(i16, Vec<usize>)>,
     guard: Option<u64>,
     coordinator_epoch: i32,
@@ -115,15 +115,15 @@ struct World {
     markers: Vec<(i32, EndingId, Marker, TopicPartition)>,
     clients: [Client; CLIENTS],
     partitions: [BTreeMap<i64, Known>; PARTITIONS],
-    /// Leaders that wait for the coordinator, and those that may append.
+    /// Leaders that are waiting for the coordinator, and those that may append.
     verifying: BTreeMap<RequestId, Append>,
     appends: Vec<Append>,
-    /// For each transaction: what its producer was told, and what became of its records.
+    /// For each transaction, the outcome acknowledged to its producer, and the outcome of its records.
     acknowledged: Vec<Option<bool>>,
     records: Vec<Vec<Option<bool>>>,
     next: u64,
     producer_ids: i64,
-    /// Whether clients take a new epoch with each transaction.
+    /// Whether clients bump their epoch with each transaction.
     bumps: bool,
 }
 
@@ -193,7 +193,7 @@ impl World {
             }
             return;
         }
-        // Who asked may have given up.
+        // The client may have abandoned the request.
         let Some(at) = self.clients.iter().position(|c| c.in_flight.as_ref().is_some_and(|(a, _)| *a == id))
         else {
             return;
@@ -215,7 +215,7 @@ impl World {
                 }
             }
             _ => match response.error() {
-                // As clients do: the same again.
+                // Retry the same request, as clients do.
                 Some(
                     ErrorCode::ConcurrentTransactions
                     | ErrorCode::CoordinatorNotAvailable
@@ -276,7 +276,7 @@ impl World {
                 }
             }
             Step::EndWrite { which, is_ok, is_there } => {
-                // The log keeps the order; reports may come in any.
+                // The log is ordered, but completions may be reported in any order.
                 if which < self.writes.len() {
                     for (_, records) in self.writes.iter_mut().take(which) {
                         self.log.extend(std::mem::take(records));
@@ -302,7 +302,7 @@ impl World {
     fn fail_over(&mut self) {
         let actions = self.coordinator.resign();
         self.carry_out(actions);
-        // What was under way is in the next leader's log up to some place.
+        // A prefix of the in-flight writes is in the next leader's log.
         let kept = self.writes.len() / 2;
         for (_, records) in self.writes.drain(..).take(kept) {
             self.log.extend(records);
@@ -314,8 +314,8 @@ impl World {
         self.carry_out(actions);
     }
 
-    /// A producer writes a record. The partition's leader asks the coordinator, where this opens the
-    /// transaction there.
+    /// Writes a record as a producer. If this opens the transaction in the partition, its leader verifies with the
+    /// coordinator.
     fn write(&mut self, at: usize, partition: usize) {
         let guard = self.next + 1;
         let client = &mut self.clients[at];
@@ -390,7 +390,7 @@ impl World {
                 assert_eq!(
                     *first,
                     Some(acknowledged),
-                    "transaction {transaction} is not as its producer was told"
+                    "transaction {transaction} does not match the acknowledged outcome"
                 );
             }
         }
@@ -406,7 +406,7 @@ impl World {
         }
     }
 
-    /// Lets everything that is under way arrive, and time pass.
+    /// Delivers everything in flight and advances time.
     fn end(&mut self) {
         for _ in 0..3 {
             self.settle(true);
@@ -419,7 +419,7 @@ impl World {
         if let Some(value) = self.coordinator.transaction(ID) {
             assert!(value.state.is_idle(), "{value:?}");
         }
-        assert!(self.verifying.is_empty(), "{} leaders have no answer", self.verifying.len());
+        assert!(self.verifying.is_empty(), "{} leaders have no response", self.verifying.len());
     }
 }
 

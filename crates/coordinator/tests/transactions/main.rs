@@ -1,4 +1,4 @@
-//! The coordinator of transactions.
+//! Tests of the transaction coordinator.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod ends;

@@ -1,4 +1,4 @@
-//! Producers begin, begin anew, and are fenced.
+//! Producer initialization and fencing.
 
 use chronik_base::ErrorCode;
 use chronik_coordinator::transactions::*;
@@ -14,7 +14,7 @@ fn each_start_gets_a_new_epoch_of_the_same_id() {
     assert_eq!(h.init(), with_epoch(first, 1));
     h.fail_over();
     assert_eq!(h.init(), with_epoch(first, 2));
-    // The one before can do nothing any more.
+    // The previous producer is fenced.
     assert_eq!(h.add(first, &[0]), Err(ErrorCode::ProducerFenced));
     assert_eq!(h.end_with(first, true, false), Err(ErrorCode::ProducerFenced));
 }
@@ -36,14 +36,14 @@ fn bad_requests_are_refused() {
     assert_eq!(h.end(nobody, true), Err(ErrorCode::InvalidProducerIdMapping));
 }
 
-/// KIP-360: a producer goes on after an error, unless another one has begun.
+/// KIP-360: a producer continues after an error, unless another producer has initialized.
 #[test]
 fn a_producer_may_ask_for_its_next_epoch() {
     let mut h = Harness::new();
     let first = h.init();
     let second = h.init_as(Some(first)).unwrap();
     assert_eq!(second, with_epoch(first, 1));
-    // The answer was lost.
+    // The response was lost.
     assert_eq!(h.init_as(Some(first)), Ok(second));
     assert_eq!(h.init_as(Some(first)), Ok(second));
     assert_eq!(h.init_as(Some(with_epoch(first, 7))), Err(ErrorCode::ProducerFenced));
@@ -61,7 +61,8 @@ fn a_start_aborts_what_the_one_before_left_open() {
     let second = h.init();
     assert_eq!(second.epoch, 2);
     let [(_, marker, partitions)] = &h.markers[..] else { panic!("{:?}", h.markers) };
-    // An epoch that nobody has: what the first one still sends is fenced in the partitions, too.
+    // The marker has an epoch that no producer holds, so the first producer's late writes are also fenced in the
+    // partitions.
     assert_eq!((marker.producer.epoch, marker.commit, marker.bumps_epoch), (1, false, true));
     assert_eq!(partitions.len(), 2);
     assert_eq!(h.end_with(first, true, false), Err(ErrorCode::ProducerFenced));
@@ -75,7 +76,7 @@ fn a_producer_goes_on_after_its_own_open_transaction() {
     let next = h.init_as(Some(first)).unwrap();
     assert_eq!(next, with_epoch(first, 1));
     h.add(next, &[0]).unwrap();
-    // Who missed that it was fenced aborts nothing.
+    // A producer that does not know it was fenced aborts nothing.
     assert_eq!(h.init_as(Some(first)), Err(ErrorCode::ProducerFenced));
     assert_eq!(h.state(), TransactionState::Ongoing);
 }
@@ -88,7 +89,7 @@ fn epochs_that_are_used_up_bring_a_new_producer_id() {
     assert_eq!(last, with_epoch(first, i16::MAX - 1));
     let next = h.init_as(Some(last)).unwrap();
     assert!(next.id != first.id && next.epoch == 0, "{next:?}");
-    // The answer was lost.
+    // The response was lost.
     assert_eq!(h.init_as(Some(last)), Ok(next));
     h.add(next, &[0]).unwrap();
     assert_eq!(h.add(last, &[0]), Err(ErrorCode::InvalidProducerIdMapping));

@@ -1,4 +1,4 @@
-//! Requests that come while something is under way.
+//! Requests that arrive while another operation is in progress.
 
 use std::sync::Arc;
 
@@ -21,12 +21,12 @@ fn the_next_transaction_waits_for_the_markers_of_the_last() {
     assert!(!h.responses.contains_key(&adding));
     h.event(TransactionEvent::Marked { ending, partitions });
     assert_eq!(h.responses[&adding], TransactionResponse::AddPartitions(Ok(())));
-    // It asked for an end that is over by now.
+    // The request was for a transaction that has ended in the meantime.
     assert_eq!(h.responses[&again], TransactionResponse::End(Err(ErrorCode::ProducerFenced)));
     assert_eq!(h.value().partitions, [TopicPartition::new("t", 2)].into());
 }
 
-/// The client has its new producer id with the answer to EndTxn, before there are markers.
+/// The client gets its new producer id in the EndTxn response, before the markers are written.
 #[test]
 fn the_next_transaction_waits_also_where_it_has_a_new_producer_id() {
     let mut h = Harness::new();
@@ -41,7 +41,7 @@ fn the_next_transaction_waits_also_where_it_has_a_new_producer_id() {
     assert_eq!(h.responses[&adding], TransactionResponse::AddPartitions(Ok(())));
 }
 
-/// Its successor may have opened the transaction that it knows nothing of.
+/// Its successor may have opened a transaction that the replaced coordinator does not know about.
 #[test]
 fn a_replaced_coordinator_refuses_nobody_for_good() {
     let mut h = Harness::new();
@@ -60,7 +60,7 @@ fn a_replaced_coordinator_refuses_nobody_for_good() {
     assert_eq!(h.end(later, true), Err(ErrorCode::ProducerFenced));
 }
 
-/// It knows of the last commit only, and would take the next one for the same.
+/// The replaced coordinator knows only the last commit, and would mistake the next one for a retry.
 #[test]
 fn a_replaced_coordinator_says_nothing_from_memory() {
     let mut h = Harness::new();
@@ -76,7 +76,7 @@ fn a_replaced_coordinator_says_nothing_from_memory() {
     assert_eq!(h.end(producer, true), Err(ErrorCode::NotCoordinator));
 }
 
-/// As franz-go does after a round in which it read nothing.
+/// franz-go does this after a poll that returned no records.
 #[test]
 fn an_abort_of_nothing_waits_for_the_commit_before_it() {
     let mut h = Harness::new();
@@ -120,7 +120,7 @@ fn partitions_that_join_together_are_one_write() {
     for id in adding {
         assert_eq!(h.responses[&id], TransactionResponse::AddPartitions(Ok(())));
     }
-    // The end of the last one, and the partitions of the next.
+    // One record completes the last transaction, and one adds the partitions of the next.
     assert_eq!(h.log.len(), before + 2);
     assert_eq!(h.log.last().unwrap().value.as_ref().unwrap().partitions.len(), 6);
 }
@@ -162,7 +162,7 @@ fn partitions_are_verified_and_listed() {
     assert_eq!(listed(ListFilter { longer_than_ms: Some(9), ..Default::default() }), 1);
     assert_eq!(listed(ListFilter { longer_than_ms: Some(10), ..Default::default() }), 0);
     let unknown = TransactionResponse::Describe(Err(ErrorCode::TransactionalIdNotFound));
-    assert_eq!(h.ask(TransactionRequest::Describe("nobody".into())), unknown);
+    assert_eq!(h.ask(TransactionRequest::Describe("unknown".into())), unknown);
 }
 
 #[test]
@@ -170,10 +170,10 @@ fn a_write_that_fails_is_not_tried_again_at_once() {
     let mut h = Harness::new();
     let producer = h.init();
     h.add(producer, &[0]).unwrap();
-    // Its transaction has to be aborted first, and that can't be written.
+    // The open transaction must be aborted first, and that write fails.
     h.write_error = Some(ErrorCode::NotEnoughReplicas);
     assert_eq!(h.init_as(None), Err(ErrorCode::CoordinatorNotAvailable));
-    // The same for a transaction that is late.
+    // The same applies to a transaction that times out.
     h.pass(u64::try_from(TIMEOUT_MS).unwrap() + 5_000);
     assert!((5..=12).contains(&h.timed_out.len()), "{} times", h.timed_out.len());
     h.write_error = None;

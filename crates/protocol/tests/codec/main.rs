@@ -178,7 +178,7 @@ proptest! {
             let bytes = Bytes::from(bytes);
             for end in 0..bytes.len() {
                 let result = (case.ours)(bytes.slice(..end), version);
-                assert!(result.is_err(), "{} version {version} cut at {end} of {}", case.name, bytes.len());
+                assert!(result.is_err(), "{} version {version} truncated at {end} of {}", case.name, bytes.len());
             }
         });
     }
@@ -240,5 +240,5 @@ fn huge_counts_in_eight_bytes_are_rejected_immediately() {
             }
         }
     }
-    assert!(started.elapsed().as_secs() < 10, "something was reserved for what was only claimed");
+    assert!(started.elapsed().as_secs() < 10, "memory was allocated for a declared count without data");
 }

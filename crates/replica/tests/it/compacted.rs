@@ -1,11 +1,10 @@
-//! Followers of a compacted log: where a copy begins, and when it has to start again because tombstones are
-//! gone.
+//! Followers of a compacted log: where replication starts, and when it must restart because tombstones were removed.
 
 use chronik_replica::{Answer, COPY_GRACE_MS, Follower, LeaderLog, answer_subscription};
 
 use crate::world::{Log, ack, decide, leader, stream, subscribe};
 
-/// The answer to a follower whose log holds `from..end`.
+/// Returns the response to a follower whose log holds `from..end`.
 fn respond(from: i64, end: i64, leader: LeaderLog<'_, Log>) -> Answer {
     let epochs = vec![1; usize::try_from(end - from).unwrap()];
     let log = Log { start: from, epochs };
@@ -36,7 +35,7 @@ fn who_may_lack_deletions_begins_anew() {
     let goes_on = Answer::Stream { high_watermark: 0, log_start: 0 };
     assert_eq!(respond(0, 8, leader(9)), Answer::Reset { log_start: 0 });
     assert_eq!(respond(0, 9, leader(9)), goes_on);
-    // It has nothing that could have been deleted.
+    // An empty follower has no records that could have been deleted.
     assert_eq!(respond(0, 0, leader(9)), goes_on);
 }
 
@@ -44,7 +43,7 @@ fn who_may_lack_deletions_begins_anew() {
 fn tombstones_are_kept_for_those_who_copy() {
     let mut leader = leader(&[1, 2, 3], &[1, 2], 100);
     assert_eq!(leader.copied_from(0), i64::MAX);
-    // In sync without having subscribed yet, and unknown.
+    // A follower that is in sync but has not subscribed yet, and an unknown node.
     assert_eq!(leader.begins_anew_below(2, 100, 50), i64::MIN);
     assert_eq!(leader.begins_anew_below(3, 10, 50), 50);
     subscribe(&mut leader, 2, 100, 0);
@@ -52,7 +51,7 @@ fn tombstones_are_kept_for_those_who_copy() {
     assert_eq!(leader.copied_from(0), 10);
     ack(&mut leader, 3, 30, 0);
     assert_eq!(leader.copied_from(0), 30);
-    // It goes on where it stopped, unless it lost what it had.
+    // The follower resumes where it stopped, unless it lost its data.
     leader.on_follower_disconnected(3, stream(1), 1_000);
     assert_eq!(leader.copied_from(1_000 + COPY_GRACE_MS - 1), 30);
     assert_eq!(leader.begins_anew_below(3, 30, 50), i64::MIN);

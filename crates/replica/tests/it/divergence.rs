@@ -1,4 +1,4 @@
-//! Logs that differ are joined by their epochs (KIP-101, KIP-279).
+//! Diverged logs are reconciled by their leader epochs (KIP-101, KIP-279).
 
 use chronik_replica::{
     Answer, EpochLog, Follower, FollowerAction, LeaderLog, SubscriptionRefusal, answer_subscription,
@@ -6,13 +6,12 @@ use chronik_replica::{
 
 use crate::world::{Log, stream};
 
-/// A leader of epoch 9 that has never compacted its log.
+/// Returns a leader of epoch 9 that has never compacted its log.
 fn leader_of(log: &Log) -> LeaderLog<'_, Log> {
     LeaderLog { epoch: 9, high_watermark: 0, anew_below: i64::MIN, first_offset: log.log_start(), log }
 }
 
-/// Subscribes until the leader streams. `follower_log` is then what is left of the log. Returns how often it
-/// was cut.
+/// Subscribes until the leader streams, truncating `follower_log` as instructed. Returns the number of truncations.
 pub fn join(follower_log: &mut Log, leader_log: &Log) -> usize {
     let mut follower = Follower::new(1, 9, 0, 0);
     for round in 0..100 {
@@ -22,7 +21,7 @@ pub fn join(follower_log: &mut Log, leader_log: &Log) -> usize {
         {
             FollowerAction::Stream => return round as usize,
             FollowerAction::TruncateTo(end) => {
-                assert!(end < follower_log.log_end(), "each round cuts something");
+                assert!(end < follower_log.log_end(), "each round truncates something");
                 follower_log.truncate(end);
             }
             FollowerAction::ResetTo(start) => follower_log.reset(start),

@@ -1,4 +1,4 @@
-//! The follower: what it accepts, what it refuses, what it reports.
+//! The messages that a follower accepts, rejects and acknowledges.
 
 use chronik_replica::{
     Ack, Answer, Append, Follower, FollowerAction, FollowerError, FollowerState, SubscriptionRefusal,
@@ -35,7 +35,7 @@ fn takes_batches_in_order_and_acknowledges_what_is_flushed() {
     assert_eq!(follower.on_flushed(2), None, "the leader knows");
     assert_eq!(follower.on_flushed(4), Some(Ack { epoch: 3, stream: stream(1), flushed_end: 4 }));
     assert_eq!(follower.on_flushed(4), None);
-    assert_eq!(follower.on_append(&append(1, 5, 5)), Ok(()), "only news of the high watermark");
+    assert_eq!(follower.on_append(&append(1, 5, 5)), Ok(()), "only a high watermark update");
 }
 
 #[test]
@@ -86,7 +86,7 @@ fn an_answer_to_an_earlier_subscription_truncates_nothing() {
     );
     assert_eq!(follower.state(), FollowerState::Subscribing);
     assert_eq!(follower.on_answer(stream(2), late, &log), Ok(FollowerAction::TruncateTo(1)));
-    assert!(follower.on_answer(stream(2), late, &log).is_err(), "an answer counts once");
+    assert!(follower.on_answer(stream(2), late, &log).is_err(), "a response is accepted only once");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Random histories: logs that diverge and are matched again, and a leader with every kind of event.
+//! Random histories: logs that diverge and are reconciled, and a leader that receives every kind of event.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,8 +11,8 @@ use proptest::prelude::*;
 use crate::divergence::join;
 use crate::world::{Log, start};
 
-/// A leader starts from one of three logs. Some of the others subscribe and copy a part of its log. Then it
-/// appends.
+/// One leader epoch. The leader starts from one of three logs, some of the other replicas subscribe and replicate part
+/// of its log, and then it appends.
 #[derive(Clone, Debug)]
 struct Reign {
     leader: usize,
@@ -25,7 +25,7 @@ fn reign() -> impl Strategy<Value = Reign> {
         .prop_map(|(leader, joins, appends)| Reign { leader, joins, appends })
 }
 
-/// An event at a leader. Numbers are taken modulo what is there.
+/// An event at a leader. Numbers are reduced modulo the available range.
 #[derive(Clone, Debug)]
 enum Event {
     Append(i64),
@@ -61,18 +61,18 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// What is true, told to the leader only by events.
+/// The actual state, which the leader learns only through events.
 struct Truth {
     leader: Leader<u32>,
     now: u64,
     written: i64,
     flushed: i64,
-    /// What each follower has on its disk.
+    /// The end offset on each follower's disk.
     held: BTreeMap<NodeId, i64>,
     streams: BTreeMap<NodeId, StreamId>,
     isr: BTreeSet<NodeId>,
     partition_epoch: i32,
-    /// Proposals that may yet come into force.
+    /// Proposals that may still be accepted.
     open: Vec<chronik_replica::IsrProposal>,
     waiting: BTreeMap<u32, i64>,
     next_waiter: u32,
@@ -104,7 +104,7 @@ impl Truth {
     fn check_acknowledged(&mut self, who: Vec<u32>) {
         for who in who {
             let end = self.waiting.remove(&who).unwrap();
-            assert!(end <= self.leader.high_watermark(), "answered before it was committed");
+            assert!(end <= self.leader.high_watermark(), "acknowledged before it was committed");
         }
     }
 
@@ -197,7 +197,7 @@ impl Truth {
                 }
             }
             Event::Decide => {
-                // The quorum may accept any copy that is under way, also an early one.
+                // The quorum may accept any in-flight copy, including an early one.
                 self.open.retain(|open| open.partition_epoch == self.partition_epoch);
                 if !self.open.is_empty() {
                     let isr = self.open.remove(0).isr.iter().map(|(node, _)| *node).collect();
@@ -206,7 +206,7 @@ impl Truth {
             }
             Event::Fail(refused) => {
                 if self.leader.is_proposing() {
-                    // A refusal ends this copy. A copy whose answer was lost stays under way.
+                    // A rejection ends this copy. A copy whose response was lost stays in flight.
                     if refused {
                         self.open.pop();
                     }
@@ -222,10 +222,10 @@ impl Truth {
         self.check_acknowledged(out);
     }
 
-    /// What must hold whatever came before.
+    /// Checks the invariants that hold after any history.
     fn check(&self, before: i64) {
         let committed = self.leader.high_watermark();
-        assert!(committed >= before, "the high watermark went back");
+        assert!(committed >= before, "the high watermark decreased");
         assert!(committed <= self.flushed);
         if committed > before {
             let mut may_be_in: BTreeSet<NodeId> = self.isr.clone();
@@ -252,7 +252,7 @@ proptest! {
                 let follower = &mut logs[at];
                 let common = follower.epochs.iter().zip(&leader.epochs).take_while(|(a, b)| a == b).count();
                 join(follower, &leader);
-                // Everything that differs was cut, and nothing else.
+                // Exactly the diverging suffix was truncated.
                 prop_assert_eq!(&follower.epochs, &leader.epochs[..common]);
                 let new: Vec<_> = leader.from(follower.log_end()).iter().copied().take(*take).collect();
                 follower.epochs.extend(new);

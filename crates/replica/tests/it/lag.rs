@@ -1,4 +1,4 @@
-//! What the leader reports about lag, and about the replica that a wait is for.
+//! The leader's reports on follower lag, and on the replica that delays an acknowledgement.
 
 use chronik_replica::{MemberState, WaitCause, WaitingOn};
 
@@ -50,7 +50,7 @@ fn counts_records_and_time_since_it_was_caught_up() {
     assert_eq!(
         (lag.behind_ms, lag.acked_ago_ms),
         (2_000, Some(500)),
-        "it came to hold what there was at 3,000"
+        "the follower reached the log end of time 3,000"
     );
     assert_eq!(lag.state, MemberState::CatchingUp);
 }

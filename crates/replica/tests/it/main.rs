@@ -1,4 +1,4 @@
-//! The replica machines from outside, a file for each behaviour.
+//! Black-box tests of the replica state machines, with one file per behaviour.
 #![allow(clippy::unwrap_used)]
 
 mod compacted;

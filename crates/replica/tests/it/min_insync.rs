@@ -1,4 +1,5 @@
-//! `min.insync.replicas`: refused before the append, failed after it, and nothing committed below it.
+//! `min.insync.replicas`: requests are rejected before the append and fail after it, and nothing is committed below the
+//! minimum.
 
 use chronik_replica::{DISCONNECT_GRACE_MS, Leader, LeaderError, LeaderStart, PartitionUpdate, Settled};
 
@@ -138,5 +139,5 @@ fn a_leader_that_is_cut_off_sends_away_only_who_waits_for_a_missing_follower() {
     leader.on_cut_off(5_000 + DISCONNECT_GRACE_MS, |who| sent_away.push(who));
     assert_eq!(sent_away, [2]);
     leader.on_written(10, |who| sent_away.push(who));
-    assert_eq!(sent_away, [2, 1], "acks=1 has its record all the same");
+    assert_eq!(sent_away, [2, 1], "acks=1 is acknowledged regardless");
 }

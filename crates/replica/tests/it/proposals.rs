@@ -1,5 +1,4 @@
-//! Who is proposed to leave and to join the ISR, and what a proposal in flight means for the high watermark
-//! (KIP-497).
+//! ISR shrink and expand proposals, and the effect of an in-flight proposal on the high watermark (KIP-497).
 
 use chronik_replica::{DISCONNECT_GRACE_MS, MemberState, PROPOSAL_RETRY_MS, ProposalFailure, StreamStart};
 
@@ -11,7 +10,7 @@ const ALL: [i32; 3] = [1, 2, 3];
 fn a_member_that_lags_for_too_long_is_left_out() {
     let mut leader = leader(&ALL, &ALL, 0);
     [2, 3].into_iter().for_each(|node| subscribe(&mut leader, node, 0, 0));
-    // Long idle: the time counts from the append on.
+    // After a long idle period, the lag counts from the append.
     const AT: u64 = 7 * LAG_MS;
     leader.on_appended(10, AT);
     leader.on_flushed(10, |_| {});
@@ -30,7 +29,7 @@ fn a_member_that_lags_for_too_long_is_left_out() {
 fn a_member_that_keeps_up_with_what_there_was_stays() {
     let mut leader = leader(&[1, 2], &[1, 2], 0);
     subscribe(&mut leader, 2, 0, 0);
-    // It is always a step behind, and never behind the step before.
+    // The follower is always one step behind, but never two.
     for step in 1..100 {
         leader.on_appended(step * 10, step as u64 * 1_000);
         leader.on_flushed(step * 10, |_| {});
@@ -61,11 +60,7 @@ fn a_goal_that_is_reached_late_gives_the_next_no_whole_time() {
     ack(&mut leader, 2, 10, 900 + LAG_MS);
     assert_eq!(leader.next_tick_ms(), Some(1_000 + LAG_MS / 4 + LAG_MS), "the append of 20 counts");
     ack(&mut leader, 2, 20, 950 + LAG_MS);
-    assert_eq!(
-        leader.next_tick_ms(),
-        Some(900 + LAG_MS + LAG_MS),
-        "looked at again with the acknowledgement"
-    );
+    assert_eq!(leader.next_tick_ms(), Some(900 + LAG_MS + LAG_MS), "rechecked on the acknowledgement");
     ack(&mut leader, 2, 30, 960 + LAG_MS);
     assert_eq!(leader.next_tick_ms(), None);
 }
@@ -161,7 +156,7 @@ fn who_is_disconnected_or_kept_out_by_the_metadata_does_not_join() {
     subscribe(&mut leader, 2, 0, 0);
     assert_eq!(leader.next_tick_ms(), Some(0));
     assert_eq!(leader.propose(5, |node, broker_epoch| (node, broker_epoch) != (2, 50)), None);
-    assert_eq!(leader.next_tick_ms(), Some(5 + PROPOSAL_RETRY_MS), "not asked over and over");
+    assert_eq!(leader.next_tick_ms(), Some(5 + PROPOSAL_RETRY_MS), "rechecked only after the backoff");
     leader.on_follower_disconnected(2, stream(1), 6);
     assert_eq!(propose(&mut leader, 5 + PROPOSAL_RETRY_MS), None);
     assert_eq!(leader.next_tick_ms(), None);
@@ -198,7 +193,7 @@ fn a_proposal_without_an_answer_counts_on_and_is_made_again() {
     assert_eq!(propose(&mut leader, 3), None);
     assert_eq!(leader.next_tick_ms(), Some(2 + PROPOSAL_RETRY_MS));
     assert_eq!(propose(&mut leader, 2 + PROPOSAL_RETRY_MS), Some(first));
-    // The second copy is refused, the first may yet come into force.
+    // The second copy is rejected, but the first may still be accepted.
     leader.on_proposal_failed(7, ProposalFailure::Refused, 500);
     leader.on_flushed(5, |_| {});
     assert_eq!(leader.high_watermark(), 0);

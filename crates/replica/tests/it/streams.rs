@@ -1,4 +1,4 @@
-//! What an earlier stream still delivers counts for nothing.
+//! Late messages of an earlier stream are ignored.
 
 use chronik_replica::{DISCONNECT_GRACE_MS, LeaderError, StreamId, StreamStart};
 
@@ -10,7 +10,7 @@ fn an_acknowledgement_of_an_earlier_stream_is_refused() {
     leader.on_flushed(9, |_| {});
     subscribe(&mut leader, 2, 5, 0);
     assert_eq!(leader.high_watermark(), 5);
-    // The follower came back with an empty disk; what it flushed before is gone.
+    // The follower restarted with an empty disk, so its flushed records are lost.
     let later = StreamId { broker_epoch: 51, number: 1 };
     let again = StreamStart { node: 2, epoch: 3, stream: later, flushed_end: 0 };
     leader.on_follower_subscribed(again, 1, |_| {}).unwrap();

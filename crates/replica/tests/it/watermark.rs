@@ -1,4 +1,4 @@
-//! The high watermark is what every member of the ISR has flushed, and a wait for `acks=all` ends with it.
+//! The high watermark is the offset that every ISR member has flushed, and it completes waits for `acks=all`.
 
 use chronik_replica::{Leader, LeaderError, WatermarkProgress};
 

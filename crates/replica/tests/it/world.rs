@@ -1,4 +1,4 @@
-//! Short hands for the tests.
+//! Test helpers.
 
 use chronik_base::NodeId;
 use chronik_replica::{
@@ -32,20 +32,20 @@ pub fn stream(number: u64) -> StreamId {
     StreamId { broker_epoch: 50, number }
 }
 
-/// Node `node` subscribes with its first stream.
+/// Subscribes `node` with its first stream.
 pub fn subscribe(leader: &mut Leader<u32>, node: NodeId, flushed_end: i64, now_ms: u64) {
     let start = StreamStart { node, epoch: 3, stream: stream(1), flushed_end };
     leader.on_follower_subscribed(start, now_ms, |_| {}).unwrap();
 }
 
-/// Acknowledges on the first stream. Returns the waiters whose wait is over.
+/// Acknowledges on the first stream. Returns the waiters that completed.
 pub fn ack(leader: &mut Leader<u32>, node: NodeId, end: i64, now_ms: u64) -> Vec<u32> {
     let mut out = Vec::new();
     leader.on_follower_flushed(node, 3, stream(1), end, now_ms, |who| out.push(who)).unwrap();
     out
 }
 
-/// The quorum decides on `isr`.
+/// Applies a quorum decision that sets the ISR to `isr`.
 pub fn decide(
     leader: &mut Leader<u32>,
     partition_epoch: i32,
@@ -73,7 +73,7 @@ pub fn nodes(proposal: &IsrProposal) -> Vec<NodeId> {
     proposal.isr.iter().map(|(node, _)| *node).collect()
 }
 
-/// A log as the epoch of each record, from `start` on.
+/// A log, modelled as the epoch of each record from `start` on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Log {
     pub start: i64,
