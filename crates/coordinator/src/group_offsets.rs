@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_written_is_seen() {
+    fn only_written_offsets_are_visible() {
         let mut entry = OffsetEntry::default();
         entry.begin_write(WriteToken(1), Some(&value(5)));
         entry.begin_write(WriteToken(2), Some(&value(6)));

@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_is_not_a_subscription() {
+    fn rejects_malformed_subscriptions() {
         let whole: &[u8] = b"\0\0\0\0\0\x02\0\x01b\0\x01a";
         for length in 0..whole.len() {
             assert_eq!(topics(&whole[..length]), None, "{length} bytes");

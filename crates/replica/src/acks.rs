@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn hands_out_in_offset_order_and_only_what_is_reached() {
+    fn completes_only_reached_waiters_in_offset_order() {
         let mut queue = AckQueue::default();
         queue.push(5, 0, 100, 1);
         queue.push(9, 0, 100, 2);
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn fails_only_those_whose_records_were_taken_back() {
+    fn fails_only_waiters_of_truncated_records() {
         let mut queue = AckQueue::default();
         queue.push(5, 0, 1, 1);
         queue.push(8, 0, 1, 2);
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn fails_everyone_at_once() {
+    fn fails_all_waiters_at_once() {
         let mut queue = AckQueue::default();
         queue.push(5, 0, 1, 1);
         queue.push(6, 0, 1, 2);

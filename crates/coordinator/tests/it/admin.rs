@@ -172,7 +172,7 @@ fn a_deletion_that_fails_leaves_the_group_as_it_was() {
 }
 
 #[test]
-fn a_deletion_covers_commits_on_their_way() {
+fn a_deletion_covers_in_flight_commits() {
     let mut h = Harness::new();
     h.send(Request::OffsetCommit(commit("", -1, 5)));
     let actions = h.send(delete(&[GROUP]));

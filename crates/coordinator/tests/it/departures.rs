@@ -10,7 +10,7 @@ fn reasons(h: &mut Harness) -> Vec<String> {
 }
 
 #[test]
-fn who_leaves_says_why() {
+fn leaving_reports_the_clients_reason() {
     let mut h = Harness::new();
     let ids = h.stable_group(2);
     assert_eq!(h.gone, []);
@@ -33,7 +33,7 @@ fn who_leaves_says_why() {
 }
 
 #[test]
-fn who_is_silent_or_late_is_named() {
+fn timed_out_members_are_reported() {
     let mut h = Harness::new();
     let ids = h.stable_group(3);
     h.pass(SESSION_MS as u64 / 2);

@@ -64,7 +64,7 @@ fn offsets_outlive_the_last_member_by_the_retention_time() {
 }
 
 #[test]
-fn what_is_committed_after_the_last_member_left_has_its_own_time() {
+fn a_commit_after_the_last_member_left_has_its_own_retention() {
     let mut h = harness();
     let ids = h.stable_group(1);
     committed(&mut h, commit(&ids[0], 1, 5));
@@ -105,7 +105,7 @@ fn a_retention_time_of_the_commit_counts() {
 }
 
 #[test]
-fn an_empty_group_without_offsets_goes_at_the_next_look() {
+fn an_empty_group_without_offsets_is_deleted_by_the_next_scan() {
     let mut h = harness();
     h.stable_group(1);
     pass(&mut h, SESSION_MS as u64);
@@ -119,7 +119,7 @@ fn an_empty_group_without_offsets_goes_at_the_next_look() {
 }
 
 #[test]
-fn a_removal_that_fails_is_tried_again() {
+fn a_failed_deletion_is_retried() {
     let mut h = harness();
     committed(&mut h, commit("", -1, 5));
     let actions = h.pass(10 * MINUTE);
@@ -132,7 +132,7 @@ fn a_removal_that_fails_is_tried_again() {
 }
 
 #[test]
-fn the_search_goes_over_some_groups_at_a_time() {
+fn the_scan_visits_a_few_groups_per_step() {
     let mut h = Harness::with(CoordinatorConfig {
         offsets_retention_ms: 10 * MINUTE as i64,
         offsets_retention_check_interval_ms: 10 * MINUTE,
@@ -150,7 +150,7 @@ fn the_search_goes_over_some_groups_at_a_time() {
 }
 
 #[test]
-fn a_group_without_offsets_ends_with_the_next_search() {
+fn a_group_without_offsets_expires_with_the_next_scan() {
     let mut h = harness();
     committed(&mut h, commit("", -1, 5));
     let requested = TopicPartitions { topic: "t".into(), partitions: vec![0], ..TopicPartitions::default() };

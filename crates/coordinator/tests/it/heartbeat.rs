@@ -17,7 +17,7 @@ fn heartbeats_keep_a_member() {
 }
 
 #[test]
-fn silence_ends_a_membership_and_the_last_one_empties_the_group() {
+fn a_session_timeout_of_the_last_member_empties_the_group() {
     let mut h = Harness::new();
     h.stable_group(1);
     let actions = h.pass(SESSION_MS as u64);
@@ -37,7 +37,7 @@ fn silence_ends_a_membership_and_the_last_one_empties_the_group() {
 }
 
 #[test]
-fn silence_of_one_member_causes_a_rebalance() {
+fn a_session_timeout_causes_a_rebalance() {
     let mut h = Harness::new();
     let ids = h.stable_group(2);
     for _ in 0..3 {
@@ -52,7 +52,7 @@ fn silence_of_one_member_causes_a_rebalance() {
 }
 
 #[test]
-fn a_member_that_waits_for_others_is_not_silent() {
+fn a_member_waiting_for_others_does_not_time_out() {
     let mut h = Harness::new();
     let ids = h.stable_group(2);
     let (lead, other) = (&ids[0], &ids[1]);
@@ -67,7 +67,7 @@ fn a_member_that_waits_for_others_is_not_silent() {
 }
 
 #[test]
-fn refusals() {
+fn invalid_requests_are_rejected_with_errors() {
     let mut h = Harness::new();
     let ids = h.stable_group(1);
     let base = HeartbeatRequest {

@@ -563,7 +563,7 @@ impl Log {
 
 proptest! {
     #[test]
-    fn every_history_keeps_the_promises(steps in prop::collection::vec(step(), 1..200)) {
+    fn every_history_preserves_the_invariants(steps in prop::collection::vec(step(), 1..200)) {
         let mut world = World::new();
         for (number, step) in steps.into_iter().enumerate() {
             world.run(number, step);

@@ -9,7 +9,7 @@ use chronik_coordinator::*;
 use crate::harness::*;
 
 #[test]
-fn a_new_member_is_told_its_id_and_joins_with_it() {
+fn a_new_member_receives_its_id_and_joins_with_it() {
     let mut h = Harness::new();
     let actions = h.send(Request::JoinGroup(consumer_join(0)));
     let id: Arc<str> = "c0-00000000-0000-4000-8000-000000000000".into();
@@ -100,7 +100,7 @@ fn a_rebalance_ends_when_the_last_member_has_joined() {
 }
 
 #[test]
-fn who_does_not_join_in_time_is_out() {
+fn a_member_that_does_not_rejoin_in_time_is_removed() {
     let mut h = Harness::new();
     let ids = h.stable_group(2);
     h.send(rejoin(0, &ids[0]));
@@ -116,7 +116,7 @@ fn who_does_not_join_in_time_is_out() {
 }
 
 #[test]
-fn an_id_that_was_handed_out_holds_the_rebalance_up_until_its_session_ends() {
+fn a_pending_member_delays_the_rebalance_until_its_session_expires() {
     let mut h = Harness::new();
     let ids = h.stable_group(1);
     h.send(Request::JoinGroup(consumer_join(9)));
@@ -127,7 +127,7 @@ fn an_id_that_was_handed_out_holds_the_rebalance_up_until_its_session_ends() {
 }
 
 #[test]
-fn who_finds_no_room_does_not_hold_the_rebalance_up() {
+fn a_member_rejected_by_a_full_group_does_not_delay_the_rebalance() {
     let mut h = Harness::with(CoordinatorConfig { max_group_size: 2, ..Default::default() });
     let ids = h.stable_group(2);
     assert_eq!(h.send(rejoin(0, &ids[0])), []);
@@ -140,7 +140,7 @@ fn who_finds_no_room_does_not_hold_the_rebalance_up() {
 }
 
 #[test]
-fn who_has_no_protocol_in_common_does_not_hold_the_rebalance_up() {
+fn a_member_without_a_common_protocol_does_not_delay_the_rebalance() {
     let mut h = Harness::new();
     let other = JoinGroupRequest { protocols: vec![("other".into(), Bytes::new())], ..consumer_join(9) };
     let id = joins(&h.send(Request::JoinGroup(other.clone())))[0].1.member_id.clone();
@@ -152,7 +152,7 @@ fn who_has_no_protocol_in_common_does_not_hold_the_rebalance_up() {
 }
 
 #[test]
-fn a_group_that_nobody_ever_joined_is_forgotten() {
+fn a_group_that_never_had_members_is_discarded() {
     let mut h = Harness::new();
     h.send(Request::JoinGroup(consumer_join(0)));
     assert_eq!(h.pass(SESSION_MS as u64), []);
@@ -160,7 +160,7 @@ fn a_group_that_nobody_ever_joined_is_forgotten() {
 }
 
 #[test]
-fn a_second_join_takes_the_place_of_the_first() {
+fn a_second_join_replaces_the_first() {
     let mut h = Harness::new();
     let id = h.new_member(consumer_join(0));
     let first = h.last();
@@ -171,7 +171,7 @@ fn a_second_join_takes_the_place_of_the_first() {
 }
 
 #[test]
-fn a_repeated_join_is_answered_with_the_generation_as_it_is() {
+fn a_repeated_join_returns_the_current_generation() {
     let mut h = Harness::new();
     let ids = h.stable_group(2);
     let response = join_ok(1, &ids[0], &ids[1]);
@@ -209,7 +209,7 @@ fn the_protocol_with_most_votes_among_the_common_ones_wins() {
 }
 
 #[test]
-fn refusals() {
+fn invalid_requests_are_rejected_with_errors() {
     let mut h = Harness::with(CoordinatorConfig { max_group_size: 1, ..Default::default() });
     let ids = h.stable_group(1);
     let base = consumer_join(0);
@@ -275,7 +275,7 @@ fn refusals() {
 }
 
 #[test]
-fn an_unknown_member_of_a_group_with_room_is_told_so() {
+fn an_unknown_member_of_a_group_with_room_gets_unknown_member_id() {
     let mut h = Harness::new();
     h.stable_group(1);
     let actions = h.send(rejoin(0, &"unknown".into()));

@@ -71,7 +71,7 @@ fn several_leave_with_one_rebalance() {
 }
 
 #[test]
-fn a_member_that_leaves_lets_the_others_go_on() {
+fn a_leaving_member_unblocks_the_rebalance() {
     let mut h = Harness::new();
     let ids = h.stable_group(2);
     let client = if ids[0].starts_with("c0") { 0 } else { 1 };
@@ -83,7 +83,7 @@ fn a_member_that_leaves_lets_the_others_go_on() {
 }
 
 #[test]
-fn what_a_leaving_member_waits_for_is_refused() {
+fn pending_requests_of_a_leaving_member_are_rejected() {
     let mut h = Harness::new();
     let id = h.new_member(consumer_join(0));
     let join = h.last();
@@ -95,7 +95,7 @@ fn what_a_leaving_member_waits_for_is_refused() {
 }
 
 #[test]
-fn an_id_that_was_only_handed_out_can_leave() {
+fn a_pending_member_can_leave() {
     let mut h = Harness::new();
     let actions = h.send(Request::JoinGroup(consumer_join(0)));
     let id = joins(&actions)[0].1.member_id.clone();
@@ -127,7 +127,7 @@ fn static_members_are_removed_by_their_instance_id() {
 }
 
 #[test]
-fn refusals_as_a_whole() {
+fn top_level_errors() {
     let mut h = Harness::new();
     let request = LeaveGroupRequest { group_id: "".into(), members: vec![] };
     assert_eq!(h.send(Request::LeaveGroup(request)), [whole_error(h.last(), ErrorCode::InvalidGroupId)]);

@@ -101,7 +101,7 @@ fn names_and_metadata_count_as_bytes() {
 }
 
 #[test]
-fn member_ids_that_were_handed_out_count_as_members() {
+fn pending_member_ids_count_as_members() {
     let (mut h, limits) = limited(Resource::Members, 2);
     let members = h.stable_group(1);
     let handed_out = h.send(Request::JoinGroup(consumer_join(1)));

@@ -49,7 +49,7 @@ fn load(h: &mut Harness, records: impl IntoIterator<Item = Record>) -> Vec<Actio
 }
 
 #[test]
-fn until_it_is_loaded_it_says_so() {
+fn requests_get_load_in_progress_until_loaded() {
     let mut h = Harness::loading(CoordinatorConfig::default());
     let error = ErrorCode::CoordinatorLoadInProgress;
     assert_eq!(h.send(Request::JoinGroup(consumer_join(0))), [join_refused(h.last(), error, "")]);
@@ -63,7 +63,7 @@ fn until_it_is_loaded_it_says_so() {
 }
 
 #[test]
-fn a_heartbeat_is_taken_while_it_loads() {
+fn heartbeats_are_accepted_during_loading() {
     let mut h = Harness::loading(CoordinatorConfig::default());
     let alive = heartbeat(&"m".into(), 1);
     assert_eq!(h.send(alive.clone()), [heartbeat_reply(h.last(), ErrorCode::None)]);
@@ -74,14 +74,14 @@ fn a_heartbeat_is_taken_while_it_loads() {
 }
 
 #[test]
-fn a_group_without_offsets_is_there_after_a_start_as_well() {
+fn a_group_without_offsets_survives_a_restart() {
     let mut h = Harness::loading(CoordinatorConfig::default());
     load(&mut h, [offset(0, Some(5)), offset(0, None)]);
     assert_eq!(h.state(), Some(GroupState::Empty));
 }
 
 #[test]
-fn a_group_goes_on_where_it_was() {
+fn a_loaded_group_resumes_its_state() {
     let mut h = Harness::loading(CoordinatorConfig::default());
     load(&mut h, [group(3, &["a"]), offset(0, Some(5)), group(7, &["a", "b"])]);
     assert_eq!(h.state(), Some(GroupState::Stable));
@@ -98,7 +98,7 @@ fn a_group_goes_on_where_it_was() {
 }
 
 #[test]
-fn the_log_s_last_word_counts() {
+fn the_last_record_in_the_log_wins() {
     let mut h = Harness::loading(CoordinatorConfig::default());
     let tombstone = Record::GroupMetadata { group: GROUP.into(), value: None };
     let records = [
@@ -137,7 +137,7 @@ fn a_group_that_is_too_large_now_is_rebalanced() {
 }
 
 #[test]
-fn what_it_writes_it_can_load() {
+fn written_records_can_be_loaded() {
     let mut h = Harness::new();
     let ids = h.stable_group(3);
     let actions = h.send(Request::OffsetCommit(commit(&ids[0], 1, 5)));
@@ -157,7 +157,7 @@ fn what_it_writes_it_can_load() {
 }
 
 #[test]
-fn resigning_answers_everybody() {
+fn resigning_fails_all_pending_requests() {
     let mut h = Harness::new();
     h.new_member(consumer_join(0));
     let join = h.last();

@@ -35,7 +35,7 @@ fn deleted(request: RequestId, topic: &str, error: ErrorCode) -> Action {
 }
 
 #[test]
-fn a_commit_without_a_group_is_answered_and_shown_once_it_is_in_the_log() {
+fn a_commit_without_a_group_is_acknowledged_and_visible_once_in_the_log() {
     let mut h = Harness::new();
     let actions = h.send(Request::OffsetCommit(commit("", -1, 5)));
     let request = h.last();
@@ -71,7 +71,7 @@ fn a_first_commit_that_fails_leaves_no_group_behind() {
 }
 
 #[test]
-fn ends_of_writes_take_effect_in_the_order_of_the_log() {
+fn write_completions_take_effect_in_log_order() {
     let mut h = Harness::new();
     h.send(Request::OffsetCommit(commit("", -1, 5)));
     h.send(Request::OffsetCommit(commit("", -1, 6)));
@@ -85,7 +85,7 @@ fn ends_of_writes_take_effect_in_the_order_of_the_log() {
 }
 
 #[test]
-fn who_may_commit() {
+fn commits_are_validated_against_membership() {
     let mut h = Harness::new();
     let ids = h.stable_group(1);
     let with_instance =
@@ -139,7 +139,7 @@ fn commits_keep_a_session_alive() {
 }
 
 #[test]
-fn of_a_partition_named_twice_the_last_word_counts() {
+fn the_last_entry_of_a_duplicated_partition_wins() {
     let mut h = Harness::new();
     let mut request = commit("", -1, 5);
     request.topics.push(commit("", -1, 4).topics.remove(0));
@@ -150,7 +150,7 @@ fn of_a_partition_named_twice_the_last_word_counts() {
 }
 
 #[test]
-fn too_much_metadata_is_refused_for_its_partition_only() {
+fn oversized_metadata_is_rejected_for_its_partition_only() {
     let mut h = Harness::with(CoordinatorConfig { offset_metadata_max: 3, ..Default::default() });
     let mut request = commit("", -1, 5);
     let partition = |partition, metadata: &str| OffsetCommitPartition {
@@ -193,8 +193,8 @@ fn small_requests_have_no_large_writes() {
         vec![TopicPartitions { topic: "t".into(), partitions: vec![0; 3_000], ..Default::default() }];
     let delete = OffsetDeleteRequest { group_id: few.group_id, topics };
     let refused = OffsetDeleteResponse { error: ErrorCode::InvalidCommitOffsetSize, topics: Vec::new() };
-    let answer = h.send(Request::OffsetDelete(delete));
-    assert!(answer == [reply(h.last(), Response::OffsetDelete(refused))]);
+    let replies = h.send(Request::OffsetDelete(delete));
+    assert!(replies == [reply(h.last(), Response::OffsetDelete(refused))]);
 }
 
 #[test]
@@ -246,7 +246,7 @@ fn an_offset_of_an_earlier_topic_of_that_name_is_not_shown() {
 }
 
 #[test]
-fn a_removal_covers_what_is_being_committed() {
+fn offset_deletion_covers_in_flight_commits() {
     let mut h = Harness::new();
     h.send(Request::OffsetCommit(commit("", -1, 5)));
     let actions = h.send(delete("t"));
@@ -278,7 +278,7 @@ fn offsets_of_an_unreadable_subscription_are_not_removed() {
 }
 
 #[test]
-fn refusals_of_removals() {
+fn offset_delete_errors() {
     let mut h = Harness::new();
     let whole = |request, error| {
         reply(request, Response::OffsetDelete(OffsetDeleteResponse { error, topics: vec![] }))
@@ -291,7 +291,7 @@ fn refusals_of_removals() {
 }
 
 #[test]
-fn a_deleted_topic_takes_its_offsets_along() {
+fn deleting_a_topic_deletes_its_offsets() {
     let mut h = Harness::new();
     for group in ["g", "g2"] {
         let request = OffsetCommitRequest { group_id: group.into(), ..commit("", -1, 5) };

@@ -40,7 +40,7 @@ fn no_second_join_is_needed() {
 }
 
 #[test]
-fn one_that_comes_back_causes_no_rebalance() {
+fn rejoining_causes_no_rebalance() {
     let mut h = Harness::new();
     let ids = stable(&mut h);
     let actions = h.send(Request::JoinGroup(static_join("i1", 9)));
@@ -60,7 +60,7 @@ fn one_that_comes_back_causes_no_rebalance() {
 }
 
 #[test]
-fn one_that_comes_back_to_a_full_group_has_its_place() {
+fn rejoining_a_full_group_succeeds() {
     let mut h = Harness::with(CoordinatorConfig { max_group_size: 2, ..Default::default() });
     stable(&mut h);
     let actions = h.send(Request::JoinGroup(static_join("i1", 9)));
@@ -71,7 +71,7 @@ fn one_that_comes_back_to_a_full_group_has_its_place() {
 }
 
 #[test]
-fn a_session_begins_with_the_answer_that_waited_for_the_log() {
+fn the_session_starts_with_the_response_after_the_write() {
     for is_written in [true, false] {
         let mut h = Harness::new();
         let ids = stable(&mut h);
@@ -96,7 +96,7 @@ fn a_session_begins_with_the_answer_that_waited_for_the_log() {
 }
 
 #[test]
-fn the_former_self_is_fenced() {
+fn the_previous_incarnation_is_fenced() {
     let mut h = Harness::new();
     let ids = stable(&mut h);
     let actions = h.send(Request::JoinGroup(static_join("i1", 9)));
@@ -133,7 +133,7 @@ fn a_join_that_waits_is_fenced_by_a_second_one() {
 }
 
 #[test]
-fn one_that_comes_back_before_its_first_generation_may_wait_for_longer_than_a_session() {
+fn rejoining_before_the_first_generation_may_wait_longer_than_a_session() {
     let mut h = Harness::new();
     let ids = h.stable_group(1);
     h.send(Request::JoinGroup(static_join("i0", 8)));
@@ -149,7 +149,7 @@ fn one_that_comes_back_before_its_first_generation_may_wait_for_longer_than_a_se
 }
 
 #[test]
-fn a_leader_that_comes_back_is_told_to_skip_the_assignment() {
+fn a_rejoining_leader_skips_the_assignment() {
     let mut h = Harness::new();
     stable(&mut h);
     let actions = h.send(Request::JoinGroup(static_join("i0", 9)));
@@ -161,7 +161,7 @@ fn a_leader_that_comes_back_is_told_to_skip_the_assignment() {
 }
 
 #[test]
-fn before_version_9_a_leader_that_comes_back_is_told_that_its_former_self_leads() {
+fn before_version_9_a_rejoining_leader_sees_its_old_id_as_leader() {
     let mut h = Harness::new();
     let ids = stable(&mut h);
     let request = JoinGroupRequest { api_version: 8, ..static_join("i0", 9) };
@@ -174,7 +174,7 @@ fn before_version_9_a_leader_that_comes_back_is_told_that_its_former_self_leads(
 }
 
 #[test]
-fn a_failed_write_is_told_and_the_member_may_come_again() {
+fn a_failed_write_returns_an_error_and_the_member_may_retry() {
     let mut h = Harness::new();
     stable(&mut h);
     h.send(Request::JoinGroup(static_join("i1", 9)));
@@ -187,7 +187,7 @@ fn a_failed_write_is_told_and_the_member_may_come_again() {
 }
 
 #[test]
-fn a_rebalance_that_begins_while_the_new_id_is_written_answers_the_join() {
+fn a_rebalance_that_begins_while_the_new_id_is_written_completes_the_join() {
     let mut h = Harness::new();
     let ids = stable(&mut h);
     h.send(Request::JoinGroup(static_join("i1", 9)));
@@ -219,7 +219,7 @@ fn another_choice_of_protocol_causes_a_rebalance() {
 }
 
 #[test]
-fn one_that_comes_back_with_other_topics_causes_a_rebalance() {
+fn rejoining_with_other_topics_causes_a_rebalance() {
     let cases: [(&[u8], GroupState); 2] = [
         // A change in the assignor's own data does not trigger a rebalance.
         (b"\0\0\0\0\0\x01\0\x01t, and more", GroupState::Stable),
@@ -235,7 +235,7 @@ fn one_that_comes_back_with_other_topics_causes_a_rebalance() {
 }
 
 #[test]
-fn one_that_comes_back_during_the_assignment_causes_a_rebalance() {
+fn rejoining_during_the_assignment_causes_a_rebalance() {
     let mut h = Harness::new();
     h.send(Request::JoinGroup(static_join("i0", 0)));
     h.send(Request::JoinGroup(static_join("i1", 1)));
@@ -246,7 +246,7 @@ fn one_that_comes_back_during_the_assignment_causes_a_rebalance() {
 }
 
 #[test]
-fn one_that_is_away_keeps_its_place_until_its_session_ends() {
+fn an_absent_member_stays_until_its_session_expires() {
     let mut h = Harness::new();
     let ids = stable(&mut h);
     let lead = JoinGroupRequest {

@@ -25,7 +25,7 @@ fn leader_sync(ids: &[std::sync::Arc<str>; 2]) -> Request {
 }
 
 #[test]
-fn assignments_are_answered_once_they_are_in_the_log() {
+fn assignments_are_returned_once_they_are_in_the_log() {
     let mut h = Harness::new();
     let ids = joined(&mut h);
     assert_eq!(h.send(Request::SyncGroup(sync_request(&ids[1], 1))), []);
@@ -79,7 +79,7 @@ fn a_late_member_gets_its_assignment_at_once() {
 }
 
 #[test]
-fn who_fetches_its_assignment_late_is_alive() {
+fn a_late_sync_extends_the_session() {
     let mut h = Harness::new();
     let ids = joined(&mut h);
     let actions = h.send(leader_sync(&ids));
@@ -92,7 +92,7 @@ fn who_fetches_its_assignment_late_is_alive() {
 }
 
 #[test]
-fn a_failed_write_is_told_and_everybody_joins_anew() {
+fn a_failed_write_returns_an_error_and_all_members_rejoin() {
     for (log_error, client_error) in [
         (ErrorCode::NotEnoughReplicas, ErrorCode::CoordinatorNotAvailable),
         (ErrorCode::RequestTimedOut, ErrorCode::CoordinatorNotAvailable),
@@ -127,7 +127,7 @@ fn a_rebalance_that_begins_while_the_assignment_is_written_wins() {
 }
 
 #[test]
-fn a_leader_that_repeats_itself_causes_one_write() {
+fn a_repeated_leader_sync_causes_one_write() {
     let mut h = Harness::new();
     let ids = joined(&mut h);
     assert_eq!(writes(&h.send(leader_sync(&ids))).len(), 1);
@@ -137,7 +137,7 @@ fn a_leader_that_repeats_itself_causes_one_write() {
 }
 
 #[test]
-fn who_never_asks_for_its_assignment_is_out() {
+fn a_member_that_never_syncs_is_removed() {
     let mut h = Harness::new();
     let ids = joined(&mut h);
     let actions = h.send(leader_sync(&ids));
@@ -152,7 +152,7 @@ fn who_never_asks_for_its_assignment_is_out() {
 }
 
 #[test]
-fn refusals() {
+fn invalid_requests_are_rejected_with_errors() {
     let mut h = Harness::new();
     let ids = joined(&mut h);
     let base = sync_request(&ids[0], 1);

@@ -80,14 +80,14 @@ fn unstable_offsets_are_looked_up() {
     let fetch =
         OffsetFetchRequest { group_id: GROUP.into(), topics: Some(vec![requested]), require_stable: true };
     let began = std::time::Instant::now();
-    let answer = h.send(Request::OffsetFetch(fetch));
+    let replies = h.send(Request::OffsetFetch(fetch));
     assert!(began.elapsed() < std::time::Duration::from_secs(30), "{:?}", began.elapsed());
-    let [Action::Reply { response: Response::OffsetFetch(response), .. }] = &answer[..] else { panic!() };
+    let [Action::Reply { response: Response::OffsetFetch(response), .. }] = &replies[..] else { panic!() };
     assert_eq!(response.topics[0].unstable.len(), 10_000);
 }
 
 #[test]
-fn an_end_waits_for_the_report_of_what_was_written_before_it() {
+fn a_transaction_end_waits_for_its_earlier_writes() {
     let mut h = Harness::new();
     let (token, _) = written(&mut h, PRODUCER, 5);
     ended(&mut h, PRODUCER, true);
@@ -96,7 +96,7 @@ fn an_end_waits_for_the_report_of_what_was_written_before_it() {
 }
 
 #[test]
-fn what_was_committed_later_stays() {
+fn a_later_commit_wins() {
     let mut h = Harness::new();
     let (token, _) = written(&mut h, PRODUCER, 5);
     h.persisted(token.0);
@@ -150,7 +150,7 @@ fn an_end_that_is_reported_twice_leaves_the_next_transaction_alone() {
 }
 
 #[test]
-fn an_end_counts_that_comes_while_the_log_is_read() {
+fn a_transaction_end_during_loading_takes_effect() {
     let (_, records) = written(&mut Harness::new(), PRODUCER, 5);
     let mut h = Harness::loading(CoordinatorConfig::default());
     ended(&mut h, PRODUCER, true);
@@ -160,7 +160,7 @@ fn an_end_counts_that_comes_while_the_log_is_read() {
 }
 
 #[test]
-fn what_was_removed_does_not_come_back_with_a_transaction() {
+fn a_transaction_does_not_restore_a_deleted_offset() {
     let topics = vec![TopicPartitions { topic: "t".into(), partitions: vec![0], ..Default::default() }];
     let delete_offsets = OffsetDeleteRequest { group_id: GROUP.into(), topics };
     let delete_group = DeleteGroupsRequest { groups: vec![GROUP.into()] };
@@ -287,7 +287,7 @@ fn an_offset_does_not_expire_while_a_transaction_writes_it() {
 }
 
 #[test]
-fn a_group_without_a_name_has_no_part_in_transactions() {
+fn an_empty_group_id_is_rejected_in_transactions() {
     let mut h = Harness::new();
     let commit = OffsetCommitRequest { group_id: "".into(), ..commit("", -1, 5) };
     let request = TxnOffsetCommitRequest { commit, transaction: InTransaction::default() };

@@ -25,7 +25,7 @@ fn a_transaction_from_begin_to_end() {
 
 /// Checks the table in KIP-890, and the behaviour for clients that keep their epoch.
 #[test]
-fn what_an_end_means_depends_on_what_was() {
+fn end_txn_result_depends_on_the_previous_state() {
     use ErrorCode::{InvalidTxnState, ProducerFenced};
     // Columns: how the last transaction ended, commit or abort, whether the request is a retry, and the response with
     // and without epoch bumps.
@@ -52,14 +52,14 @@ fn what_an_end_means_depends_on_what_was() {
                 now = h.end_with(first, state == CompleteCommit, bumps).unwrap();
                 assert_eq!(h.state(), state);
             }
-            let asker = match (again, state) {
+            let sender = match (again, state) {
                 (true, Empty) => with_epoch(first, -1),
                 (true, _) => first,
                 (false, _) => now,
             };
-            let answer = h.end_with(asker, commit, bumps);
+            let response = h.end_with(sender, commit, bumps);
             let expected = expected.map(|later| with_epoch(now, now.epoch + later));
-            assert_eq!(answer, expected, "{state:?} commit={commit} again={again} bumps={bumps}");
+            assert_eq!(response, expected, "{state:?} commit={commit} again={again} bumps={bumps}");
         }
     }
 }
@@ -113,7 +113,7 @@ fn a_decision_outlives_the_coordinator() {
 }
 
 #[test]
-fn a_decision_that_is_not_written_is_none() {
+fn an_unwritten_decision_has_no_effect() {
     let mut h = Harness::new();
     let producer = h.init();
     h.add(producer, &[0]).unwrap();
@@ -177,7 +177,7 @@ fn nothing_is_due_for_a_transaction_that_ended() {
 }
 
 #[test]
-fn a_timeout_leaves_alone_what_is_being_committed() {
+fn a_timeout_does_not_abort_a_committing_transaction() {
     let mut h = Harness::new();
     let producer = h.init();
     h.add(producer, &[0]).unwrap();
@@ -188,7 +188,7 @@ fn a_timeout_leaves_alone_what_is_being_committed() {
 }
 
 #[test]
-fn a_timeout_leaves_alone_what_is_being_decided() {
+fn a_timeout_does_not_abort_while_a_decision_is_being_written() {
     let mut h = Harness::new();
     let producer = h.init();
     h.add(producer, &[0]).unwrap();
@@ -223,7 +223,7 @@ fn the_last_epoch_ends_with_a_new_producer_id() {
 }
 
 #[test]
-fn a_producer_with_the_last_epoch_goes_on_after_a_transaction_that_took_too_long() {
+fn a_producer_with_the_last_epoch_continues_after_a_timeout() {
     let mut h = Harness::new();
     let first = h.init();
     let mut producer = first;

@@ -122,7 +122,7 @@ impl Harness {
     }
 
     /// Sends a request and returns its immediate response.
-    pub fn ask(&mut self, request: TransactionRequest) -> TransactionResponse {
+    pub fn call(&mut self, request: TransactionRequest) -> TransactionResponse {
         let id = self.send(request.clone());
         self.responses.get(&id).cloned().unwrap_or_else(|| panic!("no response to {request:?}"))
     }
@@ -158,14 +158,14 @@ impl Harness {
     }
 
     pub fn init_as(&mut self, current: Option<ProducerIdAndEpoch>) -> Result<ProducerIdAndEpoch, ErrorCode> {
-        match self.ask(init(current)) {
+        match self.call(init(current)) {
             TransactionResponse::Init(result) => result,
             other => panic!("{other:?}"),
         }
     }
 
     pub fn add(&mut self, producer: ProducerIdAndEpoch, partitions: &[i32]) -> Result<(), ErrorCode> {
-        match self.ask(TransactionRequest::AddPartitions(add(producer, partitions))) {
+        match self.call(TransactionRequest::AddPartitions(add(producer, partitions))) {
             TransactionResponse::AddPartitions(result) => result,
             other => panic!("{other:?}"),
         }
@@ -186,7 +186,7 @@ impl Harness {
         commit: bool,
         bumps_epoch: bool,
     ) -> Result<ProducerIdAndEpoch, ErrorCode> {
-        match self.ask(end(producer, commit, bumps_epoch)) {
+        match self.call(end(producer, commit, bumps_epoch)) {
             TransactionResponse::End(result) => result,
             other => panic!("{other:?}"),
         }

@@ -90,7 +90,7 @@ struct Client {
 
 /// A producer's state in a partition.
 #[derive(Default)]
-struct Known {
+struct ProducerState {
     epoch: i16,
     /// The epoch and records of its open transaction.
     open: Option<(i16, Vec<usize>)>,
@@ -114,7 +114,7 @@ struct World {
     writes: VecDeque<(WriteToken, Vec<TransactionRecord>)>,
     markers: Vec<(i32, EndingId, Marker, TopicPartition)>,
     clients: [Client; CLIENTS],
-    partitions: [BTreeMap<i64, Known>; PARTITIONS],
+    partitions: [BTreeMap<i64, ProducerState>; PARTITIONS],
     /// Leaders that are waiting for the coordinator, and those that may append.
     verifying: BTreeMap<RequestId, Append>,
     appends: Vec<Append>,
@@ -179,7 +179,7 @@ impl World {
         RequestId(self.next)
     }
 
-    fn ask(&mut self, client: usize, request: TransactionRequest) {
+    fn call(&mut self, client: usize, request: TransactionRequest) {
         let id = self.request();
         self.clients[client].in_flight = Some((id, request.clone()));
         self.event(TransactionEvent::Request { id, request });
@@ -240,7 +240,7 @@ impl World {
                 if self.clients[client].in_flight.is_none() {
                     let current = self.clients[client].producer.filter(|_| anew);
                     self.clients[client].transaction = None;
-                    self.ask(client, init(current));
+                    self.call(client, init(current));
                 }
             }
             Step::Write { client, partition } => self.write(client, partition),
@@ -252,12 +252,12 @@ impl World {
                     && client.transaction.is_some()
                     && client.writing == 0
                 {
-                    self.ask(at, end(producer, commit, self.bumps));
+                    self.call(at, end(producer, commit, self.bumps));
                 }
             }
             Step::Retry { client } => {
                 if let Some((_, request)) = self.clients[client].in_flight.clone() {
-                    self.ask(client, request);
+                    self.call(client, request);
                 }
             }
             Step::Append { which } => {
@@ -441,7 +441,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 200, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_transaction_is_whole_or_not_there(steps in prop::collection::vec(step(), 1..300)) {
+    fn transactions_are_atomic(steps in prop::collection::vec(step(), 1..300)) {
         run(true, &steps);
     }
 }

@@ -7,7 +7,7 @@ use chronik_coordinator::{Limits, Resource};
 use crate::harness::*;
 
 #[test]
-fn each_start_gets_a_new_epoch_of_the_same_id() {
+fn each_init_bumps_the_epoch_of_the_same_id() {
     let mut h = Harness::new();
     let first = h.init();
     assert_eq!(first.epoch, 0);
@@ -20,7 +20,7 @@ fn each_start_gets_a_new_epoch_of_the_same_id() {
 }
 
 #[test]
-fn bad_requests_are_refused() {
+fn invalid_requests_are_rejected() {
     let mut h = Harness::new();
     for (id, timeout_ms, error) in [
         ("", 1, ErrorCode::InvalidRequest),
@@ -28,17 +28,17 @@ fn bad_requests_are_refused() {
         ("x", 900_001, ErrorCode::InvalidTransactionTimeout),
     ] {
         let request = InitRequest { transactional_id: id.into(), timeout_ms, current: None };
-        let answer = h.ask(TransactionRequest::Init(request));
+        let answer = h.call(TransactionRequest::Init(request));
         assert_eq!(answer, TransactionResponse::Init(Err(error)), "{id:?} {timeout_ms}");
     }
-    let nobody = ProducerIdAndEpoch { id: 7, epoch: 0 };
-    assert_eq!(h.add(nobody, &[0]), Err(ErrorCode::InvalidProducerIdMapping));
-    assert_eq!(h.end(nobody, true), Err(ErrorCode::InvalidProducerIdMapping));
+    let unknown_member = ProducerIdAndEpoch { id: 7, epoch: 0 };
+    assert_eq!(h.add(unknown_member, &[0]), Err(ErrorCode::InvalidProducerIdMapping));
+    assert_eq!(h.end(unknown_member, true), Err(ErrorCode::InvalidProducerIdMapping));
 }
 
 /// KIP-360: a producer continues after an error, unless another producer has initialized.
 #[test]
-fn a_producer_may_ask_for_its_next_epoch() {
+fn a_producer_may_request_an_epoch_bump() {
     let mut h = Harness::new();
     let first = h.init();
     let second = h.init_as(Some(first)).unwrap();
@@ -54,7 +54,7 @@ fn a_producer_may_ask_for_its_next_epoch() {
 }
 
 #[test]
-fn a_start_aborts_what_the_one_before_left_open() {
+fn init_aborts_the_previous_producers_open_transaction() {
     let mut h = Harness::new();
     let first = h.init();
     h.add(first, &[0, 1]).unwrap();
@@ -69,7 +69,7 @@ fn a_start_aborts_what_the_one_before_left_open() {
 }
 
 #[test]
-fn a_producer_goes_on_after_its_own_open_transaction() {
+fn a_producer_continues_after_its_own_open_transaction() {
     let mut h = Harness::new();
     let first = h.init();
     h.add(first, &[0]).unwrap();
@@ -82,7 +82,7 @@ fn a_producer_goes_on_after_its_own_open_transaction() {
 }
 
 #[test]
-fn epochs_that_are_used_up_bring_a_new_producer_id() {
+fn exhausted_epochs_yield_a_new_producer_id() {
     let mut h = Harness::new();
     let first = h.init();
     let last = (1..i16::MAX).fold(first, |_, _| h.init());
@@ -96,7 +96,7 @@ fn epochs_that_are_used_up_bring_a_new_producer_id() {
 }
 
 #[test]
-fn ids_that_nobody_uses_are_forgotten() {
+fn unused_ids_expire() {
     let config = TransactionConfig { expiration_ms: 10_000, expiry_interval_ms: 1_000, ..Default::default() };
     let mut h = Harness::with(config);
     let first = h.init();
@@ -125,7 +125,7 @@ fn transactional_ids_are_limited_but_stored_ones_load() {
     let mut h = Harness::with(config);
     let init_id = |h: &mut Harness, id: &str| {
         let request = InitRequest { transactional_id: id.into(), timeout_ms: TIMEOUT_MS, current: None };
-        h.ask(TransactionRequest::Init(request)).error()
+        h.call(TransactionRequest::Init(request)).error()
     };
     h.init();
     assert_eq!(init_id(&mut h, &"x".repeat(257)), Some(ErrorCode::PolicyViolation), "it counts twice");

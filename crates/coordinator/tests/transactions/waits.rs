@@ -43,7 +43,7 @@ fn the_next_transaction_waits_also_where_it_has_a_new_producer_id() {
 
 /// Its successor may have opened a transaction that the replaced coordinator does not know about.
 #[test]
-fn a_replaced_coordinator_refuses_nobody_for_good() {
+fn a_replaced_coordinator_returns_no_fatal_errors() {
     let mut h = Harness::new();
     let producer = h.init();
     h.write_error = Some(ErrorCode::NotLeaderOrFollower);
@@ -53,7 +53,7 @@ fn a_replaced_coordinator_refuses_nobody_for_good() {
     }
     assert_eq!(h.init_as(Some(later)), Err(ErrorCode::NotCoordinator));
     assert_eq!(h.add(later, &[0]), Err(ErrorCode::NotCoordinator));
-    let verified = h.ask(TransactionRequest::Verify(add(producer, &[0])));
+    let verified = h.call(TransactionRequest::Verify(add(producer, &[0])));
     assert_eq!(verified, TransactionResponse::Verify(Err(ErrorCode::NotCoordinator)));
     h.write_error = None;
     assert_eq!(h.end(producer, true), Err(ErrorCode::InvalidTxnState));
@@ -62,14 +62,14 @@ fn a_replaced_coordinator_refuses_nobody_for_good() {
 
 /// The replaced coordinator knows only the last commit, and would mistake the next one for a retry.
 #[test]
-fn a_replaced_coordinator_says_nothing_from_memory() {
+fn a_replaced_coordinator_does_not_respond_from_memory() {
     let mut h = Harness::new();
     let producer = h.init();
     h.add(producer, &[0]).unwrap();
     h.write_error = Some(ErrorCode::NotLeaderOrFollower);
     assert_eq!(h.add(producer, &[0]), Err(ErrorCode::NotCoordinator));
     let verify = TransactionRequest::Verify(add(producer, &[0]));
-    assert_eq!(h.ask(verify), TransactionResponse::Verify(Err(ErrorCode::NotCoordinator)));
+    assert_eq!(h.call(verify), TransactionResponse::Verify(Err(ErrorCode::NotCoordinator)));
     h.write_error = None;
     h.end(producer, true).unwrap();
     h.write_error = Some(ErrorCode::NotLeaderOrFollower);
@@ -78,7 +78,7 @@ fn a_replaced_coordinator_says_nothing_from_memory() {
 
 /// franz-go does this after a poll that returned no records.
 #[test]
-fn an_abort_of_nothing_waits_for_the_commit_before_it() {
+fn an_empty_abort_waits_for_the_previous_commit() {
     let mut h = Harness::new();
     let producer = h.init();
     h.add(producer, &[0]).unwrap();
@@ -92,7 +92,7 @@ fn an_abort_of_nothing_waits_for_the_commit_before_it() {
 }
 
 #[test]
-fn nobody_waits_for_long() {
+fn waiting_requests_time_out() {
     let mut h = Harness::new();
     let producer = h.init();
     h.add(producer, &[0]).unwrap();
@@ -107,7 +107,7 @@ fn nobody_waits_for_long() {
 }
 
 #[test]
-fn partitions_that_join_together_are_one_write() {
+fn concurrently_added_partitions_share_one_write() {
     let mut h = Harness::new();
     let producer = h.init();
     h.add(producer, &[0]).unwrap();
@@ -126,7 +126,7 @@ fn partitions_that_join_together_are_one_write() {
 }
 
 #[test]
-fn a_coordinator_that_resigns_answers_everybody() {
+fn resigning_fails_all_waiting_requests() {
     let mut h = Harness::new();
     let producer = h.init();
     h.add(producer, &[0]).unwrap();
@@ -144,14 +144,14 @@ fn partitions_are_verified_and_listed() {
     h.add(producer, &[0]).unwrap();
     let joined = |partition, error| (TopicPartition::new("t", partition), error);
     assert_eq!(
-        h.ask(TransactionRequest::Verify(add(producer, &[0, 1]))),
+        h.call(TransactionRequest::Verify(add(producer, &[0, 1]))),
         TransactionResponse::Verify(Ok(vec![
             joined(0, ErrorCode::None),
             joined(1, ErrorCode::TransactionAbortable)
         ]))
     );
     h.pass(10);
-    let mut listed = |filter| match h.ask(TransactionRequest::List(filter)) {
+    let mut listed = |filter| match h.call(TransactionRequest::List(filter)) {
         TransactionResponse::List(Ok(listed)) => listed.len(),
         other => panic!("{other:?}"),
     };
@@ -162,11 +162,11 @@ fn partitions_are_verified_and_listed() {
     assert_eq!(listed(ListFilter { longer_than_ms: Some(9), ..Default::default() }), 1);
     assert_eq!(listed(ListFilter { longer_than_ms: Some(10), ..Default::default() }), 0);
     let unknown = TransactionResponse::Describe(Err(ErrorCode::TransactionalIdNotFound));
-    assert_eq!(h.ask(TransactionRequest::Describe("unknown".into())), unknown);
+    assert_eq!(h.call(TransactionRequest::Describe("unknown".into())), unknown);
 }
 
 #[test]
-fn a_write_that_fails_is_not_tried_again_at_once() {
+fn a_failed_write_is_not_retried_immediately() {
     let mut h = Harness::new();
     let producer = h.init();
     h.add(producer, &[0]).unwrap();

@@ -28,7 +28,7 @@ fn a_copy_begins_with_the_first_batch() {
 }
 
 #[test]
-fn who_may_lack_deletions_begins_anew() {
+fn a_follower_that_may_have_missed_tombstones_is_reset() {
     let log = Log { start: 0, epochs: vec![1; 20] };
     let leader =
         |anew_below| LeaderLog { epoch: 9, high_watermark: 0, anew_below, first_offset: 0, log: &log };
@@ -40,7 +40,7 @@ fn who_may_lack_deletions_begins_anew() {
 }
 
 #[test]
-fn tombstones_are_kept_for_those_who_copy() {
+fn tombstones_are_retained_for_replicating_followers() {
     let mut leader = leader(&[1, 2, 3], &[1, 2], 100);
     assert_eq!(leader.copied_from(0), i64::MAX);
     // A follower that is in sync but has not subscribed yet, and an unknown node.

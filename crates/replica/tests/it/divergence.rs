@@ -38,20 +38,20 @@ fn joined(follower: &[i32], leader: &[i32]) -> (Vec<i32>, usize) {
 }
 
 #[test]
-fn equal_logs_and_shorter_ones_are_not_cut() {
+fn equal_and_shorter_logs_are_not_truncated() {
     assert_eq!(joined(&[0, 0, 1], &[0, 0, 1]), (vec![0, 0, 1], 0));
     assert_eq!(joined(&[0, 0], &[0, 0, 1]), (vec![0, 0], 0));
     assert_eq!(joined(&[], &[0, 0, 1]), (vec![], 0));
 }
 
 #[test]
-fn a_longer_tail_of_the_same_epoch_is_cut() {
+fn a_longer_tail_of_the_same_epoch_is_truncated() {
     assert_eq!(joined(&[0, 0, 0, 0], &[0, 0]), (vec![0, 0], 1));
     assert_eq!(joined(&[0, 0, 0, 0], &[0, 0, 2]), (vec![0, 0], 1));
 }
 
 #[test]
-fn an_epoch_that_the_leader_never_had_is_cut() {
+fn an_epoch_that_the_leader_never_had_is_truncated() {
     // KIP-279's case: several fast leader changes, each side with an epoch of its own.
     assert_eq!(joined(&[0, 1, 1], &[0, 2, 2]), (vec![0], 1));
     assert_eq!(joined(&[0, 0, 3, 5], &[0, 0, 3, 3, 4, 6]).0, [0, 0, 3]);
@@ -59,7 +59,7 @@ fn an_epoch_that_the_leader_never_had_is_cut() {
 }
 
 #[test]
-fn nothing_in_common_starts_anew() {
+fn a_log_with_nothing_in_common_is_reset() {
     assert_eq!(joined(&[1, 1], &[2, 2, 2]), (vec![], 1));
     assert_eq!(joined(&[1, 1], &[]), (vec![], 1));
 }
@@ -79,7 +79,7 @@ fn a_log_that_ends_before_the_leaders_begins_is_reset_to_it() {
 }
 
 #[test]
-fn another_epoch_of_the_leader_is_refused() {
+fn another_leader_epoch_is_rejected() {
     let log = Log::new(&[0]);
     for (found, refusal) in [
         (8, SubscriptionRefusal::StaleEpoch { found: 8, current: 9 }),

@@ -19,7 +19,7 @@ fn streaming(log: &Log) -> Follower {
 }
 
 #[test]
-fn asks_from_its_logs_end() {
+fn subscribes_from_its_log_end() {
     let log = Log::new(&[0, 0, 2]);
     let mut follower = Follower::new(1, 3, 0, 0);
     let request = follower.subscribe(stream(1), &log, 2);
@@ -28,7 +28,7 @@ fn asks_from_its_logs_end() {
 }
 
 #[test]
-fn takes_batches_in_order_and_acknowledges_what_is_flushed() {
+fn accepts_batches_in_order_and_acknowledges_flushes() {
     let mut follower = streaming(&Log::new(&[0, 0]));
     assert_eq!(follower.on_append(&append(1, 2, 5)), Ok(()));
     assert_eq!(follower.high_watermark(), 5, "at most its own log's end");
@@ -39,7 +39,7 @@ fn takes_batches_in_order_and_acknowledges_what_is_flushed() {
 }
 
 #[test]
-fn acknowledges_what_was_flushed_while_it_waited_for_the_answer() {
+fn acknowledges_a_flush_that_completed_while_subscribing() {
     let log = Log::new(&[0, 0, 0]);
     let mut follower = Follower::new(1, 3, 0, 0);
     follower.subscribe(stream(1), &log, 1);
@@ -50,7 +50,7 @@ fn acknowledges_what_was_flushed_while_it_waited_for_the_answer() {
 }
 
 #[test]
-fn refuses_another_epoch_and_another_stream() {
+fn rejects_another_epoch_and_another_stream() {
     let mut follower = streaming(&Log::new(&[0]));
     for epoch in [2, 4] {
         let error = FollowerError::Fenced { found: epoch, current: 3 };
@@ -73,7 +73,7 @@ fn a_gap_or_a_repetition_ends_the_stream() {
 }
 
 #[test]
-fn an_answer_to_an_earlier_subscription_truncates_nothing() {
+fn a_response_to_an_earlier_subscription_truncates_nothing() {
     let log = Log::new(&[0, 0]);
     let mut follower = Follower::new(1, 3, 0, 0);
     follower.subscribe(stream(1), &log, 2);
@@ -90,7 +90,7 @@ fn an_answer_to_an_earlier_subscription_truncates_nothing() {
 }
 
 #[test]
-fn a_refusal_leaves_it_idle() {
+fn a_rejection_leaves_the_follower_idle() {
     let log = Log::default();
     let mut follower = Follower::new(1, 3, 0, 0);
     follower.subscribe(stream(1), &log, 0);
@@ -101,7 +101,7 @@ fn a_refusal_leaves_it_idle() {
 }
 
 #[test]
-fn what_is_cut_off_is_not_committed_when_the_log_grows_over_it_again() {
+fn truncated_offsets_are_not_committed_when_the_log_grows_again() {
     let mut log = Log::new(&[0, 0, 0, 0]);
     let mut follower = Follower::new(1, 3, 4, 4);
     assert_eq!(follower.high_watermark(), 4);

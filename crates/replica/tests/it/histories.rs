@@ -14,15 +14,15 @@ use crate::world::{Log, start};
 /// One leader epoch. The leader starts from one of three logs, some of the other replicas subscribe and replicate part
 /// of its log, and then it appends.
 #[derive(Clone, Debug)]
-struct Reign {
+struct LeaderTerm {
     leader: usize,
     joins: [Option<usize>; 3],
     appends: usize,
 }
 
-fn reign() -> impl Strategy<Value = Reign> {
+fn reign() -> impl Strategy<Value = LeaderTerm> {
     (0usize..3, prop::array::uniform3(prop::option::of(0usize..6)), 0usize..5)
-        .prop_map(|(leader, joins, appends)| Reign { leader, joins, appends })
+        .prop_map(|(leader, joins, appends)| LeaderTerm { leader, joins, appends })
 }
 
 /// An event at a leader. Numbers are reduced modulo the available range.
@@ -242,7 +242,7 @@ impl Truth {
 
 proptest! {
     #[test]
-    fn joined_logs_share_all_they_can(reigns in prop::collection::vec(reign(), 1..20)) {
+    fn reconciled_logs_keep_their_common_prefix(reigns in prop::collection::vec(reign(), 1..20)) {
         let mut logs = [Log::default(), Log::default(), Log::default()];
         for (epoch, reign) in (0i32..).zip(&reigns) {
             let mut leader = logs[reign.leader].clone();

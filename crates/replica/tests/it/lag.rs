@@ -9,7 +9,7 @@ fn cause(leader: &chronik_replica::Leader<u32>, now: u64) -> Option<(i32, WaitCa
 }
 
 #[test]
-fn names_who_holds_the_high_watermark_back() {
+fn reports_the_replica_that_delays_the_high_watermark() {
     let mut leader = leader(&[1, 2, 3], &[1, 2, 3], 0);
     assert_eq!(leader.waiting_on(0), None);
     leader.on_written(10, |_| {});
@@ -28,7 +28,7 @@ fn names_who_holds_the_high_watermark_back() {
 }
 
 #[test]
-fn says_when_the_isr_is_what_is_too_small() {
+fn reports_an_isr_below_the_minimum() {
     let mut leader = leader(&[1, 2], &[1, 2], 0);
     leader.set_min_insync_replicas(2);
     decide(&mut leader, 8, &[1, 2], &[1], 0);

@@ -16,7 +16,7 @@ fn not_enough(in_sync: usize, present: usize) -> Result<(), LeaderError> {
 }
 
 #[test]
-fn refuses_all_while_too_few_are_in_sync() {
+fn rejects_acks_all_while_too_few_are_in_sync() {
     let mut leader = leader(&[1]);
     assert_eq!(leader.check_in_sync(0), not_enough(1, 1));
     leader.set_min_insync_replicas(1);
@@ -24,7 +24,7 @@ fn refuses_all_while_too_few_are_in_sync() {
 }
 
 #[test]
-fn refuses_all_once_too_few_are_connected_though_the_isr_is_large() {
+fn rejects_acks_all_once_too_few_isr_members_are_connected() {
     let mut leader = leader(&ALL);
     let mut failed = Vec::new();
     [2, 3].into_iter().for_each(|node| subscribe(&mut leader, node, 0, 100));
@@ -50,7 +50,7 @@ fn a_refused_connection_counts_at_once() {
 }
 
 #[test]
-fn a_dial_that_fails_says_less_than_a_stream_that_lives() {
+fn a_failed_dial_is_ignored_while_a_stream_is_active() {
     let mut leader = leader(&[1, 2]);
     subscribe(&mut leader, 2, 0, 0);
     leader.on_follower_refused(2, 10);
@@ -67,7 +67,7 @@ fn followers_have_the_grace_to_subscribe_to_a_new_leader() {
 }
 
 #[test]
-fn a_decision_that_leaves_too_few_fails_who_waits_and_stops_the_high_watermark() {
+fn a_shrink_below_the_minimum_fails_waiters_and_stops_the_high_watermark() {
     let mut leader = leader(&[1, 2]);
     subscribe(&mut leader, 2, 0, 0);
     leader.on_flushed(10, |_| {});
@@ -127,17 +127,17 @@ fn only_a_follower_that_may_still_run_is_unreachable() {
 }
 
 #[test]
-fn a_leader_that_is_cut_off_sends_away_only_who_waits_for_a_missing_follower() {
+fn an_isolated_leader_fails_only_waits_for_a_missing_follower() {
     let mut leader = leader(&[1, 2]);
     subscribe(&mut leader, 2, 0, 0);
     leader.wait_for_write(10, 0, 60_000, 1);
     leader.wait_for_commit(10, 0, 60_000, 2);
-    let mut sent_away = Vec::new();
-    leader.on_cut_off(5_000, |who| sent_away.push(who));
-    assert_eq!(sent_away, [0; 0], "the follower is there");
+    let mut failed_waiters = Vec::new();
+    leader.on_cut_off(5_000, |who| failed_waiters.push(who));
+    assert_eq!(failed_waiters, [0; 0], "the follower is there");
     leader.on_follower_disconnected(2, stream(1), 5_000);
-    leader.on_cut_off(5_000 + DISCONNECT_GRACE_MS, |who| sent_away.push(who));
-    assert_eq!(sent_away, [2]);
-    leader.on_written(10, |who| sent_away.push(who));
-    assert_eq!(sent_away, [2, 1], "acks=1 is acknowledged regardless");
+    leader.on_cut_off(5_000 + DISCONNECT_GRACE_MS, |who| failed_waiters.push(who));
+    assert_eq!(failed_waiters, [2]);
+    leader.on_written(10, |who| failed_waiters.push(who));
+    assert_eq!(failed_waiters, [2, 1], "acks=1 is acknowledged regardless");
 }

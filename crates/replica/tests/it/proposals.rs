@@ -7,7 +7,7 @@ use crate::world::{LAG_MS, ack, decide, leader, nodes, propose, stream, subscrib
 const ALL: [i32; 3] = [1, 2, 3];
 
 #[test]
-fn a_member_that_lags_for_too_long_is_left_out() {
+fn a_member_that_lags_for_too_long_is_removed() {
     let mut leader = leader(&ALL, &ALL, 0);
     [2, 3].into_iter().for_each(|node| subscribe(&mut leader, node, 0, 0));
     // After a long idle period, the lag counts from the append.
@@ -26,7 +26,7 @@ fn a_member_that_lags_for_too_long_is_left_out() {
 }
 
 #[test]
-fn a_member_that_keeps_up_with_what_there_was_stays() {
+fn a_member_that_reaches_earlier_log_ends_in_time_stays() {
     let mut leader = leader(&[1, 2], &[1, 2], 0);
     subscribe(&mut leader, 2, 0, 0);
     // The follower is always one step behind, but never two.
@@ -51,7 +51,7 @@ fn a_member_that_moves_but_never_catches_up_leaves() {
 }
 
 #[test]
-fn a_goal_that_is_reached_late_gives_the_next_no_whole_time() {
+fn reaching_a_target_late_does_not_restart_the_lag_time() {
     let mut leader = leader(&[1, 2], &[1, 2], 0);
     subscribe(&mut leader, 2, 0, 0);
     leader.on_appended(10, 1_000);
@@ -84,7 +84,7 @@ fn a_member_that_never_came_has_the_lag_time_only_while_it_is_connected() {
 }
 
 #[test]
-fn a_member_that_follows_is_not_taken_for_unconnected() {
+fn a_streaming_member_is_not_marked_unconnected() {
     let mut leader = leader(&[1, 2], &[1, 2], 0);
     subscribe(&mut leader, 2, 0, 0);
     leader.on_follower_unconnected(2, 100);
@@ -100,7 +100,7 @@ fn a_member_whose_connection_is_refused_leaves_at_once() {
 }
 
 #[test]
-fn a_member_whose_disk_takes_nothing_leaves_at_once_and_comes_back_with_its_next_subscription() {
+fn a_member_with_an_unwritable_disk_leaves_at_once_and_rejoins_after_subscribing() {
     let mut leader = leader(&[1, 2], &[1, 2], 0);
     subscribe(&mut leader, 2, 0, 0);
     leader.on_written(10, |_| {});
@@ -120,7 +120,7 @@ fn a_member_whose_disk_takes_nothing_leaves_at_once_and_comes_back_with_its_next
 }
 
 #[test]
-fn a_member_that_says_it_will_not_subscribe_leaves_at_once() {
+fn a_member_that_declines_to_subscribe_leaves_at_once() {
     let mut leader = leader(&[1, 2], &[1, 2], 0);
     leader.on_follower_unable(2, stream(3), 5);
     assert_eq!(nodes(&propose(&mut leader, 5).unwrap()), [1]);
@@ -139,7 +139,7 @@ fn a_member_that_lost_what_is_committed_leaves_at_once() {
 }
 
 #[test]
-fn who_joins_holds_all_that_is_committed_and_all_that_the_leader_began_with() {
+fn joining_requires_the_high_watermark_and_the_epoch_start() {
     let mut leader = leader(&[1, 2], &[1], 10);
     assert_eq!(leader.high_watermark(), 10);
     subscribe(&mut leader, 2, 9, 0);
@@ -151,7 +151,7 @@ fn who_joins_holds_all_that_is_committed_and_all_that_the_leader_began_with() {
 }
 
 #[test]
-fn who_is_disconnected_or_kept_out_by_the_metadata_does_not_join() {
+fn a_disconnected_or_ineligible_follower_does_not_join() {
     let mut leader = leader(&[1, 2], &[1], 0);
     subscribe(&mut leader, 2, 0, 0);
     assert_eq!(leader.next_tick_ms(), Some(0));
@@ -163,7 +163,7 @@ fn who_is_disconnected_or_kept_out_by_the_metadata_does_not_join() {
 }
 
 #[test]
-fn whom_a_proposal_adds_counts_from_then_on() {
+fn a_proposed_member_counts_immediately() {
     let mut leader = leader(&[1, 2], &[1], 0);
     subscribe(&mut leader, 2, 0, 0);
     propose(&mut leader, 1).unwrap();
@@ -174,7 +174,7 @@ fn whom_a_proposal_adds_counts_from_then_on() {
 }
 
 #[test]
-fn a_refused_proposal_counts_no_more() {
+fn a_rejected_proposal_no_longer_counts() {
     let mut leader = leader(&[1, 2], &[1], 0);
     subscribe(&mut leader, 2, 0, 0);
     propose(&mut leader, 1).unwrap();
@@ -185,7 +185,7 @@ fn a_refused_proposal_counts_no_more() {
 }
 
 #[test]
-fn a_proposal_without_an_answer_counts_on_and_is_made_again() {
+fn a_proposal_without_a_response_still_counts_and_is_retried() {
     let mut leader = leader(&[1, 2], &[1], 0);
     subscribe(&mut leader, 2, 0, 0);
     let first = propose(&mut leader, 1).unwrap();
@@ -202,7 +202,7 @@ fn a_proposal_without_an_answer_counts_on_and_is_made_again() {
 }
 
 #[test]
-fn whom_nobody_knows_to_be_in_is_settled_by_a_decision_for_the_isr_as_it_is() {
+fn uncertain_membership_is_resolved_by_proposing_the_unchanged_isr() {
     let mut leader = leader(&[1, 2], &[1], 0);
     subscribe(&mut leader, 2, 0, 0);
     propose(&mut leader, 1).unwrap();
@@ -217,7 +217,7 @@ fn whom_nobody_knows_to_be_in_is_settled_by_a_decision_for_the_isr_as_it_is() {
 }
 
 #[test]
-fn the_failure_of_an_earlier_proposal_says_nothing_of_this_one() {
+fn the_failure_of_an_earlier_proposal_does_not_affect_the_current_one() {
     let mut leader = leader(&ALL, &[1], 0);
     subscribe(&mut leader, 2, 0, 0);
     propose(&mut leader, 1).unwrap();

@@ -5,7 +5,7 @@ use chronik_replica::{DISCONNECT_GRACE_MS, LeaderError, StreamId, StreamStart};
 use crate::world::{leader, nodes, propose, stream, subscribe};
 
 #[test]
-fn an_acknowledgement_of_an_earlier_stream_is_refused() {
+fn an_acknowledgement_of_an_earlier_stream_is_rejected() {
     let mut leader = leader(&[1, 2], &[1, 2], 0);
     leader.on_flushed(9, |_| {});
     subscribe(&mut leader, 2, 5, 0);
@@ -22,7 +22,7 @@ fn an_acknowledgement_of_an_earlier_stream_is_refused() {
 }
 
 #[test]
-fn a_subscription_that_was_overtaken_is_refused() {
+fn a_superseded_subscription_is_rejected() {
     let mut leader = leader(&[1, 2], &[1, 2], 0);
     let second = StreamStart { node: 2, epoch: 3, stream: stream(2), flushed_end: 0 };
     leader.on_follower_subscribed(second, 1, |_| {}).unwrap();
@@ -36,7 +36,7 @@ fn a_subscription_that_was_overtaken_is_refused() {
 }
 
 #[test]
-fn a_subscription_of_another_epoch_or_a_stranger_is_refused() {
+fn a_subscription_of_another_epoch_or_a_non_replica_is_rejected() {
     let mut leader = leader(&[1, 2], &[1, 2], 0);
     let start = StreamStart { node: 2, epoch: 2, stream: stream(1), flushed_end: 0 };
     let fenced = leader.on_follower_subscribed(start, 0, |_| {});
@@ -59,7 +59,7 @@ fn the_end_of_an_earlier_stream_is_not_the_end_of_this_one() {
 }
 
 #[test]
-fn a_follower_without_a_connection_has_no_stream_whoever_ended_it() {
+fn a_closed_connection_ends_the_stream_whichever_side_ended_it() {
     let mut leader = leader(&[1, 2, 3], &[1, 2, 3], 0);
     leader.set_min_insync_replicas(3);
     subscribe(&mut leader, 2, 0, 0);

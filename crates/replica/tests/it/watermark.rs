@@ -5,7 +5,7 @@ use chronik_replica::{Leader, LeaderError, WatermarkProgress};
 use crate::world::{ack, decide, leader, start, stream, subscribe};
 
 #[test]
-fn alone_it_is_what_is_flushed() {
+fn a_sole_replica_commits_what_it_flushed() {
     let mut leader = leader(&[1], &[1], 10);
     assert_eq!(leader.high_watermark(), 10);
     assert_eq!(leader.wait_for_write(12, 0, 10, 1), None);
@@ -23,7 +23,7 @@ fn alone_it_is_what_is_flushed() {
 }
 
 #[test]
-fn every_member_of_the_isr_counts_and_nobody_else() {
+fn exactly_the_isr_members_count() {
     let mut leader = leader(&[1, 2, 3, 4], &[1, 2, 3], 0);
     [2, 3, 4].into_iter().for_each(|node| subscribe(&mut leader, node, 0, 0));
     assert_eq!(leader.wait_for_commit(5, 0, 10, 1), None);
@@ -36,7 +36,7 @@ fn every_member_of_the_isr_counts_and_nobody_else() {
 }
 
 #[test]
-fn a_word_of_another_epoch_or_of_a_stranger_moves_nothing() {
+fn acks_of_another_epoch_or_a_non_replica_are_ignored() {
     let mut leader = leader(&[1, 2], &[1, 2], 0);
     subscribe(&mut leader, 2, 0, 0);
     leader.on_flushed(5, |_| {});
@@ -51,7 +51,7 @@ fn a_word_of_another_epoch_or_of_a_stranger_moves_nothing() {
 }
 
 #[test]
-fn a_removed_member_neither_holds_it_back_nor_moves_it() {
+fn a_removed_member_neither_delays_nor_advances_the_high_watermark() {
     let mut leader = leader(&[1, 2, 3], &[1, 2, 3], 0);
     [2, 3].into_iter().for_each(|node| subscribe(&mut leader, node, 0, 0));
     leader.wait_for_commit(5, 0, 10, 1);
@@ -65,7 +65,7 @@ fn a_removed_member_neither_holds_it_back_nor_moves_it() {
 }
 
 #[test]
-fn a_new_leader_begins_with_what_it_knew_and_never_goes_back() {
+fn a_new_leader_starts_at_its_known_high_watermark_and_never_regresses() {
     let replicas = [1, 2];
     let mut leader = Leader::<u32>::new(chronik_replica::LeaderStart {
         high_watermark: 4,
@@ -90,7 +90,7 @@ fn an_older_decision_changes_nothing() {
 }
 
 #[test]
-fn a_cut_forgets_what_was_not_written() {
+fn truncation_discards_unwritten_records() {
     let mut leader = leader(&[1], &[1], 10);
     leader.on_written(20, |_| {});
     leader.on_cut(15);
