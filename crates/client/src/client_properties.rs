@@ -1,4 +1,4 @@
-//! Reads the client properties that people have for Kafka's tools (`--command-config`) and for librdkafka.
+//! Reads the client properties files used by Kafka's tools (`--command-config`) and by librdkafka.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, HashMap};
@@ -10,44 +10,44 @@ use chronik_auth::{ClientTls, Identity, Mechanism, Protocols, Secret, Source, Tr
 
 use crate::{Login, SecuritySettings};
 
-/// What can't be used of a file of client properties.
+/// Why a client properties file is unusable.
 #[derive(Debug, thiserror::Error)]
 pub enum PropertiesError {
-    /// It has another form.
-    #[error("it is no properties file: {0}")]
+    /// The file is not in properties format.
+    #[error("invalid properties file: {0}")]
     Form(String),
-    /// A property has a value that is not served.
+    /// A property has an unsupported value.
     #[error("{name} = {value}: {problem}")]
     Value {
         /// The property.
         name: &'static str,
-        /// Its value, which is no secret.
+        /// The value, which is never a secret.
         value: String,
-        /// What to do.
+        /// The remedy.
         problem: String,
     },
-    /// Another property is missing.
+    /// A required property is missing.
     #[error("{0}")]
     Missing(&'static str),
-    /// A property looks as if it named the cluster, but `bootstrap.servers` has no value.
+    /// A property appears to name the cluster, but `bootstrap.servers` has no value.
     #[error("{0} names no usable brokers: set bootstrap.servers=HOST:PORT, or pass --bootstrap-server")]
     NoServers(String),
 }
 
 impl SecuritySettings {
-    /// What a file of client properties says of security, in the names of Kafka's Java client or of
-    /// librdkafka. Properties about other things are left alone.
+    /// Extracts the security settings from a client properties file, using the property names of Kafka's Java client or
+    /// of librdkafka. Other properties are ignored.
     ///
     /// # Errors
-    /// What can't be used of it.
+    /// Fails if the file or a security property is invalid.
     pub fn from_properties(text: &str) -> Result<Self, PropertiesError> {
         ClientProperties::parse(text)?.security(None, None)
     }
 
-    /// The same of properties that are already names and values.
+    /// Extracts the security settings from parsed name-value pairs.
     ///
     /// # Errors
-    /// What can't be used of them.
+    /// Fails if a security property is invalid.
     pub fn from_pairs(
         properties: impl IntoIterator<Item = (String, String)>,
     ) -> Result<Self, PropertiesError> {
@@ -68,7 +68,7 @@ impl ClientProperties {
     /// Parses a file in Java's properties format.
     ///
     /// # Errors
-    /// It is in another format.
+    /// Fails if the text is not in that format.
     pub fn parse(text: &str) -> Result<Self, PropertiesError> {
         let text = text.trim_start_matches('\u{feff}');
         let mut reader =
@@ -85,7 +85,7 @@ impl ClientProperties {
         Self(pairs.into_iter().map(property).collect())
     }
 
-    /// The value of a property, unless it is missing or empty. The property now counts as used.
+    /// Returns the value of a property unless it is missing or empty, and marks the property as used.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.get_even_empty(name).filter(|value| !value.is_empty())
     }
@@ -96,15 +96,16 @@ impl ClientProperties {
         Some(&property.value)
     }
 
-    /// The names of the properties that have not been read, in alphabetical order.
+    /// Returns the names of the unread properties, in alphabetical order.
     pub fn unused(&self) -> impl Iterator<Item = &str> {
         self.0.iter().filter(|(_, property)| !property.is_used.get()).map(|(name, _)| name.as_str())
     }
 
-    /// `bootstrap.servers`, or librdkafka's other name for it.
+    /// Returns `bootstrap.servers`, or librdkafka's alias for it.
     ///
     /// # Errors
-    /// The file tries to name a cluster in another way. A default address would then be the wrong cluster.
+    /// Fails if the file appears to name a cluster in another way. Using a default address would then reach the wrong
+    /// cluster.
     pub fn bootstrap_servers(&self) -> Result<Option<&str>, PropertiesError> {
         let servers = self.get("bootstrap.servers").or_else(|| self.get("metadata.broker.list"));
         let names_cluster = |(name, property): &(&String, &Property)| {
@@ -122,7 +123,7 @@ impl ClientProperties {
         }
     }
 
-    /// `servers` without the scheme that repeats `security.protocol`, as in `SASL_SSL://host:9093`.
+    /// Strips the scheme that repeats `security.protocol`, as in `SASL_SSL://host:9093`, from `servers`.
     pub fn without_protocol(&self, servers: &str) -> String {
         let protocol = self.get("security.protocol").unwrap_or("PLAINTEXT");
         let addresses = servers.split(',').map(|server| match server.trim().split_once("://") {
@@ -132,8 +133,8 @@ impl ClientProperties {
         addresses.collect::<Vec<_>>().join(",")
     }
 
-    /// The security settings. `user` (with its password) and `ca` come from flags: they enable SASL and TLS, and
-    /// replace the file's credentials and trust store.
+    /// Returns the security settings. `user` (with its password) and `ca` come from flags: they enable SASL and TLS,
+    /// and replace the file's credentials and trust store.
     pub(crate) fn security(
         &self,
         user: Option<(&str, Secret)>,
@@ -174,11 +175,11 @@ impl ClientProperties {
         Ok(SecuritySettings { tls, login })
     }
 
-    /// The HTTP Basic credentials for an external schema registry, as Confluent's clients are given them. The
+    /// Returns the HTTP Basic credentials for an external schema registry, configured as for Confluent's clients. The
     /// cluster's credentials are used only with `SASL_INHERIT`.
     ///
     /// # Errors
-    /// `SASL_INHERIT` without usable SASL credentials, or credentials without a colon.
+    /// Fails on `SASL_INHERIT` without usable SASL credentials, and on credentials without a colon.
     pub fn registry_login(&self) -> Result<Option<Login>, PropertiesError> {
         let get = |name: &str| self.get(name).or_else(|| self.get(&format!("schema.registry.{name}")));
         if get("basic.auth.credentials.source") == Some("SASL_INHERIT") {
@@ -186,13 +187,13 @@ impl ClientProperties {
             return Ok(Some(Login::new(Mechanism::Plain, &user, password)));
         }
         let Some(pair) = get("basic.auth.user.info") else { return Ok(None) };
-        let (user, password) = pair
-            .split_once(':')
-            .ok_or(PropertiesError::Missing("basic.auth.user.info has no password: write USER:PASSWORD"))?;
+        let (user, password) = pair.split_once(':').ok_or(PropertiesError::Missing(
+            "basic.auth.user.info has no password: expected USER:PASSWORD",
+        ))?;
         Ok(Some(Login::new(Mechanism::Plain, user, Secret::from(password))))
     }
 
-    /// What one of these properties has: the names of files first, then those of texts in PEM.
+    /// Returns the first of these properties that is set: file names first, then inline PEM.
     fn source(&self, files: &[&str], texts: &[&str]) -> Option<Source> {
         let file = files.iter().find_map(|name| self.get(name)).map(|path| Source::File(path.into()));
         let text = |name: &&str| Some(Source::Text { setting: (*name).to_owned(), pem: self.secret(name)? });
@@ -233,12 +234,13 @@ impl ClientProperties {
                 Ok(Login { mechanism, user, password: Secret::from(password), is_delegation_token })
             }
             _ => Err(PropertiesError::Missing(
-                "there is no user or no password: set sasl.jaas.config, or sasl.username and sasl.password",
+                "the user name or password is missing: set sasl.jaas.config, or sasl.username and \
+                 sasl.password",
             )),
         }
     }
 
-    /// `ssl.enabled.protocols`, without the obsolete versions that many files still list.
+    /// Returns `ssl.enabled.protocols` without the obsolete versions that many files still list.
     fn tls_versions(&self) -> Vec<String> {
         let versions = self.get("ssl.enabled.protocols").unwrap_or_default().split(',').map(str::trim);
         versions.filter(|version| !["", "TLSv1", "TLSv1.1"].contains(version)).map(str::to_owned).collect()
@@ -251,7 +253,7 @@ impl ClientProperties {
         let key = self.source(&["ssl.key.location"], &["ssl.keystore.key", "ssl.key.pem"]);
         let certificate = self.source(
             &["ssl.keystore.location", "ssl.certificate.location"],
-            // A key alone may have the certificate with it. If not, the error names it.
+            // A key file may also contain the certificate. If it does not, the error names the file.
             &["ssl.keystore.certificate.chain", "ssl.certificate.pem", "ssl.keystore.key", "ssl.key.pem"],
         );
         let trust = self.source(
@@ -276,7 +278,7 @@ impl ClientProperties {
     }
 }
 
-/// The options in `…LoginModule required username="alice" password="secret";`.
+/// Parses the options in `…LoginModule required username="alice" password="secret";`.
 fn jaas_options(config: &str) -> HashMap<String, String> {
     let mut options = HashMap::new();
     let mut rest = config.chars().peekable();
@@ -289,7 +291,7 @@ fn jaas_options(config: &str) -> HashMap<String, String> {
                 let Some(value) = jaas_word(&mut rest) else { break };
                 options.insert(std::mem::take(&mut before), value);
             }
-            // The name of the module and `required` stand before the first option.
+            // The module name and `required` precede the first option.
             c if c.is_whitespace() => {
                 if rest.peek().is_some_and(|next| !next.is_whitespace() && *next != '=') {
                     before.clear();
@@ -301,7 +303,7 @@ fn jaas_options(config: &str) -> HashMap<String, String> {
     options
 }
 
-/// A word, or a text in quotes with the escapes that Java reads there.
+/// Parses a word, or a quoted string with Java's escapes.
 fn jaas_word(rest: &mut Peekable<Chars<'_>>) -> Option<String> {
     let mut word = String::new();
     let Some(quote) = rest.next_if(|c| matches!(c, '"' | '\'')) else {

@@ -1,4 +1,4 @@
-//! Configs of topics and brokers.
+//! Topic and broker configs.
 
 use chronik_base::NodeId;
 use chronik_protocol::Str;
@@ -11,22 +11,22 @@ use chronik_protocol::messages::incremental_alter_configs::{
 
 use crate::{Client, ClientError, To};
 
-/// The numbers of topics and brokers among the resources that have configs.
+/// The config resource types.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 
-/// What to do with a config (IncrementalAlterConfigs).
+/// The operations of IncrementalAlterConfigs.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
-/// Whose configs they are.
+/// The resource that configs belong to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConfigOwner<'a> {
-    /// A topic's.
+    /// A topic.
     Topic(&'a str),
-    /// One broker's.
+    /// One broker.
     Broker(NodeId),
-    /// Those of all brokers that have none of their own.
+    /// The cluster-wide defaults for brokers.
     AllBrokers,
 }
 
@@ -49,10 +49,10 @@ impl ConfigOwner<'_> {
 }
 
 impl Client {
-    /// Some configs, or all, with where each comes from.
+    /// Describes the named configs, or all configs, with their sources.
     ///
     /// # Errors
-    /// Why they can't be told.
+    /// Fails if the request fails or is rejected.
     pub async fn configs(
         &self,
         of: ConfigOwner<'_>,
@@ -62,7 +62,7 @@ impl Client {
         let configuration_keys = keys.map(|keys| keys.iter().map(|key| Str::from_static(key)).collect());
         let resource = DescribeConfigsResource { resource_type, resource_name, configuration_keys };
         let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-        // Only a broker itself knows its file.
+        // Only the broker itself knows its static configuration.
         let to = if let ConfigOwner::Broker(id) = of { To::Broker(id) } else { To::Any };
         let answer = self.send(to, &request).await?;
         let mut configs = Vec::new();
@@ -73,10 +73,10 @@ impl Client {
         Ok(configs)
     }
 
-    /// Sets configs, and sets others back to what holds without them; or only checks whether that could be.
+    /// Sets some configs and resets others to their defaults, or only validates the change.
     ///
     /// # Errors
-    /// Why that was refused.
+    /// Fails if the change is rejected.
     pub async fn alter_configs(
         &self,
         of: ConfigOwner<'_>,

@@ -1,4 +1,4 @@
-//! One connection to one broker: the versions it speaks, one request at a time.
+//! A connection to one broker: version negotiation, and one request at a time.
 
 use std::collections::HashMap;
 use std::io;
@@ -20,23 +20,23 @@ use tokio::time::timeout;
 use crate::security::Stream;
 use crate::{ClientError, Login, Options};
 
-/// The largest answer that is read, in bytes.
+/// The maximum response size, in bytes.
 const ANSWER_MAX: usize = 512 << 20;
 
-/// The most memory for the structs of one answer, in bytes: enough for the metadata of a million partitions.
+/// The memory limit for one decoded response, in bytes: enough for the metadata of a million partitions.
 const ANSWER_MEMORY_MAX: usize = 1 << 30;
 
-/// What comes before a frame.
+/// The size of a frame's length prefix.
 const LENGTH_BYTES: usize = 4;
 
-/// The version of ApiVersions to begin with: the first one that tells the broker the client's name.
+/// The ApiVersions version to try first: the earliest one that carries the client's software name.
 const FIRST_API_VERSIONS: i16 = 3;
 
-/// Connects to `HOST:PORT` as every client does, signs in if there is a user, and hangs up. Returns what the
-/// broker says that it serves.
+/// Connects to `HOST:PORT` like any client, authenticates if a user is configured, and disconnects. Returns the
+/// broker's supported API versions.
 ///
 /// # Errors
-/// Why that did not work, without the address.
+/// Returns the reason for the failure, without the address.
 pub async fn greet(address: &str, options: &Options) -> Result<ApiVersionsResponse, String> {
     match Connection::greet(address, options).await {
         Ok((_, served)) => Ok(served),
@@ -58,10 +58,10 @@ impl From<ClientError> for OpenError {
     }
 }
 
-/// How requests reach a broker.
+/// The transport to a broker.
 enum Way {
     Stream(Box<dyn Stream>),
-    /// Without a connection: from within a node of the cluster, to this node or another one.
+    /// In-process, from inside a node, to that node or another one.
     Within(Arc<dyn KafkaApi>, Option<NodeId>),
 }
 
@@ -72,18 +72,18 @@ pub(crate) struct Connection {
     timeout: Duration,
     correlation_id: i32,
     versions: HashMap<i16, RangeInclusive<i16>>,
-    /// True while a request has no answer yet. If the caller gave up, the next answer would not belong to the
-    /// next request.
+    /// True while a response is outstanding. If the caller gave up, the next response would be matched to the wrong
+    /// request.
     in_doubt: bool,
 }
 
 impl Connection {
-    /// Connects, asks for the broker's versions, and signs in.
+    /// Connects, negotiates API versions, and authenticates.
     pub(crate) async fn open(address: &str, options: &Options) -> Result<Self, OpenError> {
         Self::greet(address, options).await.map(|(connection, _)| connection)
     }
 
-    /// The same from within a node of the cluster. `None` is that node itself.
+    /// Opens an in-process connection from inside a node. `None` is the local node.
     pub(crate) async fn within(
         api: Arc<dyn KafkaApi>,
         node: Option<NodeId>,
@@ -117,7 +117,7 @@ impl Connection {
             Ok(Err(error)) => return Err(OpenError::Unreachable(error.to_string())),
             Err(_) => {
                 return Err(OpenError::Unreachable(format!(
-                    "no connection in {:?}",
+                    "connection timed out after {:?}",
                     options.connect_timeout
                 )));
             }
@@ -138,8 +138,8 @@ impl Connection {
             ..Default::default()
         };
         let answer = self.exchange(FIRST_API_VERSIONS, &request, self.timeout).await?;
-        // A broker that does not know the version answers in the form of version 0 (KIP-511), which begins in
-        // the same way.
+        // A broker that does not support the version responds in the version 0 format (KIP-511), which has the same
+        // prefix.
         let unknown =
             answer.get(..2).is_some_and(|code| code == ErrorCode::UnsupportedVersion.code().to_be_bytes());
         let version = if unknown { 0 } else { FIRST_API_VERSIONS };
@@ -160,8 +160,8 @@ impl Connection {
         if chosen.error_code != 0 {
             let offered: Vec<&str> = chosen.mechanisms.iter().map(|name| &**name).collect();
             return Err(refused(&match offered.is_empty() {
-                true => "the broker asks nobody who they are: connect without a user".to_owned(),
-                false => format!("the broker takes {}", offered.join(", ")),
+                true => "the broker does not have SASL enabled: connect without a user".to_owned(),
+                false => format!("the broker supports only {}", offered.join(", ")),
             }));
         }
         let (mut client, mut message) = login.start().map_err(|error| refused(&error.to_string()))?;
@@ -169,7 +169,7 @@ impl Connection {
             let request = SaslAuthenticateRequest { auth_bytes: message.into() };
             let answer = self.call(2, Duration::ZERO, |_| request).await?;
             if answer.error_code != 0 {
-                return Err(refused(answer.error_message.as_deref().unwrap_or("it is refused")));
+                return Err(refused(answer.error_message.as_deref().unwrap_or("rejected by the broker")));
             }
             match client.step(&answer.auth_bytes).map_err(|error| refused(&error.to_string()))? {
                 Some(next) => message = next,
@@ -178,22 +178,22 @@ impl Connection {
         }
     }
 
-    /// True if the connection can take a request.
+    /// Returns whether the connection can carry another request.
     pub(crate) fn is_usable(&mut self) -> bool {
         !self.in_doubt && !self.has_ended()
     }
 
-    /// Whether the broker has ended the connection since its last answer, as it does where nobody asks for long.
+    /// Returns whether the broker has closed the connection since its last response, as it does with idle connections.
     fn has_ended(&mut self) -> bool {
         let Way::Stream(stream) = &mut self.way else { return false };
-        // Between requests a broker says nothing, so whatever can be read is the end.
+        // A broker sends nothing between requests, so a readable socket means that it was closed.
         let mut byte = [0; 1];
         let mut context = Context::from_waker(Waker::noop());
         Pin::new(stream).poll_read(&mut context, &mut ReadBuf::new(&mut byte)).is_ready()
     }
 
-    /// Sends the request that `make` returns for the highest version up to `version_max`. Waits `longer` than
-    /// usual for the answer.
+    /// Sends the request that `make` builds for the highest version up to `version_max`. Extends the timeout by
+    /// `longer`.
     pub(crate) async fn call<R: Request>(
         &mut self,
         version_max: i16,
@@ -206,7 +206,7 @@ impl Connection {
         self.decode(R::KEY, version, answer)
     }
 
-    /// Sends the request that `make` returns for the highest version up to `version_max`. It has no answer.
+    /// Sends the request that `make` builds for the highest version up to `version_max`, without expecting a response.
     pub(crate) async fn tell<R: Request>(
         &mut self,
         version_max: i16,
@@ -255,7 +255,7 @@ impl Connection {
         ClientError::Decode { address: self.address.clone(), api, source }
     }
 
-    /// The next request as it is sent.
+    /// Encodes the next request as a frame.
     fn frame<R: Request>(&mut self, version: i16, request: &R) -> Result<Vec<Chunk>, ClientError> {
         self.correlation_id = self.correlation_id.wrapping_add(1);
         let frame = request_frame(version, self.correlation_id, Some(self.client_id.clone()), request);
@@ -270,7 +270,7 @@ impl Connection {
         ClientError::TimedOut { address: self.address.clone(), api, timeout: limit }
     }
 
-    /// Writes the request and reads the body of its answer.
+    /// Writes the request and reads the response body.
     async fn exchange<R: Request>(
         &mut self,
         version: i16,
@@ -294,7 +294,7 @@ impl Connection {
         Ok(reader.rest())
     }
 
-    /// Sends a request that has no answer.
+    /// Sends a request that has no response.
     async fn write(&mut self, api: ApiKey, frame: &[Chunk]) -> Result<(), ClientError> {
         match &mut self.way {
             Way::Stream(stream) => write(stream, frame).await.map_err(|source| self.io_error(api, source)),
@@ -330,9 +330,12 @@ impl Connection {
                 let seen = match prefix {
                     [b'H', b'T', b'T', b'P'] => "HTTP".to_owned(),
                     [0x15 | 0x16, 3, ..] => {
-                        "TLS: give --ca or a file of client properties (--command-config)".to_owned()
+                        "TLS: pass --ca or a client properties file (--command-config)".to_owned()
                     }
-                    _ => format!("a frame of {} bytes, more than {ANSWER_MAX}", u32::from_be_bytes(prefix)),
+                    _ => format!(
+                        "a frame of {} bytes, which exceeds the limit of {ANSWER_MAX}",
+                        u32::from_be_bytes(prefix)
+                    ),
                 };
                 return Err(ClientError::NotKafka { address, api, seen });
             }
@@ -354,16 +357,16 @@ async fn write(stream: &mut Box<dyn Stream>, frame: &[Chunk]) -> io::Result<()> 
     for bytes in in_memory(frame) {
         stream.write_all(bytes).await?;
     }
-    // With TLS, the end of it may still be held back, and reading doesn't send that.
+    // TLS may still buffer the end of the frame, and reading does not flush it.
     stream.flush().await
 }
 
-/// A client's request holds bytes only: it has no log to take ranges of files from.
+/// Returns the chunks of a request. They are all in memory, since a client has no log files to send ranges of.
 fn in_memory(frame: &[Chunk]) -> impl Iterator<Item = &Bytes> {
     frame.iter().filter_map(|chunk| if let Chunk::Bytes(bytes) = chunk { Some(bytes) } else { None })
 }
 
-/// A frame as [`KafkaApi`] takes it.
+/// Strips the length prefix, as [`KafkaApi`] expects.
 fn without_length(frame: &[Chunk]) -> Bytes {
     let mut whole = BytesMut::with_capacity(frame.iter().map(Chunk::len).sum());
     in_memory(frame).for_each(|bytes| whole.extend_from_slice(bytes));
@@ -371,12 +374,13 @@ fn without_length(frame: &[Chunk]) -> Bytes {
     whole.freeze()
 }
 
-/// Says what an end of the stream means here.
+/// Adds the likely causes to an unexpected end of stream.
 fn closed(error: io::Error) -> io::Error {
     if error.kind() == io::ErrorKind::UnexpectedEof {
         return io::Error::new(
             error.kind(),
-            "the broker closed the connection instead of answering; does it want TLS (--ca), or to know who you are (--user)?",
+            "the broker closed the connection without responding; it may require TLS (--ca) or \
+             authentication (--user)",
         );
     }
     error

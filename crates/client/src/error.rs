@@ -1,4 +1,4 @@
-//! What can go wrong between the client and a cluster.
+//! Client errors.
 
 use std::fmt;
 use std::io;
@@ -24,27 +24,30 @@ impl fmt::Display for Unreachable {
     }
 }
 
-/// Why a request got no useful answer.
+/// Why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// The address can't be that of a broker.
+    /// The broker address is invalid.
     #[error(transparent)]
     BadAddress(#[from] BadServer),
-    /// None of the bootstrap servers answers.
-    #[error("no broker can be reached ({0}); is it running, and are these its addresses?")]
+    /// No bootstrap server responds.
+    #[error(
+        "cannot connect to any broker ({0}); check that the cluster is running and that the addresses \
+         are correct"
+    )]
     NoBootstrap(Unreachable),
     /// A broker is reachable, but SASL authentication or the TLS handshake failed. Retrying does not help.
     #[error("{address}: {reason}")]
     Authentication {
         /// The broker's address.
         address: String,
-        /// What was rejected.
+        /// The reason for the failure.
         reason: String,
     },
-    /// A broker that the cluster named does not answer.
+    /// A broker from the cluster metadata does not respond.
     #[error(
-        "broker {id} cannot be reached at the address it advertises ({tried}); if that address is not meant for this \
-         machine, the broker needs another `advertise`"
+        "cannot connect to broker {id} at its advertised address ({tried}); if that address is not \
+         reachable from this machine, change the broker's `advertise` setting"
     )]
     BrokerUnreachable {
         /// The broker.
@@ -52,12 +55,12 @@ pub enum ClientError {
         /// The address and the reason.
         tried: Unreachable,
     },
-    /// The cluster does not know the broker.
-    #[error("the cluster names no broker {id}; it has {known:?}")]
+    /// The broker is not in the cluster metadata.
+    #[error("broker {id} is not in the cluster metadata; known brokers: {known:?}")]
     UnknownBroker {
-        /// The broker wanted.
+        /// The requested broker.
         id: i32,
-        /// The brokers that are there.
+        /// The known brokers.
         known: Vec<i32>,
     },
     /// The connection broke.
@@ -67,11 +70,11 @@ pub enum ClientError {
         address: String,
         /// The request.
         api: ApiKey,
-        /// What the operating system says.
+        /// The I/O error.
         source: io::Error,
     },
-    /// The answer is not in Kafka's protocol.
-    #[error("{api} to {address} was answered with something else than Kafka's protocol: {seen}")]
+    /// The response is not in the Kafka protocol.
+    #[error("the response to {api} from {address} is not in the Kafka protocol: received {seen}")]
     NotKafka {
         /// The address.
         address: String,
@@ -80,97 +83,97 @@ pub enum ClientError {
         /// What was received instead.
         seen: String,
     },
-    /// No answer in time.
-    #[error("{api} to {address} got no answer in {timeout:?}")]
+    /// The request timed out.
+    #[error("{api} to {address} timed out after {timeout:?}")]
     TimedOut {
         /// The broker's address.
         address: String,
         /// The request.
         api: ApiKey,
-        /// How long it was waited for.
+        /// The timeout that expired.
         timeout: Duration,
     },
-    /// The broker has no version of the request that is known here.
-    #[error("{address} does not serve {api} in a version from {first} to {last}; it has {theirs}")]
+    /// The client and the broker have no version of the request in common.
+    #[error("{address} does not support {api} in versions {first} to {last}; it supports {theirs}")]
     Unsupported {
         /// The broker's address.
         address: String,
         /// The request.
         api: ApiKey,
-        /// The first version that would do.
+        /// The lowest usable version.
         first: i16,
-        /// The last version that would do.
+        /// The highest usable version.
         last: i16,
-        /// What the broker has.
+        /// The versions that the broker supports.
         theirs: String,
     },
-    /// An answer that cannot be read.
-    #[error("the answer of {address} to {api} cannot be read: {source}")]
+    /// The response cannot be decoded.
+    #[error("cannot decode the response from {address} to {api}: {source}")]
     Decode {
         /// The broker's address.
         address: String,
         /// The request.
         api: ApiKey,
-        /// What is wrong with it.
+        /// The decoding error.
         source: DecodeError,
     },
-    /// A request that is too large for a frame, or that has parts outside of the memory.
+    /// The request is too large for a frame, or has chunks that are not in memory.
     #[error("{api} of {size} bytes is too large for one request")]
     TooLarge {
         /// The request.
         api: ApiKey,
-        /// Its size in bytes.
+        /// The size in bytes.
         size: usize,
     },
-    /// The cluster said no.
+    /// The broker returned an error code.
     #[error("{what}: {}", Refusal { code: *code, message: message.as_deref() })]
     Refused {
-        /// What was asked, for example `topic orders`.
+        /// The subject of the request, for example `topic orders`.
         what: String,
-        /// The error's number.
+        /// The error code.
         code: i16,
-        /// The broker's own words.
+        /// The broker's error message.
         message: Option<String>,
     },
-    /// A password that can't be used.
+    /// The password is invalid.
     #[error("{0}")]
     BadPassword(String),
-    /// A group's offset that was to be shifted is not there.
-    #[error("{topic}-{partition} has no committed offset that could be shifted")]
+    /// The group has no committed offset to shift.
+    #[error("{topic}-{partition} has no committed offset to shift")]
     NothingCommitted {
         /// The topic.
         topic: String,
         /// The partition.
         partition: i32,
     },
-    /// Batches that cannot be taken apart.
+    /// The record batches are malformed.
     #[error("{topic}-{partition} at offset {offset}: {source}")]
     Batches {
         /// The topic.
         topic: String,
         /// The partition.
         partition: i32,
-        /// The offset that was asked for.
+        /// The requested offset.
         offset: i64,
-        /// What is wrong with them.
+        /// The parse error.
         source: BatchScanError,
     },
-    /// Records that cannot be read.
+    /// The records cannot be decoded.
     #[error("{topic}-{partition} at offset {offset}: {source}")]
     Records {
         /// The topic.
         topic: String,
         /// The partition.
         partition: i32,
-        /// The offset that was asked for.
+        /// The requested offset.
         offset: i64,
-        /// What is wrong with them.
+        /// The decoding error.
         source: RecordsError,
     },
 }
 
 impl ClientError {
-    /// Whether a broker refused for a reason that passes by itself, such as an election.
+    /// Returns whether the broker's error is transient, as during a leader election.
     pub fn is_temporary(&self) -> bool {
         matches!(self, ClientError::Refused { code, .. } if passes(*code))
     }
@@ -186,7 +189,7 @@ impl ClientError {
         Err(ClientError::Refused { what: what(), code, message: message.map(str::to_owned) })
     }
 
-    /// The error code, if the cluster refused with a known one.
+    /// Returns the error code, if the broker returned a known one.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             ClientError::Refused { code, .. } => ErrorCode::from_code(*code),
@@ -195,7 +198,7 @@ impl ClientError {
     }
 }
 
-/// An error code with whatever words came with it.
+/// An error code with its optional message.
 struct Refusal<'a> {
     code: i16,
     message: Option<&'a str>,

@@ -1,5 +1,4 @@
-//! The flags by which command line tools are told how to connect. `chronik` and `chronik-bench` have the
-//! same.
+//! The connection security flags, shared by `chronik` and `chronik-bench`.
 
 use std::io;
 
@@ -8,48 +7,48 @@ use chronik_base::text;
 
 use crate::{ClientProperties, PropertiesError, SecuritySettings};
 
-/// What was given.
+/// The values of the security flags.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SecurityFlags<'a> {
     /// `--command-config`: a file of client properties.
     pub command_config: Option<&'a str>,
     /// `--user`.
     pub user: Option<&'a str>,
-    /// `--user-password-file`: the password is its first line.
+    /// `--user-password-file`: a file whose first line is the password.
     pub user_password_file: Option<&'a str>,
-    /// `--ca`: the certificates that vouch for nodes.
+    /// `--ca`: the CA certificates that nodes are verified against.
     pub ca: Option<&'a str>,
 }
 
-/// Why nothing can be made of the flags.
+/// Why the flags are unusable.
 #[derive(Debug, thiserror::Error)]
 pub enum FlagsError {
-    /// A file can't be read, or is no text.
-    #[error("can't read {path}: {reason}")]
+    /// A file cannot be read, or is not text.
+    #[error("cannot read {path}: {reason}")]
     Unreadable {
         /// The file.
         path: String,
-        /// What the operating system says, or what is wrong with the text.
+        /// The I/O or decoding error.
         reason: io::Error,
     },
-    /// There is no password where it should be.
+    /// The password file is empty.
     #[error("the first line of {path} is empty: write the password there")]
     NoPassword {
         /// The file.
         path: String,
     },
-    /// The file of client properties can't be used.
+    /// The client properties file is invalid.
     #[error("{path}: {reason}")]
     Properties {
         /// The file.
         path: String,
-        /// What is wrong with it.
+        /// The cause.
         reason: PropertiesError,
     },
 }
 
 impl SecurityFlags<'_> {
-    /// What they say. Files of certificates are not read yet.
+    /// Builds the security settings. Certificate files are not read yet.
     ///
     /// # Errors
     /// See [`FlagsError`].
@@ -57,10 +56,10 @@ impl SecurityFlags<'_> {
         self.settings_with(&self.properties()?)
     }
 
-    /// The properties of `--command-config`; none without that flag.
+    /// Returns the properties of `--command-config`, or none without that flag.
     ///
     /// # Errors
-    /// The file can't be read or parsed.
+    /// Fails if the file cannot be read or parsed.
     pub fn properties(&self) -> Result<ClientProperties, FlagsError> {
         match self.command_config.filter(|path| !path.is_empty()) {
             Some(path) => ClientProperties::parse(&read(path)?).map_err(|reason| self.invalid(reason)),
@@ -86,10 +85,10 @@ impl SecurityFlags<'_> {
     }
 }
 
-/// The first line of a file, such as a password.
+/// Reads a secret, such as a password, from the first line of a file.
 ///
 /// # Errors
-/// There is none, or the file can't be read.
+/// Fails if the line is empty or the file cannot be read.
 pub fn read_secret(path: &str) -> Result<Secret, FlagsError> {
     match read(path)?.lines().next() {
         None | Some("") => Err(FlagsError::NoPassword { path: path.to_owned() }),
@@ -97,7 +96,7 @@ pub fn read_secret(path: &str) -> Result<Secret, FlagsError> {
     }
 }
 
-/// Text in the form of any program.
+/// Reads a text file, whichever program wrote it.
 fn read(path: &str) -> Result<String, FlagsError> {
     let text = std::fs::read(path).and_then(|bytes| {
         text::text(bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))

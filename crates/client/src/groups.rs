@@ -1,4 +1,4 @@
-//! Consumer groups: which there are, their members, what they have committed, and their lag.
+//! Consumer groups: listing, members, committed offsets and lag.
 
 use std::collections::BTreeMap;
 
@@ -16,95 +16,95 @@ use crate::member::assigned;
 use crate::read::LATEST;
 use crate::{Client, ClientError, To, TopicPartition};
 
-/// The last versions that name topics by name.
+/// The last versions that identify topics by name.
 const OFFSET_FETCH_BY_NAME: i16 = 9;
 const OFFSET_COMMIT_BY_NAME: i16 = 9;
 
-/// A group, as a list has it.
+/// A group in a listing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct GroupSummary {
-    /// Its id.
+    /// The group id.
     pub group: String,
     /// `Stable`, `Empty`, and so on.
     pub state: String,
     /// `classic`, `consumer`, and so on.
     pub r#type: String,
-    /// What its members agree by: `consumer` for consumers.
+    /// The protocol type: `consumer` for consumer groups.
     pub protocol: String,
 }
 
-/// The groups that there are.
+/// A listing of groups.
 #[derive(Debug, Default)]
 pub struct Groups {
-    /// Them, in no order.
+    /// The groups, unordered.
     pub groups: Vec<GroupSummary>,
-    /// Why some brokers did not tell theirs.
+    /// The errors of brokers that did not list their groups.
     pub refusals: Vec<ClientError>,
 }
 
 /// A group with its members, offsets and lag.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct GroupDescription {
-    /// Its id.
+    /// The group id.
     pub group: String,
     /// `Stable`, `Empty`, and so on.
     pub state: String,
-    /// How partitions are assigned: `range`, `cooperative-sticky`, and so on.
+    /// The partition assignor: `range`, `cooperative-sticky`, and so on.
     pub protocol: String,
-    /// Its members.
+    /// The members.
     pub members: Vec<GroupMember>,
-    /// The partitions that it has committed, or that members have.
+    /// The partitions that have a committed offset or are assigned to a member.
     pub offsets: Vec<GroupOffset>,
 }
 
 /// A member of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct GroupMember {
-    /// The id that it was given.
+    /// The member id.
     pub id: String,
-    /// The id that it was configured with (`group.instance.id`).
+    /// The static membership id (`group.instance.id`).
     pub instance_id: Option<String>,
-    /// The name that the client gives itself.
+    /// The client id.
     pub client_id: String,
-    /// Where it connects from.
+    /// The client's host.
     pub host: String,
-    /// Its partitions, such as `orders-0`.
+    /// The assigned partitions, such as `orders-0`.
     pub partitions: Vec<String>,
 }
 
-/// A partition, from the side of a group.
+/// A group's offset and lag in one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct GroupOffset {
     /// The topic.
     pub topic: String,
     /// The partition.
     pub partition: i32,
-    /// The offset that the group goes on from; none if it has committed none.
+    /// The committed offset, if there is one.
     pub committed: Option<i64>,
-    /// The offset after the partition's last record; none if the partition is gone.
+    /// The partition's end offset; absent if the partition no longer exists.
     pub end: Option<i64>,
-    /// What is between the two.
+    /// The end offset minus the committed offset.
     pub lag: Option<i64>,
-    /// The client that has the partition now.
+    /// The client id of the member that the partition is assigned to.
     pub client_id: Option<String>,
 }
 
 impl GroupDescription {
-    /// The sum over all partitions.
+    /// Returns the total lag over all partitions.
     pub fn lag(&self) -> i64 {
         self.offsets.iter().filter_map(|offset| offset.lag).sum()
     }
 }
 
 impl Client {
-    /// The groups in these states, or all.
+    /// Lists the groups in the given states, or all groups.
     ///
     /// # Errors
-    /// No broker can be asked.
+    /// Fails if no broker is reachable.
     pub async fn groups(&self, states: &[String]) -> Result<Groups, ClientError> {
         let request =
             ListGroupsRequest { states_filter: states.iter().map(Str::from).collect(), ..Default::default() };
-        // A group is listed by its coordinator, so every broker is asked.
+        // Each broker lists only the groups that it coordinates, so query all of them.
         let brokers = self.metadata(Some(&[]), false).await?.brokers;
         let mut found = Groups::default();
         for broker in brokers {
@@ -122,10 +122,10 @@ impl Client {
         Ok(found)
     }
 
-    /// A group with its members, offsets and lag.
+    /// Describes a group with its members, offsets and lag.
     ///
     /// # Errors
-    /// Why it is not described, such as that there is none of this name.
+    /// Fails if the group does not exist or the request fails.
     pub async fn describe_group(&self, group: &str) -> Result<GroupDescription, ClientError> {
         let what = || format!("group {group}");
         let request = DescribeGroupsRequest { groups: vec![Str::from(group)], ..Default::default() };
@@ -154,7 +154,7 @@ impl Client {
         let mut partitions: Vec<TopicPartition> = committed.keys().chain(owners.keys()).cloned().collect();
         partitions.sort();
         partitions.dedup();
-        // A topic may be gone while its offsets are still there.
+        // Offsets may outlive their topic.
         let ends = self.offsets_at(&partitions, LATEST).await?;
         let offset = |key: TopicPartition| {
             let (committed, end) = (committed.get(&key).copied(), ends.get(&key).copied());
@@ -176,10 +176,10 @@ impl Client {
         })
     }
 
-    /// What a group has committed.
+    /// Fetches a group's committed offsets.
     ///
     /// # Errors
-    /// Why that can't be told.
+    /// Fails if the request fails or is rejected.
     pub async fn committed_offsets(&self, group: &str) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
         let make = |version| {
             if version >= 8 {
@@ -216,10 +216,10 @@ impl Client {
         Ok(committed)
     }
 
-    /// Commits offsets for a group without members. Returns what was refused.
+    /// Commits offsets for an empty group. Returns the errors of rejected partitions.
     ///
     /// # Errors
-    /// The group's coordinator can't be asked.
+    /// Fails if the group coordinator is unreachable.
     pub async fn commit_offsets(
         &self,
         group: &str,
@@ -240,7 +240,7 @@ impl Client {
         };
         let make = |_| OffsetCommitRequest {
             group_id: Str::from(group),
-            // Outside of any generation: only a group without members takes it.
+            // No generation: only an empty group accepts this.
             generation_id_or_member_epoch: -1,
             topics: topics.into_iter().map(topic).collect(),
             ..Default::default()
@@ -250,7 +250,7 @@ impl Client {
             topic.partitions.iter().map(move |partition| {
                 ClientError::check(partition.error_code, None, || {
                     let index = partition.partition_index;
-                    format!("{}-{index} (a group with members can't be reset)", topic.name)
+                    format!("{}-{index} (cannot reset a group with active members)", topic.name)
                 })
             })
         });

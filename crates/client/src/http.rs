@@ -1,5 +1,4 @@
-//! JSON over HTTP: what a node serves besides Kafka's protocol, on the same port. Each request has its own
-//! connection.
+//! JSON over HTTP, which a node serves on the same port as the Kafka protocol. Each request uses its own connection.
 //!
 //! A SCRAM login authenticates with SCRAM (RFC 7804) and never sends its password. Only a PLAIN login uses Basic.
 
@@ -26,18 +25,18 @@ use crate::{Login, ScramParameters, Security};
 /// its body are sent only once.
 const SCRAM_PATH: &str = "/v1/cluster/status";
 
-/// The largest answer that is read: 256 MiB.
+/// The maximum response size: 256 MiB.
 const ANSWER_BYTES_MAX: usize = 256 << 20;
 
-/// Why a request over HTTP got no useful answer.
+/// Why an HTTP request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum HttpError {
-    /// No connection to the address.
+    /// The connection failed.
     #[error("{address}: {source}")]
     Unreachable {
-        /// Where.
+        /// The server's address.
         address: String,
-        /// What the operating system says.
+        /// The I/O error.
         source: io::Error,
     },
     /// The SCRAM exchange or the TLS handshake failed. Retrying does not help.
@@ -45,77 +44,77 @@ pub enum HttpError {
     Authentication {
         /// The node's address.
         address: String,
-        /// What was rejected.
+        /// The reason for the failure.
         reason: String,
     },
-    /// No answer in time.
-    #[error("{address} didn't answer in {timeout:?}")]
+    /// The request timed out.
+    #[error("the request to {address} timed out after {timeout:?}")]
     TimedOut {
-        /// Who.
+        /// The server's address.
         address: String,
-        /// How long it was waited for.
+        /// The timeout that expired.
         timeout: Duration,
     },
-    /// What is there doesn't speak HTTP, as Kafka's own brokers don't.
-    #[error("{address} doesn't answer HTTP ({reason}): is it a node of Chronik?")]
+    /// The server does not support HTTP. Apache Kafka brokers do not.
+    #[error("{address} does not respond to HTTP ({reason}): check that it is a Chronik node")]
     NotHttp {
-        /// Who.
+        /// The server's address.
         address: String,
-        /// What went wrong.
+        /// The cause.
         reason: String,
     },
-    /// The path isn't there.
-    #[error("{address} has no {path}: is it a node of Chronik, and of this version?")]
+    /// The path does not exist.
+    #[error("{address} does not serve {path}: check that it is a Chronik node of this version")]
     NotFound {
-        /// Who.
+        /// The server's address.
         address: String,
         /// The path.
         path: String,
     },
-    /// The node said no.
-    #[error("{address} refuses: {message}")]
+    /// The node rejected the request.
+    #[error("{address} rejected the request: {message}")]
     Refused {
-        /// Who.
+        /// The server's address.
         address: String,
-        /// The status of the answer.
+        /// The HTTP status.
         status: u16,
-        /// The number of the reason, in the form of errors that Confluent's APIs have.
+        /// The numeric error code, in the error format of Confluent's APIs.
         code: Option<u64>,
-        /// Its body, or what its `message` and `hint` say.
+        /// The response body, or its `message` and `hint`.
         message: String,
     },
-    /// The answer isn't the JSON that was expected.
-    #[error("the answer of {address} to {path} can't be read: {reason}")]
+    /// The response is not the expected JSON.
+    #[error("cannot decode the response from {address} for {path}: {reason}")]
     Unreadable {
-        /// Who.
+        /// The server's address.
         address: String,
         /// The path.
         path: String,
-        /// What is wrong with it.
+        /// The decoding error.
         reason: String,
     },
 }
 
 impl HttpError {
-    /// Whether authentication or authorization failed.
+    /// Returns whether authentication or authorization failed.
     pub fn is_denial(&self) -> bool {
         matches!(self, Self::Authentication { .. } | Self::Refused { status: 401 | 403, .. })
     }
 }
 
-/// Where something is served over HTTP.
+/// A parsed HTTP URL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpUrl {
-    /// Whether it is `https`.
+    /// Whether the scheme is `https`.
     pub is_tls: bool,
     /// `HOST:PORT`.
     pub address: String,
-    /// From the first slash on; a slash if there is none.
+    /// The path; `/` if the URL has none.
     pub path: String,
 }
 
 impl HttpUrl {
-    /// Reads `http://HOST[:PORT][/PATH]`, or the same with `https`. `None` if it is something else.
+    /// Parses `http://HOST[:PORT][/PATH]`, or the same with `https`. Returns `None` for anything else.
     pub fn parse(url: &str) -> Option<Self> {
         let (scheme, rest) = url.split_once("://")?;
         let is_tls = match scheme {
@@ -132,11 +131,10 @@ impl HttpUrl {
     }
 }
 
-/// Sends a GET for `path`, which may have a query, to the node at `address` (HOST:PORT), and reads the
-/// answer.
+/// Sends a GET for `path`, which may have a query, to the node at `address` (HOST:PORT), and decodes the response.
 ///
 /// # Errors
-/// Why there is none within `limit`.
+/// Fails if there is no valid response within `limit`.
 pub async fn get_json<T: DeserializeOwned>(
     security: &Security,
     address: &str,
@@ -146,10 +144,10 @@ pub async fn get_json<T: DeserializeOwned>(
     exchange(security, address, Method::GET, path, Bytes::new(), limit).await
 }
 
-/// Sends `body` to `path` of the node at `address`, and reads the answer.
+/// POSTs `body` to `path` on the node at `address`, and decodes the response.
 ///
 /// # Errors
-/// Why there is none within `limit`; [`HttpError::Refused`] if the node refuses.
+/// Fails if there is no valid response within `limit`; [`HttpError::Refused`] if the node rejects the request.
 pub async fn post_json<T: DeserializeOwned>(
     security: &Security,
     address: &str,
@@ -188,7 +186,7 @@ async fn exchange<T: DeserializeOwned>(
 fn refused(address: &str, path: &str, status: StatusCode, body: &[u8]) -> HttpError {
     let json: Option<Value> = serde_json::from_slice(body).ok();
     let code = json.as_ref().and_then(|json| json.get("error_code")).and_then(Value::as_u64);
-    // With a number of its own, it is not the path that isn't there.
+    // A 404 with a specific error code refers to a resource, not to the route.
     if status == StatusCode::NOT_FOUND && code.is_none_or(|code| code == 404) {
         return HttpError::NotFound { address: address.to_owned(), path: path.to_owned() };
     }
@@ -228,7 +226,7 @@ async fn send(
         };
         Ok((response.status(), response.into_body()))
     };
-    // The connection must be polled until the answer is there. How it ends afterwards doesn't matter.
+    // Poll the connection until the response arrives. How it ends afterwards is irrelevant.
     tokio::pin!(exchange);
     tokio::pin!(connection);
     tokio::select! {
@@ -299,7 +297,7 @@ impl Sender<'_> {
         let response = self.send(Method::GET, SCRAM_PATH, header(None, first), Bytes::new()).await?;
         match response.status() {
             StatusCode::UNAUTHORIZED => {}
-            // The node authenticates nobody (`security = open`).
+            // The node does not authenticate clients (`security = open`).
             status if status.is_success() => return self.send(method, path, None, body).await,
             _ => return Ok(response),
         }
@@ -323,7 +321,7 @@ impl Sender<'_> {
     }
 }
 
-/// The server's first SCRAM message in a response.
+/// Extracts the server-first SCRAM message from a response.
 fn scram_challenge(response: &Response<Bytes>, mechanism: Mechanism) -> Option<ScramParameters> {
     response.headers().get_all(WWW_AUTHENTICATE).iter().find_map(|header| {
         let (scheme, parameters) = header.to_str().ok()?.split_once(' ')?;
@@ -331,7 +329,7 @@ fn scram_challenge(response: &Response<Bytes>, mechanism: Mechanism) -> Option<S
     })
 }
 
-/// Why a node responded to the first SCRAM message with 401 and no challenge.
+/// Explains why a node responded to the first SCRAM message with 401 and no challenge.
 fn why_no_challenge(response: &Response<Bytes>) -> String {
     let json: Option<Value> = serde_json::from_slice(response.body()).ok();
     match json.as_ref().and_then(|json| json.get("code")).and_then(Value::as_str) {
@@ -342,7 +340,7 @@ fn why_no_challenge(response: &Response<Bytes>) -> String {
     }
 }
 
-/// What a refusal says: its `message` and `hint`, where it has them.
+/// Returns the text of an error response: its `message` and `hint`, if present.
 fn message(json: Option<&Value>, body: &[u8]) -> String {
     let text = |name: &str| json.and_then(|json| json.get(name)).and_then(Value::as_str);
     match (text("message"), text("hint")) {

@@ -1,4 +1,4 @@
-//! Records as JSON: what `chronik consume --json` prints, and what the console gives as a file.
+//! Records as JSON, for `chronik consume --json` and the console's downloads.
 
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -17,7 +17,7 @@ pub struct JsonRecord<'a> {
 }
 
 impl<'a> JsonRecord<'a> {
-    /// A record without its key and value.
+    /// Creates a record without its key and value.
     pub fn new<'h>(
         topic: &'a str,
         (partition, offset, timestamp): (i32, i64, i64),
@@ -26,19 +26,19 @@ impl<'a> JsonRecord<'a> {
         Self { topic, partition, offset, timestamp, parts: Map::new(), headers: json_headers(headers) }
     }
 
-    /// Adds the key or the value as it is.
+    /// Adds the raw key or value.
     pub fn add(&mut self, name: &str, bytes: Option<&[u8]>) {
         put(&mut self.parts, name, bytes);
     }
 
-    /// Adds what the key or the value means by its schema.
+    /// Adds a key or value that was decoded with its schema.
     pub fn add_meaning(&mut self, name: &str, schema_id: i32, value: Value) {
         self.parts.insert(name.to_owned(), value);
         self.parts.insert(format!("{name}_schema_id"), schema_id.into());
     }
 }
 
-/// The headers of a record as JSON, in the same form.
+/// Converts a record's headers to JSON, in the same format.
 pub fn json_headers<'h>(
     headers: impl Iterator<Item = (&'h [u8], Option<&'h [u8]>)>,
 ) -> Vec<Map<String, Value>> {

@@ -1,9 +1,7 @@
-//! A small Kafka client for the administration commands, `chronik produce` and `chronik consume`, and for
-//! what a node serves over HTTP.
+//! A small Kafka client for the admin commands, `chronik produce`, `chronik consume`, and a node's HTTP routes.
 //!
-//! It works with any Kafka broker: it negotiates versions, and sends each request to the leader, the
-//! coordinator or any broker, as needed. A connection has one request at a time; the client is not made for
-//! throughput.
+//! It works with any Kafka broker: it negotiates versions, and routes each request to the leader, the coordinator or
+//! any broker, as needed. A connection has one request in flight; the client is not built for throughput.
 
 mod access;
 mod client;
@@ -29,7 +27,7 @@ mod transactions;
 
 pub use access::{Acl, AclFilter, Changed, Users};
 pub use chronik_auth::{ClientTls, Identity, Mechanism, Secret, Source, TrustStore, random_id};
-/// The messages, for callers that build requests.
+/// The protocol messages, for callers that build requests.
 pub use chronik_protocol as protocol;
 pub use client::{Client, Options, PartitionMetadata, To, TopicMetadata};
 pub use client_properties::{ClientProperties, PropertiesError};
@@ -51,5 +49,5 @@ pub use security::{Login, Security, SecuritySettings};
 pub use topics::{NewTopic, Outcomes};
 pub use transactions::{TransactionDescription, TransactionSummary, Transactions};
 
-/// A partition: its topic, and its number there.
+/// A topic name and a partition index.
 pub type TopicPartition = (String, i32);

@@ -1,5 +1,4 @@
-//! A consumer that shares the partitions of its topics with the other members of its group, by the classic
-//! protocol of groups (`group.protocol=classic`), with the assignor `range`.
+//! A group consumer that uses the classic protocol (`group.protocol=classic`) and the `range` assignor.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -27,48 +26,48 @@ use tokio::time::Instant;
 use crate::read::{EARLIEST, LATEST, ReadOptions};
 use crate::{Client, ClientError, To, TopicPartition};
 
-/// The protocol of consumers, and how partitions are assigned.
+/// The protocol type and the assignor name.
 const CONSUMER: &str = "consumer";
 const RANGE: &str = "range";
 
-/// The version in which subscriptions and assignments are written: every client understands it.
+/// The version for encoding subscriptions and assignments, which every client can read.
 const LAYOUT: i16 = 0;
 
-/// A member that sends no heartbeat for so long is out of its group.
+/// A member that sends no heartbeat for this long is removed from its group.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(45);
-/// So long the others wait for a member that should join again.
+/// How long a rebalance waits for a member to rejoin.
 const REBALANCE_TIMEOUT: Duration = Duration::from_secs(60);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
 
-/// The last version of OffsetCommit that names topics by name.
+/// The last OffsetCommit version that identifies topics by name.
 const OFFSET_COMMIT_BY_NAME: i16 = 9;
 
-/// A member of a group.
+/// A consumer group member.
 pub struct Consumer {
     client: Client,
     group: String,
-    /// Where it begins in partitions of which the group has committed nothing.
+    /// The start position for partitions without a committed offset.
     begin: Timestamp,
     topics: Vec<String>,
     member_id: Str,
     generation: i32,
-    /// Ends the heartbeats with it.
+    /// Dropping this stops the heartbeats.
     pulse: Option<Arc<Pulse>>,
-    /// The next offset of each of its partitions.
+    /// The next offset of each assigned partition.
     positions: BTreeMap<TopicPartition, i64>,
-    /// Whether a group assigns them, or they were chosen.
+    /// Whether partitions are assigned by the group rather than manually.
     is_subscribed: bool,
 }
 
-/// What the heartbeats have found out.
+/// State shared with the heartbeat task.
 #[derive(Default)]
 struct Pulse {
     must_join: AtomicBool,
 }
 
 impl Consumer {
-    /// A consumer of `group` without topics yet. `from_start` says where it begins if the group has committed
-    /// nothing.
+    /// Creates a consumer in `group`, without a subscription. `from_start` selects the start position for partitions
+    /// without a committed offset.
     pub fn new(client: Client, group: &str, from_start: bool) -> Self {
         Self {
             client,
@@ -83,42 +82,43 @@ impl Consumer {
         }
     }
 
-    /// The topics that it shares with its group.
+    /// Returns the subscribed topics.
     pub fn subscription(&self) -> &[String] {
         &self.topics
     }
 
-    /// The next offset of each of its partitions.
+    /// Returns the next offset of each assigned partition.
     pub fn positions(&self) -> &BTreeMap<TopicPartition, i64> {
         &self.positions
     }
 
-    /// Shares these topics with the group from the next [`Consumer::poll`] on.
+    /// Subscribes to these topics, effective from the next [`Consumer::poll`].
     pub fn subscribe(&mut self, topics: Vec<String>) {
         (self.topics, self.is_subscribed, self.pulse) = (topics, true, None);
         self.positions.clear();
     }
 
-    /// Reads these partitions, whatever other members do.
+    /// Assigns these partitions manually, regardless of other members.
     ///
     /// # Errors
-    /// The cluster can't be asked where to begin.
+    /// Fails if the start offsets cannot be fetched.
     pub async fn assign(&mut self, partitions: Vec<TopicPartition>) -> Result<(), ClientError> {
         self.leave().await;
         self.positions = self.beginnings(&partitions).await?;
         Ok(())
     }
 
-    /// Goes on at an offset of one of its partitions. False if it has no such partition.
+    /// Sets the position in a partition. Returns false if the partition is not assigned.
     pub fn seek(&mut self, partition: &TopicPartition, offset: i64) -> bool {
         self.positions.get_mut(partition).map(|position| *position = offset).is_some()
     }
 
-    /// Reads what there is, for at most `timeout` if there is nothing. Joins its group first where that is
-    /// needed. A fetch asks for `fetch_bytes` at most. Ends early when `visit` returns false: it then has that record, and none after it.
+    /// Reads the available records, and waits up to `timeout` if there are none. Joins the group first if necessary.
+    /// Each fetch requests at most `fetch_bytes`. Stops when `visit` returns false; that record counts as consumed, and
+    /// later ones do not.
     ///
     /// # Errors
-    /// The cluster can't be asked, or refuses.
+    /// Fails if the cluster is unreachable or rejects a request.
     pub async fn poll(
         &mut self,
         timeout: Duration,
@@ -128,7 +128,7 @@ impl Consumer {
         let deadline = Instant::now() + timeout;
         let must_join = self.pulse.as_ref().is_none_or(|pulse| pulse.must_join.load(Ordering::Acquire));
         if self.is_subscribed && must_join {
-            // A join that takes longer goes on with the next poll.
+            // A slower join continues in the next poll.
             let joined = tokio::time::timeout_at(deadline.max(Instant::now() + PAUSE), self.join()).await;
             if let Ok(joined) = joined { joined? } else { return Ok(0) }
         }
@@ -160,7 +160,8 @@ impl Consumer {
                     }
                     read => read.map(|_| ()),
                 };
-                // What was visited is passed, and must not be lost. The next poll meets the problem again.
+                // The position has advanced past the visited records, so they must not be lost. The next poll hits the
+                // error again.
                 if let Err(error) = read
                     && visited == 0
                 {
@@ -177,7 +178,7 @@ impl Consumer {
         }
     }
 
-    /// Begins as it was told to in partitions that don't have its position any more: retention was faster, or
+    /// Applies the offset reset policy to partitions whose position is out of range, because of retention or because
     /// the topic was emptied.
     async fn begin_again(
         &mut self,
@@ -204,7 +205,7 @@ impl Consumer {
     /// Commits offsets for the group.
     ///
     /// # Errors
-    /// [`ClientError::Refused`] also where the group has gone on without this member.
+    /// [`ClientError::Refused`], including when the group has rebalanced without this member.
     pub async fn commit(&self, offsets: &BTreeMap<TopicPartition, i64>) -> Result<(), ClientError> {
         let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
         for ((topic, partition_index), committed_offset) in offsets {
@@ -231,8 +232,7 @@ impl Consumer {
         partitions.into_iter().try_for_each(|partition| self.check(partition.error_code))
     }
 
-    /// Leaves the group, so that others get its partitions at once. Without this they wait for its session to
-    /// end.
+    /// Leaves the group, so that its partitions are reassigned immediately instead of after the session timeout.
     pub async fn leave(&mut self) {
         (self.is_subscribed, self.pulse) = (false, None);
         self.positions.clear();
@@ -249,7 +249,7 @@ impl Consumer {
             };
             LeaveGroupRequest { group_id: Str::from(&self.group), member_id, members }
         };
-        // If that fails, the session ends by itself.
+        // If this fails, the session times out.
         let _ = self.client.send_up_to(To::Group(&self.group), i16::MAX, make).await;
     }
 
@@ -318,7 +318,7 @@ impl Consumer {
             let to = To::Group(&self.group);
             let joined = self.client.send_patiently(to, i16::MAX, REBALANCE_TIMEOUT, |_| request).await?;
             match ErrorCode::from_code(joined.error_code) {
-                // The first answer only names the member (KIP-394).
+                // The first response only assigns the member id (KIP-394).
                 Some(ErrorCode::MemberIdRequired) => self.member_id = joined.member_id,
                 Some(ErrorCode::UnknownMemberId) => self.member_id = Str::EMPTY,
                 _ => {
@@ -330,7 +330,7 @@ impl Consumer {
         }
     }
 
-    /// Who gets what: of each topic, its subscribers get ranges of partitions that are as equal as possible.
+    /// Computes the range assignment: each topic's partitions are split as evenly as possible among its subscribers.
     async fn assignments(
         &self,
         members: &[JoinGroupResponseMember],
@@ -368,7 +368,7 @@ impl Consumer {
         Ok(members.iter().map(share).collect())
     }
 
-    /// Where to begin: at what the group has committed, else as the consumer was told.
+    /// Returns the start offsets: the committed offsets, or else those of the reset policy.
     async fn beginnings(
         &self,
         partitions: &[TopicPartition],
@@ -382,10 +382,10 @@ impl Consumer {
     }
 }
 
-/// The wait between two looks at what there is.
+/// The delay between two polls for records.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// `count` partitions in `members` ranges, of which the first may have one more than the others.
+/// Splits `count` partitions into `members` ranges. The first ranges may have one more than the others.
 fn ranges(count: usize, members: usize) -> Vec<Vec<i32>> {
     let members = members.max(1);
     let (each, more) = (count / members, count % members);
@@ -393,7 +393,7 @@ fn ranges(count: usize, members: usize) -> Vec<Vec<i32>> {
     (0..members).map(|at| next.by_ref().take(each + usize::from(at < more)).collect()).collect()
 }
 
-/// Sends heartbeats until the member is gone, or has to join again.
+/// Sends heartbeats until the member is dropped or must rejoin.
 async fn beat(client: Client, heartbeat: HeartbeatRequest, pulse: Weak<Pulse>) {
     loop {
         tokio::time::sleep(HEARTBEAT_INTERVAL).await;
@@ -420,8 +420,7 @@ async fn beat(client: Client, heartbeat: HeartbeatRequest, pulse: Weak<Pulse>) {
     }
 }
 
-/// The body of a subscription or an assignment, whichever version its member writes: later ones only add
-/// fields.
+/// Decodes a subscription or an assignment of any version. Later versions only add fields.
 fn body<T: Decode>(payload: &Bytes) -> Option<T> {
     let (version, body) = payload.split_first_chunk::<2>()?;
     let version = i16::from_be_bytes(*version).clamp(0, 3);
@@ -433,7 +432,7 @@ fn subscribed(metadata: &Bytes) -> Vec<String> {
     subscription.topics.iter().map(ToString::to_string).collect()
 }
 
-/// The partitions of an assignment, if it is one of the consumer protocol.
+/// Returns the partitions of a consumer protocol assignment.
 pub(crate) fn assigned(assignment: &Bytes) -> Vec<TopicPartition> {
     let assignment = body::<ConsumerProtocolAssignment>(assignment).unwrap_or_default();
     let of_topic = |topic: &TopicPartitions| {

@@ -1,4 +1,4 @@
-//! Where the offsets of a group are moved to.
+//! Plans consumer group offset resets.
 
 use std::collections::BTreeMap;
 
@@ -9,47 +9,47 @@ use serde::Serialize;
 use crate::read::{EARLIEST, LATEST};
 use crate::{Client, ClientError, TopicPartition};
 
-/// Where to.
+/// The target of an offset reset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MoveTo {
-    /// The first record that is there.
+    /// The log start offset.
     Earliest,
-    /// The end.
+    /// The end offset.
     Latest,
-    /// An offset.
+    /// A specific offset.
     Offset(i64),
-    /// So many records on, or back if negative.
+    /// Forward by this many records, or backward if negative.
     Shift(i64),
-    /// The first record from a time on.
+    /// The first record at or after a timestamp.
     Time(Timestamp),
 }
 
-/// One partition's move.
+/// The offset reset of one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct OffsetMove {
     /// The topic.
     pub topic: String,
     /// The partition.
     pub partition: i32,
-    /// What is committed now, if anything is.
+    /// The currently committed offset, if any.
     pub before: Option<i64>,
-    /// The offset to commit: always one that the partition has, or its end.
+    /// The offset to commit, always between the partition's start and end offsets.
     pub after: i64,
 }
 
 impl OffsetMove {
-    /// As [`Client::commit_offsets`] takes it.
+    /// Converts to the argument of [`Client::commit_offsets`].
     pub fn commit(&self) -> (TopicPartition, i64) {
         ((self.topic.clone(), self.partition), self.after)
     }
 }
 
 impl Client {
-    /// What moving these partitions means for a group that has `committed` so much.
+    /// Computes the new offsets of these partitions for a group with the `committed` offsets.
     ///
     /// # Errors
-    /// [`ClientError::NothingCommitted`] if there is nothing to shift; [`ClientError::Refused`] for a
-    /// partition that is not there, or has no leader.
+    /// [`ClientError::NothingCommitted`] if there is no offset to shift; [`ClientError::Refused`] for a partition that
+    /// does not exist or has no leader.
     pub async fn plan_moves(
         &self,
         partitions: &[TopicPartition],
@@ -65,7 +65,7 @@ impl Client {
         let mut moves = Vec::with_capacity(partitions.len());
         for key in partitions {
             let (topic, partition) = key.clone();
-            // Where many were asked at once, one may have moved meanwhile.
+            // The batched lookup may have missed a partition whose leader moved.
             let start = match starts.get(key) {
                 Some(start) => *start,
                 None => self.offset_at(&topic, partition, EARLIEST).await?.unwrap_or(0),

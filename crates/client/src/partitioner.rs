@@ -1,12 +1,12 @@
-//! Which partition a key belongs to.
+//! Maps keys to partitions.
 
-/// The partition that the Java client chooses for a key (murmur2). Other clients can be configured to choose
-/// the same. `partitions` is the number of the topic's partitions, at least 1.
+/// Returns the partition that the Java client chooses for a key (murmur2). Other clients can be configured to match.
+/// `partitions` is the topic's partition count, at least 1.
 pub fn partition_for_key(key: &[u8], partitions: i32) -> i32 {
     (murmur2(key) & 0x7fff_ffff) as i32 % partitions.max(1)
 }
 
-/// Austin Appleby's MurmurHash2 of 32 bits, with the seed that Kafka uses.
+/// Austin Appleby's 32-bit MurmurHash2, with the seed that Kafka uses.
 fn murmur2(data: &[u8]) -> u32 {
     const SEED: u32 = 0x9747_b28c;
     const MULTIPLIER: u32 = 0x5bd1_e995;

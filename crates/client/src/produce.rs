@@ -11,24 +11,23 @@ use chronik_protocol::messages::produce::{PartitionProduceData, ProduceRequest, 
 use crate::client::{Patience, passes};
 use crate::{Client, ClientError, To};
 
-/// The last version of Produce that names topics by name.
+/// The last Produce version that identifies topics by name.
 const BY_NAME: i16 = 12;
 
-/// What became of a batch.
+/// The result of producing a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
-    /// The offset of its first record; `None` without an acknowledgement.
+    /// The offset of the first record; `None` with `acks=0`.
     pub base_offset: Option<i64>,
-    /// The timestamp that the broker gave its records, in milliseconds since the epoch; `None` if they keep
-    /// their own.
+    /// The broker's append time, in milliseconds since the epoch; `None` if the records keep their own timestamps.
     pub log_append_time: Option<Timestamp>,
 }
 
 impl Client {
-    /// An id and an epoch for a producer whose batches are appended once, however often they are sent.
+    /// Obtains a producer id and epoch for an idempotent producer.
     ///
     /// # Errors
-    /// The cluster gives none.
+    /// Fails if the cluster does not assign one.
     pub async fn producer_id(&self) -> Result<(i64, i16), ClientError> {
         let request = InitProducerIdRequest {
             transactional_id: None,
@@ -38,17 +37,16 @@ impl Client {
             ..Default::default()
         };
         let answer = self.send(To::Any, &request).await?;
-        ClientError::check(answer.error_code, None, || "a producer id".to_owned())?;
+        ClientError::check(answer.error_code, None, || "cannot obtain a producer id".to_owned())?;
         Ok((answer.producer_id, answer.producer_epoch))
     }
 
-    /// Appends one batch (from [`chronik_records::BatchBuilder`]) to a partition and waits for the
-    /// acknowledgement: `acks` is 1 for the leader's, -1 for that of every in-sync replica, 0 for none.
-    /// Retries temporary refusals, after which nothing was appended. Doesn't retry after a broken connection,
-    /// because the batch may be in the log.
+    /// Appends one batch (from [`chronik_records::BatchBuilder`]) to a partition and waits for the acknowledgement:
+    /// `acks` is 1 for the leader, -1 for all in-sync replicas, 0 for none. Retries transient errors that guarantee
+    /// nothing was appended. Does not retry after a broken connection, because the batch may be in the log.
     ///
     /// # Errors
-    /// Why it was not acknowledged.
+    /// Fails if the batch is not acknowledged.
     pub async fn produce(
         &self,
         topic: &str,
@@ -81,7 +79,7 @@ impl Client {
             let result = answer.responses.into_iter().flat_map(|topic| topic.partition_responses).next();
             let what = || format!("{topic}-{partition}");
             let Some(result) = result else {
-                let message = Some("the answer says nothing about the partition".to_owned());
+                let message = Some("the response does not include the partition".to_owned());
                 let code = ErrorCode::UnknownServerError.code();
                 return Err(ClientError::Refused { what: what(), code, message });
             };

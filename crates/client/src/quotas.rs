@@ -1,4 +1,4 @@
-//! Limits on what users, clients and addresses may use.
+//! Administration of client quotas.
 
 use chronik_access::{EntityKind, Limit, QuotaEntity, QuotaKey, Quotas};
 use chronik_protocol::Str;
@@ -10,13 +10,15 @@ use chronik_protocol::messages::describe_client_quotas::DescribeClientQuotasRequ
 use crate::{Client, ClientError, To};
 
 impl Client {
-    /// All quotas, by whom they are for. Left out are those of kinds that are not known here.
+    /// Lists all quotas by entity. Unknown quota types are omitted.
     ///
     /// # Errors
-    /// Why they can't be told.
+    /// Fails if the request fails or is rejected.
     pub async fn quotas(&self) -> Result<Vec<(QuotaEntity, Quotas)>, ClientError> {
         let answer = self.send(To::Any, &DescribeClientQuotasRequest::default()).await?;
-        ClientError::check(answer.error_code, answer.error_message.as_deref(), || "the quotas".to_owned())?;
+        ClientError::check(answer.error_code, answer.error_message.as_deref(), || {
+            "cannot list quotas".to_owned()
+        })?;
         let entries = answer.entries.unwrap_or_default().into_iter().filter_map(|entry| {
             let parts = entry.entity.iter().map(|part| {
                 Some((
@@ -35,7 +37,7 @@ impl Client {
     /// Sets a quota; `None` removes it.
     ///
     /// # Errors
-    /// Why that was refused.
+    /// Fails if the change is rejected.
     pub async fn set_quota(
         &self,
         entity: &QuotaEntity,

@@ -1,4 +1,4 @@
-//! Reads the records of a topic's partitions, and finds offsets.
+//! Fetches records from a topic's partitions, and looks up offsets.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -19,26 +19,25 @@ use crate::{Client, ClientError, To, TopicPartition};
 /// Instead of a timestamp: the high watermark, or the last stable offset with `read_committed`.
 pub const LATEST: Timestamp = -1;
 
-/// Stands for the first offset that is there, in place of a timestamp.
+/// Instead of a timestamp: the log start offset.
 pub const EARLIEST: Timestamp = -2;
 
 /// Instead of a timestamp: the record with the largest timestamp (KIP-734).
 pub const MAX_TIMESTAMP: Timestamp = -3;
 
-/// The last version of Fetch that names topics by name.
+/// The last Fetch version that identifies topics by name.
 const BY_NAME: i16 = 12;
 
-/// How to read.
+/// Fetch options.
 #[derive(Clone, Debug)]
 pub struct ReadOptions {
-    /// The most bytes of records of one answer.
+    /// The maximum record bytes per response.
     pub max_bytes: i32,
-    /// The most bytes of records of one partition in one answer.
+    /// The maximum record bytes per partition in one response.
     pub partition_max_bytes: i32,
-    /// How long an answer may wait for records.
+    /// How long the broker may wait for records.
     pub max_wait: Duration,
-    /// Leave out what transactions have not committed: records of an open one are waited for, those of an
-    /// aborted one passed over (`isolation.level`).
+    /// Reads only committed records: waits for open transactions, and skips aborted ones (`isolation.level`).
     pub read_committed: bool,
 }
 
@@ -54,11 +53,11 @@ impl Default for ReadOptions {
 }
 
 impl Client {
-    /// The offset of the first record of a partition with at least this `timestamp` (milliseconds since the
-    /// epoch, or [`EARLIEST`], [`LATEST`], [`MAX_TIMESTAMP`]). `None` if there is no such record.
+    /// Returns the offset of the first record with at least this `timestamp` (milliseconds since the epoch, or
+    /// [`EARLIEST`], [`LATEST`], [`MAX_TIMESTAMP`]), or `None` if there is no such record.
     ///
     /// # Errors
-    /// Why there is no answer.
+    /// Fails if the leader is unreachable or rejects the request.
     pub async fn offset_at(
         &self,
         topic: &str,
@@ -93,7 +92,7 @@ impl Client {
         loop {
             let leader = self.leader(topic, partition).await?;
             let request = ListOffsetsRequest {
-                // No replica but a client; the default is the id of a broker.
+                // Marks the request as a client's; the default is a broker id.
                 replica_id: -1,
                 isolation_level: i8::from(read_committed),
                 topics: vec![ListOffsetsTopic {
@@ -122,10 +121,10 @@ impl Client {
         }
     }
 
-    /// [`Client::offset_at`] for many partitions, with one request to each leader. Those without an answer are left out.
+    /// [`Client::offset_at`] for many partitions, with one request per leader. Partitions without a result are omitted.
     ///
     /// # Errors
-    /// The cluster can't be asked.
+    /// Fails if the cluster is unreachable.
     pub async fn offsets_at(
         &self,
         partitions: &[TopicPartition],
@@ -200,7 +199,7 @@ impl Client {
         Ok(offsets)
     }
 
-    /// Reads `topic` from the offsets in `positions`, by partition.
+    /// Creates a reader of `topic` that starts at the per-partition offsets in `positions`.
     pub fn read(&self, topic: &str, positions: BTreeMap<i32, i64>, options: ReadOptions) -> TopicReader {
         TopicReader {
             client: self.clone(),
@@ -212,7 +211,7 @@ impl Client {
     }
 }
 
-/// Reads some partitions of one topic, in rounds of one request to each leader.
+/// Reads some partitions of one topic, in rounds of one request per leader.
 pub struct TopicReader {
     client: Client,
     topic: String,
@@ -222,28 +221,29 @@ pub struct TopicReader {
 }
 
 impl TopicReader {
-    /// The offsets to read next, by partition.
+    /// Returns the next offset to read in each partition.
     pub fn positions(&self) -> &BTreeMap<i32, i64> {
         &self.positions
     }
 
-    /// The high watermarks of the last answers, by partition: the offsets after the last committed records.
+    /// Returns each partition's high watermark from the last response: the offset after the last committed record.
     pub fn ends(&self) -> &BTreeMap<i32, i64> {
         &self.ends
     }
 
-    /// True if every partition was read up to the high watermark of the last answer.
+    /// Returns whether every partition was read up to its last known high watermark.
     pub fn is_at_end(&self) -> bool {
         self.positions.iter().all(|(partition, next)| self.ends.get(partition).is_some_and(|end| next >= end))
     }
 
-    /// Reads on, with one request to each leader.
-    /// Calls `visit` for each record, in the order of its partition, until it returns false; the next round
-    /// reads the remaining records again. Returns the number of visited records, 0 if none came in time.
+    /// Fetches one round, with one request per leader.
+    ///
+    /// Calls `visit` for each record, in partition order, until it returns false; the next round fetches the remaining
+    /// records again. Returns the number of visited records, or 0 if none arrived in time.
     ///
     /// # Errors
-    /// Why there is no answer; [`ClientError::Refused`] with `OFFSET_OUT_OF_RANGE` if a position is not in
-    /// the log (any more).
+    /// Fails if there is no response; [`ClientError::Refused`] with `OFFSET_OUT_OF_RANGE` if a position is not in the
+    /// log.
     pub async fn poll(
         &mut self,
         mut visit: impl FnMut(i32, &Record<'_>) -> bool,
@@ -267,7 +267,7 @@ impl TopicReader {
             if self.options.read_committed {
                 let named = partition.aborted_transactions.unwrap_or_default().into_iter();
                 aborted = AbortedTransactions::new(named.map(|a| (a.producer_id, a.first_offset)));
-                // -1 from brokers of before transactions.
+                // Brokers that predate transactions send -1.
                 end = if partition.last_stable_offset < 0 { end } else { partition.last_stable_offset };
             }
             self.ends.insert(index, end);
@@ -279,13 +279,13 @@ impl TopicReader {
             }
         }
         if wait {
-            // The leader has moved. Asking faster than a new one can be elected is useless.
+            // The leader has moved. Retrying faster than an election completes is useless.
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         Ok(visited)
     }
 
-    /// One request to each leader.
+    /// Sends one request per leader.
     async fn fetch(&self) -> Result<Vec<PartitionData>, ClientError> {
         let mut by_leader: BTreeMap<NodeId, Vec<FetchPartition>> = BTreeMap::new();
         for (&partition, &fetch_offset) in &self.positions {
@@ -314,7 +314,7 @@ impl TopicReader {
         }
         let mut partitions = Vec::new();
         while let Some(answer) = requests.join_next().await {
-            // The task holds no code that panics and is not aborted.
+            // The task cannot panic and is never aborted.
             let Ok(answer) = answer else { continue };
             let answer: FetchResponse = answer?;
             ClientError::check(answer.error_code, None, || format!("fetch of {}", self.topic))?;
@@ -324,8 +324,8 @@ impl TopicReader {
         Ok(partitions)
     }
 
-    /// Visits the records of `bytes` from the position on, and moves it behind the last one. False if the
-    /// visitor wants no more.
+    /// Visits the records of `bytes` from the current position, and advances it past the last one. Returns false if the
+    /// visitor stopped.
     fn visit_records(
         &mut self,
         partition: i32,
@@ -338,8 +338,7 @@ impl TopicReader {
         for batch in Batches::new(bytes) {
             let batch = match batch {
                 Ok(batch) => batch,
-                // Brokers cut an answer at its limit, within a batch. But if the first batch is incomplete,
-                // it is damaged.
+                // Brokers truncate a response at its size limit, mid-batch. But an incomplete first batch is corrupt.
                 Err(BatchScanError::TornTail { position: at, .. }) if at > 0 => break,
                 Err(source) => {
                     let topic = self.topic.clone();
@@ -381,7 +380,7 @@ impl TopicReader {
     }
 }
 
-/// Joins the chunks of an answer. There is one chunk, unless they were not read from a frame.
+/// Concatenates the chunks of a response. There is only one, unless they were not read from a frame.
 fn join(chunks: &[Chunk]) -> Bytes {
     match chunks {
         [Chunk::Bytes(bytes)] => bytes.clone(),

@@ -1,5 +1,4 @@
-//! Asks a registry of schemas with the API of Confluent's: the nodes of a cluster have one, and there are
-//! others.
+//! A client for schema registries with Confluent's API: the cluster's built-in registry or an external one.
 
 use std::collections::HashSet;
 use std::io;
@@ -13,56 +12,56 @@ use serde_json::{Value, json};
 
 use crate::{HttpError, HttpUrl, Login, Security, SecuritySettings, get_json, post_json};
 
-/// How many schemas one may refer to, also indirectly.
+/// The maximum number of transitive references of a schema.
 const REFERENCES_MAX: usize = 1_000;
-/// The numbers of "there is no such subject", "version" and "schema".
+/// The error codes for an unknown subject, version and schema.
 const UNKNOWN: [u64; 3] = [40401, 40402, 40403];
 
-/// A schema that is registered.
+/// A registered schema.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RegisteredSchema {
-    /// Its id, as records have it.
+    /// The schema id, as it appears in records.
     pub id: i32,
     /// `AVRO`, `JSON` or `PROTOBUF`.
     pub kind: String,
-    /// Its text.
+    /// The schema text.
     pub text: String,
-    /// All schemas that it refers to, also indirectly, each after those that it refers to itself.
+    /// All transitively referenced schemas, dependencies first.
     pub references: Vec<ReferredSchema>,
 }
 
-/// A schema that another one refers to.
+/// A referenced schema.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReferredSchema {
-    /// What it is called there.
+    /// The name by which it is referenced.
     pub name: String,
-    /// Its text.
+    /// The schema text.
     pub text: String,
 }
 
-/// What a new schema refers to.
+/// A reference from a new schema.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SchemaReference {
-    /// What it is called there: a file in Protobuf, the name of a type in Avro, a URL in JSON Schema.
+    /// The reference name: a file in Protobuf, a type name in Avro, a URL in JSON Schema.
     pub name: String,
-    /// The subject that has it.
+    /// The subject of the referenced schema.
     pub subject: String,
-    /// Its version there; `None` for the latest.
+    /// The version in that subject; `None` for the latest.
     pub version: Option<i32>,
 }
 
-/// A registry, and how to sign in there.
+/// A schema registry client, with its credentials.
 #[derive(Clone, Debug)]
 pub struct SchemaRegistry {
     places: Vec<Place>,
     limit: Duration,
 }
 
-/// One of the servers that have the same schemas.
+/// One of the registry's servers.
 #[derive(Clone, Debug)]
 struct Place {
     address: String,
-    /// What stands before each path.
+    /// The path prefix.
     base: String,
     security: Security,
 }
@@ -90,17 +89,18 @@ struct GivenId {
 }
 
 impl SchemaRegistry {
-    /// The registry of a cluster's own nodes, at their addresses `HOST:PORT`. Each may take `limit` to
-    /// answer.
+    /// Creates a client for the built-in registry of the nodes at `servers` (`HOST:PORT`). `limit` is the timeout per
+    /// node.
     pub fn of_cluster(servers: Vec<String>, security: &Security, limit: Duration) -> Self {
         let place = |address| Place { address, base: String::new(), security: security.clone() };
         Self { places: servers.into_iter().map(place).collect(), limit }
     }
 
-    /// Another registry. For `https` it uses what `settings` say of TLS. `login` signs in there.
+    /// Creates a client for an external registry. `https` uses the TLS configuration of `settings`, and `login`
+    /// authenticates.
     ///
     /// # Errors
-    /// A file of certificates that can't be used.
+    /// Fails if a certificate file is unusable.
     pub fn elsewhere(
         urls: &[HttpUrl],
         settings: &SecuritySettings,
@@ -116,10 +116,10 @@ impl SchemaRegistry {
         Ok(Self { places: urls.iter().map(place).collect::<Result<_, _>>()?, limit })
     }
 
-    /// The schema with an id, as `subject` has it if it does; `None` if there is none.
+    /// Fetches a schema by id, preferring its registration under `subject`. Returns `None` if it does not exist.
     ///
     /// # Errors
-    /// Why there is no answer.
+    /// Fails if the request fails.
     pub async fn by_id(&self, id: i32, subject: &str) -> Result<Option<RegisteredSchema>, HttpError> {
         let path = format!("/schemas/ids/{id}?subject={}", encoded(subject));
         match known(self.ask(&path, None).await)? {
@@ -128,10 +128,10 @@ impl SchemaRegistry {
         }
     }
 
-    /// The same for a schema as a record names it.
+    /// Fetches a schema by the identifier in a record.
     ///
     /// # Errors
-    /// Why there is no answer.
+    /// Fails if the request fails.
     pub async fn by_name(
         &self,
         schema: SchemaName,
@@ -143,32 +143,32 @@ impl SchemaRegistry {
         };
         let path = format!("/schemas/guids/{guid}");
         let Some(found) = known(self.ask::<Answer>(&path, None).await)? else { return Ok(None) };
-        // It has one in each context. The default context comes first.
+        // The schema has one id per context. The default context comes first.
         let path = format!("{path}/ids");
         let ids: Vec<GivenId> = self.ask(&path, None).await?;
-        let GivenId { id } = ids.first().ok_or_else(|| self.unreadable(&path, "it names no id"))?;
+        let GivenId { id } = ids.first().ok_or_else(|| self.unreadable(&path, "no id is listed"))?;
         self.with_references(*id, found).await.map(Some)
     }
 
-    /// The latest schema of a subject; `None` if there is no such subject.
+    /// Fetches the latest schema of a subject. Returns `None` if the subject does not exist.
     ///
     /// # Errors
-    /// Why there is no answer.
+    /// Fails if the request fails.
     pub async fn latest(&self, subject: &str) -> Result<Option<RegisteredSchema>, HttpError> {
         let path = format!("/subjects/{}/versions/latest", encoded(subject));
         match known(self.ask::<Answer>(&path, None).await)? {
             Some(found) => {
-                let id = found.id.ok_or_else(|| self.unreadable(&path, "it has no id"))?;
+                let id = found.id.ok_or_else(|| self.unreadable(&path, "the id is missing"))?;
                 self.with_references(id, found).await.map(Some)
             }
             None => Ok(None),
         }
     }
 
-    /// Registers a schema under a subject, if it isn't there yet.
+    /// Registers a schema under a subject, unless it is already registered.
     ///
     /// # Errors
-    /// Why it is not registered.
+    /// Fails if the request fails or is rejected.
     pub async fn register(
         &self,
         subject: &str,
@@ -200,7 +200,7 @@ impl SchemaRegistry {
     async fn latest_version(&self, subject: &str) -> Result<i32, HttpError> {
         let path = format!("/subjects/{}/versions/latest", encoded(subject));
         let found: Answer = self.ask(&path, None).await?;
-        found.version.ok_or_else(|| self.unreadable(&path, "it has no version"))
+        found.version.ok_or_else(|| self.unreadable(&path, "the version is missing"))
     }
 
     async fn with_references(&self, id: i32, found: Answer) -> Result<RegisteredSchema, HttpError> {
@@ -210,7 +210,7 @@ impl SchemaRegistry {
         }
         let mut references = Vec::new();
         let mut seen = HashSet::new();
-        // The next step is the last one. A schema is added when those are that it refers to.
+        // A stack of steps. A schema is added after the schemas that it references.
         let fetch = |all: Option<Vec<Reference>>| all.unwrap_or_default().into_iter().rev().map(Step::Fetch);
         let mut steps: Vec<Step> = fetch(found.references).collect();
         while let Some(step) = steps.pop() {
@@ -226,7 +226,7 @@ impl SchemaRegistry {
             }
             let path = format!("/subjects/{}/versions/{version}?deleted=true", encoded(&subject));
             if seen.len() > REFERENCES_MAX {
-                let problem = format!("schema {id} refers to more than {REFERENCES_MAX} others");
+                let problem = format!("schema {id} references more than {REFERENCES_MAX} schemas");
                 return Err(self.unreadable(&path, &problem));
             }
             let referred: Answer = self.ask(&path, None).await?;
@@ -237,7 +237,7 @@ impl SchemaRegistry {
         Ok(RegisteredSchema { id, kind, text: found.schema, references })
     }
 
-    /// Asks the first server that answers.
+    /// Sends a request to the first server that responds.
     async fn ask<T: DeserializeOwned>(&self, path: &str, body: Option<&Value>) -> Result<T, HttpError> {
         let mut problem = None;
         for Place { address, base, security } in &self.places {
@@ -253,8 +253,8 @@ impl SchemaRegistry {
             }
         }
         Err(problem.unwrap_or_else(|| HttpError::Unreachable {
-            address: "the registry of schemas".to_owned(),
-            source: io::Error::other("no server is named"),
+            address: "the schema registry".to_owned(),
+            source: io::Error::other("no server is configured"),
         }))
     }
 
@@ -264,7 +264,7 @@ impl SchemaRegistry {
     }
 }
 
-/// `None` for what the registry says that it doesn't have.
+/// Maps the registry's not-found errors to `None`.
 fn known<T>(answer: Result<T, HttpError>) -> Result<Option<T>, HttpError> {
     match answer {
         Err(HttpError::Refused { code: Some(code), .. }) if UNKNOWN.contains(&code) => Ok(None),
@@ -272,7 +272,7 @@ fn known<T>(answer: Result<T, HttpError>) -> Result<Option<T>, HttpError> {
     }
 }
 
-/// A name as a part of a path.
+/// Percent-encodes a path segment.
 fn encoded(name: &str) -> String {
     utf8_percent_encode(name, NON_ALPHANUMERIC).to_string()
 }

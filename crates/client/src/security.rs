@@ -1,4 +1,4 @@
-//! How the client proves who it is, and how it knows whom it talks to.
+//! The client's TLS and SASL configuration.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,15 +12,15 @@ use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::pki_types::ServerName;
 
-/// A stream of bytes in both directions, with or without TLS.
+/// A bidirectional byte stream, with or without TLS.
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// A user and how to prove it.
+/// SASL credentials.
 #[derive(Clone, Debug)]
 pub struct Login {
-    /// The way to sign in.
+    /// The SASL mechanism.
     pub mechanism: Mechanism,
     /// The user's name.
     pub user: String,
@@ -31,7 +31,7 @@ pub struct Login {
 }
 
 impl Login {
-    /// A user with a password.
+    /// Creates credentials from a user name and password.
     pub fn new(mechanism: Mechanism, user: &str, password: Secret) -> Self {
         Self { mechanism, user: user.to_owned(), password, is_delegation_token: false }
     }
@@ -46,44 +46,44 @@ impl Login {
         }
     }
 
-    /// The message for a failed authentication.
+    /// Formats the message for a failed authentication.
     pub(crate) fn failure(&self, problem: &str) -> String {
         let kind = if self.is_delegation_token { "delegation token" } else { "user" };
         format!("authentication of {kind} {} with {} failed: {problem}", self.user, self.mechanism)
     }
 }
 
-/// How the client proves who it is, and how it knows whom it talks to. The default is neither.
+/// The loaded TLS and SASL configuration. The default uses neither.
 #[derive(Clone, Default)]
 pub struct Security {
     tls: Option<Arc<ClientConfig>>,
     login: Option<Arc<Login>>,
 }
 
-/// The same as somebody gave it: files are named, and not read yet.
+/// The TLS and SASL settings, before their files are read.
 #[derive(Clone, Debug, Default)]
 pub struct SecuritySettings {
-    /// For TLS, if it is to be used.
+    /// The TLS settings, if TLS is enabled.
     pub tls: Option<ClientTls>,
-    /// Who signs in, if somebody does.
+    /// The SASL credentials, if any.
     pub login: Option<Login>,
 }
 
 impl SecuritySettings {
-    /// Reads the files of certificates.
+    /// Reads the certificate files.
     ///
     /// # Errors
-    /// A file that can't be used.
+    /// Fails if a file is unusable.
     pub fn load(&self) -> Result<Security, TlsError> {
         Security::new(self.tls.as_ref(), self.login.clone())
     }
 }
 
 impl Security {
-    /// With TLS, if `tls` is given, and signed in, if `login` is. Reads the files of certificates.
+    /// Enables TLS if `tls` is given, and SASL if `login` is. Reads the certificate files.
     ///
     /// # Errors
-    /// A file that can't be used.
+    /// Fails if a file is unusable.
     pub fn new(tls: Option<&ClientTls>, login: Option<Login>) -> Result<Self, TlsError> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
         let now_ms = i64::try_from(now).unwrap_or(i64::MAX);
@@ -91,13 +91,13 @@ impl Security {
         Ok(Self { tls: tls.map(|loaded| loaded.config), login: login.map(Arc::new) })
     }
 
-    /// Who signs in, if somebody does.
+    /// Returns the SASL credentials, if any.
     pub fn login(&self) -> Option<&Login> {
         self.login.as_deref()
     }
 
-    /// The same with a whole TLS handshake for each connection. Otherwise one that follows another to the
-    /// same server may go on with its session, which costs both sides less.
+    /// Disables TLS session resumption, so that every connection performs a full handshake. By default, a later
+    /// connection to the same server may resume a session, which is cheaper for both sides.
     #[must_use]
     pub fn without_resumption(mut self) -> Self {
         if let Some(config) = &mut self.tls {
@@ -106,10 +106,10 @@ impl Security {
         self
     }
 
-    /// Connects to `HOST:PORT`. A TLS handshake that either side rejects is of the kind `InvalidData`.
+    /// Connects to `HOST:PORT`. A TLS handshake that either side rejects yields the error kind `InvalidData`.
     pub(crate) async fn connect(&self, address: &str) -> std::io::Result<Box<dyn Stream>> {
         let stream = TcpStream::connect(address).await?;
-        // Each request is written at once, so waiting for more bytes would gain nothing.
+        // Each request is written in one piece, so Nagle's algorithm would gain nothing.
         stream.set_nodelay(true)?;
         let Some(config) = &self.tls else { return Ok(Box::new(stream)) };
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);

@@ -1,4 +1,4 @@
-//! Topics: creating, changing and deleting them, what was set for them, and how large they are.
+//! Topic administration: creating, altering and deleting topics, and reading their configs and sizes.
 
 use std::collections::BTreeMap;
 
@@ -17,33 +17,33 @@ use chronik_protocol::messages::describe_log_dirs::{DescribableLogDirTopic, Desc
 
 use crate::{Client, ClientError, ConfigOwner, To, TopicPartition};
 
-/// DeleteRecords takes this for the end of a partition.
+/// The DeleteRecords offset that means the end of a partition.
 const END: i64 = -1;
 
-/// A topic that is to be created. What is left out is the broker's default.
+/// A topic to create. Omitted values use the broker's defaults.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewTopic {
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// Its partitions.
+    /// The partition count.
     pub partitions: Option<i32>,
-    /// Replicas of each partition.
+    /// The replication factor.
     pub replicas: Option<i16>,
-    /// The nodes that get the replicas of each partition, the preferred leader first. Then neither of the two
-    /// numbers may be there.
+    /// The replica assignment of each partition, with the preferred leader first. Excludes the partition count and the
+    /// replication factor.
     pub assignments: BTreeMap<i32, Vec<NodeId>>,
-    /// Its configs.
+    /// The topic configs.
     pub configs: Vec<(String, String)>,
 }
 
-/// What became of each topic of a request.
+/// The result for each topic of a request.
 pub type Outcomes = Vec<(String, Result<(), ClientError>)>;
 
 impl Client {
-    /// Creates topics, or only checks whether they could be.
+    /// Creates topics, or only validates them.
     ///
     /// # Errors
-    /// The cluster can't be asked.
+    /// Fails if the request gets no response.
     pub async fn create_topics(
         &self,
         topics: &[NewTopic],
@@ -78,15 +78,15 @@ impl Client {
         Ok(outcomes.collect())
     }
 
-    /// Deletes topics with their records.
+    /// Deletes topics and their records.
     ///
     /// # Errors
-    /// The cluster can't be asked.
+    /// Fails if the request gets no response.
     pub async fn delete_topics(&self, names: &[String]) -> Result<Outcomes, ClientError> {
         let make = |version| {
             let by_name =
                 |name: &String| DeleteTopicState { name: Some(Str::from(name)), ..Default::default() };
-            // From version 6 on topics can be named by id as well, so names have moved.
+            // Since version 6, topics can also be identified by id, so the names are in a different field.
             let (topics, topic_names) = if version >= 6 {
                 (names.iter().map(by_name).collect(), Vec::new())
             } else {
@@ -102,11 +102,11 @@ impl Client {
         Ok(outcomes.collect())
     }
 
-    /// Deletes all records that a topic has now. It stays, with its settings, and its offsets go on. Gives
-    /// why some partitions still have theirs.
+    /// Deletes all current records of a topic. The topic keeps its configs, and its offsets continue. Returns the
+    /// errors of partitions that were not emptied.
     ///
     /// # Errors
-    /// The cluster can't be asked, or has no such topic.
+    /// Fails if the cluster is unreachable or the topic does not exist.
     pub async fn empty_topic(&self, name: &str) -> Result<Vec<ClientError>, ClientError> {
         let mut by_leader: BTreeMap<NodeId, Vec<DeleteRecordsPartition>> = BTreeMap::new();
         for &partition_index in self.topic(name, false).await?.partitions.keys() {
@@ -125,11 +125,13 @@ impl Client {
                 let code = partition.error_code;
                 let why = if code == ErrorCode::KafkaStorageError.code() {
                     Some(
-                        "the leader could not store the deletion, so a restart may bring the records back; `chronik cluster status` names the cause. If its disk is full, delete a topic or remove other files from it, and try again",
+                        "the leader failed to persist the deletion, so a restart may bring the records \
+                         back; `chronik cluster status` shows the cause. If its disk is full, delete a \
+                         topic or remove other files from it, and retry",
                     )
                 } else {
                     (code == ErrorCode::PolicyViolation.code())
-                        .then_some("by its cleanup.policy it is only compacted")
+                        .then_some("its cleanup.policy is compact only")
                 };
                 let what = || format!("{name}-{}", partition.partition_index);
                 refusals.extend(ClientError::check(code, why, what).err());
@@ -138,10 +140,10 @@ impl Client {
         Ok(refusals)
     }
 
-    /// Sets configs of a topic, and sets others back to the broker's defaults.
+    /// Sets some topic configs, and resets others to the broker's defaults.
     ///
     /// # Errors
-    /// Why that was refused.
+    /// Fails if the change is rejected.
     pub async fn alter_topic(
         &self,
         name: &str,
@@ -151,10 +153,10 @@ impl Client {
         self.alter_configs(ConfigOwner::Topic(name), set, unset, false).await
     }
 
-    /// Gives a topic more partitions, so that it has `count`.
+    /// Increases a topic's partition count to `count`.
     ///
     /// # Errors
-    /// Why that was refused.
+    /// Fails if the change is rejected.
     pub async fn add_partitions(&self, name: &str, count: i32) -> Result<(), ClientError> {
         let topic = CreatePartitionsTopic { name: Str::from(name), count, assignments: None };
         let request = CreatePartitionsRequest {
@@ -168,10 +170,10 @@ impl Client {
         })
     }
 
-    /// Some configs of a topic, or all, with where each comes from.
+    /// Describes the named topic configs, or all of them, with their sources.
     ///
     /// # Errors
-    /// Why they can't be told.
+    /// Fails if the request fails or is rejected.
     pub async fn topic_configs(
         &self,
         name: &str,
@@ -180,10 +182,10 @@ impl Client {
         self.configs(ConfigOwner::Topic(name), keys).await
     }
 
-    /// The bytes that each replica of these topics takes, or of all.
+    /// Returns the size in bytes of each replica of these topics, or of all topics.
     ///
     /// # Errors
-    /// The cluster can't be asked. Nodes that don't answer are left out.
+    /// Fails if the cluster is unreachable. Nodes that do not respond are omitted.
     pub async fn replica_sizes(
         &self,
         topics: Option<&[&str]>,
@@ -213,7 +215,7 @@ impl Client {
         Ok(sizes)
     }
 
-    /// The timeout as requests carry it.
+    /// Returns the timeout in the form that requests carry.
     fn timeout_ms(&self) -> i32 {
         i32::try_from(self.options().request_timeout.as_millis()).unwrap_or(i32::MAX)
     }

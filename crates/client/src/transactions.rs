@@ -1,4 +1,4 @@
-//! Transactional ids: which there are, how their transactions stand, and aborting one.
+//! Transaction administration: listing, describing and aborting.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -12,56 +12,55 @@ use serde::Serialize;
 
 use crate::{Client, ClientError, To};
 
-/// The states of a transaction that has not ended.
+/// The states of an open transaction.
 const OPEN: [&str; 3] = ["Ongoing", "PrepareCommit", "PrepareAbort"];
 
-/// A transactional id, as a list has it.
+/// A transactional id in a listing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct TransactionSummary {
-    /// The id.
+    /// The transactional id.
     pub transactional_id: String,
     /// `Ongoing`, `CompleteCommit`, and so on.
     pub state: String,
-    /// The id of its producer.
+    /// The producer id.
     pub producer_id: i64,
-    /// The node that coordinates it.
+    /// The id of the transaction coordinator.
     pub coordinator: i32,
 }
 
-/// The transactional ids that there are.
+/// A listing of transactional ids.
 #[derive(Debug, Default)]
 pub struct Transactions {
-    /// Them, by id.
+    /// The transactional ids, sorted.
     pub transactions: Vec<TransactionSummary>,
-    /// Why some brokers did not tell theirs.
+    /// The errors of brokers that did not list their transactions.
     pub refusals: Vec<ClientError>,
 }
 
-/// How a transactional id stands.
+/// The state of a transactional id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct TransactionDescription {
-    /// The id.
+    /// The transactional id.
     pub transactional_id: String,
     /// `Ongoing`, `CompleteCommit`, and so on.
     pub state: String,
-    /// The id of its producer.
+    /// The producer id.
     pub producer_id: i64,
     /// The producer's epoch.
     pub producer_epoch: i16,
-    /// After this time the cluster aborts it.
+    /// The transaction timeout, after which the coordinator aborts it.
     pub timeout_ms: i32,
-    /// How long it is open; `None` without an open transaction.
+    /// How long the transaction has been open; absent if none is open.
     pub open_for_ms: Option<i64>,
-    /// What it has written to, such as `orders-0`.
+    /// The partitions in the transaction, such as `orders-0`.
     pub partitions: Vec<String>,
 }
 
 impl Client {
-    /// The transactional ids: all, those with a transaction that has not ended, or only those where it is
-    /// `longer_than` this.
+    /// Lists transactional ids: all, those with an open transaction, or only those open for `longer_than`.
     ///
     /// # Errors
-    /// No broker can be asked.
+    /// Fails if no broker is reachable.
     pub async fn transactions(
         &self,
         open: bool,
@@ -75,7 +74,7 @@ impl Client {
             ..Default::default()
         };
         let mut found = Transactions::default();
-        // An id is listed by its coordinator, so every broker is asked.
+        // Each broker lists only the ids that it coordinates, so query all of them.
         for broker in self.metadata(Some(&[]), false).await?.brokers {
             let answer = self.send(To::Broker(broker.node_id), &request).await?;
             let checked =
@@ -92,19 +91,19 @@ impl Client {
         Ok(found)
     }
 
-    /// How a transactional id stands.
+    /// Describes a transactional id.
     ///
     /// # Errors
-    /// Why that can't be told, such as that there is no such id.
+    /// Fails if the id does not exist or the request fails.
     pub async fn describe_transaction(&self, id: &str) -> Result<TransactionDescription, ClientError> {
         self.state_of(id).await.map(described)
     }
 
-    /// Aborts an open transaction as a producer does that begins with the same id, which fences its own.
-    /// Returns how it stood: nothing was done unless it was `Ongoing`.
+    /// Aborts an open transaction by initializing a producer with the same id, which fences the current one. Returns
+    /// the previous state: nothing is done unless it was `Ongoing`.
     ///
     /// # Errors
-    /// Why it is still open.
+    /// Fails if the transaction could not be aborted.
     pub async fn abort_transaction(&self, id: &str) -> Result<String, ClientError> {
         let state = self.state_of(id).await?;
         if &*state.transaction_state == "Ongoing" {

@@ -1,8 +1,8 @@
 // @ts-check
-// Keeps pages up to date, filters lists, shows times in the reader's zone, follows and copies records, keeps favourites.
-// Pages work without it.
+// Refreshes pages, filters lists, shows local times, tails and copies records, and stores favourites.
+// All pages work without this script.
 
-/** Elements with `data-refresh` are loaded again after so many seconds, from the page that they are on. */
+/** Reloads each element with `data-refresh` from the current page, at that interval in seconds. */
 function refreshParts() {
   /** @type {Map<number, HTMLElement[]>} */
   const bySeconds = new Map();
@@ -25,19 +25,19 @@ async function refresh(ids) {
   let text = '';
   const address = location.href;
   try {
-    const answer = await fetch(address, { headers: { accept: 'text/html' } });
-    if (answer.redirected && new URL(answer.url).pathname === '/console/sign-in') {
-      location.href = answer.url;
+    const response = await fetch(address, { headers: { accept: 'text/html' } });
+    if (response.redirected && new URL(response.url).pathname === '/console/sign-in') {
+      location.href = response.url;
       return;
     }
-    if (!answer.ok) throw new Error(answer.statusText);
-    text = await answer.text();
+    if (!response.ok) throw new Error(response.statusText);
+    text = await response.text();
   } catch {
     setStale(true);
     return;
   }
   setStale(false);
-  // Something else was asked for meanwhile.
+  // The URL changed while the request was in flight.
   if (address !== location.href) return;
   const page = new DOMParser().parseFromString(text, 'text/html');
   for (const id of ids) {
@@ -49,11 +49,11 @@ async function refresh(ids) {
     showStars(old);
   }
   applyFilters();
-  reachWideParts();
+  makeOverflowFocusable();
 }
 
 /**
- * Says that the page is no longer up to date, while the node does not answer.
+ * Shows or hides the warning that the page is stale because the node is not responding.
  * @param {boolean} isStale
  */
 function setStale(isStale) {
@@ -63,11 +63,11 @@ function setStale(isStale) {
   const note = document.createElement('p');
   note.id = 'stale';
   note.setAttribute('role', 'alert');
-  note.textContent = 'This node does not answer. The page shows how it was, and goes on when the node is back.';
+  note.textContent = 'This node is not responding. The page shows stale data, and refreshes when the node is back.';
   document.body.prepend(note);
 }
 
-/** Shows only the rows whose name has what was typed. */
+/** Shows only the rows whose name contains the filter text. */
 function applyFilters() {
   for (const input of /** @type {NodeListOf<HTMLInputElement>} */ (document.querySelectorAll('[data-filter]'))) {
     const text = input.value.trim().toLowerCase();
@@ -77,10 +77,10 @@ function applyFilters() {
 }
 
 /**
- * What is typed into a form with `data-find` chooses at once what the part of that name shows.
+ * Refreshes the element that a form's `data-find` names as the user types.
  * @param {HTMLFormElement} form
  */
-function findAtOnce(form) {
+function filterOnInput(form) {
   const button = form.querySelector('button');
   if (button) button.hidden = true;
   let timer = 0;
@@ -107,13 +107,13 @@ function favourites() {
 }
 
 /**
- * Topics get a star to press. The browser keeps which are pressed, and the list of topics begins with them.
+ * Adds a favourite toggle to each topic. Favourites are stored in the browser, and shown above the topic list.
  * @param {ParentNode} within
  */
 function showStars(within) {
   const names = favourites();
-  for (const place of /** @type {NodeListOf<HTMLElement>} */ (within.querySelectorAll('[data-favourite]'))) {
-    const name = place.dataset.favourite ?? '';
+  for (const slot of /** @type {NodeListOf<HTMLElement>} */ (within.querySelectorAll('[data-favourite]'))) {
+    const name = slot.dataset.favourite ?? '';
     const star = document.createElement('button');
     star.className = 'star';
     star.ariaLabel = `Favourite ${name}`;
@@ -125,7 +125,7 @@ function showStars(within) {
       star.ariaPressed = String(isChosen);
       listFavourites();
     });
-    place.replaceChildren(star);
+    slot.replaceChildren(star);
   }
 }
 
@@ -145,7 +145,7 @@ function listFavourites() {
 const zoneTime = new Intl.DateTimeFormat(undefined, { dateStyle: 'short', timeStyle: 'medium' });
 
 /**
- * Times are in UTC; the reader's own stands before.
+ * Converts UTC times to local time, and keeps UTC as the tooltip.
  * @param {ParentNode} within
  */
 function showTimes(within) {
@@ -158,14 +158,14 @@ function showTimes(within) {
 }
 
 /**
- * A word as shells take it. Groups, for one, may be called anything, also what a shell would carry out.
+ * Quotes a word for the shell. Group ids, for example, may contain anything, including shell commands.
  * @param {string} word
  */
 function quoted(word) {
   return /^[\w@%+=:,./-]*$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 }
 
-/** Forms say which command does the same. */
+/** Shows the equivalent CLI command below each form. */
 function showCommands() {
   for (const form of /** @type {NodeListOf<HTMLFormElement>} */ (document.querySelectorAll('form.fields[data-command]'))) {
     const line = document.createElement('p');
@@ -181,7 +181,7 @@ function showCommands() {
       const value = (/** @type {string} */ name) => fields.getAll(name).join(',').trim().split(/\s*\n\s*/).map(quoted).join(' --config ');
       const fill = (/** @type {string} */ word) => word.replace(/\{(\w+)\}/g, (_, name) => value(name));
       const command = words.filter((word, at) => at === 0 || isFilled(word)).map(fill).join(' --');
-      // kafka-configs.sh has words of its own for everybody.
+      // kafka-configs.sh has separate flags for default quotas.
       code.textContent = command.replace(/ --(user|client|ip) '\*'/g, ' --$1-defaults');
     };
     form.addEventListener('input', show);
@@ -198,17 +198,17 @@ function showCommands() {
 }
 
 /**
- * What is at an address.
+ * Fetches the text at a URL.
  * @param {string} address
  */
 async function textAt(address) {
-  const answer = await fetch(address);
-  if (!answer.ok) throw new Error(answer.statusText);
-  return (await answer.text()).trimEnd();
+  const response = await fetch(address);
+  if (!response.ok) throw new Error(response.statusText);
+  return (await response.text()).trimEnd();
 }
 
 /**
- * Copies a text, and says so on the button.
+ * Copies text to the clipboard, and shows the result on the button.
  * @param {HTMLButtonElement} button
  * @param {() => Promise<string>} text
  */
@@ -219,7 +219,7 @@ async function copy(button, text) {
     await toClipboard(await text());
     button.textContent = 'Copied';
   } catch {
-    button.textContent = 'That did not work';
+    button.textContent = 'Copy failed';
   }
   setTimeout(() => { button.textContent = label; }, 1500);
 }
@@ -230,7 +230,7 @@ async function copy(button, text) {
  */
 async function toClipboard(text) {
   if (navigator.clipboard) return navigator.clipboard.writeText(text);
-  // Without TLS, browsers have only the old way.
+  // Without TLS, only the legacy clipboard API is available.
   const area = document.createElement('textarea');
   area.value = text;
   document.body.append(area);
@@ -244,7 +244,7 @@ const LIVE_ROWS = 200;
 /** @typedef {{ partition: number, offset: number, timestamp: number, key: string | null, value: string }} Line */
 
 /**
- * Follows records as they come.
+ * Streams new records into the list.
  * @param {HTMLButtonElement} button
  */
 function followLive(button) {
@@ -273,7 +273,7 @@ function followLive(button) {
       const news = JSON.parse(event.data);
       if (news.count === 0) return;
       count += news.count;
-      summary.textContent = `${count.toLocaleString()} records since you began`;
+      summary.textContent = `${count.toLocaleString()} records received`;
       list.prepend(...news.records.reverse().map(rowOf));
       while (list.childElementCount > LIVE_ROWS) list.lastElementChild?.remove();
     });
@@ -302,10 +302,10 @@ function rowOf(line) {
   return row;
 }
 
-/** How long a form that was sent stays so, if no other page comes: longer than a node takes for a write. */
+/** How long a submitted form stays locked if no page loads: longer than a node's write timeout. */
 const SENT_MS = 15_000;
 
-/** A second click must not do it twice: write a record, or move offsets on by as many again. */
+/** Prevents double submission, which would produce a record twice or shift offsets twice. */
 function sendOnce() {
   /** @type {Set<EventTarget | null>} */
   const sent = new Set();
@@ -316,12 +316,12 @@ function sendOnce() {
     else setTimeout(() => sent.delete(form), SENT_MS);
     sent.add(form);
   });
-  // Whoever comes back to the page means it.
+  // After navigating back to the page, a resubmission is intentional.
   window.addEventListener('pageshow', () => sent.clear());
 }
 
-/** What is wider than the page can be reached by keyboard, to be scrolled. */
-function reachWideParts() {
+/** Makes overflowing elements focusable, so that they can be scrolled with the keyboard. */
+function makeOverflowFocusable() {
   for (const part of /** @type {NodeListOf<HTMLElement>} */ (document.querySelectorAll('.scroll, pre'))) {
     if (part.scrollWidth > part.clientWidth || part.scrollHeight > part.clientHeight) part.tabIndex = 0;
     else part.removeAttribute('tabindex');
@@ -329,19 +329,19 @@ function reachWideParts() {
 }
 
 document.addEventListener('input', applyFilters);
-document.addEventListener('toggle', reachWideParts, true);
-window.addEventListener('resize', reachWideParts);
+document.addEventListener('toggle', makeOverflowFocusable, true);
+window.addEventListener('resize', makeOverflowFocusable);
 for (const button of /** @type {NodeListOf<HTMLButtonElement>} */ (document.querySelectorAll('[data-live]'))) followLive(button);
 for (const button of /** @type {NodeListOf<HTMLButtonElement>} */ (document.querySelectorAll('[data-copy]'))) {
   button.hidden = false;
   button.addEventListener('click', () => void copy(button, () => textAt(button.dataset.copy ?? '')));
 }
-for (const form of /** @type {NodeListOf<HTMLFormElement>} */ (document.querySelectorAll('[data-find]'))) findAtOnce(form);
+for (const form of /** @type {NodeListOf<HTMLFormElement>} */ (document.querySelectorAll('[data-find]'))) filterOnInput(form);
 showTimes(document);
 showStars(document);
 listFavourites();
 showCommands();
 applyFilters();
-reachWideParts();
+makeOverflowFocusable();
 refreshParts();
 sendOnce();

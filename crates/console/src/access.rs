@@ -1,4 +1,4 @@
-//! Users, access control lists and quotas: who there is, who may do what and how much, and changing it.
+//! The access page: lists and edits users, ACLs and quotas.
 
 use chronik_access::{CLUSTER_NAME, Operation as Right, Pattern, Permission, Principal, ResourceKind};
 use chronik_client::{Acl, AclFilter, ClientError, Secret, Users};
@@ -13,7 +13,7 @@ use crate::page::{Failure, Page, Place, may_with_cluster, page, page_form};
 
 pub(crate) const PATH: &str = "/console/access";
 
-/// The kinds that a rule can be made for here, in the words of the command line.
+/// The resource types that the form offers, with their CLI names.
 const KINDS: [(ResourceKind, &str); 4] = [
     (ResourceKind::Topic, "topic"),
     (ResourceKind::Group, "group"),
@@ -39,22 +39,22 @@ async fn show(asker: Asker) -> Result<Page, Failure> {
     let body = html! {
         h1 { "Access" }
         @if !asker.may_sign_in {
-            p.hint { "This node serves everybody who reaches it: no rule holds. " code { "docs/security.md" } " says how to close it." }
+            p.hint { "Authentication is disabled on this node, so ACLs are not enforced. See " code { "docs/guides/security.md" } " to secure it." }
         }
         h2 { "Users" }
         @match &users {
-            None => { p { "You may not see the users." } }
+            None => { p { "You are not authorized to view users." } }
             Some(users) => { (users_of(users, may_alter)) }
         }
-        h2 { "Rules" }
+        h2 { "ACLs" }
         @match &acls {
-            None if !asker.may_sign_in => { p { "There are none as long as everybody is served." } }
-            None => { p { "You may not see who may do what." } }
+            None if !asker.may_sign_in => { p { "There are no ACLs while authentication is disabled." } }
+            None => { p { "You are not authorized to view ACLs." } }
             Some(acls) => { (rules_of(acls, may_alter)) }
         }
         h2 { "Quotas" }
         @match &quotas {
-            None => { p { "You may not see the quotas." } }
+            None => { p { "You are not authorized to view quotas." } }
             Some(quotas) => { (crate::quotas::section(quotas, may_with_cluster(&asker, Right::AlterConfigs))) }
         }
     };
@@ -70,11 +70,11 @@ fn refused_as_none<T>(answer: Result<T, ClientError>) -> Result<Option<T>, Clien
 
 fn users_of(users: &Users, may_alter: bool) -> Markup {
     html! {
-        @if users.is_empty() { p { "Nobody signs in with a password yet." } }
+        @if users.is_empty() { p { "No users have a password yet." } }
         @else {
             div.scroll {
                 table {
-                    thead { tr { th { "User" } th { "Signs in with" } @if may_alter { td {} } } }
+                    thead { tr { th { "User" } th { "Mechanisms" } @if may_alter { td {} } } }
                     tbody {
                         @for (user, mechanisms) in users {
                             tr {
@@ -94,11 +94,11 @@ fn users_of(users: &Users, may_alter: bool) -> Markup {
         }
         @if may_alter {
             details {
-                summary { "New user, or another password" }
+                summary { "Add a user or change a password" }
                 form.fields method="post" action="/console/access/users" data-command="chronik user create {name}" {
                     label { "User " input name="name" required autocomplete="off" autocapitalize="none"; }
                     label { "New password " input name="password" type="password" required autocomplete="new-password"; }
-                    button { "Set the password" }
+                    button { "Set password" }
                 }
             }
         }
@@ -107,17 +107,17 @@ fn users_of(users: &Users, may_alter: bool) -> Markup {
 
 fn rules_of(acls: &[Acl], may_alter: bool) -> Markup {
     html! {
-        @if acls.is_empty() { p { "There are no rules." } }
+        @if acls.is_empty() { p { "There are no ACLs." } }
         @else {
-            div.bar { label { "Filter " input type="search" data-filter="rules" placeholder="part of a rule"; } }
+            div.bar { label { "Filter " input type="search" data-filter="rules" placeholder="principal, operation or resource"; } }
             div.scroll {
                 table #rules {
-                    thead { tr { th { "Who" } th { "May" } th { "What" } th { "With" } th { "From" } @if may_alter { td {} } } }
+                    thead { tr { th { "Principal" } th { "Permission" } th { "Operation" } th { "Resource" } th { "Host" } @if may_alter { td {} } } }
                     tbody {
                         @for acl in acls {
                             tr data-name={ (acl.principal) " " (acl.operation) " " (acl.resource()) } {
                                 th scope="row" { (acl.principal) }
-                                td { @if acl.permission == Permission::Allow { span.good { "may" } } @else { span.failing { "may not" } } }
+                                td { @if acl.permission == Permission::Allow { span.good { "Allow" } } @else { span.failing { "Deny" } } }
                                 td { (acl.operation) }
                                 td { (acl.resource()) }
                                 td { (acl.host) }
@@ -153,16 +153,16 @@ fn removal_of(acl: &Acl) -> Markup {
 fn new_rule() -> Markup {
     html! {
         details {
-            summary { "New rule" }
+            summary { "New ACL" }
             form.fields method="post" action="/console/access/rules"
                 data-command="chronik acl {permission} {principal} {operation} --{kind} {resource}" {
-                label { "Who " input name="principal" required placeholder="User:alice" autocomplete="off" autocapitalize="none"; }
-                label { "May or may not " select name="permission" { option value="allow" { "may" } option value="deny" { "may not" } } }
-                label { "What " select name="operation" {
+                label { "Principal " input name="principal" required placeholder="User:alice" autocomplete="off" autocapitalize="none"; }
+                label { "Permission " select name="permission" { option value="allow" { "Allow" } option value="deny" { "Deny" } } }
+                label { "Operation " select name="operation" {
                     @for right in Right::ALL { option value=(right.name()) { (right.name()) } }
                 } }
-                label { "With a " select name="kind" { @for (_, name) in KINDS { option value=(name) { (name) } } } }
-                label { "Its name; orders* stands for all that begin so " input name="resource" autocomplete="off"; }
+                label { "Resource type " select name="kind" { @for (_, name) in KINDS { option value=(name) { (name) } } } }
+                label { "Resource name (orders* matches a prefix) " input name="resource" autocomplete="off"; }
                 button { "Add" }
             }
         }
@@ -171,15 +171,17 @@ fn new_rule() -> Markup {
 
 fn right_of(name: &str) -> Result<Right, Failure> {
     let found = Right::ALL.iter().copied().find(|right| right.name() == name);
-    Ok(found.ok_or_else(|| bad(format!("{name:?} is nothing that can be done")))?)
+    Ok(found.ok_or_else(|| bad(format!("unknown operation {name:?}")))?)
 }
 
 async fn create_acl(asker: Asker, form: Form) -> Result<Response, Failure> {
-    let principal: Principal =
-        form.needed("principal")?.parse().map_err(|_| bad("who: write User:NAME".to_owned()))?;
+    let principal: Principal = form
+        .needed("principal")?
+        .parse()
+        .map_err(|_| bad("invalid principal: expected User:NAME".to_owned()))?;
     let kind = form.needed("kind")?;
     let kind = KINDS.into_iter().find(|(_, name)| *name == kind).map(|(kind, _)| kind);
-    let kind = kind.ok_or_else(|| bad("there are no resources of this kind".to_owned()))?;
+    let kind = kind.ok_or_else(|| bad("unknown resource type".to_owned()))?;
     let pattern = match kind {
         ResourceKind::Cluster => Pattern::Literal(CLUSTER_NAME.to_owned()),
         _ => {
@@ -209,7 +211,8 @@ async fn delete_acl(asker: Asker, form: Form) -> Result<Response, Failure> {
     let code = |name: &str| Ok::<i8, Failure>(form.number(name)?.unwrap_or_default());
     let name = form.needed("resource")?.to_owned();
     let is_prefixed = code("pattern")? == Pattern::PREFIXED;
-    let kind = ResourceKind::from_code(code("kind")?).ok_or_else(|| bad("the kind is missing".to_owned()))?;
+    let kind = ResourceKind::from_code(code("kind")?)
+        .ok_or_else(|| bad("the resource type is missing".to_owned()))?;
     let is_allowed = code("permission")? == Permission::Allow.code();
     let acl = Acl {
         permission: if is_allowed { Permission::Allow } else { Permission::Deny },
@@ -222,7 +225,7 @@ async fn delete_acl(asker: Asker, form: Form) -> Result<Response, Failure> {
     first(client_of(&asker).delete_acls(&[acl.as_filter()]).await?.refusals)
 }
 
-/// Back to the page, unless something was refused.
+/// Redirects back to the page, or returns the first error.
 fn first(refusals: Vec<ClientError>) -> Result<Response, Failure> {
     match refusals.into_iter().next() {
         Some(refusal) => Err(refusal.into()),
@@ -233,7 +236,7 @@ fn first(refusals: Vec<ClientError>) -> Result<Response, Failure> {
 async fn set_password(asker: Asker, form: Form) -> Result<Response, Failure> {
     let password = Secret::from(form.raw("password").unwrap_or_default());
     if password.expose().is_empty() {
-        return Err(bad("password is missing: fill it in".to_owned()).into());
+        return Err(bad("password is required".to_owned()).into());
     }
     client_of(&asker).set_password(form.needed("name")?, &password).await?;
     Ok(go_to(PATH))

@@ -1,5 +1,5 @@
-//! Styles, scripts and pictures. They are in the binary, and browsers keep them: a changed one has another
-//! address.
+//! Styles, scripts and images. They are embedded in the binary, and browsers cache them: the URL changes with the
+//! content.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -10,7 +10,7 @@ use chronik_http::{ApiError, Path, Routes};
 use crate::Shared;
 use crate::page::page;
 
-/// A file.
+/// An embedded file.
 pub(crate) struct Asset {
     name: &'static str,
     media_type: &'static str,
@@ -27,7 +27,7 @@ pub(crate) const ICON: Asset =
 const ALL: [&Asset; 3] = [&STYLE, &SCRIPT, &ICON];
 
 impl Asset {
-    /// Where it is served.
+    /// Returns the URL path.
     pub(crate) fn path(&self) -> String {
         format!("/console/assets/{:016x}/{}", self.version(), self.name)
     }
@@ -46,9 +46,9 @@ pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
 async fn show(Path((version, name)): Path<(String, String)>) -> Result<Response, ApiError> {
     let asset = ALL.into_iter().find(|asset| asset.name == name);
     let asset = asset.ok_or_else(|| {
-        ApiError::new(StatusCode::NOT_FOUND, "not_found", format!("there is no file {name:?}"))
+        ApiError::new(StatusCode::NOT_FOUND, "not_found", format!("file {name:?} not found"))
     })?;
-    // During an upgrade a page of one version may ask a node of another one.
+    // During a rolling upgrade, a page of one version may request assets from a node of another.
     let is_same = version == format!("{:016x}", asset.version());
     let keep = if is_same { "public, max-age=31536000, immutable" } else { "no-cache" };
     let headers = [(header::CONTENT_TYPE, asset.media_type), (header::CACHE_CONTROL, keep)];

@@ -1,4 +1,4 @@
-//! What the node did in the last hour: a figure of each kind for every ten seconds, in memory.
+//! The node's metrics for the last hour, sampled every ten seconds and kept in memory.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
@@ -6,41 +6,40 @@ use std::time::{Duration, Instant};
 
 use chronik_charts::Series;
 
-/// How often figures are taken.
+/// The sampling interval.
 pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How far back they reach.
+/// How long samples are retained.
 const KEPT: Duration = Duration::from_secs(3600);
 
-/// What a node has counted since it started, and how it is now.
+/// One sample: the node's counters since startup, and its current gauges.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Figures {
     /// Records appended.
     pub records_in: u64,
     /// Bytes of record batches appended.
     pub bytes_in: u64,
-    /// Bytes of record batches given to consumers.
+    /// Bytes of record batches sent to consumers.
     pub bytes_out: u64,
-    /// Produce requests with `acks=all` that were acknowledged, and the time that they waited together, in
-    /// microseconds.
+    /// Acknowledged produce requests with `acks=all`, and their total latency in microseconds.
     pub acknowledged: u64,
     /// See [`Figures::acknowledged`].
     pub acknowledged_us: u64,
-    /// Used and all bytes of the data directory's file system.
+    /// The used and total bytes of the data directory's file system.
     pub disk: (u64, u64),
 }
 
-/// Figures of the last hour.
+/// The samples of the last hour.
 #[derive(Debug, Default)]
 pub struct History {
     samples: Mutex<VecDeque<(Instant, Figures)>>,
 }
 
-/// One line of a chart: its name, and what it shows of two samples and the seconds between them.
+/// A chart series: its name, and a function of two samples and the seconds between them.
 type Line = (&'static str, fn(&Figures, &Figures, f64) -> Option<f64>);
 
 impl History {
-    /// Keeps figures that were just taken.
+    /// Adds a new sample.
     pub fn add(&self, figures: Figures) {
         let now = Instant::now();
         let mut samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
@@ -50,7 +49,7 @@ impl History {
         samples.push_back((now, figures));
     }
 
-    /// Lines up to now, from what changed between one sample and the next.
+    /// Computes series from the differences between consecutive samples.
     pub(crate) fn lines(&self, lines: &[Line]) -> Vec<Series> {
         let samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();
@@ -65,7 +64,7 @@ impl History {
         lines.iter().map(line).collect()
     }
 
-    /// The last two samples, with the seconds between them.
+    /// Returns the last two samples, and the seconds between them.
     pub(crate) fn latest(&self) -> Option<(Figures, Figures, f64)> {
         let samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
         let mut latest = samples.iter().rev();
@@ -74,12 +73,12 @@ impl History {
     }
 }
 
-/// A second's share of what a counter grew by.
+/// Returns the per-second rate of a counter.
 pub(crate) fn rate(before: u64, now: u64, seconds: f64) -> f64 {
     now.saturating_sub(before) as f64 / seconds
 }
 
-/// The average wait for an acknowledgement in milliseconds, if there was one.
+/// Returns the average acknowledgement latency in milliseconds, if anything was acknowledged.
 pub(crate) fn average_wait_ms(before: &Figures, now: &Figures) -> Option<f64> {
     let count = now.acknowledged.saturating_sub(before.acknowledged);
     (count > 0)

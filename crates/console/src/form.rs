@@ -1,4 +1,4 @@
-//! What a form sends: names and values, which may come several times.
+//! Form data: names and values, where a name may repeat.
 
 use chronik_http::ApiError;
 use chronik_http::axum::body::Bytes;
@@ -6,11 +6,10 @@ use chronik_http::axum::extract::{FromRequest, Request};
 use chronik_http::axum::http::{StatusCode, header};
 use chronik_http::axum::response::{IntoResponse, Redirect, Response};
 
-/// The type of a form's body. A page of another site can send it as well, so the door refuses those by their
-/// origin.
+/// The content type of a form. Cross-site pages can send it too, so the middleware rejects those by their origin.
 const FORM: &str = "application/x-www-form-urlencoded";
 
-/// The most fields of a form: far more than any page has.
+/// The maximum number of fields in a form: far more than any page has.
 const FIELDS_MAX: usize = 32_768;
 
 /// The fields of a form.
@@ -18,47 +17,47 @@ const FIELDS_MAX: usize = 32_768;
 pub(crate) struct Form(Vec<(String, String)>);
 
 impl Form {
-    /// The fields of an address's query.
+    /// Parses a URL query.
     pub(crate) fn of_query(query: &str) -> Self {
         Self(pairs(query.as_bytes()))
     }
 
-    /// All values of a field that may come several times.
+    /// Returns all values of a repeated field.
     pub(crate) fn all(&self, name: &str) -> impl Iterator<Item = &str> {
         self.0.iter().filter(move |(field, _)| field == name).map(|(_, value)| value.trim())
     }
 
-    /// The first value of a field without the space around it; `None` if it is empty or missing.
+    /// Returns the first value of a field, trimmed, or `None` if it is empty or missing.
     pub(crate) fn text(&self, name: &str) -> Option<&str> {
         let value = self.0.iter().find(|(field, _)| field == name).map(|(_, value)| value.trim());
         value.filter(|value| !value.is_empty())
     }
 
-    /// The same where something must be there.
+    /// Returns the value of a required field.
     pub(crate) fn needed(&self, name: &str) -> Result<&str, ApiError> {
-        self.text(name).ok_or_else(|| bad(format!("{name} is missing: fill it in")))
+        self.text(name).ok_or_else(|| bad(format!("{name} is required")))
     }
 
-    /// The same for a number.
+    /// Parses a numeric field.
     pub(crate) fn number<T: std::str::FromStr>(&self, name: &str) -> Result<Option<T>, ApiError> {
         let parse =
             |text: &str| text.parse().map_err(|_| bad(format!("{name} is {text:?}: expected a number")));
         self.text(name).map(parse).transpose()
     }
 
-    /// A value with all of its spaces.
+    /// Returns a value without trimming it.
     pub(crate) fn raw(&self, name: &str) -> Option<&str> {
         self.0.iter().find(|(field, _)| field == name).map(|(_, value)| value.as_str())
     }
 
-    /// Lines of the form `name=value`.
+    /// Parses lines of the form `name=value`.
     pub(crate) fn settings(&self, name: &str) -> Result<Vec<(String, String)>, ApiError> {
         let lines =
             self.text(name).unwrap_or_default().lines().map(str::trim).filter(|line| !line.is_empty());
         let pair = |line: &str| {
             let (name, value) = line
                 .split_once('=')
-                .ok_or_else(|| bad(format!("{line:?} is no setting: expected name=value")))?;
+                .ok_or_else(|| bad(format!("invalid config {line:?}: expected name=value")))?;
             Ok((name.trim().to_owned(), value.trim().to_owned()))
         };
         lines.map(pair).collect()
@@ -69,7 +68,7 @@ pub(crate) fn bad(message: String) -> ApiError {
     ApiError::new(StatusCode::BAD_REQUEST, "bad_form", message)
 }
 
-/// Sends the browser on, after a change.
+/// Redirects the browser after a change.
 pub(crate) fn go_to(path: &str) -> Response {
     Redirect::to(path).into_response()
 }
@@ -84,7 +83,7 @@ impl<S: Send + Sync> FromRequest<S> for Form {
         }
         let body = Bytes::from_request(request, state).await.map_err(|error| bad(error.body_text()))?;
         if body.split(|byte| *byte == b'&').nth(FIELDS_MAX).is_some() {
-            return Err(bad(format!("the form has more than {FIELDS_MAX} fields, the limit")));
+            return Err(bad(format!("the form exceeds the limit of {FIELDS_MAX} fields")));
         }
         Ok(Self(pairs(&body)))
     }

@@ -1,4 +1,4 @@
-//! Consumer groups: their members and lag, moving their offsets, and deleting them.
+//! Consumer group pages: members, lag, offset resets and deletion.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,13 +23,13 @@ use crate::values::{signed, time_from};
 
 const PATH: &str = "/console/groups";
 
-/// How often nodes note the lag of groups.
+/// How often nodes sample the lag of groups.
 pub const LAG_INTERVAL: Duration = Duration::from_secs(30);
 
-/// With more groups than this, the list shows no lag: each costs a few questions to the cluster.
+/// With more groups than this, the list omits lag, which costs a few requests per group.
 const LAGS_MAX: usize = 100;
 
-/// Where offsets are moved to. The fields are those of the form.
+/// The target of an offset reset, as the form's fields.
 #[derive(Clone, Debug, Default, Deserialize)]
 struct Target {
     /// `earliest`, `latest`, `offset`, `shift` or `time`.
@@ -38,7 +38,7 @@ struct Target {
     /// The offset, the number of records or the time.
     #[serde(default)]
     value: String,
-    /// One topic; empty for all that the group has committed.
+    /// One topic; empty for all topics with committed offsets.
     #[serde(default)]
     topic: String,
 }
@@ -68,7 +68,7 @@ async fn list(asker: Asker) -> Result<Page, Failure> {
     let body = html! {
         h1 { "Consumer groups" }
         div.bar {
-            label { "Filter " input type="search" data-filter="groups" placeholder="part of a name"; }
+            label { "Filter " input type="search" data-filter="groups" placeholder="group id"; }
             span.hint { (found.groups.len()) " groups" }
         }
         @for refusal in &found.refusals { p.at-risk { (refusal) } }
@@ -119,7 +119,7 @@ async fn show(
                 form.fields method="post" action={ (PATH) "/" (in_path(&group)) "/delete" }
                     data-command="chronik group delete {group}" {
                     input type="hidden" name="group" value=(group);
-                    p { "Its offsets are lost: consumers that join it again begin where " code { "auto.offset.reset" } " says." }
+                    p { "The group's committed offsets are deleted. Consumers that rejoin start according to " code { "auto.offset.reset" } "." }
                     button.danger { "Delete " (group) }
                 }
             }
@@ -141,11 +141,11 @@ fn tiles(group: &GroupDescription) -> Markup {
 fn tables(group: &GroupDescription) -> Markup {
     html! {
         h2 { "Offsets" }
-        @if group.offsets.is_empty() { p { "The group has committed nothing." } }
+        @if group.offsets.is_empty() { p { "The group has no committed offsets." } }
         @else {
             div.scroll {
                 table {
-                    thead { tr { th { "Topic" } th.number { "Partition" } th.number { "Committed" } th.number { "End" } th.number { "Lag" } th { "Client" } } }
+                    thead { tr { th { "Topic" } th.number { "Partition" } th.number { "Committed offset" } th.number { "End offset" } th.number { "Lag" } th { "Client id" } } }
                     tbody {
                         @for offset in &group.offsets {
                             tr {
@@ -165,7 +165,7 @@ fn tables(group: &GroupDescription) -> Markup {
             h2 { "Members" }
             div.scroll {
                 table {
-                    thead { tr { th { "Client" } th { "Host" } th { "Instance" } th { "Partitions" } th { "Id" } } }
+                    thead { tr { th { "Client id" } th { "Host" } th { "Instance id" } th { "Partitions" } th { "Member id" } } }
                     tbody {
                         @for member in &group.members {
                             tr {
@@ -186,7 +186,7 @@ fn tables(group: &GroupDescription) -> Markup {
 fn lag_chart(lags: &[(u32, u64)]) -> Markup {
     let points = lags.iter().map(|(seconds, lag)| (f64::from(*seconds), *lag as f64));
     let series = [Series { name: "lag".to_owned(), points: points.collect() }];
-    // Without a point there is nothing to see: the group is new, or its coordinator doesn't tell.
+    // No samples means that the group is new, or its coordinator does not report them.
     html! { @if !lags.is_empty() { (chart("Lag in the last hour, in records", &series, chronik_charts::short, LAG_INTERVAL)) } }
 }
 
@@ -196,28 +196,28 @@ fn reset_form(
     preview: Option<Result<Vec<OffsetMove>, Failure>>,
 ) -> Markup {
     let choices = [
-        ("earliest", "the first record that is there"),
-        ("latest", "the end"),
-        ("offset", "an offset"),
-        ("shift", "so many records on (back, if negative)"),
-        ("time", "the first record from a time on"),
+        ("earliest", "earliest"),
+        ("latest", "latest"),
+        ("offset", "a specific offset"),
+        ("shift", "shift by a number of records (negative to rewind)"),
+        ("time", "a timestamp"),
     ];
     let mut topics: Vec<&str> = group.offsets.iter().map(|offset| offset.topic.as_str()).collect();
     topics.dedup();
     html! {
         details open[preview.is_some()] #reset {
-            summary { "Move offsets" }
-            @if !group.members.is_empty() { p.hint { "Stop the group's " (group.members.len()) " members first: only a group without members can be moved." } }
+            summary { "Reset offsets" }
+            @if !group.members.is_empty() { p.hint { "Stop the group's " (group.members.len()) " members first: offsets can be reset only for an empty group." } }
             form.fields method="get" action={ (PATH) "/" (in_path(&group.group)) "#reset" } {
                 label { "Topic " select name="topic" {
                     option value="" { "all" }
                     @for topic in topics { option value=(topic) selected[topic == target.topic] { (topic) } }
                 } }
-                label { "To " select name="to" {
+                label { "Reset to " select name="to" {
                     @for (value, text) in choices { option value=(value) selected[value == target.to] { (text) } }
                 } }
-                label { "Offset, number or time " input name="value" value=(target.value) placeholder="2026-01-31T12:00:00Z"; }
-                button { "Show what would change" }
+                label { "Offset, count or timestamp " input name="value" value=(target.value) placeholder="2026-01-31T12:00:00Z"; }
+                button { "Preview" }
             }
             @match preview {
                 None => {}
@@ -232,7 +232,7 @@ fn preview_of(group: &GroupDescription, target: &Target, moves: &[OffsetMove]) -
     html! {
         div.scroll {
             table {
-                thead { tr { th { "Topic" } th.number { "Partition" } th.number { "Now" } th.number { "Then" } th.number { "Difference" } } }
+                thead { tr { th { "Topic" } th.number { "Partition" } th.number { "Current offset" } th.number { "New offset" } th.number { "Difference" } } }
                 tbody {
                     @for one in moves {
                         tr {
@@ -250,16 +250,16 @@ fn preview_of(group: &GroupDescription, target: &Target, moves: &[OffsetMove]) -
             input type="hidden" name="topic" value=(target.topic);
             input type="hidden" name="to" value=(target.to);
             input type="hidden" name="value" value=(target.value);
-            button disabled[!group.members.is_empty()] { "Move them" }
+            button disabled[!group.members.is_empty()] { "Reset offsets" }
         }
     }
 }
 
-/// What a target means for each partition that the group has committed.
+/// Computes the new offset of each partition that the group has committed.
 async fn moves(client: &Client, group: &str, target: &Target) -> Result<Vec<OffsetMove>, Failure> {
     let number = || {
         let number = target.value.trim().parse::<i64>();
-        number.map_err(|_| bad(format!("{:?} is no number", target.value)))
+        number.map_err(|_| bad(format!("{:?} is not a number", target.value)))
     };
     let to = match target.to.as_str() {
         "earliest" => MoveTo::Earliest,
@@ -267,7 +267,7 @@ async fn moves(client: &Client, group: &str, target: &Target) -> Result<Vec<Offs
         "offset" => MoveTo::Offset(number()?),
         "shift" => MoveTo::Shift(number()?),
         "time" => MoveTo::Time(time_from(&target.value)?),
-        other => return Err(bad(format!("offsets can't be moved to {other:?}")).into()),
+        other => return Err(bad(format!("invalid offset reset target {other:?}")).into()),
     };
     let committed = client.committed_offsets(group).await?;
     let of_topic = |(topic, _): &&TopicPartition| target.topic.is_empty() || *topic == target.topic;
@@ -295,7 +295,7 @@ async fn delete(asker: Asker, Path(group): Path<String>) -> Result<Response, Fai
     Ok(go_to(PATH))
 }
 
-/// The name of a group, which may have any character, as a part of a path.
+/// Percent-encodes a group id, which may contain any character, as a path segment.
 pub(crate) fn in_path(name: &str) -> String {
     form_urlencoded::byte_serialize(name.as_bytes()).collect::<String>().replace('+', "%20")
 }

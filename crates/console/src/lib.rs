@@ -1,9 +1,8 @@
-//! Pages for people who look at a cluster with a browser: what is wrong, topics, records, groups, nodes.
+//! The web console: cluster health, topics, records, groups and nodes.
 //!
-//! Pages are made here and work without scripts. Small scripts (`assets/`) keep them up to date, filter long
-//! lists and show times in the reader's zone. What a page shows and does is asked of the cluster in the name
-//! of whoever looks at it, with the same client as the command line's ([`chronik_client`]), so everybody sees
-//! and changes only what they may.
+//! Pages are rendered on the server and work without JavaScript. Small scripts (`assets/`) refresh them, filter long
+//! lists and show local times. Each page queries the cluster as the requesting principal, through the same client as
+//! the CLI ([`chronik_client`]), so ACLs apply to everything that it shows and changes.
 
 mod access;
 mod assets;
@@ -38,19 +37,19 @@ use crate::page::page;
 pub use figures::{Figures, History, SAMPLE_INTERVAL};
 pub use groups::LAG_INTERVAL;
 
-/// The node, from the side of its pages.
+/// The node state that the console reads.
 pub trait Node: Send + Sync + 'static {
-    /// What it knows of its cluster.
+    /// Returns the node's view of the cluster.
     fn status(&self) -> ClusterStatus;
 
-    /// The topics that are wanted by their names. Who asks may not see all of them: `is_wanted` says so.
+    /// Returns the topics whose names pass `is_wanted`, which also hides those that the caller may not describe.
     fn topics(&self, is_wanted: &dyn Fn(&str) -> bool) -> Vec<TopicSummary>;
 
-    /// How far a group was behind in the last hour, as its coordinator knows: the seconds since, and records.
+    /// Returns a group's lag over the last hour from its coordinator, as (age in seconds, records).
     fn group_lags(&self, coordinator: NodeId, group: String) -> BoxFuture<Vec<(u32, u64)>>;
 }
 
-/// What pages are made from.
+/// State shared by all pages.
 pub(crate) struct Console {
     node: Arc<dyn Node>,
     history: Arc<History>,
@@ -61,12 +60,12 @@ type Shared = Arc<Console>;
 
 async fn nothing(uri: Uri) -> ApiError {
     let path: String = uri.path().chars().take(200).collect();
-    ApiError::new(StatusCode::NOT_FOUND, "not_found", format!("there is no page {path}"))
+    ApiError::new(StatusCode::NOT_FOUND, "not_found", format!("page {path} not found"))
 }
 
-/// The pages of a node.
+/// Returns the console's routes.
 pub fn routes(node: Arc<dyn Node>, history: Arc<History>, registry: Arc<Registry>) -> Routes {
-    let routes = Routes::new("console", "Pages for browsers")
+    let routes = Routes::new("console", "Web console")
         .add(page("/console", "console").sees_cluster(), overview::show)
         .add(page("/console/nodes", "console_nodes").sees_cluster(), nodes::show);
     let routes = moves::add(quotas::add(routes));

@@ -1,4 +1,4 @@
-//! Moving replicas: what a plan would do, carrying it out, and what is moving now.
+//! Partition reassignment: previewing a plan, executing it, and showing progress.
 
 use chronik_access::Operation as Right;
 use chronik_base::NodeId;
@@ -19,7 +19,7 @@ use crate::paging::Part;
 
 pub(crate) const PATH: &str = "/console/moves";
 
-/// Of more partitions that are moving, the page shows the first.
+/// The maximum number of ongoing reassignments that the page lists.
 const SHOWN_MAX: usize = 100;
 
 pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
@@ -30,22 +30,21 @@ pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
         .add(page_form("/console/moves/leaders", "console_elect_leaders"), elect)
 }
 
-/// What somebody wants to move.
+/// A requested reassignment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Plan {
-    /// Everything off a node.
+    /// Moves all replicas off a node.
     Drain(NodeId),
-    /// As much as it takes to spread replicas evenly.
+    /// Spreads replicas evenly.
     Rebalance,
-    /// A topic onto some nodes, with so many replicas.
+    /// Moves a topic to the given nodes, with an optional replication factor.
     Topic { topic: String, onto: Vec<NodeId>, replicas: Option<usize> },
 }
 
 impl Plan {
-    /// The plan that a form describes, or the query of an address; `None` if that is none.
+    /// Parses the plan in a form or query. Returns `None` if there is none.
     fn of(form: &Form) -> Result<Option<Self>, ApiError> {
-        let node =
-            |text: &str| text.parse().map_err(|_| bad(format!("{text:?} is no node: expected its id")));
+        let node = |text: &str| text.parse().map_err(|_| bad(format!("invalid node id {text:?}")));
         Ok(match form.text("plan") {
             None => None,
             Some("drain") => Some(Self::Drain(node(form.needed("node")?)?)),
@@ -53,16 +52,18 @@ impl Plan {
             Some("topic") => {
                 let onto: Vec<NodeId> = form.all("onto").map(node).collect::<Result<_, _>>()?;
                 if onto.is_empty() {
-                    return Err(bad("no node is chosen: say where the replicas are to be".to_owned()));
+                    return Err(bad(
+                        "no node is selected: choose the target nodes for the replicas".to_owned()
+                    ));
                 }
                 let topic = form.needed("topic")?.to_owned();
                 Some(Self::Topic { topic, onto, replicas: form.number("replicas")? })
             }
-            Some(other) => return Err(bad(format!("there is no plan {other:?}"))),
+            Some(other) => return Err(bad(format!("unknown plan {other:?}"))),
         })
     }
 
-    /// The fields of such a form.
+    /// Returns the form fields that describe the plan.
     fn fields(&self) -> Vec<(&'static str, String)> {
         match self {
             Self::Drain(node) => vec![("plan", "drain".to_owned()), ("node", node.to_string())],
@@ -79,8 +80,8 @@ impl Plan {
     fn title(&self) -> String {
         match self {
             Self::Drain(node) => format!("Drain node {node}"),
-            Self::Rebalance => "Spread replicas evenly".to_owned(),
-            Self::Topic { topic, onto, .. } => format!("Move {topic} onto {}", listed(onto)),
+            Self::Rebalance => "Rebalance replicas".to_owned(),
+            Self::Topic { topic, onto, .. } => format!("Reassign {topic} to {}", listed(onto)),
         }
     }
 
@@ -96,7 +97,7 @@ impl Plan {
         }
     }
 
-    /// What would move now.
+    /// Computes the moves for the current placement.
     async fn moves(&self, client: &Client) -> Result<Vec<Move>, Failure> {
         let (topic, nodes) = match self {
             Self::Drain(node) => (None, vec![*node]),
@@ -106,10 +107,10 @@ impl Plan {
         let mut cluster = Cluster::read(client, topic).await?;
         if let Some(node) = nodes.iter().find(|node| !cluster.knows(**node)) {
             let all = listed(&cluster.ids());
-            return Err(bad(format!("there is no node {node}: the cluster has {all}")).into());
+            return Err(bad(format!("node {node} does not exist: the cluster has {all}")).into());
         }
         let plan = self.clone();
-        // With many partitions it takes a while, and nobody else may wait for it.
+        // Planning is slow with many partitions, and must not block other requests.
         let planned = tokio::task::spawn_blocking(move || match plan {
             Self::Drain(node) => cluster.drain(node),
             Self::Rebalance => Ok(cluster.rebalance()),
@@ -117,7 +118,7 @@ impl Plan {
         });
         match planned.await {
             Ok(planned) => Ok(planned.map_err(|problem| bad(problem.to_string()))?),
-            Err(problem) => Err(bad(format!("there is no plan: {problem}")).into()),
+            Err(problem) => Err(bad(format!("cannot plan the reassignment: {problem}")).into()),
         }
     }
 }
@@ -137,11 +138,11 @@ async fn show(asker: Asker, RawQuery(query): RawQuery) -> Result<Page, Failure> 
         }
         None => None,
     };
-    let title = plan.as_ref().map_or_else(|| "Moves".to_owned(), Plan::title);
+    let title = plan.as_ref().map_or_else(|| "Reassignments".to_owned(), Plan::title);
     let moving = ongoing(&client, None).await?;
     let body = html! {
         h1 { (title) }
-        @if let Some(preview) = preview { (preview) h2 { "Moving now" } }
+        @if let Some(preview) = preview { (preview) h2 { "In progress" } }
         div #moving data-refresh="5" { (moving_now(&moving, may_alter)) }
     };
     Ok(Page::new(&asker, Place::Nodes, title, body))
@@ -150,19 +151,19 @@ async fn show(asker: Asker, RawQuery(query): RawQuery) -> Result<Page, Failure> 
 fn preview_of(plan: &Plan, moves: &[Move], part: Part, may_alter: bool) -> Markup {
     let query: String = form_urlencoded::Serializer::new(String::new()).extend_pairs(plan.fields()).finish();
     html! {
-        @if moves.is_empty() { p.good role="status" { "There is nothing to move." } }
+        @if moves.is_empty() { p.good role="status" { "No partitions need to be reassigned." } }
         @else {
             p role="status" { (summary(moves)) "." }
             @if may_alter {
                 form method="post" action=(PATH) {
                     @for (name, value) in plan.fields() { input type="hidden" name=(name) value=(value); }
-                    button { "Move them" }
+                    button { "Start reassignment" }
                 }
             }
             (command(&plan.command()))
             div.scroll {
                 table {
-                    thead { tr { th { "Partition" } th { "On nodes now" } th { "Then" } } }
+                    thead { tr { th { "Partition" } th { "Current replicas" } th { "Target replicas" } } }
                     tbody {
                         @for one in part.of(moves) {
                             tr { th scope="row" { (one.topic) "-" (one.partition) } td { (listed(&one.from)) } td { (listed(&one.to)) } }
@@ -177,13 +178,13 @@ fn preview_of(plan: &Plan, moves: &[Move], part: Part, may_alter: bool) -> Marku
 
 fn moving_now(moving: &Ongoing, may_alter: bool) -> Markup {
     html! {
-        @if moving.is_empty() { p { "Nothing is moving." } }
+        @if moving.is_empty() { p { "No reassignments are in progress." } }
         @else {
-            p { (chronik_status::count(moving.len() as u64, "partition is moving", "partitions are moving")) ". They are written and read meanwhile." }
-            @if may_alter { form method="post" action="/console/moves/stop" { button.quiet { "Stop: they stay where they were" } } }
+            p { (chronik_status::count(moving.len() as u64, "partition is being reassigned", "partitions are being reassigned")) ". Reads and writes continue during a reassignment." }
+            @if may_alter { form method="post" action="/console/moves/stop" { button.quiet { "Cancel reassignments" } } }
             div.scroll {
                 table {
-                    thead { tr { th { "Partition" } th { "Comes to" } th { "Leaves" } } }
+                    thead { tr { th { "Partition" } th { "Adding replicas" } th { "Removing replicas" } } }
                     tbody {
                         @for ((topic, partition), one) in moving.iter().take(SHOWN_MAX) {
                             tr { th scope="row" { (topic) "-" (partition) } td { (listed(&one.adding_replicas)) } td { (listed(&one.removing_replicas)) } }
@@ -195,7 +196,7 @@ fn moving_now(moving: &Ongoing, may_alter: bool) -> Markup {
     }
 }
 
-/// Back to what is moving, unless something was refused.
+/// Redirects to the progress page, or returns the first error.
 fn first(refusals: Vec<chronik_client::ClientError>) -> Result<Response, Failure> {
     match refusals.into_iter().next() {
         Some(refusal) => Err(refusal.into()),

@@ -1,4 +1,4 @@
-//! Registering a schema, after a look at whether it fits and what it changes.
+//! Registers a schema, after previewing its compatibility and diff.
 
 use std::time::Instant;
 
@@ -19,7 +19,7 @@ use crate::{Console, Shared};
 
 pub(crate) const PATH: &str = "/console/new-schema";
 
-/// The largest form: the largest schema, as browsers encode it.
+/// The maximum form size: the largest schema, URL-encoded.
 const FORM_BYTES_MAX: usize = 4 << 20;
 
 const TYPES: [(SchemaType, &str); 3] =
@@ -44,22 +44,22 @@ struct Begin {
     subject: String,
 }
 
-/// What the form is filled in with.
+/// The values in the form.
 #[derive(Debug, Default)]
 struct Draft {
     subject: String,
     kind: SchemaType,
     text: String,
-    /// A line for each.
+    /// One reference per line.
     references: String,
 }
 
-/// What would become of a draft, or why nothing did.
+/// The result of checking or registering a draft.
 type Outcome = Result<(SubjectSchema, bool), Vec<String>>;
 
 impl Draft {
     fn of(form: &Form) -> Self {
-        // Browsers end lines with both characters.
+        // Browsers send CRLF line endings.
         let lines = |name| form.raw(name).unwrap_or_default().replace("\r\n", "\n");
         let kind = form.text("type").and_then(SchemaType::from_name).unwrap_or_default();
         let subject = form.text("subject").unwrap_or_default().to_owned();
@@ -73,17 +73,17 @@ impl Draft {
     }
 }
 
-/// Reads `NAME=SUBJECT:VERSION`.
+/// Parses `NAME=SUBJECT:VERSION`.
 fn reference(line: &str) -> Result<Reference, ApiError> {
     let found = line.rsplit_once(':').and_then(|(rest, version)| {
         let (name, subject) = rest.rsplit_once('=')?;
         let version = version.trim().parse().ok().filter(|version| *version > 0)?;
         Some(Reference { name: name.trim().to_owned(), subject: subject.trim().to_owned(), version })
     });
-    found.ok_or_else(|| bad(format!("{line:?} is no reference: expected NAME=SUBJECT:VERSION")))
+    found.ok_or_else(|| bad(format!("invalid reference {line:?}: expected NAME=SUBJECT:VERSION")))
 }
 
-/// Why a schema is refused, for people: what is wrong, and then the reasons.
+/// Formats a rejection for display: the error, followed by its reasons.
 fn words_of(refusal: &Refusal) -> Vec<String> {
     if refusal.words().is_empty() { vec![refusal.to_string()] } else { refusal.words().to_vec() }
 }
@@ -132,7 +132,7 @@ async fn register(State(console): State<Shared>, asker: Asker, form: Form) -> Re
                 let SubjectSchema { subject, version, id, .. } = &found;
                 let mut response = go_to(&format!("{}/{}", schemas::PATH, in_path(subject)));
                 response.extensions_mut().insert(match is_new {
-                    true => What::This(format!("version {version} of {subject} is the schema {id}")),
+                    true => What::This(format!("registered schema {id} as version {version} of {subject}")),
                     false => What::Nothing,
                 });
                 return response;
@@ -147,7 +147,7 @@ async fn register(State(console): State<Shared>, asker: Asker, form: Form) -> Re
     response
 }
 
-/// The form with what would become of it.
+/// Renders the form with its outcome.
 async fn told(console: &Console, asker: &Asker, draft: &Draft, outcome: Outcome) -> Page {
     let latest = match &outcome {
         Ok((found, true)) => {
@@ -160,12 +160,12 @@ async fn told(console: &Console, asker: &Asker, draft: &Draft, outcome: Outcome)
         h1 { "New schema" }
         @match &outcome {
             Ok((found, true)) => {
-                p.good role="status" { "It fits, and would be version " (found.version) " of " (found.subject) "." }
+                p.good role="status" { "The schema is compatible, and would be version " (found.version) " of " (found.subject) "." }
                 @if let Some(latest) = &latest {
                     (schemas::difference(latest, found.schema.canonical(), Instant::now() + COMPARING))
                 }
             }
-            Ok((found, false)) => { p role="status" { "It is version " (found.version) " of " (found.subject) " already." } }
+            Ok((found, false)) => { p role="status" { "The schema is already registered as version " (found.version) " of " (found.subject) "." } }
             Err(words) => { (refusal(words)) }
         }
         (form_of(draft, asker.may_write && matches!(outcome, Ok((_, true)))))
@@ -187,17 +187,17 @@ fn refusal(words: &[String]) -> Markup {
 fn form_of(draft: &Draft, may_register: bool) -> Markup {
     html! {
         form.fields.wide method="post" action="/console/new-schema/check" {
-            label { "Subject; orders-value has the values of the topic orders, and orders-key its keys "
+            label { "Subject (orders-value for the values of the topic orders, orders-key for its keys) "
                 input name="subject" value=(draft.subject) required autocomplete="off" autocapitalize="none"; }
             label { "Type " select name="type" {
                 @for (kind, name) in TYPES { option value=(kind.name()) selected[kind == draft.kind] { (name) } }
             } }
-            // The first line break of a text area is not a part of it.
+            // Browsers drop the first line break of a text area.
             label { "Schema " textarea name="schema" rows="16" required spellcheck="false" { "\n" (draft.text) } }
-            label { "Registered schemas that it refers to, NAME=SUBJECT:VERSION, one on each line "
+            label { "References (NAME=SUBJECT:VERSION, one per line) "
                 textarea name="references" rows="2" spellcheck="false" { "\n" (draft.references) } }
             p.actions {
-                button.quiet[may_register] { "Show whether it fits" }
+                button.quiet[may_register] { "Check compatibility" }
                 @if may_register { button formaction=(PATH) { "Register" } }
             }
         }

@@ -1,4 +1,4 @@
-//! The nodes: how they are reached, what they lead, and the metadata's quorum.
+//! The nodes page: addresses, leadership, and the metadata quorum.
 
 use chronik_access::Operation as Right;
 use chronik_http::Asker;
@@ -14,7 +14,7 @@ use crate::values::number;
 pub(crate) async fn show(State(console): State<Shared>, asker: Asker) -> Page {
     let status = console.node.status();
     let leader = status.metadata.leader;
-    // With one node there is nowhere to go.
+    // A single node has nowhere to move replicas to.
     let may_move = may_with_cluster(&asker, Right::Alter) && status.brokers.len() > 1;
     let body = html! {
         h1 { "Nodes" }
@@ -23,8 +23,8 @@ pub(crate) async fn show(State(console): State<Shared>, asker: Asker) -> Page {
             div.scroll {
                 table {
                     thead { tr {
-                        th { "Node" } th { "Address" } th { "Rack" } th { "State" } th.number { "Leads" } th.number { "Replicas" }
-                        th { "Metadata" } @if may_move { td {} }
+                        th { "Node" } th { "Address" } th { "Rack" } th { "State" } th.number { "Leaders" } th.number { "Replicas" }
+                        th { "Quorum role" } @if may_move { td {} }
                     } }
                     tbody {
                         @for broker in &status.brokers {
@@ -33,17 +33,17 @@ pub(crate) async fn show(State(console): State<Shared>, asker: Asker) -> Page {
                                 td { (broker.address) }
                                 td { (broker.rack.as_deref().unwrap_or("–")) }
                                 td {
-                                    @if broker.shutting_down { span.at-risk { "ending" } }
-                                    @else if broker.fenced { span.failing { "away" } }
-                                    @else { span.good { "works" } }
-                                    @if let Some(ms) = broker.last_heartbeat_ms { " " small { "heard of " (duration(ms)) " ago" } }
+                                    @if broker.shutting_down { span.at-risk { "shutting down" } }
+                                    @else if broker.fenced { span.failing { "fenced" } }
+                                    @else { span.good { "up" } }
+                                    @if let Some(ms) = broker.last_heartbeat_ms { " " small { "last heartbeat " (duration(ms)) " ago" } }
                                 }
                                 td.number { (number(broker.leaders)) }
                                 td.number { (number(broker.replicas)) }
                                 td {
-                                    @if leader == Some(broker.id) { "leads" }
-                                    @else if status.metadata.voters.iter().any(|voter| voter.id == broker.id) { "votes" }
-                                    @else { "observes" }
+                                    @if leader == Some(broker.id) { "leader" }
+                                    @else if status.metadata.voters.iter().any(|voter| voter.id == broker.id) { "voter" }
+                                    @else { "observer" }
                                 }
                                 @if may_move { td { a href={ (moves::PATH) "?plan=drain&node=" (broker.id) } { "Drain" span.unseen { " node " (broker.id) } } } }
                             }
@@ -53,26 +53,26 @@ pub(crate) async fn show(State(console): State<Shared>, asker: Asker) -> Page {
             }
             @if may_move { (balance(&status)) }
             p.hint {
-                "Node " (status.node_id) " shows this page; Chronik " (status.version) ", running for "
-                (duration(status.uptime_ms)) ". The command line says the same: " code { "chronik cluster status" }
+                "Node " (status.node_id) " served this page; Chronik " (status.version) ", uptime "
+                (duration(status.uptime_ms)) ". CLI equivalent: " code { "chronik cluster status" }
             }
         }
     };
     Page::new(&asker, Place::Nodes, "Nodes", body)
 }
 
-/// What spreads the load.
+/// Renders the balancing actions.
 fn balance(status: &ClusterStatus) -> Markup {
     let (moving, misled) = (status.totals.reassigning, status.totals.not_led_by_preferred);
     html! {
         p.actions {
-            a href={ (moves::PATH) "?plan=rebalance" } { "Spread replicas evenly" }
-            @if moving > 0 { a href=(moves::PATH) { (count(moving, "partition is moving", "partitions are moving")) } }
+            a href={ (moves::PATH) "?plan=rebalance" } { "Rebalance replicas" }
+            @if moving > 0 { a href=(moves::PATH) { (count(moving, "partition is being reassigned", "partitions are being reassigned")) } }
         }
         @if misled > 0 {
             form.actions method="post" action="/console/moves/leaders" {
-                span { (count(misled, "partition is", "partitions are")) " not led by the preferred leader." }
-                button.quiet { "Let those lead" }
+                span { (count(misled, "partition is", "partitions are")) " not on the preferred leader." }
+                button.quiet { "Elect preferred leaders" }
             }
         }
     }

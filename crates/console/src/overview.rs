@@ -1,4 +1,4 @@
-//! The first page: what is wrong and what to do, what comes in and goes out, and how the nodes are.
+//! The overview page: problems and their remedies, throughput, and node health.
 
 use std::time::Duration;
 
@@ -23,17 +23,17 @@ pub(crate) async fn show(State(console): State<Shared>, asker: Asker) -> Page {
             (problems(&status))
             (tiles(&status, console.history.latest()))
         }
-        h2 { "The last hour on node " (status.node_id) }
+        h2 { "Last hour on node " (status.node_id) }
         div #charts .charts data-refresh="10" { (charts(&console)) }
     };
     Page::new(&asker, Place::Overview, "Overview", body)
 }
 
-/// What is wrong, in the words of `chronik cluster status`.
+/// Renders the problems, worded as in `chronik cluster status`.
 pub(crate) fn problems(status: &ClusterStatus) -> Markup {
     html! {
         @if status.problems.is_empty() {
-            p.good role="status" { "Everything works." }
+            p.good role="status" { "The cluster is healthy." }
         } @else {
             div role="status" {
                 ul.problems {
@@ -77,12 +77,12 @@ fn tiles(status: &ClusterStatus, latest: Option<(Figures, Figures, f64)>) -> Mar
             div { dt { "Topics" } dd { a href="/console/topics" { (number(totals.topics)) } } }
             div { dt { "Partitions" } dd { (number(totals.partitions)) } }
             div { dt { "Records in" } dd { (per_second(rate(before.records_in, now.records_in, seconds))) } }
-            div { dt { "In" } dd { (bytes_per_second(rate(before.bytes_in, now.bytes_in, seconds))) } }
-            div { dt { "Out" } dd { (bytes_per_second(rate(before.bytes_out, now.bytes_out, seconds))) } }
+            div { dt { "Bytes in" } dd { (bytes_per_second(rate(before.bytes_in, now.bytes_in, seconds))) } }
+            div { dt { "Bytes out" } dd { (bytes_per_second(rate(before.bytes_out, now.bytes_out, seconds))) } }
             @if disk.1 > 0 {
                 div { dt { "Disk free" } dd { (bytes(disk.1.saturating_sub(disk.0))) } }
             }
-            div { dt { "Running for" } dd { (duration(status.uptime_ms)) } }
+            div { dt { "Uptime" } dd { (duration(status.uptime_ms)) } }
         }
     }
 }
@@ -105,16 +105,16 @@ fn charts(console: &Shared) -> Markup {
     let waits = history.lines(&[("average", |a, b, _| average_wait_ms(a, b))]);
     let disk = history.lines(&[("used", |_, b, _| Some(b.disk.0 as f64 / b.disk.1.max(1) as f64 * 100.0))]);
     html! {
-        (chart("Records appended a second", &records, chronik_charts::short, SAMPLE_INTERVAL))
-        (chart("Bytes a second", &traffic, |value| format!("{}B", chronik_charts::short(value)), SAMPLE_INTERVAL))
-        (chart("Wait for acks=all, average", &waits, |value| format!("{} ms", chronik_charts::short(value)), SAMPLE_INTERVAL))
-        (chart("Disk in use", &disk, |value| format!("{value:.0} %"), SAMPLE_INTERVAL))
+        (chart("Records appended per second", &records, chronik_charts::short, SAMPLE_INTERVAL))
+        (chart("Bytes per second", &traffic, |value| format!("{}B", chronik_charts::short(value)), SAMPLE_INTERVAL))
+        (chart("Average produce latency (acks=all)", &waits, |value| format!("{} ms", chronik_charts::short(value)), SAMPLE_INTERVAL))
+        (chart("Disk usage", &disk, |value| format!("{value:.0} %"), SAMPLE_INTERVAL))
     }
 }
 
-/// What was noted in the last hour, every `interval`.
+/// Renders the last hour of series that are sampled every `interval`.
 pub(crate) fn chart(title: &str, series: &[Series], unit: fn(f64) -> String, interval: Duration) -> Markup {
-    // Points further apart have something missing between them.
+    // Points further apart than this have missing samples between them.
     let gap = interval.as_secs_f64() * 2.5;
     let svg = Chart { title, seconds: HOUR_SECONDS, unit, series, gap }.svg();
     html! {
@@ -125,7 +125,7 @@ pub(crate) fn chart(title: &str, series: &[Series], unit: fn(f64) -> String, int
                     @for (index, one) in series.iter().enumerate() { span class={ "key line-" (index) } { (one.name) } }
                 }
             }
-            // The chart escapes what it is given.
+            // The chart escapes its input.
             (PreEscaped(svg))
         }
     }

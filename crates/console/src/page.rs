@@ -1,4 +1,4 @@
-//! The frame of every page, and what a page says when something failed.
+//! The common page layout, and error pages.
 
 use chronik_access::{CLUSTER_NAME, Operation as Right, ResourceKind};
 use chronik_client::ClientError;
@@ -9,10 +9,10 @@ use maud::{DOCTYPE, Markup, html};
 
 use crate::assets;
 
-/// What a page may load and where it may be shown: only what this node serves, and nowhere else.
+/// The Content Security Policy: pages load resources only from this node, and cannot be framed.
 const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; frame-ancestors 'none'; base-uri 'none'";
 
-/// The parts of the console, in the order of its menu.
+/// The sections of the console, in menu order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Place {
     Overview,
@@ -36,22 +36,22 @@ impl Place {
     ];
 }
 
-/// The description of a page.
+/// Declares a page route.
 pub(crate) fn page(path: &'static str, id: &'static str) -> Operation {
     Operation::get(path, id, "A page").for_people(refuse)
 }
 
-/// The description of what a form does that changes nothing in the cluster.
+/// Declares a form route that does not change the cluster.
 pub(crate) fn own_form(path: &'static str, id: &'static str) -> Operation {
     Operation::post(path, id, "A form").for_people(refuse)
 }
 
-/// The description of what a form changes in the cluster.
+/// Declares a form route that changes the cluster.
 pub(crate) fn page_form(path: &'static str, id: &'static str) -> Operation {
     own_form(path, id).writes_in_their_name()
 }
 
-/// Who has to sign in first is sent there; everybody else is told why there is no page.
+/// Redirects unauthenticated users to the login page, and renders other errors as a page.
 fn refuse(error: &ApiError, uri: &Uri) -> Response {
     if error.status() != StatusCode::UNAUTHORIZED {
         return failure(error);
@@ -61,7 +61,7 @@ fn refuse(error: &ApiError, uri: &Uri) -> Response {
     Redirect::to(&format!("/console/sign-in?next={next}")).into_response()
 }
 
-/// A page for whoever asked.
+/// A page for the requesting user.
 pub(crate) struct Page {
     pub(crate) title: String,
     pub(crate) place: Place,
@@ -103,7 +103,7 @@ impl IntoResponse for Page {
     }
 }
 
-/// A document with the console's style and scripts.
+/// Renders a document with the console's style and scripts.
 pub(crate) fn whole(title: &str, content: &Markup) -> Response {
     let page = html! {
         (DOCTYPE)
@@ -118,7 +118,7 @@ pub(crate) fn whole(title: &str, content: &Markup) -> Response {
                 script type="module" src=(assets::SCRIPT.path()) {}
             }
             body {
-                a.skip href="#main" { "Skip to the content" }
+                a.skip href="#main" { "Skip to content" }
                 (content)
             }
         }
@@ -130,12 +130,12 @@ pub(crate) fn whole(title: &str, content: &Markup) -> Response {
     response
 }
 
-/// The command that does the same as a page. A script adds a button that copies it.
+/// Renders the equivalent CLI command. A script adds a copy button.
 pub(crate) fn command(command: &str) -> Markup {
     html! { p.actions { code.command { (command) } } }
 }
 
-/// Why there is no page, as a page.
+/// An error that is rendered as a page.
 pub(crate) struct Failure(ApiError);
 
 impl Failure {
@@ -158,19 +158,19 @@ impl From<ClientError> for Failure {
 
 impl IntoResponse for Failure {
     fn into_response(self) -> Response {
-        // The door makes a page of it: see `refuse`.
+        // The middleware renders this as a page: see `refuse`.
         self.0.into_response()
     }
 }
 
-/// An error as a page.
+/// Renders an error page.
 fn failure(error: &ApiError) -> Response {
     let status = error.status();
     let body = error.body();
     let title = match status {
-        StatusCode::NOT_FOUND => "Not there",
-        StatusCode::FORBIDDEN => "Not allowed",
-        StatusCode::CONFLICT | StatusCode::BAD_REQUEST => "That did not work",
+        StatusCode::NOT_FOUND => "Not found",
+        StatusCode::FORBIDDEN => "Not authorized",
+        StatusCode::CONFLICT | StatusCode::BAD_REQUEST => "Request rejected",
         _ => "Something went wrong",
     };
     let content = html! {
@@ -187,17 +187,17 @@ fn failure(error: &ApiError) -> Response {
     response
 }
 
-/// Whether `asker` may do this with a topic, so that it is offered.
+/// Returns whether `asker` is authorized for an operation on a topic, so that the page offers it.
 pub(crate) fn may_with_topic(asker: &Asker, right: Right, topic: &str) -> bool {
     asker.may_write && asker.rights.sees(right, ResourceKind::Topic, topic)
 }
 
-/// The same for a group.
+/// Returns whether `asker` is authorized for an operation on a group.
 pub(crate) fn may_with_group(asker: &Asker, right: Right, group: &str) -> bool {
     asker.may_write && asker.rights.sees(right, ResourceKind::Group, group)
 }
 
-/// The same for the cluster.
+/// Returns whether `asker` is authorized for an operation on the cluster.
 pub(crate) fn may_with_cluster(asker: &Asker, right: Right) -> bool {
     asker.may_write && asker.rights.sees(right, ResourceKind::Cluster, CLUSTER_NAME)
 }

@@ -1,17 +1,17 @@
-//! Lists that are longer than a page.
+//! Pagination.
 
 use maud::{Markup, html};
 use serde::Deserialize;
 
 use crate::values::number;
 
-/// Rows of one page: browsers lay them out at once.
+/// Rows per page: few enough for browsers to lay out instantly.
 const ROWS: usize = 200;
 
-/// The part of a list that a page shows: the query's.
+/// The range of a list that a page shows, from the query.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 pub(crate) struct Part {
-    /// The row that it begins with.
+    /// The index of the first row.
     #[serde(default)]
     pub(crate) from: usize,
 }
@@ -22,7 +22,7 @@ impl Part {
         rest.get(..ROWS).unwrap_or(rest)
     }
 
-    /// The ways to the other parts. `query` is the rest of the address's query, with a `&` at its end.
+    /// Renders links to the other pages. `query` is the rest of the URL's query, with a trailing `&`.
     pub(crate) fn links(&self, query: &str, all: usize) -> Markup {
         let to = |from: usize| format!("?{query}from={from}");
         let from = self.from.min(all);

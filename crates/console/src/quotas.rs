@@ -1,4 +1,4 @@
-//! Quotas, on the page on access: who may use how much, and changing it.
+//! The quotas section of the access page.
 
 use chronik_access::{EntityKind, QuotaEntity, QuotaKey, Quotas};
 use chronik_http::axum::response::Response;
@@ -12,40 +12,40 @@ use crate::access::PATH;
 use crate::form::{Form, bad, go_to};
 use crate::page::{Failure, page_form};
 
-/// Stands for all that have no quota of their own.
+/// The default entity, for clients without their own quota.
 const ALL: &str = "*";
 
 pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
     routes.add(page_form("/console/access/quotas", "console_set_quota"), set)
 }
 
-/// What a quota limits, in words.
+/// Returns the label of a quota type.
 fn words_of(key: QuotaKey) -> &'static str {
     match key {
-        QuotaKey::ProducerByteRate => "bytes written a second",
-        QuotaKey::ConsumerByteRate => "bytes read a second",
-        QuotaKey::RequestPercentage => "percent of one processor",
-        QuotaKey::ControllerMutationRate => "partitions created or deleted a second",
-        QuotaKey::ConnectionCreationRate => "new connections a second (of an address)",
+        QuotaKey::ProducerByteRate => "bytes produced per second",
+        QuotaKey::ConsumerByteRate => "bytes fetched per second",
+        QuotaKey::RequestPercentage => "percent of one CPU",
+        QuotaKey::ControllerMutationRate => "partitions created or deleted per second",
+        QuotaKey::ConnectionCreationRate => "new connections per second (per IP address)",
     }
 }
 
-/// What a part of an entity is called here, as a field of the form and in words.
+/// Returns the form field name and the label of an entity type.
 fn field_of(kind: EntityKind) -> (&'static str, &'static str) {
     match kind {
         EntityKind::User => ("user", "User"),
         EntityKind::ClientId => ("client", "Client id"),
-        EntityKind::Ip => ("ip", "Address"),
+        EntityKind::Ip => ("ip", "IP address"),
     }
 }
 
 pub(crate) fn section(quotas: &[(QuotaEntity, Quotas)], may_alter: bool) -> Markup {
     html! {
-        @if quotas.is_empty() { p { "Everybody may use as much as there is." } }
+        @if quotas.is_empty() { p { "No quotas are set." } }
         @else {
             div.scroll {
                 table #quotas {
-                    thead { tr { th { "Who" } th { "Limit" } th.number { "At the most" } @if may_alter { td {} } } }
+                    thead { tr { th { "Entity" } th { "Quota" } th.number { "Limit" } @if may_alter { td {} } } }
                     tbody {
                         @for (entity, quotas) in quotas {
                             @for (key, limit) in quotas {
@@ -65,11 +65,11 @@ pub(crate) fn section(quotas: &[(QuotaEntity, Quotas)], may_alter: bool) -> Mark
     }
 }
 
-/// `User alice, client id billing`.
+/// Formats an entity: `User alice, client id billing`.
 fn in_words(entity: &QuotaEntity) -> String {
     let part = |(kind, name): (&EntityKind, &Option<String>)| match name {
         Some(name) => format!("{} {name}", field_of(*kind).1),
-        None => format!("{}: all others", field_of(*kind).1),
+        None => format!("{} (default)", field_of(*kind).1),
     };
     entity.iter().map(part).collect::<Vec<_>>().join(", ")
 }
@@ -94,19 +94,19 @@ fn removal_of(entity: &QuotaEntity, key: QuotaKey) -> Markup {
 fn new_quota() -> Markup {
     html! {
         details {
-            summary { "New quota, or another limit" }
+            summary { "Add or change a quota" }
             form.fields method="post" action="/console/access/quotas"
                 data-command="kafka-configs.sh --bootstrap-server HOST:9092 --alter --user {user} --client {client} --ip {ip} --add-config {limit}={value}" {
-                p.hint { "For a user, a client id, a user's client id, or an address. " code { "*" } " stands for all that have no quota of their own." }
+                p.hint { "A quota applies to a user, a client id, a user and client id, or an IP address. " code { "*" } " sets the default for those without their own quota." }
                 @for kind in EntityKind::ALL {
                     @let (name, words) = field_of(*kind);
                     label { (words) " " input name=(name) autocomplete="off" autocapitalize="none"; }
                 }
-                label { "Limit " select name="limit" {
+                label { "Quota " select name="limit" {
                     @for key in QuotaKey::ALL { option value=(key.name()) { (words_of(*key)) } }
                 } }
-                label { "At the most " input name="value" type="number" min="0" step="any" required; }
-                button { "Set the quota" }
+                label { "Limit " input name="value" type="number" min="0" step="any" required; }
+                button { "Set quota" }
             }
         }
     }
@@ -119,15 +119,15 @@ fn entity_of(form: &Form) -> Result<QuotaEntity, ApiError> {
     };
     let entity: QuotaEntity = EntityKind::ALL.iter().filter_map(part).collect();
     match entity.is_empty() {
-        true => Err(bad("nobody is named: fill in a user, a client id or an address".to_owned())),
+        true => Err(bad("the entity is missing: enter a user, a client id or an IP address".to_owned())),
         false => Ok(entity),
     }
 }
 
-/// Without a value, the quota is removed.
+/// Sets a quota, or removes it if the form has no value.
 async fn set(asker: Asker, form: Form) -> Result<Response, Failure> {
     let name = form.needed("limit")?;
-    let key = QuotaKey::from_name(name).ok_or_else(|| bad(format!("{name:?} is no quota")))?;
+    let key = QuotaKey::from_name(name).ok_or_else(|| bad(format!("unknown quota {name:?}")))?;
     client_of(&asker).set_quota(&entity_of(&form)?, key, form.number("value")?).await?;
     Ok(go_to(PATH))
 }

@@ -1,5 +1,5 @@
-//! The records of a topic: the newest first, from an offset or a time on, or as they come; as files; writing
-//! one.
+//! The records page of a topic: browsing (newest first, or from an offset or a time), live tailing, downloading and
+//! producing.
 
 mod files;
 mod find;
@@ -25,10 +25,10 @@ use crate::{Console, Shared};
 /// Once a page's records have this many bytes of HTML, further ones get only their summary and a link.
 const PAGE_BYTES_MAX: usize = 4 << 20;
 
-/// Bytes of JSON that the keys of a page are decoded to, and again its values. Further ones are shown as bytes.
+/// The limit on decoded JSON bytes per page, separately for keys and values. Further ones are shown raw.
 const DECODED_BYTES_MAX: usize = 8 << 20;
 
-/// Bytes that are shown of one decoded key or value.
+/// The maximum bytes shown of one decoded key or value.
 const SHOWN_BYTES_MAX: usize = 64 << 10;
 
 pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
@@ -92,17 +92,16 @@ async fn decode(console: &Console, asker: &Asker, topic: &str, records: &mut [Ke
 }
 
 fn question(topic: &str, wanted: &Wanted, partitions: usize) -> Markup {
-    let choices =
-        [("newest", "the newest"), ("oldest", "the oldest"), ("offset", "an offset"), ("time", "a time")];
+    let choices = [("newest", "newest"), ("oldest", "oldest"), ("offset", "offset"), ("time", "timestamp")];
     let partition = wanted.partition();
     html! {
         form.bar method="get" {
             label { "From " select name="from" {
                 @for (value, text) in choices { option value=(value) selected[value == wanted.from] { (text) } }
             } }
-            label { "Offset or time " input name="at" value=(wanted.at) size="22" placeholder="0 or 2026-01-31T12:00:00Z"; }
+            label { "Offset or timestamp " input name="at" value=(wanted.at) size="22" placeholder="0 or 2026-01-31T12:00:00Z"; }
             label { "Partition " input type="number" name="partition" min="0" max=(partitions.saturating_sub(1)) value=[partition] placeholder="all"; }
-            label { "With the text " input type="search" name="text" value=(wanted.text); }
+            label { "Contains " input type="search" name="text" value=(wanted.text); }
             label { "Key " input name="key" value=(wanted.key); }
             button { "Show" }
             button.quiet type="button" hidden data-live={ "/console/topics/" (topic) "/live" } { "Follow live" }
@@ -114,9 +113,10 @@ fn summary(found: &Found) -> String {
     let records = chronik_status::count(found.records.len() as u64, "record", "records");
     match (found.is_filtered, found.is_complete) {
         (false, _) => records,
-        (true, true) => format!("{records} of {} fit", number(found.scanned)),
+        (true, true) => format!("{records} of {} matched", number(found.scanned)),
         (true, false) => format!(
-            "{records} fit among {} that were looked at; there are more: choose an offset, a time or a partition",
+            "{records} matched among {} scanned; there are more: choose an offset, a timestamp or a \
+             partition",
             number(found.scanned)
         ),
     }
@@ -162,7 +162,7 @@ fn contents(record: &Kept) -> Markup {
         @if let Some(key) = &record.key { (whole("Key", key)) }
         @match &record.value {
             Some(value) => { (whole("Value", value)) }
-            None => { h3 { "Value" } p.hint { "null: it deletes the key where the topic is compacted" } }
+            None => { h3 { "Value" } p.hint { "null (a tombstone: deletes the key in a compacted topic)" } }
         }
         @if !record.headers.is_empty() {
             h3 { "Headers" }
@@ -174,7 +174,7 @@ fn contents(record: &Kept) -> Markup {
     }
 }
 
-/// The part of a key or value that a page shows.
+/// Returns the prefix of a key or value that a page shows.
 fn beginning(content: &Content) -> &[u8] {
     let Some(meaning) = &content.meaning else { return &content.bytes };
     let end = (0..=SHOWN_BYTES_MAX).rev().find(|end| meaning.json.is_char_boundary(*end));
@@ -189,11 +189,11 @@ fn in_short(record: &Kept) -> String {
     record.value.as_ref().map_or("null".to_owned(), |value| in_line(value, 200))
 }
 
-/// The first characters in one line.
+/// Returns the first characters, on one line.
 fn in_line(content: &Content, characters: usize) -> String {
     let bytes = beginning(content);
     let text = match readable(bytes) {
-        // As it was written.
+        // Keep the original formatting.
         (Shown::Json, _) => String::from_utf8_lossy(bytes),
         (_, text) => text,
     };
@@ -204,7 +204,7 @@ fn whole(name: &str, content: &Content) -> Markup {
     let bytes = beginning(content);
     let (shown, text) = readable(bytes);
     html! {
-        h3 { (name) @if let Some(meaning) = &content.meaning { ", by schema " (meaning.schema_id) } }
+        h3 { (name) @if let Some(meaning) = &content.meaning { ", decoded with schema " (meaning.schema_id) } }
         pre data-kind=(match shown { Shown::Json => "json", Shown::Text => "text", Shown::Bytes => "bytes" }) { (text) }
         @if content.bytes.len() < content.size {
             p.hint { "the first " (number(content.bytes.len() as u64)) " of " (number(content.size as u64)) " bytes" }

@@ -1,4 +1,4 @@
-//! Schemas: their subjects, and what changed from one version to the next.
+//! Schema pages: subjects, and the diffs between versions.
 
 use std::time::{Duration, Instant};
 
@@ -15,13 +15,12 @@ use crate::values::{readable, time_of};
 use crate::{Console, Shared, new_schema};
 
 pub(crate) const PATH: &str = "/console/schemas";
-/// How long it may take to find the shortest differences of a page. Long schemas that have nothing in common
-/// would take minutes.
+/// The time limit for computing a page's minimal diffs. Long schemas with nothing in common would take minutes.
 pub(crate) const COMPARING: Duration = Duration::from_millis(300);
 
 /// Bytes of schema text on a subject's page. Older versions are omitted.
 const TEXT_BYTES_MAX: usize = 1 << 20;
-/// What a version counts beside its text, for its markup.
+/// The overhead charged per version, for its markup.
 const VERSION_BYTES: usize = 512;
 
 pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
@@ -34,7 +33,7 @@ pub(crate) fn sees(asker: &Asker, subject: &Subject) -> bool {
     asker.rights.sees(Right::Describe, ResourceKind::Topic, &subject.topic)
 }
 
-/// Whether `asker` may write to some topic: then they may register schemas for it.
+/// Returns whether `asker` may write to any topic, and so may register schemas for it.
 fn may_register(console: &Console, asker: &Asker) -> bool {
     let may_write = |topic: &str| may_with_topic(asker, Right::Write, topic);
     may_write("*") || !console.node.topics(&may_write).is_empty()
@@ -51,10 +50,10 @@ async fn list(State(console): State<Shared>, asker: Asker) -> Result<Page, Failu
         h1 { "Schemas" }
         @if may_register(&console, &asker) { p { a href=(new_schema::PATH) { "New schema" } } }
         @if subjects.is_empty() {
-            p { "No schema is registered yet. Serializers do that when they get this node as " code { "schema.registry.url" } "." }
+            p { "No schemas are registered yet. Serializers register them when this node is their " code { "schema.registry.url" } "." }
         } @else {
             div.bar {
-                label { "Filter " input type="search" data-filter="schemas" placeholder="part of a name"; }
+                label { "Filter " input type="search" data-filter="schemas" placeholder="subject name"; }
                 span.hint { (subjects.len()) " subjects" }
             }
             div.scroll {
@@ -87,7 +86,7 @@ async fn show(
 ) -> Result<Page, Failure> {
     let subject = console.registry.subject(&name).await.map_err(unavailable)?;
     let subject = subject.filter(|subject| sees(&asker, subject)).ok_or_else(|| {
-        ApiError::new(StatusCode::NOT_FOUND, "not_found", format!("there is no subject {name}"))
+        ApiError::new(StatusCode::NOT_FOUND, "not_found", format!("subject {name} does not exist"))
     })?;
     let deadline = Instant::now() + COMPARING;
     let shown = newest_that_fit(&subject.versions);
@@ -104,7 +103,7 @@ async fn show(
                 @match at.checked_sub(1).and_then(|before| subject.versions.get(before)) {
                     Some(before) => {
                         (difference(before, &version.text, deadline))
-                        details { summary { "The whole schema" } pre { (readable(version.text.as_bytes()).1) } }
+                        details { summary { "Full schema" } pre { (readable(version.text.as_bytes()).1) } }
                     }
                     None => { pre { (readable(version.text.as_bytes()).1) } }
                 }
@@ -112,7 +111,7 @@ async fn show(
         }
         @if shown < subject.versions.len() {
             p.hint {
-                "This page has the latest " (shown) " of " (subject.versions.len()) " versions. All are at "
+                "This page shows the latest " (shown) " of " (subject.versions.len()) " versions. All are at "
                 code { "/subjects/" (crate::groups::in_path(&subject.name)) "/versions" } "."
             }
         }
@@ -120,7 +119,7 @@ async fn show(
     Ok(Page::new(&asker, Place::Schemas, name, body))
 }
 
-/// How many of the newest versions a page shows: at least two, if there are two.
+/// Returns how many of the newest versions a page shows: at least two, if available.
 fn newest_that_fit(versions: &[SubjectVersion]) -> usize {
     let mut bytes = 0;
     let fit = versions.iter().rev().take_while(|version| {
@@ -135,7 +134,7 @@ fn references(references: &[Reference]) -> Markup {
     html! {
         @if !references.is_empty() {
             p.hint {
-                "It refers to "
+                "References: "
                 @for (at, Reference { name, subject, version }) in references.iter().enumerate() {
                     @if at > 0 { ", " }
                     (name) " (" a href={ (PATH) "/" (crate::groups::in_path(subject)) } { (subject) } ", version " (version) ")"
@@ -145,13 +144,13 @@ fn references(references: &[Reference]) -> Markup {
     }
 }
 
-/// The lines that changed, with a few around them. After the deadline they may be more than need be.
+/// Renders the changed lines with some context. After the deadline, the diff may not be minimal.
 pub(crate) fn difference(before: &SubjectVersion, after: &str, deadline: Instant) -> Markup {
     let (old, new) = (readable(before.text.as_bytes()).1, readable(after.as_bytes()).1);
     let difference = TextDiff::configure().deadline(deadline).diff_lines(&*old, &*new);
     let groups = difference.grouped_ops(3);
     html! {
-        @if groups.is_empty() { p { "The same text as version " (before.version) "." } }
+        @if groups.is_empty() { p { "Identical to version " (before.version) "." } }
         @else {
             pre.difference {
                 @for (at, group) in groups.iter().enumerate() {

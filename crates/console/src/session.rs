@@ -1,5 +1,4 @@
-//! Signing in and out. The browser keeps a session in a cookie that scripts can't read and other sites can't
-//! use.
+//! Login and logout. The session is kept in a cookie that scripts cannot read and other sites cannot use.
 
 use chronik_http::axum::http::{HeaderValue, header};
 use chronik_http::axum::response::{IntoResponse, Response};
@@ -11,7 +10,7 @@ use crate::Shared;
 use crate::form::{Form, go_to};
 use crate::page::{own_form, page, whole};
 
-/// Where somebody wanted to go.
+/// The page to return to after login.
 #[derive(Deserialize)]
 struct Next {
     #[serde(default)]
@@ -69,7 +68,7 @@ fn with_cookie(response: Response, cookie: HeaderValue) -> Response {
     ([(header::SET_COOKIE, cookie)], response).into_response()
 }
 
-/// A link can name any place: only the console's own pages are gone to.
+/// Restricts the redirect target, which any link can set, to the console's own pages.
 fn own_path(next: &str) -> &str {
     let is_own = next.starts_with("/console") && !next.contains(['\\', '\r', '\n']);
     if is_own { next } else { "/console" }

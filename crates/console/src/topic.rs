@@ -1,4 +1,4 @@
-//! One topic: its partitions, its settings, and changing them.
+//! The page of one topic: its partitions and configs, and forms to change them.
 
 use std::collections::BTreeMap;
 
@@ -28,13 +28,13 @@ pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
         .add(page_form("/console/topics/{topic}/delete", "console_delete_topic"), delete)
 }
 
-/// The links to what there is about a topic.
+/// Renders the tabs of a topic.
 pub(crate) fn tabs(topic: &str, here: &str) -> Markup {
     let base = format!("/console/topics/{topic}");
     html! {
         div.title { h1 { (topic) } span data-favourite=(topic) {} }
         nav.tabs aria-label="Topic" {
-            @for (path, name) in [("", "Partitions and settings"), ("/records", "Records")] {
+            @for (path, name) in [("", "Partitions and configs"), ("/records", "Records")] {
                 a href={ (base) (path) } aria-current=[(here == path).then_some("page")] { (name) }
             }
         }
@@ -44,7 +44,7 @@ pub(crate) fn tabs(topic: &str, here: &str) -> Markup {
 async fn show(asker: Asker, Path(topic): Path<String>, Query(part): Query<Part>) -> Result<Page, Failure> {
     let client = client_of(&asker);
     let metadata = client.metadata(Some(&[&topic]), false).await?;
-    let found = metadata.topics.first().ok_or_else(|| bad(format!("nothing is known of {topic}")))?;
+    let found = metadata.topics.first().ok_or_else(|| bad(format!("no metadata for topic {topic}")))?;
     ClientError::check(found.error_code, None, || format!("topic {topic}"))?;
     let mut partitions: Vec<_> = found.partitions.iter().collect();
     partitions.sort_by_key(|partition| partition.partition_index);
@@ -53,7 +53,7 @@ async fn show(asker: Asker, Path(topic): Path<String>, Query(part): Query<Part>)
         shown.iter().map(|partition| (topic.clone(), partition.partition_index)).collect();
     let starts = client.offsets_at(&keys, EARLIEST).await?;
     let ends = client.offsets_at(&keys, LATEST).await?;
-    // Only who may see the cluster may see sizes.
+    // Sizes require permission to describe the cluster.
     let sizes = client.replica_sizes(Some(&[&topic])).await.unwrap_or_default();
     let configs = configs(&client, &topic).await?;
     let rows = shown.iter().zip(&keys).map(|(partition, key)| {
@@ -80,8 +80,8 @@ async fn show(asker: Asker, Path(topic): Path<String>, Query(part): Query<Part>)
             div.scroll {
                 table {
                     thead { tr {
-                        th { "Partition" } th { "Leader" } th { "Replicas" } th.number { "First offset" } th.number { "End" }
-                        th.number { "Offsets between" } th.number { "Size" }
+                        th { "Partition" } th { "Leader" } th { "Replicas" } th.number { "Start offset" } th.number { "End offset" }
+                        th.number { "Offset count" } th.number { "Size" }
                     } }
                     tbody { @for row in rows { (row) } }
                 }
@@ -95,7 +95,7 @@ async fn show(asker: Asker, Path(topic): Path<String>, Query(part): Query<Part>)
     Ok(Page::new(&asker, Place::Topics, topic, body))
 }
 
-/// The bytes of the largest replica: all of them have the same records.
+/// Formats the size of the largest replica. All replicas hold the same records.
 fn size(sizes: &BTreeMap<TopicPartition, BTreeMap<i32, i64>>, key: &TopicPartition) -> String {
     let largest = sizes.get(key).and_then(|nodes| nodes.values().max());
     largest.map_or("–".to_owned(), |size| bytes(size.unsigned_abs()))
@@ -103,20 +103,20 @@ fn size(sizes: &BTreeMap<TopicPartition, BTreeMap<i32, i64>>, key: &TopicPartiti
 
 async fn configs(client: &Client, topic: &str) -> Result<Vec<DescribeConfigsResourceResult>, ClientError> {
     match client.topic_configs(topic, None).await {
-        // Who may see a topic may not always see its settings.
+        // Permission to describe a topic does not imply permission to describe its configs.
         Err(ClientError::Refused { .. }) => Ok(Vec::new()),
         configs => configs,
     }
 }
 
-/// DescribeConfigs names a value that was set for this topic by this number.
+/// The DescribeConfigs source of a topic-level override.
 const SET_FOR_THE_TOPIC: i8 = 1;
 
-/// Where a value comes from, as DescribeConfigs says it.
+/// Returns the label of a DescribeConfigs source.
 fn source(config: &DescribeConfigsResourceResult) -> &'static str {
     match config.config_source {
-        SET_FOR_THE_TOPIC => "set for the topic",
-        2..=4 => "set for the nodes",
+        SET_FOR_THE_TOPIC => "topic override",
+        2..=4 => "broker config",
         5 => "default",
         _ => "unknown",
     }
@@ -130,11 +130,11 @@ fn settings(asker: &Asker, topic: &str, configs: &[DescribeConfigsResourceResult
     others.sort_by_key(|config| &*config.name);
     html! {
         @if !configs.is_empty() {
-            h2 { "Settings" }
-            @if own.is_empty() { p { "All settings have the values of the nodes." } } @else { (table_of(&own)) }
+            h2 { "Configs" }
+            @if own.is_empty() { p { "This topic has no config overrides." } } @else { (table_of(&own)) }
             @if may_with_topic(asker, Right::AlterConfigs, topic) { (change_form(topic, &own, &others)) }
             details {
-                summary { "What comes from the nodes" }
+                summary { "Inherited configs" }
                 (table_of(&others))
             }
         }
@@ -145,7 +145,7 @@ fn table_of(configs: &[&DescribeConfigsResourceResult]) -> Markup {
     html! {
         div.scroll {
             table {
-                thead { tr { th { "Name" } th { "Value" } th { "From" } } }
+                thead { tr { th { "Name" } th { "Value" } th { "Source" } } }
                 tbody {
                     @for config in configs {
                         tr { th scope="row" { (config.name) } td { code { (config.value.as_deref().unwrap_or("–")) } } td { (source(config)) } }
@@ -163,22 +163,22 @@ fn change_form(
 ) -> Markup {
     html! {
         details {
-            summary { "Change a setting" }
+            summary { "Change a config" }
             form.fields method="post" action={ "/console/topics/" (topic) "/settings" }
                 data-command={ "chronik topic alter " (topic) " --set {name}={value}" } {
-                label { "Setting " select name="name" {
+                label { "Config " select name="name" {
                     @for config in own.iter().chain(others) {
                         option value=(config.name) { (config.name) " (now " (config.value.as_deref().unwrap_or("–")) ")" }
                     }
                 } }
-                label { "New value; without one it is what the nodes have " input name="value" autocomplete="off"; }
+                label { "New value (leave empty to reset to the broker default) " input name="value" autocomplete="off"; }
                 button { "Change" }
             }
         }
     }
 }
 
-/// Whether records may be deleted. Those of a topic that is only compacted stay.
+/// Returns whether records may be deleted. They may not in a compact-only topic.
 fn is_deleted_from(configs: &[DescribeConfigsResourceResult]) -> bool {
     let policy = configs.iter().find(|config| &*config.name == "cleanup.policy");
     policy.and_then(|policy| policy.value.as_deref()).is_none_or(|policy| policy.contains("delete"))
@@ -192,8 +192,9 @@ fn changes(asker: &Asker, topic: &str, partitions: usize, can_be_emptied: bool) 
                 summary { "Add partitions" }
                 form.fields method="post" action={ (base) "/partitions" }
                     data-command={ "chronik topic alter " (topic) " --partitions {count}" } {
-                    label { "Partitions that it is to have " input name="count" type="number" required min=(partitions + 1) value=(partitions + 1); }
-                    p.hint { "Records with a key may go to another partition from then on. Partitions can't be taken away again." }
+                    label { "New partition count " input name="count" type="number" required min=(partitions + 1) value=(partitions + 1); }
+                    p.hint { "Keyed records may map to different partitions afterwards. The partition count \
+                         cannot be reduced." }
                     button { "Add" }
                 }
             }
@@ -202,7 +203,8 @@ fn changes(asker: &Asker, topic: &str, partitions: usize, can_be_emptied: bool) 
             details {
                 summary { "Empty the topic" }
                 form.fields method="post" action={ (base) "/empty" } data-command={ "chronik topic empty " (topic) } {
-                    label { "Its records are lost; the topic stays, and its offsets go on. Type its name to empty it " input name="name" required pattern=(literal(topic)) autocomplete="off"; }
+                    label { "All records are deleted; the topic remains, and its offsets continue. Type the \
+                         topic name to confirm " input name="name" required pattern=(literal(topic)) autocomplete="off"; }
                     button.danger { "Empty " (topic) }
                 }
             }
@@ -211,7 +213,7 @@ fn changes(asker: &Asker, topic: &str, partitions: usize, can_be_emptied: bool) 
             details {
                 summary { "Delete the topic" }
                 form.fields method="post" action={ (base) "/delete" } data-command={ "chronik topic delete " (topic) } {
-                    label { "All of its records are lost. Type its name to delete it " input name="name" required pattern=(literal(topic)) autocomplete="off"; }
+                    label { "The topic and all its records are deleted. Type the topic name to confirm " input name="name" required pattern=(literal(topic)) autocomplete="off"; }
                     button.danger { "Delete " (topic) }
                 }
             }
@@ -222,25 +224,25 @@ fn changes(asker: &Asker, topic: &str, partitions: usize, can_be_emptied: bool) 
 fn move_form(topic: &str, nodes: &[MetadataResponseBroker]) -> Markup {
     html! {
         details {
-            summary { "Move replicas" }
+            summary { "Reassign replicas" }
             form.fields method="get" action=(moves::PATH)
                 data-command={ "chronik topic reassign " (topic) " --to-nodes {onto} --replication-factor {replicas}" } {
                 input type="hidden" name="plan" value="topic";
                 input type="hidden" name="topic" value=(topic);
                 fieldset {
-                    legend { "Onto these nodes, moving as few as that takes" }
+                    legend { "Target nodes (as few replicas as possible are moved)" }
                     @for node in nodes {
                         label.choice { input type="checkbox" name="onto" value=(node.node_id); " Node " (node.node_id) }
                     }
                 }
-                label { "Replicas of each partition " input name="replicas" type="number" min="1" max=(nodes.len()) placeholder="as many as now"; }
-                button { "Show what would move" }
+                label { "Replication factor " input name="replicas" type="number" min="1" max=(nodes.len()) placeholder="unchanged"; }
+                button { "Preview" }
             }
         }
     }
 }
 
-/// A pattern that only this text fits. Names of topics have no other character that means something.
+/// Returns a regular expression that matches only this name. The dot is the only metacharacter in topic names.
 fn literal(name: &str) -> String {
     name.replace('.', "\\.")
 }
@@ -256,17 +258,17 @@ async fn alter(asker: Asker, Path(topic): Path<String>, form: Form) -> Result<Re
 }
 
 async fn add_partitions(asker: Asker, Path(topic): Path<String>, form: Form) -> Result<Response, Failure> {
-    let count = form.number("count")?.ok_or_else(|| bad("count is missing: fill it in".to_owned()))?;
+    let count = form.number("count")?.ok_or_else(|| bad("count is required".to_owned()))?;
     client_of(&asker).add_partitions(&topic, count).await?;
     Ok(go_to(&format!("/console/topics/{topic}")))
 }
 
-/// Refuses a form where the topic's name was to be typed, and something else was.
+/// Rejects a form whose confirmation does not match the topic name.
 fn check_name(form: &Form, topic: &str) -> Result<(), ApiError> {
     if form.needed("name")? == topic {
         return Ok(());
     }
-    Err(bad(format!("the name that was typed is not {topic:?}: nothing was deleted")))
+    Err(bad(format!("the name entered does not match {topic:?}: nothing was deleted")))
 }
 
 async fn empty(asker: Asker, Path(topic): Path<String>, form: Form) -> Result<Response, Failure> {

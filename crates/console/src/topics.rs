@@ -1,4 +1,4 @@
-//! The list of topics, and making a new one.
+//! The topic list, and topic creation.
 
 use chronik_access::{Operation as Right, ResourceKind};
 use chronik_client::NewTopic;
@@ -24,10 +24,10 @@ pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
         .add(page_form(PATH, "console_create_topic"), create)
 }
 
-/// Which topics are shown.
+/// The query of the topic list.
 #[derive(Deserialize)]
 struct Wanted {
-    /// What their names have in them.
+    /// Text that the topic name must contain.
     #[serde(default)]
     find: String,
     #[serde(default)]
@@ -36,12 +36,12 @@ struct Wanted {
 
 async fn list(State(console): State<Shared>, asker: Asker, Query(wanted): Query<Wanted>) -> Page {
     let find = wanted.find.trim().to_lowercase();
-    // The node's own view: asking the cluster would bring every partition of every topic.
+    // Use the node's own view: a Metadata request would return every partition of every topic.
     let sees = |name: &str| asker.rights.sees(Right::Describe, ResourceKind::Topic, name);
     let mut topics = console.node.topics(&sees);
     let (all, partitions) = (topics.len(), topics.iter().map(|topic| topic.partitions).sum::<usize>());
     topics.retain(|topic| topic.name.to_lowercase().contains(&find));
-    // They are in the order of their names.
+    // The topics are already sorted by name.
     topics.sort_by_key(|topic| topic.is_internal);
     let query: String = form_urlencoded::byte_serialize(find.as_bytes()).collect();
     let part = Part { from: wanted.from };
@@ -49,14 +49,14 @@ async fn list(State(console): State<Shared>, asker: Asker, Query(wanted): Query<
         h1 { "Topics" }
         nav #favourites aria-label="Favourites" hidden {}
         form.bar method="get" data-find="topics" {
-            label { "Filter " input type="search" name="find" value=(wanted.find) placeholder="part of a name" autofocus; }
+            label { "Filter " input type="search" name="find" value=(wanted.find) placeholder="topic name" autofocus; }
             button { "Show" }
             span.hint { (number(all as u64)) " topics, " (number(partitions as u64)) " partitions" }
         }
         @if may_with_cluster(&asker, Right::Create) { (new_topic()) }
         div #topics data-refresh="10" {
-            @if all == 0 { p { "There are no topics yet. A client that writes to one makes it, or " code { "chronik topic create NAME" } "." } }
-            @else if topics.is_empty() { p role="status" { "No name has " (wanted.find) " in it." } }
+            @if all == 0 { p { "There are no topics yet. Produce to a topic to create it automatically, or run " code { "chronik topic create NAME" } "." } }
+            @else if topics.is_empty() { p role="status" { "No topics match " (wanted.find) "." } }
             @else { (table_of(part.of(&topics))) (part.links(&format!("find={query}&"), topics.len())) }
         }
     };
@@ -67,7 +67,7 @@ fn table_of(topics: &[TopicSummary]) -> Markup {
     html! {
         div.scroll {
             table {
-                thead { tr { th { "Topic" } th.number { "Partitions" } th.number { "Replicas" } th { "State" } } }
+                thead { tr { th { "Topic" } th.number { "Partitions" } th.number { "Replication factor" } th { "State" } } }
                 tbody {
                     @for topic in topics {
                         tr {
@@ -87,12 +87,12 @@ fn table_of(topics: &[TopicSummary]) -> Markup {
     }
 }
 
-/// Whether all partitions have a leader and all their replicas.
+/// Renders whether a topic has offline or under-replicated partitions.
 fn state(topic: &TopicSummary) -> Markup {
     html! {
-        @if topic.offline > 0 { span.failing { (topic.offline) " without a leader" } }
-        @else if topic.under_replicated > 0 { span.at-risk { (topic.under_replicated) " not fully in sync" } }
-        @else { span.good { "works" } }
+        @if topic.offline > 0 { span.failing { (topic.offline) " offline" } }
+        @else if topic.under_replicated > 0 { span.at-risk { (topic.under_replicated) " under-replicated" } }
+        @else { span.good { "healthy" } }
     }
 }
 
@@ -102,9 +102,9 @@ fn new_topic() -> Markup {
             summary { "New topic" }
             form.fields method="post" action=(PATH) data-command="chronik topic create {name} --partitions {partitions} --replication-factor {replicas} --config {configs}" {
                 label { "Name " input name="name" required pattern="[a-zA-Z0-9._\\-]{1,249}" title="letters, digits, . _ and -" autocomplete="off"; }
-                label { "Partitions " input name="partitions" type="number" min="1" placeholder="the default"; }
-                label { "Replicas " input name="replicas" type="number" min="1" placeholder="the default"; }
-                label { "Settings, one on each line " textarea name="configs" rows="3" placeholder="retention.ms=604800000" {} }
+                label { "Partitions " input name="partitions" type="number" min="1" placeholder="default"; }
+                label { "Replication factor " input name="replicas" type="number" min="1" placeholder="default"; }
+                label { "Configs, one per line " textarea name="configs" rows="3" placeholder="retention.ms=604800000" {} }
                 button { "Create" }
             }
         }

@@ -1,4 +1,4 @@
-//! Transactional ids, how long their transactions are open, and aborting one.
+//! The transactions page: transactional ids, open transactions, and aborting them.
 
 use chronik_access::{Operation as Right, ResourceKind};
 use chronik_client::{TransactionDescription, TransactionSummary};
@@ -14,7 +14,7 @@ use crate::page::{Failure, Page, Place, page, page_form};
 
 const PATH: &str = "/console/transactions";
 
-/// Open transactions that are described; there are rarely more than a few.
+/// The maximum number of open transactions to describe; there are rarely more than a few.
 const DESCRIBED_MAX: usize = 100;
 
 pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
@@ -29,7 +29,7 @@ async fn list(asker: Asker) -> Result<Page, Failure> {
     let is_open = |one: &&TransactionSummary| !one.state.starts_with("Complete") && one.state != "Empty";
     let mut open: Vec<TransactionDescription> = Vec::new();
     for one in found.transactions.iter().filter(is_open).take(DESCRIBED_MAX) {
-        // It may have ended since.
+        // The transaction may have ended in the meantime.
         open.extend(client.describe_transaction(&one.transactional_id).await.ok());
     }
     open.sort_by_key(|one| std::cmp::Reverse(one.open_for_ms));
@@ -40,9 +40,10 @@ async fn list(asker: Asker) -> Result<Page, Failure> {
         @for refusal in &found.refusals { p.at-risk { (refusal) } }
         div #open data-refresh="5" {
             h2 { "Open" }
-            @if open.is_empty() { p { "No transaction is open." } }
+            @if open.is_empty() { p { "No transactions are open." } }
             @else {
-                p.hint { "Consumers with " code { "read_committed" } " wait for these. One that stays open is aborted after its timeout." }
+                p.hint { "Consumers with " code { "read_committed" } " wait for these transactions. A transaction that stays open is aborted after its \
+                     timeout." }
                 div.scroll {
                     table {
                         thead { tr { th { "Transactional id" } th { "State" } th { "Open for" } th { "Timeout" } th { "Partitions" } td {} } }
@@ -71,12 +72,12 @@ async fn list(asker: Asker) -> Result<Page, Failure> {
         }
         h2 { "All transactional ids" }
         div.bar {
-            label { "Filter " input type="search" data-filter="transactions" placeholder="part of a name"; }
+            label { "Filter " input type="search" data-filter="transactions" placeholder="transactional id"; }
             span.hint { (found.transactions.len()) " ids" }
         }
         div.scroll {
             table #transactions {
-                thead { tr { th { "Transactional id" } th { "State" } th.number { "Producer" } th.number { "Coordinator" } } }
+                thead { tr { th { "Transactional id" } th { "State" } th.number { "Producer id" } th.number { "Coordinator" } } }
                 tbody {
                     @for one in &found.transactions {
                         tr data-name=(one.transactional_id) {

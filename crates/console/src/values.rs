@@ -1,4 +1,4 @@
-//! How values are shown: numbers, times, and the bytes of records.
+//! Formats numbers, times and record bytes for display.
 
 use std::borrow::Cow;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -10,25 +10,25 @@ use time::format_description::well_known::Rfc3339;
 
 use crate::form::bad;
 
-/// Bytes that are no text are shown so far.
+/// The maximum bytes shown of binary data.
 const HEX_BYTES_MAX: usize = 4096;
 
 /// JSON is indented only if that makes it at most this many times as long. Indentation grows with the square of the
 /// nesting depth.
 const INDENTED_FACTOR_MAX: usize = 8;
 
-/// `12,345`.
+/// Formats a number: `12,345`.
 pub(crate) fn number(value: u64) -> String {
     chronik_status::count(value, "", "").trim_end().to_owned()
 }
 
-/// The same for offsets and differences of them.
+/// Formats an offset or an offset difference.
 pub(crate) fn signed(value: i64) -> String {
     let sign = if value < 0 { "-" } else { "" };
     format!("{sign}{}", number(value.unsigned_abs()))
 }
 
-/// A time in UTC. A script adds the reader's own time.
+/// Renders a time in UTC. A script adds the local time.
 pub(crate) fn time_of(ms: i64) -> Markup {
     html! {
         @if let Some(text) = utc(ms) {
@@ -39,21 +39,22 @@ pub(crate) fn time_of(ms: i64) -> Markup {
     }
 }
 
-/// `2026-01-31 12:00:00Z`.
+/// Formats a time: `2026-01-31 12:00:00Z`.
 pub(crate) fn utc(ms: i64) -> Option<String> {
     let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(ms) * 1_000_000).ok()?;
     Some(time.format(&Rfc3339).ok()?.replace('T', " "))
 }
 
-/// Milliseconds since 1970 of a time that somebody typed: with date and time, or such a number.
+/// Parses a date and time, or a number of milliseconds, into milliseconds since the Unix epoch.
 pub(crate) fn time_from(text: &str) -> Result<i64, ApiError> {
     let text = text.trim();
     if let Ok(ms) = text.parse() {
         return Ok(ms);
     }
     let time = OffsetDateTime::parse(text, &Rfc3339);
-    let time =
-        time.map_err(|_| bad(format!("{text:?} is no time: expected one such as 2026-01-31T12:00:00Z")))?;
+    let time = time.map_err(|_| {
+        bad(format!("invalid timestamp {text:?}: expected a format such as 2026-01-31T12:00:00Z"))
+    })?;
     Ok(i64::try_from(time.unix_timestamp_nanos() / 1_000_000).unwrap_or(i64::MAX))
 }
 
@@ -62,7 +63,7 @@ pub(crate) fn now_ms() -> i64 {
     since.map_or(0, |since| i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
 }
 
-/// The bytes of a key or a value, as something that can be read.
+/// How a key or value is displayed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shown {
     Json,
@@ -70,13 +71,13 @@ pub(crate) enum Shown {
     Bytes,
 }
 
-/// `00ff`.
+/// Encodes bytes as hexadecimal: `00ff`.
 pub(crate) fn hexadecimal(bytes: &[u8]) -> String {
     let digit = |four: u8| char::from_digit(u32::from(four), 16).unwrap_or('0');
     bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect()
 }
 
-/// The bytes of such digits, which may have spaces between them.
+/// Decodes hexadecimal digits, which may be separated by spaces.
 pub(crate) fn from_hexadecimal(text: &str) -> Option<Vec<u8>> {
     let digits = text.chars().filter(|c| !c.is_whitespace()).map(|c| u8::try_from(c.to_digit(16)?).ok());
     let digits: Vec<u8> = digits.collect::<Option<_>>()?;
@@ -87,7 +88,7 @@ pub(crate) fn from_hexadecimal(text: &str) -> Option<Vec<u8>> {
     pairs.collect()
 }
 
-/// JSON is laid out, text stays as it is, everything else becomes hexadecimal numbers.
+/// Formats bytes for display: JSON is pretty-printed, text is unchanged, and anything else becomes hexadecimal.
 pub(crate) fn readable(bytes: &[u8]) -> (Shown, Cow<'_, str>) {
     let is_plain = |text: &&str| !text.chars().any(|c| c.is_control() && !matches!(c, '\n' | '\r' | '\t'));
     let Some(text) = std::str::from_utf8(bytes).ok().filter(is_plain) else {
@@ -96,7 +97,7 @@ pub(crate) fn readable(bytes: &[u8]) -> (Shown, Cow<'_, str>) {
             hex.push_str(&format!("{byte:02x} "));
         }
         if bytes.len() > HEX_BYTES_MAX {
-            hex.push_str(&format!("… {} bytes in all", bytes.len()));
+            hex.push_str(&format!("… {} bytes in total", bytes.len()));
         }
         return (Shown::Bytes, Cow::Owned(hex));
     };
@@ -108,7 +109,7 @@ pub(crate) fn readable(bytes: &[u8]) -> (Shown, Cow<'_, str>) {
     (Shown::Json, lay_out(text).map_or(Cow::Borrowed(text), Cow::Owned))
 }
 
-/// Valid JSON with a line for each member and element. `None` if that would be too long.
+/// Pretty-prints valid JSON, one member or element per line. Returns `None` if the result would be too long.
 fn lay_out(json: &str) -> Option<String> {
     let mut out = String::with_capacity(json.len() * 2);
     let (mut depth, mut in_text, mut is_escaped) = (0usize, false, false);

@@ -1,4 +1,4 @@
-//! Who may ask for what.
+//! Authentication and authorization of HTTP requests.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -12,46 +12,46 @@ use crate::error::ApiError;
 use crate::operation::Operation;
 use crate::sign_in::Credentials;
 
-/// What is known of the client. The listener adds it to each request (as an extension).
+/// Information about the client's connection. The listener adds it to each request as an extension.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caller {
-    /// Where the request comes from.
+    /// The client's address.
     pub peer: SocketAddr,
-    /// True if the listener that it came to can be reached from this machine only.
+    /// Whether the listener is reachable only from this machine.
     pub is_local: bool,
-    /// Whether nobody on the way can read what is sent.
+    /// Whether the connection is encrypted.
     pub is_over_tls: bool,
-    /// Whom the client's certificate names, if it has shown one.
+    /// The principal of the client's certificate, if it presented one.
     pub certified: Option<Arc<Principal>>,
 }
 
-/// The listener may add this to a request (as an extension), to hear of its principal before the handler runs, and
-/// to refuse it.
+/// An optional request extension that lets the listener observe the principal before the handler runs, and reject the
+/// request.
 #[derive(Clone)]
 pub struct OnAuthenticated(pub Arc<AuthenticationHook>);
 
 type AuthenticationHook = dyn Fn(&Arc<Principal>) -> Result<(), ApiError> + Send + Sync;
 
-/// What somebody must be allowed to do for an operation.
+/// The permission that an operation requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Need {
-    /// Nothing: everybody may know it.
+    /// None: the operation is public.
     Nothing,
-    /// To be let in. The handler checks the rest.
+    /// Authentication only. The handler does the authorization.
     Entry,
-    /// See how the cluster is.
+    /// Describe the cluster.
     SeeCluster,
-    /// Change the cluster.
+    /// Alter the cluster.
     ChangeCluster,
-    /// Read the topics that this parameter of the path names.
+    /// Read the topics named by this path parameter.
     ReadNamed(&'static str),
-    /// Read every topic.
+    /// Read all topics.
     ReadAll,
 }
 
-/// Knows who may do what.
+/// Authenticates and authorizes requests.
 pub trait Guard: Send + Sync + 'static {
-    /// Lets a request for `path` in and says who asks, or with which error it is answered.
+    /// Admits a request for `path` and returns its context, or the error to respond with.
     fn admit(
         &self,
         path: &'static str,
@@ -60,7 +60,7 @@ pub trait Guard: Send + Sync + 'static {
         wanted: Wanted,
     ) -> BoxFuture<Result<Asker, ApiError>>;
 
-    /// Begins a session for a browser, and returns its secret name.
+    /// Starts a browser session, and returns its secret id.
     fn sign_in(&self, caller: Caller, user: String, password: String) -> BoxFuture<Result<String, ApiError>>;
 
     /// Ends a session.
@@ -72,15 +72,15 @@ pub trait Guard: Send + Sync + 'static {
 pub enum Writes {
     /// Never.
     Off,
-    /// Where only this machine reaches the listener. Data are changed everywhere.
+    /// Only on loopback listeners. Data writes are allowed on all listeners.
     #[default]
     Local,
-    /// Wherever the listener is.
+    /// On all listeners.
     On,
 }
 
 impl Writes {
-    /// Whether `caller` may change state at all.
+    /// Returns whether `caller` may change state at all.
     pub(crate) fn allows(self, caller: Option<&Caller>) -> bool {
         match self {
             Writes::Off => false,
@@ -89,11 +89,11 @@ impl Writes {
         }
     }
 
-    /// Refuses `operation` if `caller` may not use it. A caller of whom nothing is known counts as remote.
+    /// Rejects `operation` if `caller` may not use it. An unknown caller counts as remote.
     pub(crate) fn check(self, operation: &Operation, caller: Option<&Caller>) -> Result<(), ApiError> {
         let is_local = caller.is_some_and(|caller| caller.is_local);
         let refused = |why: &str, hint: &str| {
-            let message = format!("{} {} changes state, and {why}", operation.method, operation.path);
+            let message = format!("{} {} changes state, but {why}", operation.method, operation.path);
             Err(ApiError::new(StatusCode::FORBIDDEN, "writes_off", message).hint(hint))
         };
         match self {
@@ -102,7 +102,8 @@ impl Writes {
             Writes::Local if is_local || operation.is_data => Ok(()),
             Writes::Local => refused(
                 "this listener is not loopback (http.writes = local)",
-                "start the node with http.writes = on if everyone who reaches this address may change the cluster",
+                "start the node with http.writes = on if every client that can reach this address may \
+                 change the cluster",
             ),
             Writes::Off => refused("http.writes = off", "start the node with http.writes = local or on"),
         }

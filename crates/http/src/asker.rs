@@ -1,5 +1,4 @@
-//! Who sent a request, for handlers that check by themselves what they may do, or ask the cluster in their
-//! name.
+//! The request context, for handlers that do their own authorization or call the cluster on the principal's behalf.
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,16 +18,16 @@ use crate::error::ApiError;
 use crate::limiter::ReadQuota;
 use crate::slots::{NoSlot, Slot};
 
-/// What somebody may do. Requests of Kafka's protocol that are asked of it are sent in their name.
+/// The permissions of a principal. Kafka requests made through this trait are sent as that principal.
 pub trait Rights: KafkaApi + ReadQuota {
-    /// Whether they may do `operation` with a resource that they named. A refusal is recorded.
+    /// Authorizes `operation` on a resource that the request named. A denial is audited.
     fn may(&self, operation: Operation, kind: ResourceKind, name: &str) -> bool;
 
-    /// The same for a resource that they did not name, such as one of a list.
+    /// Authorizes `operation` on a resource that the request did not name, such as an entry in a listing.
     fn sees(&self, operation: Operation, kind: ResourceKind, name: &str) -> bool;
 
-    /// Whether it is no longer proven who they are: their token has expired, their session has ended, or the user
-    /// is gone or has another password. An answer that goes on ends then.
+    /// Returns whether the authentication is no longer valid: the token or session has expired, or the user was deleted
+    /// or changed password. Streaming responses then end.
     fn have_ended(&self) -> bool;
 
     /// Takes a slot for a request in progress (`http.max.requests.per.principal`).
@@ -44,18 +43,18 @@ pub trait Rights: KafkaApi + ReadQuota {
     fn consumer_slot(&self) -> Result<Slot, NoSlot>;
 }
 
-/// Who sent a request. Handlers of operations that are for everybody don't have it.
+/// The authenticated context of a request. It is not available to handlers of public operations.
 #[derive(Clone)]
 pub struct Asker {
-    /// Who it is.
+    /// The authenticated principal.
     pub principal: Arc<Principal>,
-    /// What they may do.
+    /// The principal's permissions.
     pub rights: Arc<dyn Rights>,
-    /// Whether nobody on the way can read what is sent.
+    /// Whether the connection is encrypted.
     pub is_over_tls: bool,
-    /// Whether there are users, so that somebody who is not known can sign in.
+    /// Whether authentication is enabled, so that an anonymous user can log in.
     pub may_sign_in: bool,
-    /// Whether requests like theirs may change state (`http.writes`).
+    /// Whether this caller may change state (`http.writes`).
     pub may_write: bool,
     /// The `Authentication-Info` header of the response: with SCRAM, the server's signature (RFC 7804).
     pub authentication_info: Option<HeaderValue>,

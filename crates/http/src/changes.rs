@@ -1,4 +1,4 @@
-//! The record of changes: every request that changes state passes here on its way out, served or refused.
+//! The audit hook: every state-changing request is recorded here, whether it succeeds or is rejected.
 
 use std::sync::Arc;
 
@@ -9,42 +9,42 @@ use chronik_access::Principal;
 use crate::access::Caller;
 use crate::door::Rule;
 
-/// A request that changes state, and what became of it.
+/// A state-changing request and its outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Changed {
-    /// Where it came from.
+    /// The client's connection.
     pub caller: Option<Caller>,
     /// The principal; `None` if the request failed to authenticate.
     pub principal: Option<Arc<Principal>>,
     /// The path of the operation.
     pub path: &'static str,
-    /// What it was answered with.
+    /// The response status.
     pub status: StatusCode,
-    /// What was changed.
+    /// A description of the change.
     pub what: String,
 }
 
-/// Keeps the record.
+/// Writes the audit log.
 pub trait Recorder: Send + Sync + 'static {
-    /// Takes one request. Must not wait for anything.
+    /// Records one request. Must not block.
     fn record(&self, changed: Changed);
 }
 
-/// What a handler adds to its answer as an extension, for the record. Without it only the path says what was
-/// changed.
+/// A response extension with which a handler describes its change for the audit log. Without it, only the path is
+/// recorded.
 #[derive(Clone, Debug)]
 pub enum What {
-    /// The request only asked what would happen.
+    /// The request was a dry run.
     Nothing,
-    /// In a few words, without secrets.
+    /// A short description, without secrets.
     This(String),
-    /// Something that was done on the way, whatever became of the rest. It is recorded also where the
-    /// operation is recorded elsewhere.
+    /// A side effect that occurred regardless of the request's outcome. It is recorded even if the operation is audited
+    /// elsewhere.
     OnTheWay(String),
 }
 
 impl Rule {
-    /// Records a request of this operation, if it is one that changes state.
+    /// Records a request for this operation, if the operation changes state.
     pub(crate) fn record(
         &self,
         caller: Option<Caller>,

@@ -1,4 +1,4 @@
-//! What web pages of other sites may do: nothing, except those that `http.cors.origins` names.
+//! CORS: cross-origin pages are denied unless listed in `http.cors.origins`.
 
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
@@ -7,25 +7,25 @@ use axum::response::{IntoResponse, Response};
 use crate::error::ApiError;
 use crate::hosts::host_of;
 
-/// How long a browser may remember what is allowed, in seconds.
+/// How long a browser may cache a preflight response, in seconds.
 const REMEMBERED_SECONDS: HeaderValue = HeaderValue::from_static("600");
 
-/// Pages of other sites that may ask, and read the answers.
+/// The origins that may send requests and read the responses.
 #[derive(Clone, Debug, Default)]
 pub struct Origins {
     named: Vec<String>,
 }
 
-/// What becomes of a request.
+/// The result of the CORS check.
 pub(crate) enum Verdict {
-    /// It is served. With an origin, its page may read the answer.
+    /// Serve the request. If an origin is given, it may read the response.
     Serve(Option<HeaderValue>),
-    /// It is answered already.
+    /// Send this response without calling the handler.
     Answer(Response),
 }
 
 impl Origins {
-    /// These origins, such as `https://console.example.com`; `*` stands for all.
+    /// Allows these origins, such as `https://console.example.com`; `*` allows all.
     pub fn new(origins: impl IntoIterator<Item = String>) -> Self {
         Self {
             named: origins
@@ -35,7 +35,7 @@ impl Origins {
         }
     }
 
-    /// Looks at who wrote the page that sends the request, if a page does.
+    /// Checks the request's origin, if it has one.
     pub(crate) fn judge(&self, request: &Request) -> Verdict {
         let Some(origin) = request.headers().get(header::ORIGIN) else { return Verdict::Serve(None) };
         let asked = request.headers().get(header::ACCESS_CONTROL_REQUEST_METHOD);
@@ -47,14 +47,16 @@ impl Origins {
                 Verdict::Serve(Some(origin.clone()))
             };
         }
-        // Without the header that allows it, the browser hides the answer from the page. For requests that
-        // only read, that is enough.
+        // Without the allow-origin header, the browser hides the response from the page. That suffices for read-only
+        // requests.
         let only_reads = matches!(*request.method(), Method::GET | Method::HEAD);
         if only_reads || is_own(request, origin) {
             return Verdict::Serve(None);
         }
-        let message =
-            format!("a page of {} may not ask for this", String::from_utf8_lossy(origin.as_bytes()));
+        let message = format!(
+            "cross-origin requests from {} are not allowed",
+            String::from_utf8_lossy(origin.as_bytes())
+        );
         let refusal = ApiError::new(StatusCode::FORBIDDEN, "origin_refused", message)
             .hint("start the node with that origin in http.cors.origins");
         Verdict::Answer(refusal.into_response())
@@ -66,13 +68,13 @@ impl Origins {
     }
 }
 
-/// Lets the page of `origin` read an answer.
+/// Allows `origin` to read a response.
 pub(crate) fn allow(headers: &mut HeaderMap, origin: HeaderValue) {
     headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
     headers.append(header::VARY, HeaderValue::from_static("origin"));
 }
 
-/// Whether the page came from this node.
+/// Returns whether the request is same-origin.
 fn is_own(request: &Request, origin: &HeaderValue) -> bool {
     let host = host_of(request.uri(), request.headers()).ok().flatten();
     let origin = origin.to_str().ok().and_then(|origin| origin.split_once("://"));

@@ -1,4 +1,4 @@
-//! The OpenAPI document, made of the operations that are served.
+//! Generates the OpenAPI document from the served operations.
 
 use axum::http::Method;
 use schemars::generate::{SchemaGenerator, SchemaSettings};
@@ -8,30 +8,30 @@ use serde_json::{Map, Value, json};
 use crate::error::{ErrorBody, NumberedError};
 use crate::operation::{Content, JSON, Operation, SchemaOf};
 
-/// Operations that belong together.
+/// A group of related operations.
 pub(crate) struct Tag {
     pub(crate) name: &'static str,
     pub(crate) about: &'static str,
     pub(crate) operations: Vec<Operation>,
 }
 
-/// What may happen to every operation.
+/// The errors that any operation may return.
 const REFUSALS: [(u16, &str); 8] = [
-    (400, "The request can't be read"),
-    (403, "The request is not allowed here"),
-    (414, "The address is too long"),
-    (421, "The node isn't known by this name"),
+    (400, "Malformed request"),
+    (403, "Forbidden"),
+    (414, "The URL is too long"),
+    (421, "The host name is not allowed for this node"),
     (429, "The principal exceeds a limit or a quota"),
-    (431, "The headers are too long"),
-    (500, "The node failed; its log says how"),
-    (503, "It took too long, or can't be done now"),
+    (431, "The headers are too large"),
+    (500, "Internal error; see the node's log"),
+    (503, "Timed out, or temporarily unavailable"),
 ];
 
-/// More refusals, for operations with a body.
+/// Additional errors for operations with a body.
 const REFUSALS_OF_BODIES: [(u16, &str); 2] =
-    [(413, "The body is too large"), (415, "The body is of another type")];
+    [(413, "The body is too large"), (415, "Unsupported content type")];
 
-/// The document of these operations, by tag.
+/// Renders the document for these operations, grouped by tag.
 pub(crate) fn render(tags: &[Tag]) -> Value {
     let settings = SchemaSettings::draft2020_12().with(|settings| {
         settings.definitions_path = "/components/schemas".into();
@@ -55,7 +55,7 @@ pub(crate) fn render(tags: &[Tag]) -> Value {
         "info": {
             "title": "Chronik",
             "version": env!("CARGO_PKG_VERSION"),
-            "description": "What a node serves over HTTP, on the port of its Kafka protocol.",
+            "description": "The HTTP API of a node, served on the same port as the Kafka protocol.",
             "license": { "name": env!("CARGO_PKG_LICENSE"), "identifier": env!("CARGO_PKG_LICENSE") },
         },
         "tags": tags,
@@ -144,7 +144,7 @@ fn schema(of: SchemaOf, generator: &mut SchemaGenerator) -> Value {
     of(generator).to_value()
 }
 
-/// A parameter that isn't there is left out; it has no null.
+/// Removes `null` from a parameter's schema: an absent parameter is omitted, not null.
 fn not_null(mut schema: Value) -> Value {
     if let Some(Value::Array(types)) = schema.get_mut("type") {
         types.retain(|kind| kind != "null");
@@ -152,7 +152,7 @@ fn not_null(mut schema: Value) -> Value {
     schema
 }
 
-/// Gives each integer the limits of its type. The formats that name the types are not part of the standard.
+/// Adds the bounds of its type to each integer, because the type formats are not standard.
 fn bound_integers(value: &mut Value) {
     let bounds = match value.get("format").and_then(Value::as_str) {
         Some("uint8") => Some((0.into(), u8::MAX.into())),
@@ -177,7 +177,7 @@ fn bound_integers(value: &mut Value) {
     }
 }
 
-/// The document itself, as far as its own description goes.
+/// The OpenAPI document, as the response type of its own route.
 #[derive(serde::Serialize)]
 #[serde(transparent)]
 pub(crate) struct Document(pub(crate) Value);

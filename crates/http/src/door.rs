@@ -1,4 +1,4 @@
-//! What every request passes on its way in, and every answer on its way out.
+//! The middleware that every request and response passes through.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
@@ -21,30 +21,30 @@ use crate::hosts::Hosts;
 use crate::operation::Operation;
 use crate::sign_in::Credentials;
 
-/// The longest path with its query, in bytes: 16 KiB.
+/// The maximum length of a path with its query: 16 KiB.
 pub const URL_BYTES_MAX: usize = 16 << 10;
 
-/// What holds for all routes of a node.
+/// Options for all routes of a node.
 #[derive(Clone)]
 pub struct Options {
-    /// Knows who may do what; without it, everybody may do everything that the others allow.
+    /// Authenticates and authorizes requests. Without it, only the other options restrict access.
     pub guard: Option<Arc<dyn Guard>>,
-    /// Keeps the record of changes.
+    /// Writes the audit log.
     pub recorder: Option<Arc<dyn Recorder>>,
     /// Whether requests may change state (`http.writes`).
     pub writes: Writes,
-    /// The names that requests may be for (`http.hosts`, and those that the node is known by).
+    /// The allowed host names (`http.hosts`, and the node's own names).
     pub hosts: Hosts,
-    /// Other sites whose pages may ask (`http.cors.origins`).
+    /// The allowed cross-site origins (`http.cors.origins`).
     pub origins: Origins,
-    /// The time limit of operations without their own (`http.request.timeout.ms`).
+    /// The default timeout of operations (`http.request.timeout.ms`).
     pub time_limit: Duration,
-    /// The largest body of operations without their own limit, in bytes (`http.request.max.bytes`).
+    /// The default body limit of operations, in bytes (`http.request.max.bytes`).
     pub body_bytes_max: usize,
 }
 
 impl Default for Options {
-    /// As the settings are by default.
+    /// Matches the defaults of the settings.
     fn default() -> Self {
         Self {
             guard: None,
@@ -58,7 +58,7 @@ impl Default for Options {
     }
 }
 
-/// Checks what holds for every request, whichever operation it is for.
+/// Applies the checks that are common to all operations.
 pub(crate) async fn enter(State(options): State<Arc<Options>>, request: Request, next: Next) -> Response {
     let (mut response, origin) = match admit(&options, &request) {
         Err(refusal) => (refusal.into_response(), None),
@@ -77,15 +77,16 @@ pub(crate) async fn enter(State(options): State<Arc<Options>>, request: Request,
 fn admit(options: &Options, request: &Request) -> Result<Verdict, ApiError> {
     let length = request.uri().path_and_query().map_or(0, |path| path.as_str().len());
     if length > URL_BYTES_MAX {
-        let message = format!("the path and its query have {length} bytes; {URL_BYTES_MAX} is the limit");
+        let message =
+            format!("the path and query are {length} bytes, which exceeds the limit of {URL_BYTES_MAX}");
         return Err(ApiError::new(StatusCode::URI_TOO_LONG, "url_too_long", message)
-            .hint("send what is long in the body of a POST, where there is one"));
+            .hint("send long parameters in a POST body, if the route supports one"));
     }
     options.hosts.check(request)?;
     Ok(options.origins.judge(request))
 }
 
-/// A handler that panics answers its own request with 500, and hurts no other.
+/// Turns a handler panic into a 500 response, without affecting other requests.
 async fn unpanicking(work: impl Future<Output = Response>) -> Response {
     let mut work = pin!(work);
     let caught = std::future::poll_fn(|cx| match catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(cx))) {
@@ -96,26 +97,26 @@ async fn unpanicking(work: impl Future<Output = Response>) -> Response {
     caught.await.unwrap_or_else(|| failed().into_response())
 }
 
-/// What a failure of the node's own is answered with.
+/// Returns the error for an internal failure.
 pub(crate) fn failed() -> ApiError {
-    ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "failed", "the node failed to answer")
-        .hint("the node's log says where")
+    ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "failed", "internal server error")
+        .hint("see the node's log for details")
 }
 
-/// What holds for one operation.
+/// The policy of one operation.
 pub(crate) struct Rule {
     pub(crate) operation: Operation,
     pub(crate) options: Arc<Options>,
 }
 
 impl Rule {
-    /// The largest body, in bytes.
+    /// Returns the body limit, in bytes.
     pub(crate) fn body_bytes_max(&self) -> usize {
         self.operation.body_bytes_max.unwrap_or(self.options.body_bytes_max)
     }
 }
 
-/// Checks what holds for the operation, gives it its time, and answers errors in its form.
+/// Enforces the operation's policy and timeout, and renders errors in its format.
 pub(crate) async fn serve(State(rule): State<Arc<Rule>>, request: Request, next: Next) -> Response {
     let Some(refuse) = rule.operation.refuse else { return let_in(rule, request, next).await };
     let uri = request.uri().clone();
@@ -151,7 +152,7 @@ async fn let_in(rule: Arc<Rule>, mut request: Request, next: Next) -> Response {
             }
             Err(refusal) => {
                 let response = refusal.into_response();
-                // Who is known and may not is recorded by the guard.
+                // The guard audits authorization failures itself.
                 if response.status() == StatusCode::UNAUTHORIZED {
                     rule.record(caller, None, &response);
                 }
@@ -168,7 +169,7 @@ async fn let_in(rule: Arc<Rule>, mut request: Request, next: Next) -> Response {
     if !operation.writes {
         return answer(&rule, request, next).await;
     }
-    // In a task of its own: what is begun is finished and recorded, also when the client is gone.
+    // Run in a separate task, so that the change completes and is audited even if the client disconnects.
     let work = tokio::spawn(async move {
         let response = answer(&rule, request, next).await;
         let has_more = matches!(response.extensions().get(), Some(What::OnTheWay(_)));
@@ -180,37 +181,38 @@ async fn let_in(rule: Arc<Rule>, mut request: Request, next: Next) -> Response {
     work.await.unwrap_or_else(|_| failed().into_response())
 }
 
-/// Hands a request that was let in to its handler, within the limits of the operation.
+/// Passes an admitted request to its handler, within the operation's limits.
 async fn answer(rule: &Rule, request: Request, next: Next) -> Response {
     let operation = &rule.operation;
     let limit = rule.body_bytes_max();
     let length =
         request.headers().get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
     if length.is_some_and(|length: u64| length > limit as u64) {
-        let message = format!("the body has {} bytes; {limit} is the limit here", length.unwrap_or(0));
+        let message =
+            format!("the body is {} bytes, which exceeds this route's limit of {limit}", length.unwrap_or(0));
         return ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, "body_too_large", message)
-            .hint("send less at once")
+            .hint("send a smaller request")
             .into_response();
     }
-    // A body without a known length is counted while it arrives: see `DefaultBodyLimit`.
+    // A body of unknown length is counted as it arrives: see `DefaultBodyLimit`.
     let time_limit = operation.time_limit.unwrap_or(rule.options.time_limit);
     match tokio::time::timeout(time_limit, next.run(request)).await {
         Ok(response) => response,
         Err(_) => {
             let message = format!(
-                "{} {} took more than {} s",
+                "{} {} timed out after {} s",
                 operation.method,
                 operation.path,
                 time_limit.as_secs_f64()
             );
             ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "timed_out", message)
-                .hint("ask for less, or send the body faster")
+                .hint("request less data, or send the body faster")
                 .into_response()
         }
     }
 }
 
-/// What a request needs of whoever sends it; `None` if that is nothing.
+/// Returns the permission that a request requires, or `None` if it is public.
 async fn wanted(need: Need, request: &mut Request) -> Option<Wanted> {
     let parameter = match need {
         Need::Nothing => return None,
@@ -227,7 +229,7 @@ async fn wanted(need: Need, request: &mut Request) -> Option<Wanted> {
     });
     let names: Vec<String> =
         value.unwrap_or_default().split(',').map(|name| name.trim().to_owned()).collect();
-    // What can't be understood as names is about everything.
+    // A parameter that is not a plain list of names requires access to all topics.
     let is_plain =
         |name: &String| !name.is_empty() && !name.contains('*') && !name.starts_with(['-', '_', '<']);
     Some(if names.iter().all(is_plain) { Wanted::ReadTopics(names) } else { Wanted::ReadAllTopics })

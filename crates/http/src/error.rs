@@ -1,4 +1,4 @@
-//! The one shape of an error.
+//! The error format.
 
 use axum::Json;
 use axum::http::{HeaderValue, StatusCode, Uri, header};
@@ -6,30 +6,30 @@ use axum::response::{IntoResponse, Response};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// What a request that fails is answered with, whichever route it was for.
+/// The body of an error response, on any route.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ErrorBody {
-    /// What went wrong, as a word for programs: `bad_query`, `not_found`, `timed_out`, …
+    /// A machine-readable error code: `bad_query`, `not_found`, `timed_out`, …
     pub code: String,
-    /// What went wrong, for people: what was asked for, and the limit or the setting that governs it.
+    /// A human-readable description, including the relevant limit or setting.
     pub message: String,
-    /// What to do about it; may be empty.
+    /// A suggested remedy; may be empty.
     pub hint: String,
-    /// Where in a query it went wrong, in characters from 0, if that is known.
+    /// The zero-based character position of the error in a query, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub position: Option<u64>,
 }
 
-/// The same in the form of Confluent's registry and REST proxy, for their clients.
+/// An error in the format of Confluent's Schema Registry and REST Proxy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NumberedError {
-    /// What went wrong, as a number. The first three digits are the status.
+    /// The numeric error code. Its first three digits are the HTTP status.
     pub error_code: u32,
-    /// What went wrong and what to do, for people.
+    /// A human-readable description and remedy.
     pub message: String,
 }
 
-/// A refusal or a failure, on its way to become an answer.
+/// An error that converts into a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ApiError {
     status: StatusCode,
@@ -38,41 +38,40 @@ pub struct ApiError {
 }
 
 impl ApiError {
-    /// An error with this status, code and message. The code is a word in snake case, and never changes once
-    /// it was published.
+    /// Creates an error. The code is in snake case, and never changes once published.
     pub fn new(status: StatusCode, code: &str, message: impl Into<String>) -> Self {
         let body =
             ErrorBody { code: code.to_owned(), message: message.into(), hint: String::new(), position: None };
         Self { status, body, challenge: None }
     }
 
-    /// Says what to do about it.
+    /// Adds a suggested remedy.
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.body.hint = hint.into();
         self
     }
 
-    /// Says where in a query it went wrong, in characters from 0.
+    /// Adds the zero-based character position of the error in a query.
     #[must_use]
     pub fn position(mut self, position: u64) -> Self {
         self.body.position = Some(position);
         self
     }
 
-    /// Sets the `WWW-Authenticate` header of a response with status 401. The default asks for Basic.
+    /// Sets the `WWW-Authenticate` header of a 401 response. The default is a Basic challenge.
     #[must_use]
     pub fn challenge(mut self, challenge: String) -> Self {
         self.challenge = Some(challenge.into());
         self
     }
 
-    /// The status that it is answered with.
+    /// Returns the response status.
     pub fn status(&self) -> StatusCode {
         self.status
     }
 
-    /// The body of the answer.
+    /// Returns the response body.
     pub fn body(&self) -> &ErrorBody {
         &self.body
     }
@@ -87,13 +86,13 @@ impl IntoResponse for ApiError {
                 own.unwrap_or_else(|| HeaderValue::from_static("Basic realm=\"chronik\", charset=\"UTF-8\""));
             response.headers_mut().insert(header::WWW_AUTHENTICATE, way);
         }
-        // For operations with errors of another form.
+        // For operations with a different error format.
         response.extensions_mut().insert(self);
         response
     }
 }
 
-/// Answers with a [`NumberedError`]. A code that is a number stays, and the status stands for words.
+/// Renders a [`NumberedError`]. A numeric code is kept, and any other is replaced by the status.
 pub(crate) fn numbered(error: &ApiError, _: &Uri) -> Response {
     let ErrorBody { code, message, hint, .. } = &error.body;
     let error_code = code.parse().unwrap_or_else(|_| u32::from(error.status.as_u16()));

@@ -1,5 +1,5 @@
-//! Values in JSON whose numbers stay as they were written. [`Value`] has 64 bits for a number, and a longer one
-//! would silently become another.
+//! JSON values that preserve numbers exactly. [`Value`] stores numbers in 64 bits, and would silently round longer
+//! ones.
 
 use serde::de::Error as _;
 use serde::ser::Error as _;
@@ -7,11 +7,11 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-/// The most values that one JSON text may have to be parsed. Two bytes of text can be a value, which takes 72 bytes
-/// of memory or more. A record of the default `message.max.bytes` has fewer.
+/// The maximum number of values in a JSON text to be parsed. Two bytes of text can be a value that takes 72 bytes of
+/// memory or more. A record of the default `message.max.bytes` has fewer.
 pub(crate) const VALUES_MAX: usize = 1_000_000;
 
-/// Whether a JSON text has more than a million values, too many to be parsed into a tree.
+/// Returns whether a JSON text has more than a million values, too many to parse into a tree.
 pub fn has_too_many_values(json: &[u8]) -> bool {
     let (mut in_string, mut is_escaped) = (false, false);
     let mut starts = json.iter().filter(|byte| {
@@ -23,12 +23,12 @@ pub fn has_too_many_values(json: &[u8]) -> bool {
     json.len() > VALUES_MAX && starts.nth(VALUES_MAX).is_some()
 }
 
-/// A value in JSON, whose numbers stay as they were written.
+/// A JSON value whose numbers are preserved exactly.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Exact {
-    /// The value, with numbers of 64 bits.
+    /// The value, with 64-bit numbers.
     pub value: Value,
-    /// Its text without blanks, where `value` has another number.
+    /// The compact text, if `value` lost precision.
     text: Option<String>,
 }
 
@@ -38,12 +38,12 @@ impl Exact {
         if has_too_many_values(json) { None } else { serde_json::from_slice(json).ok() }
     }
 
-    /// Its text, if `value` has another number.
+    /// Returns the exact text, if `value` lost precision.
     pub fn longer_text(&self) -> Option<&str> {
         self.text.as_deref()
     }
 
-    /// Its text without blanks.
+    /// Returns the compact text.
     pub fn to_text(&self) -> String {
         self.text.clone().unwrap_or_else(|| self.value.to_string())
     }
@@ -74,7 +74,7 @@ impl Serialize for Exact {
     }
 }
 
-/// JSON without blanks, if it has a number that a [`Value`] can't keep.
+/// Returns the compact JSON, if it contains a number that a [`Value`] cannot represent.
 fn with_longer_numbers(json: &str) -> Option<String> {
     let mut text = String::with_capacity(json.len());
     let mut is_longer = false;
@@ -99,7 +99,7 @@ fn with_longer_numbers(json: &str) -> Option<String> {
     is_longer.then_some(text)
 }
 
-/// The length of the string that begins here, with its quotes.
+/// Returns the length of the leading string literal, including its quotes.
 fn string_length(json: &str) -> usize {
     let mut is_escaped = false;
     let end = json.bytes().skip(1).position(|each| {
@@ -110,19 +110,19 @@ fn string_length(json: &str) -> usize {
     end.map_or(json.len(), |end| end + 2)
 }
 
-/// Whether a number is another one in a [`Value`].
+/// Returns whether a number would change in a [`Value`].
 fn changes(number: &str) -> bool {
     if number.bytes().all(|each| each == b'-' || each.is_ascii_digit()) {
         return number.parse::<i64>().is_err() && number.parse::<u64>().is_err();
     }
-    // Floating point keeps 15 digits, and most numbers have fewer: lists of measurements need not be read twice.
+    // Floating point keeps 15 digits, and most numbers have fewer, so arrays of measurements need not be parsed twice.
     if number.len() <= 16 && !number.contains(['e', 'E']) {
         return false;
     }
     serde_json::from_str::<f64>(number).is_ok_and(|float| digits(number) != digits(&format!("{float:e}")))
 }
 
-/// The digits of a number, without the zeros around them, which its exponent and its point may make up for.
+/// Returns the significant digits of a number, without leading and trailing zeros.
 fn digits(number: &str) -> String {
     let digits = number.split(['e', 'E']).next().unwrap_or_default();
     let digits: String = digits.chars().filter(char::is_ascii_digit).collect();

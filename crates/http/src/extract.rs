@@ -1,4 +1,4 @@
-//! The parts of a request. These are axum's extractors, but their errors have the form of all others.
+//! Wrappers for axum's extractors that report errors in the common format.
 
 use axum::body::Bytes;
 use axum::extract::rejection::{PathRejection, QueryRejection};
@@ -12,21 +12,21 @@ use serde::de::DeserializeOwned;
 use crate::error::ApiError;
 use crate::exact::{VALUES_MAX, has_too_many_values};
 
-/// A body of JSON, in a request or an answer. A request must declare it as JSON: without permission, a web
-/// page of another site can't make a browser send such a request.
+/// A JSON request or response body. A request must declare the JSON content type, which a cross-site page cannot make a
+/// browser send without CORS permission.
 #[derive(Clone, Copy, Debug)]
 pub struct Json<T>(pub T);
 
-/// The parameters of the query.
+/// The query parameters.
 #[derive(Clone, Copy, Debug)]
 pub struct Query<T>(pub T);
 
-/// The parameters of the path.
+/// The path parameters.
 #[derive(Clone, Copy, Debug)]
 pub struct Path<T>(pub T);
 
-/// Where what is served is described.
-pub(crate) const SEE: &str = "what is served is described at /v1/openapi.json";
+/// The hint that points to the API description.
+pub(crate) const SEE: &str = "the API is described at /v1/openapi.json";
 
 impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Json<T> {
     type Rejection = ApiError;
@@ -36,23 +36,23 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Json<T> {
         let kind =
             kind.and_then(|kind| kind.split(';').next()).unwrap_or_default().trim().to_ascii_lowercase();
         if kind != "application/json" && !kind.ends_with("+json") {
-            let message = format!("the body is {kind:?}: expected JSON");
+            let message = format!("the content type is {kind:?}: expected JSON");
             return Err(ApiError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "not_json", message)
                 .hint("send the header `content-type: application/json`"));
         }
         let body = Bytes::from_request(request, state).await.map_err(|rejection| {
             let status = rejection.status();
             let code = if status == StatusCode::PAYLOAD_TOO_LARGE { "body_too_large" } else { "bad_body" };
-            ApiError::new(status, code, rejection.body_text()).hint("send less at once")
+            ApiError::new(status, code, rejection.body_text()).hint("send a smaller request")
         })?;
-        // A list in the order of the fields would be taken as well, and nobody means that.
+        // serde would also accept an array in field order, which is never intended.
         if body.trim_ascii_start().starts_with(b"[") {
-            return Err(bad_body("the body is a list: expected an object"));
+            return Err(bad_body("the body is an array: expected an object"));
         }
         check_value_count(&body)?;
         match axum::Json::from_bytes(&body) {
             Ok(axum::Json(value)) => Ok(Self(value)),
-            // The client's mistake: always 400, whether the form or the content is wrong.
+            // A client error: always 400, whether the syntax or the content is wrong.
             Err(rejection) => Err(bad_body(&rejection.body_text())),
         }
     }
@@ -94,7 +94,7 @@ pub fn check_value_count(body: &[u8]) -> Result<(), ApiError> {
     if !has_too_many_values(body) {
         return Ok(());
     }
-    let message = format!("the body has more than {VALUES_MAX} JSON values, the limit");
+    let message = format!("the body exceeds the limit of {VALUES_MAX} JSON values");
     Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, "body_too_large", message).hint("split the request"))
 }
 

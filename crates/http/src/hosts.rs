@@ -1,6 +1,5 @@
-//! The names that the node answers to. A web page of another site can make its own name resolve to this
-//! node's address (DNS rebinding), and could then read answers as its own. The name in its requests gives it
-//! away.
+//! Host header validation, against DNS rebinding. Another site can make its own name resolve to this node's address,
+//! and could then read responses as same-origin. The host name in its requests reveals that.
 
 use std::net::IpAddr;
 
@@ -10,24 +9,28 @@ use axum::http::{HeaderMap, StatusCode, Uri, header};
 use crate::access::Caller;
 use crate::error::ApiError;
 
-/// The names that requests may be for, besides addresses and `localhost`.
+/// The allowed host names, in addition to IP addresses and `localhost`.
 #[derive(Clone, Debug, Default)]
 pub struct Hosts {
     names: Vec<String>,
 }
 
 impl Hosts {
-    /// These names, without ports; `*` stands for every name.
+    /// Allows these names, given without ports; `*` allows all.
     pub fn new(names: impl IntoIterator<Item = String>) -> Self {
         Self {
             names: names.into_iter().map(|name| name.trim_end_matches('.').to_ascii_lowercase()).collect(),
         }
     }
 
-    /// Refuses a request for another name. Where the node listens on a network, names that only that network
-    /// can have are its own as well: containers know it by them. Two kinds of requests always pass. One is a
-    /// request without a name, because browsers always send one. The other is a request for health or metrics:
-    /// orchestrators and Prometheus use any name for the node, and these answers contain no data.
+    /// Rejects a request for a host name that is not allowed.
+    ///
+    /// On a non-loopback listener, private names are allowed too, since containers use them. Two kinds of requests
+    /// always pass:
+    ///
+    /// - Requests without a host name, because browsers always send one.
+    /// - Health and metrics requests: orchestrators and Prometheus use arbitrary names, and these responses contain no
+    ///   data.
     pub(crate) fn check(&self, request: &Request) -> Result<(), ApiError> {
         let path = request.uri().path();
         if path == "/metrics" || path.starts_with("/health/") {
@@ -40,9 +43,9 @@ impl Hosts {
         if self.knows(name) || is_on_a_network && is_private(name) {
             return Ok(());
         }
-        let message = format!("this node is not known as {name:?}");
+        let message = format!("the host name {name:?} is not allowed for this node");
         Err(ApiError::new(StatusCode::MISDIRECTED_REQUEST, "unknown_host", message)
-            .hint("ask for it by its address, or start it with that name in http.hosts"))
+            .hint("use the node's IP address, or start it with that name in http.hosts"))
     }
 
     fn knows(&self, name: &str) -> bool {
@@ -55,8 +58,8 @@ impl Hosts {
     }
 }
 
-/// Whether nobody can have this name in the public DNS, from which other sites get theirs: that of a machine, or
-/// of a service of Docker Compose or Kubernetes.
+/// Returns whether a name cannot exist in the public DNS, where other sites get theirs: a machine name, or a Docker
+/// Compose or Kubernetes service.
 fn is_private(name: &str) -> bool {
     const OWN: [&str; 3] = ["svc", "local", "internal"];
     let name = name.trim_end_matches('.').to_ascii_lowercase();
@@ -65,7 +68,7 @@ fn is_private(name: &str) -> bool {
     is_name && !name.is_empty() && last.is_none_or(|last| OWN.contains(&last))
 }
 
-/// The authority that a request is for: HOST or HOST:PORT.
+/// Returns the request's authority: HOST or HOST:PORT.
 pub(crate) fn host_of<'a>(uri: &'a Uri, headers: &'a HeaderMap) -> Result<Option<&'a str>, ApiError> {
     let bad = |message: &str| ApiError::new(StatusCode::BAD_REQUEST, "bad_host", message);
     if let Some(authority) = uri.authority() {
@@ -74,14 +77,14 @@ pub(crate) fn host_of<'a>(uri: &'a Uri, headers: &'a HeaderMap) -> Result<Option
     let mut values = headers.get_all(header::HOST).iter();
     let Some(value) = values.next() else { return Ok(None) };
     if values.next().is_some() {
-        return Err(bad("the request has several Host headers"));
+        return Err(bad("the request has multiple Host headers"));
     }
-    value.to_str().map(Some).map_err(|_| bad("the Host header is no text"))
+    value.to_str().map(Some).map_err(|_| bad("the Host header is not valid text"))
 }
 
 fn without_port(host: &str) -> &str {
     match host.rsplit_once(':') {
-        // In [::1] the last colon is the address's.
+        // In [::1], the last colon is part of the address.
         Some((name, port)) if !port.contains(']') => name,
         _ => host,
     }

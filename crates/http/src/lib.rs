@@ -1,24 +1,24 @@
-//! HTTP: the common part of all routes of a node, and the routes about the node itself.
+//! The HTTP framework shared by all routes of a node, and the routes about the node itself.
 //!
-//! - Routes that belong together are in one [`Routes`]. Each has an [`Operation`], which describes it, and a
-//!   handler. The limits and the OpenAPI document (`GET /v1/openapi.json`) come from the same operations.
-//! - All errors have one form ([`ErrorBody`]): a code for programs, a message and a hint for people.
-//! - `door.rs` checks every request first: limits, the names of the node (`hosts.rs`), web pages of other
-//!   sites (`cors.rs`), and whoever asks ([`Guard`]). What changes state is recorded there ([`Recorder`]).
+//! - Related routes form one [`Routes`]. Each has an [`Operation`], which describes it, and a handler. The limits and
+//!   the OpenAPI document (`GET /v1/openapi.json`) are derived from the same operations.
+//! - All errors have one format ([`ErrorBody`]): a machine-readable code, a message and a hint.
+//! - `middleware.rs` checks every request first: limits, host names (`hosts.rs`), CORS (`cors.rs`), and authentication
+//!   and authorization ([`Guard`]). It also audits state changes ([`Recorder`]).
 //!
-//! | route | answer |
+//! | route | response |
 //! |---|---|
 //! | `GET /health/live` | 200 while the process runs |
 //! | `GET /health/ready` | 200 while every request can be served, else 503 with the reason |
 //! | `GET /health/in-sync` | 200 while the node is ready and its replicas and metadata are in sync, else 503 |
-//! | `GET /metrics` | every metric, as OpenMetrics or Prometheus text |
-//! | `GET /v1/cluster/status` | the node's view of the cluster, and the problems in it |
-//! | `GET /v1/cluster/lag` | the followers' lag; `topic=NAME`, `all=true`, `limit=N` |
+//! | `GET /metrics` | all metrics, as OpenMetrics or Prometheus text |
+//! | `GET /v1/cluster/status` | the node's view of the cluster, and its problems |
+//! | `GET /v1/cluster/lag` | follower lag; `topic=NAME`, `all=true`, `limit=N` |
 //! | `GET /v1/cluster/safe-to-stop` | 200 if the node, or `node=ID`, is safe to stop, else 409 with the reasons |
 //! | `GET /v1/cluster/balance` | the background balancer's plan, on the metadata leader |
-//! | `POST /v1/cluster/promote` | makes the node the only voter, or shows the effect; 409 if it can't |
+//! | `POST /v1/cluster/promote` | makes the node the only voter, or previews that; 409 if it cannot |
 //! | `GET /v1/openapi.json` | all routes, as an OpenAPI document |
-//! | `GET /` | the same in short |
+//! | `GET /` | a short index of the routes |
 
 mod access;
 mod asker;
@@ -73,32 +73,32 @@ pub use routes::Routes;
 pub use sign_in::{Credentials, SignIn};
 pub use slots::{NoSlot, Slot, Slots};
 
-/// The client id of requests over HTTP, for quotas and logs.
+/// The client id of HTTP requests, for quotas and logs.
 pub const CLIENT_ID: &str = "chronik-http";
 
 #[derive(Clone, Serialize, JsonSchema)]
 struct Index {
     name: &'static str,
     version: &'static str,
-    /// What can be asked for: the method and the path of each.
+    /// The method and path of each route.
     routes: Vec<String>,
 }
 
-/// What the node tells of its routes: the document and the index.
+/// The API description: the OpenAPI document and the index.
 struct Description {
     tags: Vec<Tag>,
     /// The OpenAPI document as JSON. It is large and needs no authentication, so all responses share it.
     document: OnceLock<bytes::Bytes>,
-    /// Where people are sent.
+    /// The path that browsers are redirected to.
     console: Option<&'static str>,
 }
 
-/// The routes of `node`, and those of other parts of it.
+/// Builds the router from the node's own routes and `others`.
 pub fn router(node: Arc<dyn NodeStatus>, options: Options, others: Vec<Routes>) -> Router {
     let options = Arc::new(options);
     let mut parts = vec![node::observability(node.clone()), node::cluster(node)];
     parts.extend(others);
-    // The description describes itself as well.
+    // The description includes its own routes.
     let own = description_routes();
     let tags = parts.iter().map(Routes::as_tag).chain([own.as_tag()]);
     let tags = tags.filter(|tag| !tag.operations.is_empty()).collect();
@@ -140,22 +140,20 @@ impl Description {
 }
 
 fn description_routes() -> Routes<Arc<Description>> {
-    Routes::new("description", "What is served")
+    Routes::new("description", "API description")
         .add(
-            Operation::get("/", "index", "What is served, in short")
-                .for_everybody()
-                .answers::<Index>("Every route"),
+            Operation::get("/", "index", "Lists the routes").for_everybody().answers::<Index>("All routes"),
             index,
         )
         .add(
-            Operation::get("/v1/openapi.json", "openapi", "What is served, as an OpenAPI document")
+            Operation::get("/v1/openapi.json", "openapi", "Returns the OpenAPI document")
                 .for_everybody()
                 .answers::<Document>("This document"),
             openapi,
         )
 }
 
-/// Browsers are sent to the console, where there is one. Programs don't ask for HTML.
+/// Serves the index. Browsers, which accept HTML, are redirected to the console if there is one.
 async fn index(State(description): State<Arc<Description>>, headers: HeaderMap) -> Response {
     let accepted = headers.get(header::ACCEPT).and_then(|accepted| accepted.to_str().ok());
     let is_browser = accepted.is_some_and(|accepted| accepted.contains("text/html"));
@@ -173,11 +171,11 @@ async fn openapi(State(description): State<Arc<Description>>) -> Response {
 
 async fn not_found(uri: Uri) -> ApiError {
     let path: String = uri.path().chars().take(200).collect();
-    ApiError::new(StatusCode::NOT_FOUND, "not_found", format!("there is nothing at {path}")).hint(SEE)
+    ApiError::new(StatusCode::NOT_FOUND, "not_found", format!("no route matches {path}")).hint(SEE)
 }
 
 async fn method_not_allowed(method: Method, uri: Uri) -> ApiError {
     let path: String = uri.path().chars().take(200).collect();
-    let message = format!("{path} does not take {method}");
+    let message = format!("{path} does not support {method}");
     ApiError::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", message).hint(SEE)
 }

@@ -1,7 +1,7 @@
-//! Middleware that limits what one principal takes: its requests in progress, and the bytes that it reads.
+//! Middleware that limits each principal's concurrent requests and read throughput.
 //!
-//! Most routes read records with Fetch requests, which the broker charges to `consumer_byte_rate`. Search and the
-//! record reads beside it read the log directly, so their responses are charged here.
+//! Most routes read records with Fetch requests, which the broker charges to `consumer_byte_rate`. Search and its
+//! record reads access the log directly, so their responses are charged here.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,10 +24,10 @@ pub trait ReadQuota {
     /// Charges bytes, and returns the throttle time.
     fn charge_read(&self, bytes: u64) -> Duration;
 
-    /// The most bytes that the quota allows in one response.
+    /// Returns the maximum bytes that the quota allows in one response.
     fn read_bytes_max(&self) -> usize;
 
-    /// The time that a read has, throttling included (`http.request.timeout.ms`).
+    /// Returns the read timeout, including throttling (`http.request.timeout.ms`).
     fn read_time_limit(&self) -> Duration;
 }
 
@@ -54,7 +54,8 @@ pub(crate) async fn serve(State(need): State<Need>, mut request: Request, next: 
     let slot = match asker.rights.request_slot() {
         Ok(slot) => Arc::new(slot),
         Err(NoSlot::Principal(max) | NoSlot::Total(max)) => {
-            let message = format!("{} has {max} HTTP requests in progress, the limit", asker.principal);
+            let message =
+                format!("{} has reached the limit of {max} concurrent HTTP requests", asker.principal);
             return ApiError::new(StatusCode::TOO_MANY_REQUESTS, "too_many_requests", message)
                 .hint("close event streams, send fewer requests at once, or raise http.max.requests.per.principal")
                 .into_response();
@@ -93,7 +94,7 @@ async fn throttle(time: Duration) {
 
 fn quota_exceeded(asker: &Asker, owed: Duration) -> Response {
     let seconds = owed.as_secs().saturating_add(1);
-    let message = format!("{} has read more than its quota consumer_byte_rate allows", asker.principal);
+    let message = format!("{} has exceeded its consumer_byte_rate quota", asker.principal);
     let error = ApiError::new(StatusCode::TOO_MANY_REQUESTS, "quota_exceeded", message)
         .hint(format!("retry in {seconds} s, or raise the quota"));
     ([(header::RETRY_AFTER, seconds.to_string())], error).into_response()

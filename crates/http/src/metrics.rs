@@ -1,4 +1,4 @@
-//! The page of metrics, in the format that is asked for.
+//! Serves the metrics in the requested format.
 
 use axum::extract::State;
 use axum::http::{HeaderMap, header};
@@ -25,7 +25,7 @@ pub(crate) async fn metrics(State(node): State<Node>, headers: HeaderMap) -> Res
     Ok(([(header::CONTENT_TYPE, media_type), (header::VARY, "accept")], text.await?).into_response())
 }
 
-/// Whether the Accept headers prefer OpenMetrics to plain text. Only clients that name it get it.
+/// Returns whether the Accept headers prefer OpenMetrics to plain text. Only clients that name it explicitly get it.
 fn wants_open_metrics<'a>(accepted: impl Iterator<Item = &'a str>) -> bool {
     let (mut open, mut plain) = (0.0f32, 0.0f32);
     for range in accepted.flat_map(|value| value.split(',')) {

@@ -22,50 +22,50 @@ use crate::metrics;
 use crate::operation::{JSON, Operation};
 use crate::routes::Routes;
 
-/// The most partitions that a report of lag lists, whatever is asked for.
+/// The hard limit on the partitions in a lag report.
 const LIMIT_MAX: usize = 100_000;
 
-/// What the routes show.
+/// The node state that the routes expose.
 pub trait NodeStatus: Send + Sync + 'static {
-    /// Why the node doesn't serve everything; `None` when it does.
+    /// Returns why the node is not ready, or `None` if it is.
     fn not_ready(&self) -> Option<String>;
 
-    /// Why the node's replicas or metadata are not in sync; `None` when they are.
+    /// Returns why the node's replicas or metadata are not in sync, or `None` if they are.
     fn not_in_sync(&self) -> BoxFuture<Option<String>>;
 
-    /// Whether a node, by default this one, is safe to stop.
+    /// Checks whether a node, by default this one, is safe to stop.
     fn check_stop(&self, node: Option<NodeId>) -> BoxFuture<StopCheck>;
 
-    /// Every metric, as OpenMetrics text.
+    /// Returns all metrics as OpenMetrics text.
     fn metrics(&self) -> String;
 
-    /// What the node knows of its cluster.
+    /// Returns the node's view of the cluster.
     fn cluster_status(&self) -> ClusterStatus;
 
-    /// How far the followers are behind on the partitions that this node leads, for one topic or for all. Has
-    /// the partitions with a lag, or with `all` every one, and at most `limit` of them.
+    /// Returns the follower lag of the partitions that this node leads, for one topic or all. Lists at most `limit`
+    /// partitions: those with lag, or all of them with `all`.
     fn lag(&self, topic: Option<&str>, all: bool, limit: usize) -> LagReport;
 
-    /// The state and the plan of the background balancer.
+    /// Returns the state and the plan of the background balancer.
     fn balance(&self) -> BalanceReport;
 
-    /// Makes the node the only voter, or says what that would do.
+    /// Makes the node the only voter, or previews the effect.
     fn promote(&self, request: PromoteRequest) -> BoxFuture<Result<PromoteAnswer, Refusal>>;
 }
 
-/// The node, as handlers have it.
+/// The handlers' reference to the node.
 pub(crate) type Node = Arc<dyn NodeStatus>;
 
 #[derive(Serialize, JsonSchema)]
 struct Health {
     /// `live`, `ready`, `not ready`, `in sync` or `not in sync`.
     status: &'static str,
-    /// Why the node doesn't serve everything.
+    /// Why the check failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<String>,
 }
 
-/// The parameters of a request for lag.
+/// The parameters of a lag request.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct LagQuery {
@@ -81,35 +81,39 @@ struct StopQuery {
     node: Option<NodeId>,
 }
 
-/// Health and metrics.
+/// Returns the health and metrics routes.
 pub(crate) fn observability(node: Node) -> Routes {
     Routes::new("observability", "Health and metrics")
         .add(
-            Operation::get("/health/live", "health_live", "Whether the process runs")
+            Operation::get("/health/live", "health_live", "Liveness check")
                 .for_everybody()
-                .answers::<Health>("It runs"),
+                .answers::<Health>("The process is running"),
             live,
         )
         .add(
-            Operation::get("/health/ready", "health_ready", "Whether every request can be served")
+            Operation::get("/health/ready", "health_ready", "Readiness check")
                 .for_everybody()
-                .answers::<Health>("It serves everything")
-                .answers_with::<Health>(503, JSON, "It doesn't, and says why"),
+                .answers::<Health>("The node can serve all requests")
+                .answers_with::<Health>(503, JSON, "The node is not ready; the body has the reason"),
             ready,
         )
         .add(
             Operation::get(
                 "/health/in-sync",
                 "health_in_sync",
-                "Whether the node's replicas and metadata are in sync",
+                "Checks whether the node's replicas and metadata are in sync",
             )
             .for_everybody()
-            .answers::<Health>("It is ready and in sync")
-            .answers_with::<Health>(503, JSON, "It is not, and says why"),
+            .answers::<Health>("The node is ready and in sync")
+            .answers_with::<Health>(
+                503,
+                JSON,
+                "The node is not in sync; the body has the reason",
+            ),
             in_sync,
         )
         .add(
-            Operation::get("/metrics", "metrics", "Every metric")
+            Operation::get("/metrics", "metrics", "Returns all metrics")
                 .answers_as::<String>("text/plain", "The metrics")
                 .answers_as::<String>("application/openmetrics-text", "The metrics"),
             metrics::metrics,
@@ -117,54 +121,62 @@ pub(crate) fn observability(node: Node) -> Routes {
         .with_state(node)
 }
 
-/// What the node knows of its cluster.
+/// Returns the cluster status and administration routes.
 pub(crate) fn cluster(node: Node) -> Routes {
-    Routes::new("cluster", "What the node knows of its cluster, and changes of it")
+    Routes::new("cluster", "Cluster status and administration")
         .add(
-            Operation::get("/v1/cluster/status", "cluster_status", "What the node knows of the cluster")
-                .answers::<ClusterStatus>("Nodes, partitions that are not as they should be, and what is wrong"),
+            Operation::get("/v1/cluster/status", "cluster_status", "Returns the node's view of the cluster")
+                .answers::<ClusterStatus>("Nodes, unhealthy partitions, and problems"),
             status,
         )
         .add(
             Operation::get(
                 "/v1/cluster/lag",
                 "cluster_lag",
-                "How far the followers of what the node leads are behind",
+                "Returns the follower lag of the partitions that this node leads",
             )
             .query::<String>("topic", "Only this topic")
-            .query::<bool>("all", "Also the partitions without a lag")
-            .query::<u64>("limit", "Partitions at most: 1,000 by default, 100,000 whatever is asked for")
+            .query::<bool>("all", "Include partitions without lag")
+            .query::<u64>("limit", "The maximum number of partitions: 1,000 by default, capped at 100,000")
             .answers::<LagReport>("The lag of each follower, and of each partition"),
             lag,
         )
         .add(
-            Operation::get("/v1/cluster/safe-to-stop", "cluster_safe_to_stop", "Whether a node is safe to stop")
-                .query::<NodeId>("node", "The node's id; by default the node that responds")
-                .answers::<StopCheck>("Every partition and the metadata quorum stay available without it")
-                .refuses(409, "It is not safe, or that can't be determined"),
+            Operation::get(
+                "/v1/cluster/safe-to-stop",
+                "cluster_safe_to_stop",
+                "Checks whether a node is safe to stop",
+            )
+            .query::<NodeId>("node", "The node's id; by default the node that responds")
+            .answers::<StopCheck>("Every partition and the metadata quorum stay available without it")
+            .refuses(409, "The node is not safe to stop, or safety cannot be determined"),
             safe_to_stop,
         )
         .add(
-            Operation::get("/v1/cluster/balance", "cluster_balance", "The state and the plan of the background balancer")
-                .answers::<BalanceReport>("The plan with its reasons, if this node is the metadata leader"),
+            Operation::get(
+                "/v1/cluster/balance",
+                "cluster_balance",
+                "Returns the state and the plan of the background balancer",
+            )
+            .answers::<BalanceReport>("The plan with its reasons, if this node is the metadata leader"),
             balance,
         )
         .add(
             Operation::post(
                 "/v1/cluster/promote",
                 "cluster_promote",
-                "The node goes on as the only voter of the metadata, or says what that would do",
+                "Promotes the node to the only voter of the metadata quorum, or previews the effect",
             )
-            .body::<PromoteRequest>("Without `voters_are_gone` nothing is done")
-            .answers::<PromoteAnswer>("What was done, or would be")
-            .refuses(409, "The node can't")
+            .body::<PromoteRequest>("Without `voters_are_gone`, this is a dry run")
+            .answers::<PromoteAnswer>("The result, or the preview")
+            .refuses(409, "The node cannot be promoted")
             .writes(),
             promote,
         )
         .with_state(node)
 }
 
-/// Runs work that may take milliseconds on a thread where it doesn't delay other requests.
+/// Runs work that may take milliseconds on a blocking thread, so that it does not delay other requests.
 pub(crate) async fn on_own_thread<T: Send + 'static>(
     node: Node,
     work: impl FnOnce(&dyn NodeStatus) -> T + Send + 'static,
@@ -228,7 +240,10 @@ async fn promote(
             .hint(format!("see {}", refusal.see))
     })?;
     let what = if answer.done {
-        What::This(format!("node {} votes alone, without {:?}", answer.node_id, answer.former_voters))
+        What::This(format!(
+            "promoted node {} to the only voter, removing {:?}",
+            answer.node_id, answer.former_voters
+        ))
     } else {
         What::Nothing
     };

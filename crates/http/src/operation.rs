@@ -1,4 +1,4 @@
-//! The description of a route: for its limits, and for the OpenAPI document.
+//! Route descriptions, which drive the limits and the OpenAPI document.
 
 use std::time::Duration;
 
@@ -9,20 +9,20 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use crate::access::Need;
 use crate::error::{ApiError, numbered};
 
-/// The type of most bodies.
+/// The media type of most bodies.
 pub(crate) const JSON: &str = "application/json";
 
-/// Makes the schema of a type.
+/// Generates the schema of a type.
 pub(crate) type SchemaOf = fn(&mut SchemaGenerator) -> Schema;
 
-/// Makes the answer to a request for this address that is refused.
+/// Renders the error response for a rejected request to a URI.
 pub type Refuse = fn(&ApiError, &Uri) -> Response;
 
 fn schema_of<T: JsonSchema>(generator: &mut SchemaGenerator) -> Schema {
     generator.subschema_for::<T>()
 }
 
-/// A parameter of the path or the query.
+/// A path or query parameter.
 #[derive(Clone, Debug)]
 pub(crate) struct Parameter {
     pub(crate) name: &'static str,
@@ -33,7 +33,7 @@ pub(crate) struct Parameter {
     pub(crate) schema: SchemaOf,
 }
 
-/// A body that is sent or answered.
+/// A request or response body.
 #[derive(Clone, Debug)]
 pub(crate) struct Content {
     pub(crate) media_type: &'static str,
@@ -41,7 +41,7 @@ pub(crate) struct Content {
     pub(crate) schema: SchemaOf,
 }
 
-/// One method of one path.
+/// One method on one path.
 #[derive(Clone, Debug)]
 pub struct Operation {
     pub(crate) method: Method,
@@ -50,22 +50,22 @@ pub struct Operation {
     pub(crate) about: &'static str,
     pub(crate) parameters: Vec<Parameter>,
     pub(crate) bodies: Vec<Content>,
-    /// It is served without a body as well.
+    /// The request body may be omitted.
     pub(crate) body_is_optional: bool,
     pub(crate) answers: Vec<(u16, Content)>,
-    /// Answers without a body.
+    /// Responses without a body.
     pub(crate) empty_answers: Vec<(u16, &'static str)>,
     pub(crate) refusals: Vec<(u16, Option<Content>, &'static str)>,
     pub(crate) writes: bool,
-    /// Whether it is left out of what programs are told.
+    /// Whether the operation is omitted from the API description.
     pub(crate) is_for_people: bool,
-    /// Makes the answer to a request that is refused.
+    /// Renders error responses.
     pub(crate) refuse: Option<Refuse>,
-    /// What it changes is recorded elsewhere.
+    /// The operation's changes are audited elsewhere.
     pub(crate) is_recorded_elsewhere: bool,
-    /// It changes data and not the cluster.
+    /// The operation changes data rather than the cluster.
     pub(crate) is_data: bool,
-    /// Its errors have numbers: see [`NumberedError`](crate::NumberedError).
+    /// The operation's errors have numeric codes: see [`NumberedError`](crate::NumberedError).
     pub(crate) numbers_errors: bool,
     pub(crate) need: Need,
     pub(crate) body_bytes_max: Option<usize>,
@@ -73,18 +73,18 @@ pub struct Operation {
 }
 
 impl Operation {
-    /// An operation that only reads. `path` is in axum's syntax (`/v1/topics/{topic}`), `id` is unique in the
-    /// document, `about` is one line.
+    /// Declares a read-only operation. `path` is in axum's syntax (`/v1/topics/{topic}`), `id` is unique in the
+    /// document, and `about` is a one-line summary.
     pub fn get(path: &'static str, id: &'static str, about: &'static str) -> Self {
         Self::new(Method::GET, path, id, about)
     }
 
-    /// An operation with a body. It may still only read: see [`Operation::writes`].
+    /// Declares an operation with a body. It may still be read-only: see [`Operation::writes`].
     pub fn post(path: &'static str, id: &'static str, about: &'static str) -> Self {
         Self::new(Method::POST, path, id, about)
     }
 
-    /// An operation of another method.
+    /// Declares an operation with any method.
     pub fn new(method: Method, path: &'static str, id: &'static str, about: &'static str) -> Self {
         Self {
             method,
@@ -109,26 +109,26 @@ impl Operation {
         }
     }
 
-    /// It is a page, or a part of one: programs are not told of it, and `refuse` makes the answers to
-    /// requests that are refused.
+    /// Marks the operation as part of a web page: it is omitted from the API description, and `refuse` renders its
+    /// errors.
     #[must_use]
     pub fn for_people(self, refuse: Refuse) -> Self {
         Self { is_for_people: true, refuse: Some(refuse), ..self }
     }
 
-    /// A parameter in the path.
+    /// Adds a path parameter.
     #[must_use]
     pub fn path<T: JsonSchema>(self, name: &'static str, about: &'static str) -> Self {
         self.parameter::<T>(name, "path", true, about)
     }
 
-    /// A parameter of the query that may be left out.
+    /// Adds an optional query parameter.
     #[must_use]
     pub fn query<T: JsonSchema>(self, name: &'static str, about: &'static str) -> Self {
         self.parameter::<T>(name, "query", false, about)
     }
 
-    /// A parameter of the query that must be there.
+    /// Adds a required query parameter.
     #[must_use]
     pub fn query_required<T: JsonSchema>(self, name: &'static str, about: &'static str) -> Self {
         self.parameter::<T>(name, "query", true, about)
@@ -145,39 +145,39 @@ impl Operation {
         self
     }
 
-    /// The body is JSON of this type.
+    /// Declares a JSON request body of this type.
     #[must_use]
     pub fn body<T: JsonSchema>(self, about: &'static str) -> Self {
         self.body_as::<T>(JSON, about)
     }
 
-    /// The body may be of this media type.
+    /// Declares a request body of this media type.
     #[must_use]
     pub fn body_as<T: JsonSchema>(mut self, media_type: &'static str, about: &'static str) -> Self {
         self.bodies.push(Content { media_type, about, schema: schema_of::<T> });
         self
     }
 
-    /// A request without a body is served as well.
+    /// Makes the request body optional.
     #[must_use]
     pub fn body_is_optional(mut self) -> Self {
         self.body_is_optional = true;
         self
     }
 
-    /// It is answered with 200 and JSON of this type.
+    /// Declares a 200 response with JSON of this type.
     #[must_use]
     pub fn answers<T: JsonSchema>(self, about: &'static str) -> Self {
         self.answers_with::<T>(200, JSON, about)
     }
 
-    /// It is answered with 200 and a body of this media type.
+    /// Declares a 200 response of this media type.
     #[must_use]
     pub fn answers_as<T: JsonSchema>(self, media_type: &'static str, about: &'static str) -> Self {
         self.answers_with::<T>(200, media_type, about)
     }
 
-    /// It may answer with this status and a body of this media type. A status may have several types.
+    /// Declares a response with this status and media type. A status may have several media types.
     #[must_use]
     pub fn answers_with<T: JsonSchema>(
         mut self,
@@ -189,22 +189,22 @@ impl Operation {
         self
     }
 
-    /// It may answer with this status and no body.
+    /// Declares a response with this status and no body.
     #[must_use]
     pub fn answers_nothing(mut self, status: u16, about: &'static str) -> Self {
         self.empty_answers.push((status, about));
         self
     }
 
-    /// It may refuse with this status, in the common form of errors. Leave out those that any operation may
-    /// have: 400, 403, 405, 414, 421, 429, 500, 503, and with a body also 413 and 415.
+    /// Declares an error status in the common format. Omit those that any operation may return: 400, 403, 405, 414,
+    /// 421, 429, 500, 503, and with a body also 413 and 415.
     #[must_use]
     pub fn refuses(mut self, status: u16, about: &'static str) -> Self {
         self.refusals.push((status, None, about));
         self
     }
 
-    /// It may refuse with this status and JSON of another form, for clients that expect that.
+    /// Declares an error status with JSON in a different format, for clients that expect it.
     #[must_use]
     pub fn refuses_as<T: JsonSchema>(mut self, status: u16, about: &'static str) -> Self {
         let content = Content { media_type: JSON, about, schema: schema_of::<T> };
@@ -212,7 +212,7 @@ impl Operation {
         self
     }
 
-    /// It changes state: who may ask for it is decided in `access.rs`.
+    /// Marks the operation as state-changing. `access.rs` decides which callers may use it.
     #[must_use]
     pub fn writes(mut self) -> Self {
         self.writes = true;
@@ -220,73 +220,73 @@ impl Operation {
         self
     }
 
-    /// Whoever is served at all may ask for it. Its handler checks what [`Asker`](crate::Asker) may do, or
-    /// asks the cluster in their name.
+    /// Opens the operation to all authenticated callers. Its handler authorizes with the [`Asker`](crate::Asker), or
+    /// calls the cluster on the principal's behalf.
     #[must_use]
     pub fn for_the_served(self) -> Self {
         Self { need: Need::Entry, ..self }
     }
 
-    /// It changes state only by what it asks of the cluster in the name of whoever sent it. So the cluster
-    /// checks and records it.
+    /// Marks the operation as changing state only through cluster requests on the principal's behalf. The cluster
+    /// authorizes and audits those.
     #[must_use]
     pub fn writes_in_their_name(self) -> Self {
         Self { writes: true, is_recorded_elsewhere: true, need: Need::Entry, ..self }
     }
 
-    /// It changes data, as every producer does, and its handler checks what [`Asker`](crate::Asker) may do. So
-    /// it is served by every listener, and only `http.writes = off` refuses it.
+    /// Marks the operation as a data write, like a producer's, which its handler authorizes with the
+    /// [`Asker`](crate::Asker). Every listener serves it, and only `http.writes = off` rejects it.
     #[must_use]
     pub fn writes_data(self) -> Self {
         Self { writes: true, is_data: true, need: Need::Entry, ..self }
     }
 
-    /// What it changes is recorded by the cluster, or is nothing to record, such as records that are written.
+    /// Skips auditing here, because the cluster audits the change, or it needs none (produced records).
     #[must_use]
     pub fn recorded_by_cluster(self) -> Self {
         Self { is_recorded_elsewhere: true, ..self }
     }
 
-    /// All of its errors have the form of [`NumberedError`](crate::NumberedError), for clients that expect that.
+    /// Renders all errors as [`NumberedError`](crate::NumberedError), for clients that expect it.
     #[must_use]
     pub fn numbers_errors(self) -> Self {
         Self { numbers_errors: true, refuse: Some(numbered), ..self }
     }
 
-    /// Whoever asks must be allowed to see the cluster. That is so unless something else is said.
+    /// Requires permission to describe the cluster. This is the default.
     #[must_use]
     pub fn sees_cluster(self) -> Self {
         Self { need: Need::SeeCluster, ..self }
     }
 
-    /// Everybody may ask for it, whoever they are.
+    /// Makes the operation public: no authentication is required.
     #[must_use]
     pub fn for_everybody(self) -> Self {
         Self { need: Need::Nothing, ..self }
     }
 
-    /// It reads the topics that this parameter of the path names: one, or several with commas between them. A
-    /// `*` in a name stands for every topic.
+    /// Requires permission to read the topics in this path parameter, a comma-separated list. A `*` in a name requires
+    /// all topics.
     #[must_use]
     pub fn reads(self, parameter: &'static str) -> Self {
         Self { need: Need::ReadNamed(parameter), ..self }
     }
 
-    /// It may read any topic.
+    /// Requires permission to read all topics.
     #[must_use]
     pub fn reads_all(self) -> Self {
         Self { need: Need::ReadAll, ..self }
     }
 
-    /// The largest body, in bytes, instead of [`Options::body_bytes_max`](crate::Options).
+    /// Overrides the body limit of [`Options::body_bytes_max`](crate::Options), in bytes.
     #[must_use]
     pub fn body_limit(mut self, bytes: usize) -> Self {
         self.body_bytes_max = Some(bytes);
         self
     }
 
-    /// The time limit, instead of [`Options::time_limit`](crate::Options). It includes the arrival of the
-    /// request's body, and ends with the head of the answer.
+    /// Overrides the timeout of [`Options::time_limit`](crate::Options). It includes receiving the request body, and
+    /// ends with the response headers.
     #[must_use]
     pub fn time_limit(mut self, limit: Duration) -> Self {
         self.time_limit = Some(limit);

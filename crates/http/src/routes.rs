@@ -1,5 +1,4 @@
-//! Routes that belong together. Each has its description and its handler in one place, so that they always
-//! match.
+//! Groups of routes. Each route declares its description and its handler together, so that they always match.
 
 use axum::handler::Handler;
 use axum::middleware::{from_fn, from_fn_with_state};
@@ -10,30 +9,30 @@ use crate::document::Tag;
 use crate::limiter;
 use crate::operation::Operation;
 
-/// One operation and what answers it.
+/// An operation and its handler.
 pub(crate) struct Route<S> {
     pub(crate) operation: Operation,
     pub(crate) handler: MethodRouter<S>,
 }
 
-/// Routes that one part of the node serves, over a state of theirs.
+/// The routes of one component, with their shared state.
 pub struct Routes<S = ()> {
     pub(crate) tag: &'static str,
     pub(crate) about: &'static str,
     pub(crate) routes: Vec<Route<S>>,
-    /// Where they are served as well.
+    /// Additional path prefixes.
     pub(crate) prefixes: Vec<&'static str>,
-    /// What their paths may end with: nothing, or also a slash.
+    /// The allowed path suffixes: none, or also a trailing slash.
     pub(crate) ends: &'static [&'static str],
 }
 
 impl<S: Clone + Send + Sync + 'static> Routes<S> {
-    /// Without routes yet. `tag` is their name in the document, `about` their description.
+    /// Creates an empty group. `tag` is its name in the OpenAPI document, and `about` its description.
     pub fn new(tag: &'static str, about: &'static str) -> Self {
         Self { tag, about, routes: Vec::new(), prefixes: Vec::new(), ends: &[""] }
     }
 
-    /// Adds an operation with its handler. A method that axum doesn't know is not served.
+    /// Adds an operation with its handler. A method that axum does not support is not served.
     #[must_use]
     pub fn add<H, T>(mut self, operation: Operation, handler: H) -> Self
     where
@@ -48,20 +47,20 @@ impl<S: Clone + Send + Sync + 'static> Routes<S> {
         self
     }
 
-    /// Serves all of them below this path as well. The document has them once.
+    /// Also serves all routes under this prefix. The document lists them once.
     #[must_use]
     pub fn also_below(mut self, prefix: &'static str) -> Self {
         self.prefixes.push(prefix);
         self
     }
 
-    /// Serves each of them also with a slash at the end of its path. The document has them once.
+    /// Also serves each route with a trailing slash. The document lists them once.
     #[must_use]
     pub fn also_with_slash(self) -> Self {
         Self { ends: &["", "/"], ..self }
     }
 
-    /// What describes them.
+    /// Returns the group's OpenAPI tag.
     pub(crate) fn as_tag(&self) -> Tag {
         let operations = self
             .routes
@@ -73,7 +72,7 @@ impl<S: Clone + Send + Sync + 'static> Routes<S> {
         Tag { name: self.tag, about: self.about, operations }
     }
 
-    /// Hands the handlers their state.
+    /// Binds the handlers to their state.
     pub fn with_state(self, state: S) -> Routes {
         let bind = |route: Route<S>| Route {
             operation: route.operation,

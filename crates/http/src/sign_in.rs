@@ -1,5 +1,5 @@
-//! How browsers sign in: with a user and a password once, and then by a session, which they keep in a cookie.
-//! Scripts can't read it, and browsers don't send it for pages of other sites.
+//! Browser sessions: a user logs in once with a password, and then presents a session cookie. Scripts cannot read the
+//! cookie, and browsers do not send it cross-site.
 
 use std::sync::Arc;
 
@@ -12,12 +12,12 @@ use crate::door::failed;
 use crate::error::ApiError;
 use crate::hosts::host_of;
 
-/// What somebody sends to say who they are.
+/// The credentials in a request.
 #[derive(Clone, Debug, Default)]
 pub struct Credentials {
-    /// The header with a user and a password, or a token.
+    /// The `Authorization` header, with a user name and password, or a token.
     pub authorization: Option<HeaderValue>,
-    /// The session that a browser was given.
+    /// The session id from the cookie.
     pub session: Option<String>,
 }
 
@@ -37,7 +37,7 @@ impl Credentials {
     }
 }
 
-/// Browsers don't tell ports apart where they keep cookies, and several nodes may run on one machine.
+/// Includes the port in the name, because cookies are not isolated by port and several nodes may share a machine.
 fn cookie_name(uri: &Uri, headers: &HeaderMap) -> String {
     let host = host_of(uri, headers).ok().flatten().unwrap_or_default();
     let port = host.rsplit_once(':').map_or("", |(_, port)| port);
@@ -45,7 +45,7 @@ fn cookie_name(uri: &Uri, headers: &HeaderMap) -> String {
     if is_port { format!("chronik-session-{port}") } else { "chronik-session".to_owned() }
 }
 
-/// Lets a handler sign somebody in and out.
+/// Lets a handler start and end sessions.
 pub struct SignIn {
     guard: Arc<dyn Guard>,
     caller: Option<Caller>,
@@ -54,17 +54,17 @@ pub struct SignIn {
 }
 
 impl SignIn {
-    /// The header that gives a browser its session.
+    /// Authenticates a user, and returns the header that sets the session cookie.
     ///
     /// # Errors
-    /// The password is wrong, or there were too many wrong ones.
+    /// Fails if the password is wrong, or after too many failed attempts.
     pub async fn sign_in(&self, user: &str, password: &str) -> Result<HeaderValue, ApiError> {
         let caller = self.caller.clone().ok_or_else(failed)?;
         let session = self.guard.sign_in(caller, user.to_owned(), password.to_owned()).await?;
         self.header(&session, "").ok_or_else(failed)
     }
 
-    /// Ends the session. Returns the header that has the browser forget it.
+    /// Ends the session, and returns the header that clears the cookie.
     pub fn sign_out(&self) -> Option<HeaderValue> {
         if let Some(session) = &self.session {
             self.guard.sign_out(session);

@@ -1,4 +1,4 @@
-//! Counts what the principals of a node hold of a shared resource, so that none of them can use it up.
+//! Tracks each principal's share of a node's resource, so that no principal can exhaust it.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use chronik_access::Principal;
 use tokio::sync::Semaphore;
 
-/// Searches and record reads that run at once for one principal. Its others wait, so they don't queue ahead of
-/// other principals.
+/// The concurrent searches and record reads per principal. Further ones wait, so they don't queue ahead of other
+/// principals.
 const CONCURRENT_READS: usize = 8;
 
 /// The slots of one resource that are taken, in total and by principal.
@@ -33,11 +33,11 @@ struct Share {
 pub enum NoSlot {
     /// All slots are taken.
     Total(usize),
-    /// The principal holds as many as one may.
+    /// The principal has reached its own limit.
     Principal(usize),
 }
 
-/// One slot. Dropping it frees it.
+/// One slot, released on drop.
 pub struct Slot {
     slots: Arc<Slots>,
     principal: Option<Arc<Principal>>,
@@ -77,7 +77,7 @@ impl Slots {
 }
 
 impl Slot {
-    /// The semaphore that limits the concurrent reads of the slot's principal.
+    /// Returns the semaphore that limits the concurrent reads of the slot's principal.
     pub(crate) fn reads(&self) -> Option<Arc<Semaphore>> {
         Some(self.slots.taken().by_principal.get(self.principal.as_ref()?)?.reads.clone())
     }

@@ -1,10 +1,10 @@
 //! Prometheus' text format, version 0.0.4. It is older than OpenMetrics, and differs from it in a few points.
 
-/// Converts a page of OpenMetrics to Prometheus' text format: counters are declared with the name of their
-/// lines, there are no lines for units, and no mark at the end.
+/// Converts OpenMetrics text to Prometheus' text format: counters are declared with their sample name, and there are no
+/// unit lines and no EOF marker.
 pub fn to_prometheus(page: &str) -> String {
     let mut text = String::with_capacity(page.len());
-    // The help comes before the kind, which decides on the name in both lines.
+    // The help line precedes the type, which determines the name in both lines.
     let mut help = None;
     for line in page.lines() {
         match line.strip_prefix("# ").and_then(|comment| comment.split_once(' ')) {

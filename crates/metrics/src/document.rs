@@ -1,21 +1,21 @@
-//! The page that describes the families, made of their declarations.
+//! Generates the metrics reference from the family declarations.
 
 use std::fmt::Write;
 
 use crate::Family;
 
-/// Families that belong together.
+/// A group of related families.
 #[derive(Clone, Copy, Debug)]
 pub struct Section {
-    /// What they are about.
+    /// The section title.
     pub title: &'static str,
-    /// What all of them have in common, as Markdown; may be empty.
+    /// An introduction in Markdown; may be empty.
     pub about: &'static str,
-    /// In the order of the page.
+    /// The families, in display order.
     pub families: &'static [&'static Family],
 }
 
-/// The sections as Markdown, a table each.
+/// Renders the sections as Markdown, with one table each.
 pub fn render_markdown(sections: &[Section]) -> String {
     let mut text = String::new();
     for section in sections {

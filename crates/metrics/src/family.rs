@@ -1,18 +1,18 @@
-//! The name and the meaning of a metric.
+//! Metric family declarations.
 
-/// What the numbers of a family are.
+/// The metric type of a family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Only grows while the process runs.
+    /// Increases monotonically while the process runs.
     Counter,
-    /// As it is now.
+    /// A current value.
     Gauge,
     /// Durations, counted in buckets.
     Histogram,
 }
 
 impl Kind {
-    /// The word that both formats have for it.
+    /// Returns the type name, which both text formats share.
     pub fn word(self) -> &'static str {
         match self {
             Kind::Counter => "counter",
@@ -22,43 +22,43 @@ impl Kind {
     }
 }
 
-/// Metrics of one name, which differ in the values of their labels.
+/// Metrics that share a name and differ in their label values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Family {
-    /// The name: `chronik_`, then the subject, with the unit (`seconds`, `bytes`) as the last word. A
-    /// counter's name is without the `_total` that its lines have.
+    /// The name: `chronik_`, then the subject, with the unit (`seconds`, `bytes`) as the last word. A counter's name
+    /// omits the `_total` suffix of its samples.
     pub name: &'static str,
-    /// What the numbers are.
+    /// The metric type.
     pub kind: Kind,
-    /// What is counted or measured: one sentence without its full stop.
+    /// The help text: one sentence without a full stop.
     pub help: &'static str,
-    /// The names of the labels.
+    /// The label names.
     pub labels: &'static [&'static str],
 }
 
 impl Family {
-    /// A family of counters.
+    /// Declares a counter family.
     pub const fn counter(name: &'static str, help: &'static str, labels: &'static [&'static str]) -> Self {
         Self { name, kind: Kind::Counter, help, labels }
     }
 
-    /// A family of gauges.
+    /// Declares a gauge family.
     pub const fn gauge(name: &'static str, help: &'static str, labels: &'static [&'static str]) -> Self {
         Self { name, kind: Kind::Gauge, help, labels }
     }
 
-    /// A family of histograms.
+    /// Declares a histogram family.
     pub const fn histogram(name: &'static str, help: &'static str, labels: &'static [&'static str]) -> Self {
         Self { name, kind: Kind::Histogram, help, labels }
     }
 
-    /// The unit, where the name says one.
+    /// Returns the unit, if the name ends with one.
     pub fn unit(&self) -> Option<&'static str> {
         let word = self.name.rsplit('_').next()?;
         ["seconds", "bytes"].into_iter().find(|unit| *unit == word)
     }
 
-    /// The name of its lines, as queries have it.
+    /// Returns the sample name, as used in queries.
     pub fn line_name(&self) -> String {
         match self.kind {
             Kind::Counter => format!("{}_total", self.name),

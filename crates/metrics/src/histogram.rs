@@ -1,18 +1,18 @@
-//! Counts durations in buckets, for places that many threads pass often: two atomic additions each, no lock.
+//! A lock-free duration histogram for hot, multi-threaded paths. An observation costs two atomic additions.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::striped::Striped;
 
-/// The first bucket holds what takes up to 2^7 µs (128 µs).
+/// The upper bound of the first bucket is 2^7 µs (128 µs).
 const FIRST_POWER: u32 = 7;
 
-/// The last bucket with a bound holds what takes up to 2^25 µs (34 s).
+/// The last finite bound is 2^25 µs (34 s).
 const LAST_POWER: u32 = 25;
 
 const BUCKETS: usize = (LAST_POWER - FIRST_POWER + 2) as usize;
 
-/// How often something took how long. Buckets double, from 128 µs to 34 s.
+/// A histogram of durations. Bucket bounds double, from 128 µs to 34 s.
 #[derive(Debug, Default)]
 pub struct Histogram(Striped<Buckets>);
 
@@ -23,7 +23,7 @@ struct Buckets {
 }
 
 impl Histogram {
-    /// Counts a duration in microseconds.
+    /// Records a duration in microseconds.
     pub fn observe_us(&self, duration_us: u64) {
         // Bounds are inclusive: 128 µs is still in the first bucket.
         let power = u64::BITS - duration_us.saturating_sub(1).leading_zeros();
@@ -35,7 +35,7 @@ impl Histogram {
         own.sum_us.fetch_add(duration_us, Ordering::Relaxed);
     }
 
-    /// The buckets as (bound in seconds, number of durations up to it). The last bound is infinite.
+    /// Returns the buckets as (upper bound in seconds, cumulative count). The last bound is infinite.
     pub(crate) fn buckets(&self) -> impl Iterator<Item = (f64, u64)> + '_ {
         let mut sum = 0;
         (0..BUCKETS).zip(FIRST_POWER..).map(move |(at, power)| {
@@ -46,17 +46,17 @@ impl Histogram {
         })
     }
 
-    /// All durations together, in seconds.
+    /// Returns the sum of all durations, in seconds.
     pub(crate) fn sum(&self) -> f64 {
         self.sum_us() as f64 / 1e6
     }
 
-    /// All durations together, in microseconds.
+    /// Returns the sum of all durations, in microseconds.
     pub fn sum_us(&self) -> u64 {
         self.0.all().map(|buckets| buckets.sum_us.load(Ordering::Relaxed)).sum()
     }
 
-    /// How many durations were counted.
+    /// Returns the number of observations.
     pub fn count(&self) -> u64 {
         self.0.all().flat_map(|buckets| &buckets.counts).map(|count| count.load(Ordering::Relaxed)).sum()
     }

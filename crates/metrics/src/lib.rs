@@ -1,7 +1,7 @@
-//! Metrics. Each [`Family`] is declared once, with its name, kind, labels and meaning. Both the [`Page`] of
-//! metrics and `docs/reference/metrics.md` are made from these declarations, so they always match.
+//! Metrics. Each [`Family`] is declared once, with its name, type, labels and help. Both the exposition ([`Page`]) and
+//! `docs/reference/metrics.md` are generated from these declarations, so they always match.
 //!
-//! A page is OpenMetrics text. [`to_prometheus`] converts it to Prometheus' older text format.
+//! The exposition is OpenMetrics text. [`to_prometheus`] converts it to Prometheus' older text format.
 
 mod classic;
 mod document;

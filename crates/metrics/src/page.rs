@@ -1,4 +1,4 @@
-//! Metrics as OpenMetrics text, family by family.
+//! Writes metrics as OpenMetrics text, one family at a time.
 
 use std::fmt::{Display, Write};
 
@@ -7,27 +7,27 @@ use prometheus_client::registry::{Metric, Registry, Unit};
 
 use crate::{Family, Histogram, Kind};
 
-/// A text that grows by families. Each may be written once.
+/// An OpenMetrics exposition under construction. Each family may be written once.
 #[derive(Debug, Default)]
 pub struct Page {
     text: String,
 }
 
 impl Page {
-    /// An empty page.
+    /// Creates an empty exposition.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Writes a family of one metric without labels.
+    /// Writes a family with a single, unlabelled metric.
     pub fn value(&mut self, family: &Family, value: impl Display) {
         self.head(family);
         // Writing to a string can't fail, here and below.
         let _ = writeln!(self.text, "{} {value}", family.line_name());
     }
 
-    /// Writes a family with one metric for each of `lines`: the values of the labels, in the family's order,
-    /// and the number. Without lines, the family is left out.
+    /// Writes a family with one metric per entry of `lines`: the label values, in the family's order, and the value. A
+    /// family without entries is omitted.
     pub fn lines<const N: usize, S: AsRef<str>>(
         &mut self,
         family: &Family,
@@ -79,7 +79,7 @@ impl Page {
         }
     }
 
-    /// Writes a family that `metric`, a handle of the library's, holds.
+    /// Writes a family from `metric`, a handle of the metrics library.
     pub fn metric(&mut self, family: &Family, metric: impl Metric) {
         let mut registry = Registry::default();
         match family.unit() {
@@ -93,7 +93,7 @@ impl Page {
         let _ = encode_registry(&mut self.text, &registry);
     }
 
-    /// The whole text, with the line that ends it.
+    /// Returns the complete text, with its EOF marker.
     pub fn finish(mut self) -> String {
         self.text.push_str("# EOF\n");
         self.text
@@ -122,7 +122,7 @@ impl Page {
         self.text.push('}');
     }
 
-    /// Groups, for one, may be called anything.
+    /// Writes an escaped label. Group ids, for example, may contain any character.
     fn label(&mut self, label: &str, value: &str) {
         let _ = write!(self.text, "{label}=\"");
         for character in value.chars() {

@@ -1,15 +1,15 @@
-//! Sums that all threads add to. A processor that writes to memory which another one has just written first
-//! fetches it from there, so each thread has a place of its own, as long as there are enough.
+//! Striped counters. Writing to a cache line that another CPU has just written is slow, so each thread gets its own
+//! stripe while there are enough.
 
 use std::num::NonZero;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::thread::available_parallelism;
 
-/// No more places than this for one sum.
+/// The maximum number of stripes per counter.
 const PLACES_MAX: usize = 16;
 
-/// The number of places, a power of two: as many as there are processors, up to [`PLACES_MAX`].
+/// Returns the number of stripes, a power of two: one per CPU, up to [`PLACES_MAX`].
 fn places() -> usize {
     static PLACES: OnceLock<usize> = OnceLock::new();
     *PLACES
@@ -23,12 +23,12 @@ thread_local! {
     };
 }
 
-/// What is written alone: processors fetch memory by two lines of 64 bytes.
+/// Padding against false sharing: CPUs prefetch pairs of 64-byte cache lines.
 #[derive(Debug, Default)]
 #[repr(align(128))]
 struct Alone<T>(T);
 
-/// One `T` for each place, from its first use on.
+/// One `T` per stripe, allocated on first use.
 #[derive(Debug)]
 pub(crate) struct Striped<T>(OnceLock<Box<[Alone<T>]>>);
 
@@ -39,7 +39,7 @@ impl<T> Default for Striped<T> {
 }
 
 impl<T: Default> Striped<T> {
-    /// The one that this thread writes to.
+    /// Returns the current thread's stripe.
     pub(crate) fn own(&self) -> Option<&T> {
         let all = self.0.get_or_init(|| (0..places()).map(|_| Alone::default()).collect());
         all.get(THREAD.with(|thread| thread & (all.len() - 1))).map(|alone| &alone.0)
@@ -47,30 +47,30 @@ impl<T: Default> Striped<T> {
 }
 
 impl<T> Striped<T> {
-    /// All of them.
+    /// Iterates over all stripes.
     pub(crate) fn all(&self) -> impl Iterator<Item = &T> {
         self.0.get().into_iter().flatten().map(|alone| &alone.0)
     }
 }
 
-/// A counter for what all threads do often.
+/// A counter for frequent updates from many threads.
 #[derive(Debug, Default)]
 pub struct BusyCounter(Striped<AtomicU64>);
 
 impl BusyCounter {
-    /// Counts one.
+    /// Adds one.
     pub fn inc(&self) {
         self.inc_by(1);
     }
 
-    /// Counts as many.
+    /// Adds `count`.
     pub fn inc_by(&self, count: u64) {
         if let Some(own) = self.0.own() {
             own.fetch_add(count, Ordering::Relaxed);
         }
     }
 
-    /// What was counted so far.
+    /// Returns the current total.
     pub fn get(&self) -> u64 {
         self.0.all().map(|one| one.load(Ordering::Relaxed)).sum()
     }

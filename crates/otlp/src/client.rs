@@ -1,4 +1,4 @@
-//! Sends the library's requests to the collector: a connection for each, on the node's own runtime.
+//! The exporter's HTTP client: one connection per request, on the node's runtime.
 
 use std::error::Error;
 use std::time::Duration;
@@ -17,21 +17,21 @@ use tokio::runtime::Handle;
 
 use crate::endpoints::Endpoint;
 
-/// How long the collector may take for one request: 10 s.
+/// The timeout of one request to the collector: 10 s.
 const TIME_LIMIT: Duration = Duration::from_secs(10);
 
-/// The largest answer of a collector that is read, in bytes.
+/// The maximum size of a collector's response, in bytes.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
-/// The address can't be that of a collector.
+/// An invalid collector address.
 #[derive(Debug, thiserror::Error)]
-#[error("{from} = {url:?}: expected http://HOST:PORT, such as http://127.0.0.1:4318 (TLS is not spoken)")]
+#[error("{from} = {url:?}: expected http://HOST:PORT, such as http://127.0.0.1:4318 (TLS is not supported)")]
 pub struct BadEndpoint {
     from: &'static str,
     url: String,
 }
 
-/// Sends each request to the address that it names.
+/// Sends each request to the address in its URI.
 #[derive(Clone, Debug)]
 pub(crate) struct Client {
     runtime: Handle,
@@ -43,7 +43,7 @@ impl Client {
     }
 }
 
-/// Whether requests can be sent there.
+/// Validates an endpoint.
 pub(crate) fn check(endpoint: &Endpoint) -> Result<(), BadEndpoint> {
     match endpoint.url.parse::<Uri>() {
         Ok(uri) if address(&uri).is_some() => Ok(()),
@@ -51,7 +51,7 @@ pub(crate) fn check(endpoint: &Endpoint) -> Result<(), BadEndpoint> {
     }
 }
 
-/// Where to connect to, as HOST:PORT.
+/// Returns the address to connect to, as HOST:PORT.
 fn address(uri: &Uri) -> Option<String> {
     let authority = uri.authority().filter(|_| uri.scheme_str() == Some("http"))?;
     Some(format!("{}:{}", authority.host(), authority.port_u16().unwrap_or(80)))
@@ -59,7 +59,7 @@ fn address(uri: &Uri) -> Option<String> {
 
 #[async_trait]
 impl HttpClient for Client {
-    /// The library calls it from threads of its own, where no runtime is.
+    /// The library calls this from its own threads, which have no runtime.
     async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
         let task =
             self.runtime.spawn(async move { tokio::time::timeout(TIME_LIMIT, exchange(request)).await });
@@ -83,7 +83,7 @@ async fn exchange(request: Request<Bytes>) -> Result<Response<Bytes>, HttpError>
         let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await?.to_bytes();
         Ok::<_, Box<dyn Error + Send + Sync>>(Response::from_parts(parts, body))
     };
-    // The connection must be polled until the answer is there. How it ends afterwards doesn't matter.
+    // Poll the connection until the response arrives. How it ends afterwards is irrelevant.
     tokio::pin!(work);
     tokio::pin!(connection);
     tokio::select! {

@@ -1,19 +1,18 @@
-//! Where traces and metrics are sent: `otlp.endpoint`, or the environment variables that all programs with
-//! OpenTelemetry use.
+//! The export endpoints: `otlp.endpoint`, or the standard OpenTelemetry environment variables.
 
-/// The setting of ours.
+/// Chronik's own setting.
 const SETTING: &str = "otlp.endpoint";
 
-/// An address of a collector, and who gave it.
+/// A collector URL, and its source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
-    /// The whole address, such as `http://127.0.0.1:4318/v1/traces`.
+    /// The full URL, such as `http://127.0.0.1:4318/v1/traces`.
     pub url: String,
     /// The setting or the environment variable that it comes from.
     pub from: &'static str,
 }
 
-/// Where to send; `None` for what is not sent.
+/// The endpoint of each signal; `None` if it is not exported.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Endpoints {
     /// For traces.
@@ -23,10 +22,10 @@ pub struct Endpoints {
 }
 
 impl Endpoints {
-    /// The endpoints of `setting` (`otlp.endpoint`), or without it those of OpenTelemetry's variables.
-    /// `variable` looks one up.
+    /// Resolves the endpoints from `setting` (`otlp.endpoint`), or else from OpenTelemetry's variables, which
+    /// `variable` looks up.
     pub fn find(setting: Option<&str>, variable: impl Fn(&str) -> Option<String>) -> Self {
-        // As everywhere, an empty variable counts as not set.
+        // By convention, an empty variable counts as unset.
         let variable = |name: &str| {
             variable(name).map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
         };
@@ -56,7 +55,7 @@ impl Endpoints {
         }
     }
 
-    /// The endpoints that are set.
+    /// Iterates over the configured endpoints.
     pub fn iter(&self) -> impl Iterator<Item = &Endpoint> {
         self.traces.iter().chain(&self.metrics)
     }

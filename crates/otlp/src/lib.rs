@@ -1,9 +1,8 @@
-//! Sends traces of produce requests, and all metrics, to a collector that speaks OTLP over HTTP. Only in
-//! binaries with the feature `otlp`, and only if `otlp.endpoint` or OpenTelemetry's own environment variables
-//! name a collector.
+//! Exports produce request traces and all metrics to a collector, using OTLP over HTTP. Requires the `otlp` feature,
+//! and a collector configured by `otlp.endpoint` or OpenTelemetry's environment variables.
 //!
-//! Requests never wait for this. A trace is made after its request was answered, and a thread of the
-//! library's sends traces and metrics later. If the collector doesn't take them, traces are dropped.
+//! Exporting never blocks requests. A trace is built after its response was sent, and a library thread exports traces
+//! and metrics later. Traces that the collector does not accept are dropped.
 
 mod client;
 mod endpoints;
@@ -24,44 +23,44 @@ use opentelemetry_sdk::trace::{SdkTracer, SdkTracerProvider};
 use client::{BadEndpoint, Client};
 pub use endpoints::{Endpoint, Endpoints};
 
-/// What is sent, and where to.
+/// Exporter options.
 pub struct Options {
-    /// Where to.
+    /// The collector endpoints.
     pub endpoints: Endpoints,
     /// This node's id, for the collector.
     pub node_id: i32,
-    /// Its version.
+    /// The node's version.
     pub version: &'static str,
-    /// How often metrics are sent.
+    /// The export interval for metrics.
     pub metrics_interval: Duration,
-    /// Every family of metrics.
+    /// All metric families.
     pub sections: Vec<Section>,
-    /// The page of metrics as it is now, as OpenMetrics text.
+    /// Returns the current metrics as OpenMetrics text.
     pub page: Box<dyn Fn() -> String + Send + Sync>,
-    /// Where connections to the collector run.
+    /// The runtime for connections to the collector.
     pub runtime: tokio::runtime::Handle,
 }
 
-/// Why nothing can be sent.
+/// Why the exporter cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum OtlpError {
     /// The endpoint is not valid.
     #[error(transparent)]
     Endpoint(#[from] BadEndpoint),
-    /// The library refuses to send.
-    #[error("traces and metrics can't be sent: {0}")]
+    /// The library failed to build an exporter.
+    #[error("cannot export traces and metrics: {0}")]
     Exporter(#[from] ExporterBuildError),
 }
 
-/// Sends until it is dropped or told to stop.
+/// Exports until it is dropped or stopped.
 pub struct Exporter {
     traces: SdkTracerProvider,
     tracer: SdkTracer,
     metrics: SdkMeterProvider,
 }
 
-/// The description of the sender. The environment (`OTEL_SERVICE_NAME`, `OTEL_RESOURCE_ATTRIBUTES`) has
-/// priority over these values.
+/// Builds the OpenTelemetry resource. The environment (`OTEL_SERVICE_NAME`, `OTEL_RESOURCE_ATTRIBUTES`) overrides these
+/// values.
 fn resource(node_id: i32, version: &'static str) -> Resource {
     let said = Resource::builder().build();
     let own = [
@@ -76,10 +75,10 @@ fn resource(node_id: i32, version: &'static str) -> Resource {
 }
 
 impl Exporter {
-    /// Begins to send.
+    /// Starts exporting.
     ///
     /// # Errors
-    /// The endpoint can't be the address of a collector. If no collector is there, that is only logged later.
+    /// Fails if an endpoint is invalid. An unreachable collector is only logged later.
     pub fn start(options: Options) -> Result<Self, OtlpError> {
         let Options { endpoints, node_id, version, metrics_interval, sections, page, runtime } = options;
         endpoints.iter().try_for_each(client::check)?;
@@ -100,8 +99,8 @@ impl Exporter {
         Ok(Self { traces, tracer, metrics })
     }
 
-    /// A produce request of `peer` was answered. It began at this time, and each stage ended after this
-    /// number of microseconds.
+    /// Records the trace of a completed produce request from `peer`, given its start time and the microseconds after
+    /// which each stage ended.
     pub fn produced(
         &self,
         began: SystemTime,
@@ -130,11 +129,11 @@ impl Exporter {
         context.span().end_with_timestamp(at);
     }
 
-    /// Sends what is left, for five seconds at most. Blocks.
+    /// Flushes pending data. Blocks for at most five seconds.
     pub fn stop(&self) {
         for stopped in [self.traces.shutdown(), self.metrics.shutdown()] {
             if let Err(error) = stopped {
-                tracing::warn!("what was left of traces and metrics was not sent: {error}");
+                tracing::warn!(%error, "failed to flush OTLP traces and metrics on shutdown");
             }
         }
     }

@@ -1,5 +1,4 @@
-//! Turns the page of metrics into instruments of the library. Each family becomes one, and is read from the
-//! page when metrics are sent.
+//! Maps each metric family to an OpenTelemetry instrument, whose values are read from the exposition at export time.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -16,13 +15,13 @@ use crate::client::Client;
 use crate::endpoints::Endpoint;
 use crate::reading::{Reading, read};
 
-/// One page serves all instruments that are read within this time: 1 s.
+/// One exposition serves all instruments that are read within this time: 1 s.
 const PAGE_AGE_MAX: Duration = Duration::from_secs(1);
 
-/// The lines of one page, by metric.
+/// The samples of one exposition, by metric name.
 type Page = Arc<HashMap<String, Vec<Reading>>>;
 
-/// What the page said last.
+/// Caches the most recent exposition.
 struct Pages {
     source: Box<dyn Fn() -> String + Send + Sync>,
     last: Mutex<Option<(Instant, Page)>>,
@@ -41,7 +40,7 @@ impl Pages {
         }
     }
 
-    /// Tells the library of every line of that name.
+    /// Reports all samples with this name to the library.
     fn observe(&self, name: &str, observer: &dyn AsyncInstrument<f64>) {
         for reading in self.now().get(name).into_iter().flatten() {
             let labels =
@@ -51,7 +50,7 @@ impl Pages {
     }
 }
 
-/// Begins to send all `sections` each `interval`.
+/// Starts exporting all `sections` every `interval`.
 pub(crate) fn start(
     client: Client,
     endpoint: Option<Endpoint>,
@@ -78,8 +77,8 @@ pub(crate) fn start(
     Ok(provider)
 }
 
-/// Sends only the number and the sum of a histogram: the library can't take buckets that were counted
-/// elsewhere.
+/// Registers a family. A histogram exports only its count and sum, because the library cannot accept pre-aggregated
+/// buckets.
 fn register(meter: &Meter, family: &'static Family, pages: &Arc<Pages>) {
     let add = |is_counter: bool, name: String, line: String| {
         let pages = pages.clone();

@@ -1,15 +1,15 @@
-//! The numbers of a page of metrics.
+//! Parses samples from OpenMetrics text.
 
 use std::collections::HashMap;
 
-/// A number and its labels.
+/// A sample's value and labels.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Reading {
     pub(crate) labels: Vec<(String, String)>,
     pub(crate) value: f64,
 }
 
-/// Every line of a page, by its name. What is no line of metrics is left out.
+/// Returns all samples, by name. Other lines are skipped.
 pub(crate) fn read(page: &str) -> HashMap<String, Vec<Reading>> {
     let mut readings: HashMap<String, Vec<Reading>> = HashMap::new();
     for line in page.lines().filter(|line| !line.starts_with('#')) {
@@ -37,7 +37,7 @@ fn read_line(line: &str) -> Option<(&str, Reading)> {
     Some((name, Reading { labels, value: rest.trim().parse().ok()? }))
 }
 
-/// A label's value up to its closing quotation mark, and what follows that.
+/// Parses a label value up to its closing quote, and returns it with the remaining text.
 fn read_value(text: &str) -> Option<(String, &str)> {
     let mut value = String::new();
     let mut characters = text.char_indices();

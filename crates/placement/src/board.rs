@@ -1,4 +1,4 @@
-//! The state that a plan works on: who has how much, and what a move would do.
+//! The working state of a plan: replica assignments, per-node load, and the effect of moves.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -6,26 +6,26 @@ use chronik_base::NodeId;
 
 use super::{Node, Placement};
 
-/// Partitions with their replicas, and the load of each node that may have some.
+/// Partitions with their replicas, and the load of each node.
 pub struct Board<'a> {
     nodes: &'a [Node],
-    /// The rack of each node that is in one.
+    /// The rack of each node that has one.
     racks: HashMap<NodeId, &'a str>,
     /// The replicas of each partition.
     pub replicas: Vec<Vec<NodeId>>,
-    /// For each node: the partitions that it has.
+    /// The partitions on each node.
     holds: HashMap<NodeId, BTreeSet<usize>>,
     /// Preferred leaderships of each node.
     leads: HashMap<NodeId, usize>,
 }
 
 impl<'a> Board<'a> {
-    /// The state as it is, with every node of which the rack is known.
+    /// Builds the current state. `nodes` are all nodes whose rack is known.
     pub fn new(placements: &[Placement], nodes: &'a [Node]) -> Self {
         Self::of_replicas(placements.iter().map(|placement| placement.replicas.clone()).collect(), nodes)
     }
 
-    /// The same from the replicas of each partition.
+    /// Builds the state from the replicas of each partition.
     pub fn of_replicas(replicas: Vec<Vec<NodeId>>, nodes: &'a [Node]) -> Self {
         let mut board = Self {
             nodes,
@@ -45,33 +45,33 @@ impl<'a> Board<'a> {
         board
     }
 
-    /// The nodes that replicas may be put on.
+    /// Returns the nodes that may receive replicas.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> + use<'a> {
         self.nodes.iter().filter(|node| node.takes_replicas).map(|node| node.id)
     }
 
-    /// Replicas on a node.
+    /// Returns the number of replicas on a node.
     pub fn load(&self, node: NodeId) -> usize {
         self.holds.get(&node).map_or(0, BTreeSet::len)
     }
 
-    /// Partitions whose preferred leader a node is.
+    /// Returns the number of partitions that have this node as their preferred leader.
     pub fn leads(&self, node: NodeId) -> usize {
         self.leads.get(&node).copied().unwrap_or(0)
     }
 
-    /// The partitions on a node, from the one at `start` on.
+    /// Iterates over the partitions on a node, starting at index `start`.
     pub fn held_by(&self, node: NodeId, start: usize) -> impl Iterator<Item = usize> {
         self.holds.get(&node).into_iter().flat_map(move |held| held.range(start..)).copied()
     }
 
-    /// A partition's replicas.
+    /// Returns a partition's replicas.
     pub fn of(&self, partition: usize) -> &[NodeId] {
         self.replicas.get(partition).map_or(&[], Vec::as_slice)
     }
 
-    /// The number of racks that a partition would be in without `from` and with `to`. A node without a rack
-    /// counts as a rack of its own.
+    /// Returns the number of racks that a partition would span without `from` and with `to`. A node without a rack
+    /// counts as its own rack.
     pub fn racks_after(&self, partition: usize, from: Option<NodeId>, to: Option<NodeId>) -> usize {
         let stays = self.of(partition).iter().copied().filter(|id| Some(*id) != from);
         let mut racks: Vec<(Option<&str>, NodeId)> = stays
@@ -86,14 +86,14 @@ impl<'a> Board<'a> {
         racks.len()
     }
 
-    /// True if the replica on `from` may move to `to`: that node has none yet, and the partition doesn't lose
-    /// a rack.
+    /// Returns whether the replica on `from` may move to `to`: that node has no replica yet, and the partition does not
+    /// lose a rack.
     pub fn may_move(&self, partition: usize, from: NodeId, to: NodeId) -> bool {
         !self.of(partition).contains(&to)
             && self.racks_after(partition, Some(from), Some(to)) >= self.racks_after(partition, None, None)
     }
 
-    /// Replaces a replica, in its place.
+    /// Replaces a replica, keeping its position.
     pub fn replace(&mut self, partition: usize, from: NodeId, to: NodeId) {
         let was_first = self.of(partition).first() == Some(&from);
         for id in self.replicas.get_mut(partition).into_iter().flatten() {
@@ -110,7 +110,7 @@ impl<'a> Board<'a> {
         }
     }
 
-    /// Adds a replica behind the others.
+    /// Appends a replica.
     pub fn add(&mut self, partition: usize, to: NodeId) {
         if let Some(replicas) = self.replicas.get_mut(partition) {
             replicas.push(to);
@@ -121,7 +121,7 @@ impl<'a> Board<'a> {
         }
     }
 
-    /// Takes a replica away.
+    /// Removes a replica.
     pub fn remove(&mut self, partition: usize, from: NodeId) {
         let was_first = self.of(partition).first() == Some(&from);
         if let Some(replicas) = self.replicas.get_mut(partition) {
@@ -162,8 +162,8 @@ impl<'a> Board<'a> {
         }
     }
 
-    /// A way to even out the load: from a node with much to a node with little, over several steps. `step`
-    /// finds something that can move from one node to another. Returns the shortest way as (thing, from, to).
+    /// Finds the shortest chain of moves from an overloaded to an underloaded node, as (item, from, to). `step` finds
+    /// an item that can move between two nodes.
     pub fn path<T: Copy>(
         &self,
         start: NodeId,

@@ -1,4 +1,4 @@
-//! Where the replicas of a cluster are, what is moving, and telling it to move some.
+//! Reads a cluster's replica placement and ongoing reassignments, and submits new ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,12 +17,12 @@ use chronik_protocol::messages::list_partition_reassignments::{
 
 use crate::{Move, Node, Placement, PlanError, evacuate, rebalance};
 
-/// What a plan is made from.
+/// The input of a plan.
 #[derive(Clone, Debug, Default)]
 pub struct Cluster {
-    /// All nodes, also those that are down.
+    /// All nodes, including those that are down.
     pub nodes: Vec<Node>,
-    /// Where the replicas are, or are going.
+    /// The current replicas, or the target replicas during a reassignment.
     pub placements: Vec<Placement>,
     /// The nodes that are fenced.
     pub down: Vec<NodeId>,
@@ -30,19 +30,21 @@ pub struct Cluster {
     pub offline: BTreeSet<(String, i32)>,
 }
 
-/// Partitions that are moving, by topic and index.
+/// Ongoing reassignments, by topic and partition index.
 pub type Ongoing = BTreeMap<(String, i32), OngoingPartitionReassignment>;
 
 impl Cluster {
-    /// Reads nodes and replicas: of one topic, or of all.
+    /// Reads the nodes, and the replicas of one topic or of all topics.
     ///
     /// # Errors
-    /// Why they can't be told.
+    /// Fails if a request fails or is rejected.
     pub async fn read(client: &Client, topic: Option<&str>) -> Result<Self, ClientError> {
         let request =
             DescribeClusterRequest { include_fenced_brokers: true, ..DescribeClusterRequest::default() };
         let answer = client.send(To::Any, &request).await?;
-        ClientError::check(answer.error_code, answer.error_message.as_deref(), || "the cluster".to_owned())?;
+        ClientError::check(answer.error_code, answer.error_message.as_deref(), || {
+            "cannot describe the cluster".to_owned()
+        })?;
         let mut nodes: Vec<Node> = answer
             .brokers
             .iter()
@@ -82,19 +84,18 @@ impl Cluster {
         Ok(Self { nodes, placements, down, offline })
     }
 
-    /// The nodes' ids.
+    /// Returns the node ids.
     pub fn ids(&self) -> Vec<NodeId> {
         self.nodes.iter().map(|node| node.id).collect()
     }
 
-    /// True if the node is registered, or was given replicas.
+    /// Returns whether the node is registered or has replicas assigned.
     pub fn knows(&self, node: NodeId) -> bool {
         self.ids().contains(&node)
             || self.placements.iter().any(|placement| placement.replicas.contains(&node))
     }
 
-    /// Moves everything off a node. Replicas on other nodes that are down stay there, as those nodes may come
-    /// back.
+    /// Plans to move all replicas off a node. Replicas on other nodes that are down stay, as those nodes may come back.
     ///
     /// # Errors
     /// [`PlanError::TooFewNodes`], or [`PlanError::NoLeader`] if there is nothing to copy from.
@@ -135,7 +136,7 @@ impl Cluster {
     }
 }
 
-/// A broker that doesn't respond counts as uncordoned. If it is cordoned, the cluster rejects the reassignment.
+/// A broker that does not respond counts as uncordoned. If it is cordoned, the cluster rejects the reassignment.
 async fn is_cordoned(client: &Client, node: NodeId) -> bool {
     let response = client.send(To::Broker(node), &DescribeLogDirsRequest { topics: Some(Vec::new()) }).await;
     response.is_ok_and(|response| {
@@ -156,10 +157,10 @@ pub async fn set_cordoned(client: &Client, node: NodeId, is_cordoned: bool) -> R
     }
 }
 
-/// What is moving now: of these partitions, or all.
+/// Lists the ongoing reassignments of these partitions, or of all.
 ///
 /// # Errors
-/// Why that can't be told.
+/// Fails if the request fails or is rejected.
 pub async fn ongoing(client: &Client, of: Option<&BTreeSet<(String, i32)>>) -> Result<Ongoing, ClientError> {
     let topics = of.map(|partitions| {
         let mut topics: Vec<ListPartitionReassignmentsTopics> = Vec::new();
@@ -176,7 +177,9 @@ pub async fn ongoing(client: &Client, of: Option<&BTreeSet<(String, i32)>>) -> R
     });
     let request = ListPartitionReassignmentsRequest { timeout_ms: 30_000, topics };
     let answer = client.send(To::Controller, &request).await?;
-    ClientError::check(answer.error_code, answer.error_message.as_deref(), || "what is moving".to_owned())?;
+    ClientError::check(answer.error_code, answer.error_message.as_deref(), || {
+        "cannot list reassignments".to_owned()
+    })?;
     let mut ongoing = Ongoing::new();
     for topic in answer.topics {
         for partition in topic.partitions {
@@ -186,15 +189,15 @@ pub async fn ongoing(client: &Client, of: Option<&BTreeSet<(String, i32)>>) -> R
     Ok(ongoing)
 }
 
-/// Sets the target replicas of partitions; `None` cancels a move. Returns what was refused.
+/// Sets the target replicas of partitions; `None` cancels a reassignment. Returns the errors of rejected partitions.
 ///
 /// # Errors
-/// A request failed. Each has up to 10,000 partitions, and the earlier ones were carried out.
+/// Fails if a request fails. Each request has up to 10,000 partitions, and earlier requests remain applied.
 pub async fn alter<'a>(
     client: &Client,
     targets: impl Iterator<Item = (&'a str, i32, Option<&'a [NodeId]>)>,
 ) -> Result<Vec<ClientError>, ClientError> {
-    /// With their replicas, this many stay well within the node's `request.max.elements`.
+    /// With their replicas, this many partitions stay well within the node's `request.max.elements`.
     const PARTITIONS_PER_REQUEST: usize = 10_000;
     let targets: Vec<_> = targets.collect();
     let mut refusals = Vec::new();
@@ -231,7 +234,7 @@ async fn alter_in_one_request(
     let mut refusals = Vec::new();
     for topic in &answer.responses {
         for partition in &topic.partitions {
-            // A move that has ended meanwhile need not be cancelled.
+            // A reassignment that has completed in the meantime need not be cancelled.
             if partition.error_code != ErrorCode::NoReassignmentInProgress.code() {
                 let what = || format!("{}-{}", topic.name, partition.partition_index);
                 let message = partition.error_message.as_deref();

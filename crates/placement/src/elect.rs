@@ -1,30 +1,30 @@
-//! Leaders that are elected by hand.
+//! Manual leader elections.
 
 use chronik_base::ErrorCode;
 use chronik_client::{Client, ClientError};
 use chronik_protocol::messages::elect_leaders::{ElectLeadersRequest, ElectLeadersResponse, TopicPartitions};
 
-/// ElectLeaders names its two elections by these numbers (KIP-460).
+/// The election types of ElectLeaders (KIP-460).
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
 
-/// What became of an election.
+/// The result of an election.
 #[derive(Debug, Default)]
 pub struct Elected {
-    /// Partitions with another leader.
+    /// Partitions whose leader changed.
     pub elected: u64,
-    /// Partitions that had the right one.
+    /// Partitions that needed no election.
     pub not_needed: u64,
     /// Partitions that [`elect_preferred`] skipped, because their preferred leader is not available.
     pub unavailable: u64,
-    /// What was refused.
+    /// The errors of rejected partitions.
     pub refusals: Vec<ClientError>,
 }
 
-/// Gives all partitions back to their preferred leaders, where those are available.
+/// Runs a preferred leader election for all partitions whose preferred leader is available.
 ///
 /// # Errors
-/// Why there is no election.
+/// Fails if the request fails or is rejected.
 pub async fn elect_preferred(client: &Client) -> Result<Elected, ClientError> {
     let mut done = elect(client, false, None).await?;
     let refused = done.refusals.len();
@@ -33,11 +33,11 @@ pub async fn elect_preferred(client: &Client) -> Result<Elected, ClientError> {
     Ok(done)
 }
 
-/// Elects leaders for these partitions, or all: the preferred ones, or where there is none, replicas that
-/// aren't in sync (`unclean`).
+/// Elects leaders for these partitions, or for all: the preferred leaders, or with `unclean`, out-of-sync replicas for
+/// partitions without a leader.
 ///
 /// # Errors
-/// Why there is no election.
+/// Fails if the request fails or is rejected.
 pub async fn elect(
     client: &Client,
     unclean: bool,

@@ -1,4 +1,4 @@
-//! Replicas off some nodes, or onto some nodes only.
+//! Plans to move replicas off some nodes, or onto a given set of nodes.
 
 use std::collections::BTreeSet;
 
@@ -7,9 +7,9 @@ use chronik_base::NodeId;
 use super::board::Board;
 use super::{Move, Node, Placement, PlanError, listed, moves};
 
-/// Moves every replica on a `leaving` node to another node. It prefers racks that the partition is not in
-/// yet, and there the node with the fewest replicas. Other replicas stay. With `replication_factor`,
-/// partitions get that many replicas; else the number stays.
+/// Moves every replica on a `leaving` node to another node, preferring racks that the partition does not span yet, and
+/// then the node with the fewest replicas. Other replicas stay. The replica count is unchanged unless
+/// `replication_factor` is given.
 ///
 /// # Errors
 /// [`PlanError::TooFewNodes`].
@@ -76,7 +76,7 @@ fn shrink(board: &mut Board<'_>, at: usize, wanted: usize, leaving: &impl Fn(Nod
     }
 }
 
-/// The best node for another replica of a partition, or for the one that leaves `from`.
+/// Returns the best node for an additional replica of a partition, or for the one that leaves `from`.
 fn best(board: &Board<'_>, at: usize, from: Option<NodeId>) -> Option<NodeId> {
     let key = |id: &NodeId| (usize::MAX - board.racks_after(at, from, Some(*id)), board.load(*id), *id);
     board.nodes().filter(|id| !board.of(at).contains(id)).min_by_key(key)
@@ -113,13 +113,13 @@ fn even_out(board: &mut Board<'_>, placed: &mut BTreeSet<(usize, NodeId)>) {
     }
 }
 
-/// What a plan says in one line: for how many partitions, and onto which nodes.
+/// Summarizes a plan in one line: the number of partitions, and the target nodes.
 pub fn summary(moves: &[Move]) -> String {
     let copies: usize = moves.iter().map(Move::copies).sum();
     let targets: BTreeSet<NodeId> =
         moves.iter().flat_map(|one| one.to.iter().filter(|id| !one.from.contains(id))).copied().collect();
     format!(
-        "{} to change, {} to copy, onto {}",
+        "{} to reassign, {} to copy, onto {}",
         chronik_status::count(moves.len() as u64, "partition", "partitions"),
         chronik_status::count(copies as u64, "replica", "replicas"),
         match Vec::from_iter(targets).as_slice() {

@@ -1,9 +1,12 @@
-//! Plans for replicas: for draining a node, for spreading replicas and leaders evenly, and for moving a
-//! topic. For the command line and the console, and in [`balance`] for the background balancer.
+//! Plans partition reassignments: draining a node, spreading replicas and leaders evenly, and moving a topic. Used by
+//! the CLI and the console, and through [`balance`] by the background balancer.
 //!
-//! Plans only depend on the present placement, which `cluster.rs` asks for. They move as little as possible,
-//! never put two replicas of a partition on one node, keep the number of replicas unless told otherwise, and
-//! never reduce the number of racks that a partition is in.
+//! Plans depend only on the current placement, which `cluster.rs` fetches. Every plan:
+//!
+//! - moves as little as possible,
+//! - never puts two replicas of a partition on one node,
+//! - keeps the replication factor unless a new one is requested,
+//! - never reduces the number of racks that a partition spans.
 
 pub mod balance;
 mod board;
@@ -25,65 +28,69 @@ pub use rebalance::rebalance;
 /// A node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
-    /// Its id.
+    /// The node id.
     pub id: NodeId,
-    /// Its rack, if it is in one.
+    /// The rack, if any.
     pub rack: Option<String>,
-    /// True if replicas may be put there: it is up, not cordoned, and not about to be emptied.
+    /// Whether the node may receive replicas: it is up, not cordoned, and not being drained.
     pub takes_replicas: bool,
 }
 
-/// A partition and the nodes of its replicas. While it is being moved, these are the new ones.
+/// A partition and its replicas. During a reassignment, these are the target replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Placement {
     /// The topic.
     pub topic: String,
     /// The partition's index.
     pub partition: i32,
-    /// Its replicas, the preferred leader first.
+    /// The replicas, with the preferred leader first.
     pub replicas: Vec<NodeId>,
 }
 
-/// A partition that gets other replicas, or the same ones in another order.
+/// A change to a partition's replicas or their order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Move {
     /// The topic.
     pub topic: String,
     /// The partition's index.
     pub partition: i32,
-    /// Its replicas now.
+    /// The current replicas.
     pub from: Vec<NodeId>,
-    /// Its replicas afterwards.
+    /// The target replicas.
     pub to: Vec<NodeId>,
 }
 
 impl Move {
-    /// Replicas that have to be copied.
+    /// Returns the number of replicas that must be copied.
     pub fn copies(&self) -> usize {
         self.to.iter().filter(|id| !self.from.contains(id)).count()
     }
 }
 
-/// Why there is no plan.
+/// Why planning failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlanError {
     /// Fewer nodes than replicas.
-    #[error("{topic}-{partition} is to have {replicas} replicas, and {} for them ({}): add a node, or give it fewer replicas with `chronik topic reassign {topic} --to-nodes {} --replication-factor {nodes}`", count(*.nodes as u64, "node is there", "nodes are there"), listed(.available), listed(.available))]
+    #[error("{topic}-{partition} needs {replicas} replicas, but only {} ({}): add a node, or reduce its \
+         replication factor with `chronik topic reassign {topic} --to-nodes {} --replication-factor \
+         {nodes}`", count(*.nodes as u64, "node is available", "nodes are available"), listed(.available), listed(.available))]
     TooFewNodes {
         /// The topic.
         topic: String,
         /// The partition's index.
         partition: i32,
-        /// The wanted number of replicas.
+        /// The required number of replicas.
         replicas: usize,
-        /// How many nodes there are for them.
+        /// The number of available nodes.
         nodes: usize,
-        /// Which.
+        /// The available nodes.
         available: Vec<NodeId>,
     },
     /// A reassignment that can't complete until a node is back.
     #[error(
-        "{topic}-{partition} can't be reassigned while node {node} is down: start it, or if it is gone for good, start a replacement with the same settings and an empty data directory (docs/guides/replace-a-node.md)"
+        "{topic}-{partition} cannot be reassigned while node {node} is down: start it, or if it is \
+         permanently lost, start a replacement with the same settings and an empty data directory \
+         (docs/guides/replace-a-node.md)"
     )]
     NoLeader {
         /// The topic.
@@ -95,12 +102,12 @@ pub enum PlanError {
     },
 }
 
-/// Ids with commas.
+/// Formats ids as a comma-separated list.
 pub fn listed(ids: &[NodeId]) -> String {
     ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
-/// What differs between two states of the same partitions.
+/// Returns the differences between two placements of the same partitions.
 fn moves(before: &[Placement], after: Vec<Vec<NodeId>>) -> Vec<Move> {
     let changed = |(before, to): (&Placement, Vec<NodeId>)| {
         (before.replicas != to).then(|| Move {

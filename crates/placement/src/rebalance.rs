@@ -1,4 +1,4 @@
-//! Replicas and leaders spread evenly.
+//! Plans an even distribution of replicas and leaders.
 
 use std::collections::HashMap;
 
@@ -21,7 +21,7 @@ pub fn rebalance(placements: &[Placement], nodes: &[Node]) -> Vec<Move> {
     moves(placements, board.replicas)
 }
 
-/// Moves replicas of partitions that could be in more racks than they are.
+/// Moves replicas of partitions that could span more racks.
 fn spread_over_racks(board: &mut Board<'_>) {
     for at in 0..board.replicas.len() {
         while let Some((from, to)) = better_rack(board, at) {
@@ -30,8 +30,8 @@ fn spread_over_racks(board: &mut Board<'_>) {
     }
 }
 
-/// A replica that shares its rack with another one, and the node with the fewest replicas in a rack that the
-/// partition is not in.
+/// Finds a replica that shares its rack with another, and the least loaded node in a rack that the partition does not
+/// span.
 fn better_rack(board: &Board<'_>, at: usize) -> Option<(NodeId, NodeId)> {
     let now = board.racks_after(at, None, None);
     let replicas = board.of(at);
@@ -41,15 +41,15 @@ fn better_rack(board: &Board<'_>, at: usize) -> Option<(NodeId, NodeId)> {
     let spare = |id: &&NodeId| {
         board.nodes().any(|node| node == **id) && board.racks_after(at, Some(**id), None) == now
     };
-    // The last one rather than the preferred leader.
+    // Prefer the last replica over the preferred leader.
     let from = replicas.iter().rev().find(spare).copied()?;
     let adds = |id: &NodeId| !replicas.contains(id) && board.racks_after(at, Some(from), Some(*id)) > now;
     let to = board.nodes().filter(adds).min_by_key(|id| (board.load(*id), *id))?;
     Some((from, to))
 }
 
-/// A replica of the fullest node that can move to the emptiest one. If there is none, the next nodes are
-/// tried, as long as they differ by two or more.
+/// Finds a replica on the fullest node that can move to the emptiest one. Otherwise tries the next nodes, as long as
+/// they differ by two or more.
 fn next_move(
     board: &Board<'_>,
     seen: &mut HashMap<(NodeId, NodeId), usize>,
@@ -62,7 +62,7 @@ fn next_move(
                 break;
             }
             let start = seen.get(&(*from, *to)).copied().unwrap_or(0);
-            // A follower rather than the preferred leader: so its leadership stays.
+            // Prefer a follower, so that the preferred leader is unchanged.
             let mut first = None;
             for at in board.held_by(*from, start).chain(board.held_by(*from, 0)) {
                 if !board.may_move(at, *from, *to) {
@@ -84,7 +84,7 @@ fn next_move(
 
 /// Evens out the preferred leaders by changing the order of replicas.
 fn spread_leaders(board: &mut Board<'_>) {
-    // One look at each partition does nearly everything, even with very many of them. Paths do the rest.
+    // One pass over the partitions does nearly all the work, even for very many. Path search does the rest.
     let takes: Vec<NodeId> = board.nodes().collect();
     for at in 0..board.replicas.len() {
         let Some(leader) = board.of(at).first().copied() else { continue };

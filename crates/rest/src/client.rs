@@ -1,4 +1,4 @@
-//! The Kafka client of a handler.
+//! The Kafka client that handlers use.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,10 +11,10 @@ use chronik_http::{ApiError, Asker};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-/// How long the cluster may take: less than a request has.
+/// The timeout for cluster requests, shorter than the HTTP request timeout.
 const TIMEOUT: Duration = Duration::from_secs(25);
 
-/// A client that asks in the name of `asker`.
+/// Creates a client that acts as the principal of `asker`.
 pub fn client_of(asker: &Asker) -> Client {
     let options = Options {
         client_id: chronik_http::CLIENT_ID.to_owned(),
@@ -25,7 +25,7 @@ pub fn client_of(asker: &Asker) -> Client {
     Client::within(Arc::new(asker.clone()), options)
 }
 
-/// Authorizes a request before it takes anything that clients share. The broker checks again when it is called.
+/// Authorizes a request before it acquires any shared resource. The broker authorizes again when it is called.
 ///
 /// # Errors
 /// 403 if the principal may not perform `operation` on the topic.
@@ -35,33 +35,37 @@ pub fn authorize_topic(asker: &Asker, operation: Operation, topic: &str) -> Resu
     }
     let message = format!("{} is not authorized to {operation} the topic {topic:?}", asker.principal);
     Err(ApiError::new(StatusCode::FORBIDDEN, "topic_authorization_failed", message)
-        .hint("an administrator allows it with `chronik acl allow`"))
+        .hint("an administrator can grant access with `chronik acl allow`"))
 }
 
-/// An error with a number, for programs of Confluent's REST proxy.
+/// Creates an error with a numeric code, for clients of Confluent's REST Proxy.
 pub(crate) fn numbered(status: u16, number: u32, message: impl Into<String>) -> ApiError {
     let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     ApiError::new(status, &number.to_string(), message)
 }
 
-/// A time in milliseconds since 1970.
+/// Parses a timestamp into milliseconds since the Unix epoch.
 pub(crate) fn time(text: &str) -> Result<i64, ApiError> {
     let time = OffsetDateTime::parse(text, &Rfc3339).ok();
     let ms = time.and_then(|time| i64::try_from(time.unix_timestamp_nanos() / 1_000_000).ok());
     ms.ok_or_else(|| {
-        numbered(422, 422, format!("{text:?} is no time: expected one such as 2026-01-31T12:00:00Z"))
+        numbered(
+            422,
+            422,
+            format!("invalid timestamp {text:?}: expected a format such as 2026-01-31T12:00:00Z"),
+        )
     })
 }
 
-/// A name as a part of a path.
+/// Percent-encodes a path segment.
 pub(crate) fn escaped(name: &str) -> String {
     form_urlencoded::byte_serialize(name.as_bytes()).collect::<String>().replace('+', "%20")
 }
 
-/// What a failed request to the cluster means to whoever asked over HTTP.
+/// Maps a failed cluster request to an HTTP error.
 pub fn refusal(error: ClientError) -> ApiError {
     let ClientError::Refused { code, .. } = &error else {
-        let hint = "try again; GET /v1/cluster/status says what is wrong";
+        let hint = "retry; GET /v1/cluster/status shows the cluster's problems";
         return ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", error.to_string()).hint(hint);
     };
     let code = ErrorCode::from_code(*code).unwrap_or(ErrorCode::UnknownServerError);

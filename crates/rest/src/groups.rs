@@ -1,4 +1,4 @@
-//! `/v1/groups`: consumer groups with their lag, moving their offsets, and deleting them.
+//! `/v1/groups`: consumer groups and their lag, offset resets, and deletion.
 
 use chronik_client::protocol::Str;
 use chronik_client::protocol::messages::delete_groups::DeleteGroupsRequest;
@@ -11,11 +11,11 @@ use serde::{Deserialize, Serialize};
 use crate::Shared;
 use crate::client::{client_of, refusal};
 
-/// The groups that whoever asks may see.
+/// The groups that the caller is authorized to describe.
 #[derive(Serialize, JsonSchema)]
 struct Groups {
     groups: Vec<GroupSummary>,
-    /// Why some nodes did not tell theirs.
+    /// The errors of nodes that did not list their groups.
     problems: Vec<String>,
 }
 
@@ -23,23 +23,23 @@ struct Groups {
 struct Group {
     #[serde(flatten)]
     group: GroupDescription,
-    /// The lag of all partitions together.
+    /// The total lag over all partitions.
     lag: i64,
 }
 
-/// Where offsets are to be moved. Exactly one of `to`, `offset`, `shift` and `time` is there.
+/// The target of an offset reset. Exactly one of `to`, `offset`, `shift` and `time` must be set.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Moving {
-    /// One topic; without it, every partition that the group has committed.
+    /// One topic; defaults to all partitions with a committed offset.
     topic: Option<String>,
     to: Option<End>,
     offset: Option<i64>,
-    /// So many records on, or back if negative.
+    /// Shifts forward by this many records, or backward if negative.
     shift: Option<i64>,
-    /// The first record from a time on, in milliseconds since 1970.
+    /// The first record at or after this time, in milliseconds since the Unix epoch.
     time: Option<i64>,
-    /// Without it, the answer says what would be done.
+    /// Commits the new offsets. Without it, the request is a dry run.
     #[serde(default)]
     execute: bool,
 }
@@ -58,19 +58,19 @@ struct Moved {
     offsets: Vec<OffsetMove>,
 }
 
-/// A group that was deleted.
+/// A deleted group.
 #[derive(Serialize, JsonSchema)]
 struct Deleted {
     deleted: String,
 }
 
 pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
-    let (path, group, none) = ("/v1/groups/{group}", "The group", "There is no such group");
+    let (path, group, none) = ("/v1/groups/{group}", "The group", "The group does not exist");
     routes
         .add(
             Operation::get("/v1/groups", "list_groups", "Lists the groups")
                 .for_the_served()
-                .answers::<Groups>("The groups, by name"),
+                .answers::<Groups>("The groups, sorted by name"),
             list,
         )
         .add(
@@ -82,31 +82,26 @@ pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
             describe,
         )
         .add(
-            Operation::new(
-                Method::DELETE,
-                path,
-                "delete_group",
-                "Deletes a group without members, with its offsets",
-            )
-            .writes_in_their_name()
-            .path::<String>("group", group)
-            .answers::<Deleted>("It is gone")
-            .refuses(404, none)
-            .refuses(409, "It has members"),
+            Operation::new(Method::DELETE, path, "delete_group", "Deletes an empty group and its offsets")
+                .writes_in_their_name()
+                .path::<String>("group", group)
+                .answers::<Deleted>("The group was deleted")
+                .refuses(404, none)
+                .refuses(409, "The group has active members"),
             delete,
         )
         .add(
             Operation::post(
                 "/v1/groups/{group}/offsets",
                 "move_offsets",
-                "Moves the offsets of a group without members",
+                "Resets the offsets of an empty group",
             )
             .writes_in_their_name()
             .path::<String>("group", group)
-            .body::<Moving>("Where to")
+            .body::<Moving>("The reset target")
             .answers::<Moved>("The offsets before and after")
-            .refuses(404, "There is no such topic")
-            .refuses(409, "It has members"),
+            .refuses(404, "The topic does not exist")
+            .refuses(409, "The group has active members"),
             move_offsets,
         )
 }
@@ -152,7 +147,7 @@ async fn move_offsets(
     let client = client_of(&asker);
     let committed = client.committed_offsets(&group).await.map_err(refusal)?;
     let partitions: Vec<TopicPartition> = match &moving.topic {
-        // A topic that the group has not read yet can be prepared.
+        // Offsets may be set for a topic that the group has not consumed yet.
         Some(topic) => {
             let known = client.topic(topic, false).await.map_err(refusal)?;
             known.partitions.keys().map(|partition| (topic.clone(), *partition)).collect()

@@ -1,8 +1,7 @@
-//! Topics, records and groups over HTTP.
+//! The REST API for topics, records and groups.
 //!
-//! Each handler asks the cluster with a Kafka client of its own, in the name of whoever sent the request
-//! ([`chronik_http::Asker`]). So access control lists, quotas and the record of changes are those of Kafka's
-//! protocol, and any node answers for the whole cluster.
+//! Each handler calls the cluster through its own Kafka client, as the requesting principal ([`chronik_http::Asker`]).
+//! So ACLs, quotas and the audit log work as for the Kafka protocol, and any node can serve the whole cluster.
 
 mod client;
 mod groups;
@@ -24,20 +23,20 @@ use chronik_schema_registry::Registry;
 pub use client::{authorize_topic, client_of, refusal};
 pub use tail::{ENDED, Events};
 
-/// What requests share.
+/// State shared by all requests.
 pub(crate) struct State {
     registry: Arc<Registry>,
-    /// Writes that had a key.
+    /// Writes with an idempotency key.
     written: once::Once<records::RecordsWritten>,
 }
 
 type Shared = Arc<State>;
 
-/// The routes under `/v1`, and those of Confluent's REST proxy. Records are read and written by the schemas
-/// of `registry`.
+/// Returns the routes under `/v1`, and those of Confluent's REST Proxy. Records are encoded and decoded with the
+/// schemas in `registry`.
 pub fn routes(registry: Arc<Registry>) -> Vec<Routes> {
     let shared = Arc::new(State { registry: registry.clone(), written: once::Once::default() });
-    let topics = Routes::new("topics", "Topics, their records and settings");
+    let topics = Routes::new("topics", "Topics, their records and configs");
     let groups = Routes::new("groups", "Consumer groups");
     vec![
         records::add(topics::add(topics)).with_state(shared.clone()),

@@ -1,4 +1,4 @@
-//! What clients of Confluent's registry and the tools of their platform ask a server about itself.
+//! The server metadata that clients of Confluent's Schema Registry and platform tools request.
 
 use chronik_http::schemars::JsonSchema;
 use chronik_http::{ApiError, Asker, Json, Operation, Routes};
@@ -6,17 +6,17 @@ use serde::Serialize;
 
 use crate::client::{client_of, numbered};
 
-/// The version of Confluent's registry whose API is served, for clients. A part of it is not.
+/// The Confluent Schema Registry version reported to clients. Part of its API is not supported.
 const VERSION: &str = "8.0.0";
-/// What a registry is called that nobody named.
+/// The default name of a registry cluster.
 const REGISTRY: &str = "schema-registry";
-/// The registry's number for what can't be told now.
+/// The registry's error code for temporary unavailability.
 const UNAVAILABLE: u32 = 50_001;
 
-/// Which clusters the server belongs to.
+/// The clusters that the server belongs to.
 #[derive(Serialize, JsonSchema)]
 struct ServerId {
-    /// Always empty: the scope says it all.
+    /// Always empty: the scope identifies the server.
     id: &'static str,
     scope: Scope,
 }
@@ -41,27 +41,28 @@ struct Clusters {
 #[serde(rename_all = "camelCase")]
 struct ServerVersion {
     version: &'static str,
-    /// What really answers.
+    /// Identifies the actual implementation.
     commit_id: &'static str,
 }
 
-/// Where the server runs: nothing is known of that.
+/// The deployment type, which is always unknown.
 #[derive(Serialize, JsonSchema)]
 struct Deployment {
     attributes: Vec<String>,
 }
 
-/// The routes, also where the registry has its own.
+/// Returns the routes, which are also served under the registry's prefix.
 pub(crate) fn routes() -> Routes {
-    let about = "What the server is, for clients and tools of Confluent's platform";
+    let about = "Server metadata, for Confluent's clients and tools";
     let get = |path, id, about| Operation::get(path, id, about).for_the_served().numbers_errors();
     Routes::new("server metadata", about)
         .add(
-            get("/v1/metadata/id", "metadata_id", "Names the cluster").answers::<ServerId>("Its id"),
+            get("/v1/metadata/id", "metadata_id", "Returns the cluster id")
+                .answers::<ServerId>("The cluster id"),
             cluster_id,
         )
         .add(
-            get("/v1/metadata/version", "metadata_version", "Names the version of the registry's API")
+            get("/v1/metadata/version", "metadata_version", "Returns the version of the registry API")
                 .answers::<ServerVersion>("The version"),
             async || {
                 Json(ServerVersion {
@@ -71,7 +72,7 @@ pub(crate) fn routes() -> Routes {
             },
         )
         .add(
-            get("/v1/metadata/deployment", "metadata_deployment", "Says how the server is deployed")
+            get("/v1/metadata/deployment", "metadata_deployment", "Returns the deployment type")
                 .answers::<Deployment>("Nothing"),
             async || Json(Deployment { attributes: Vec::new() }),
         )

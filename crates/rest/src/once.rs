@@ -1,4 +1,4 @@
-//! Requests that are carried out once, however often they are sent (`Idempotency-Key`).
+//! Idempotent requests, which are executed once however often they are retried (`Idempotency-Key`).
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -10,20 +10,20 @@ use tokio::sync::OnceCell;
 
 use crate::write::Producer;
 
-/// Requests that are remembered. Beyond it, the principal with the most loses its oldest.
+/// The cache capacity, in requests. Beyond it, the principal with the most entries loses its oldest.
 const ANSWERS_MAX: usize = 10_000;
 
-/// A request counts once more for each this many records, because its response has an entry for each.
+/// A request counts as one more entry per this many records, because its response lists each record.
 const RECORDS_PER_ANSWER: usize = 250;
 
-/// The longest key, in bytes.
+/// The maximum key length, in bytes.
 const KEY_BYTES_MAX: usize = 255;
 
-/// The answers to requests with a key, of this node.
+/// This node's cache of responses to requests with an idempotency key.
 pub(crate) struct Once<T> {
     answers: Mutex<Answers<T>>,
-    /// Producers whose requests are answered. Later ones use them again, because a partition remembers each
-    /// producer for a day (`producer.id.expiration.ms`).
+    /// The producers of completed requests. They are reused, because a partition retains each producer's state for a
+    /// day (`producer.id.expiration.ms`).
     idle: Mutex<Vec<Producer>>,
 }
 
@@ -37,13 +37,13 @@ struct Answers<T> {
 /// The keys of one principal.
 #[derive(Default)]
 struct Keys {
-    /// Each with its weight, the oldest first.
+    /// The keys with their weights, oldest first.
     queue: VecDeque<(String, usize)>,
     weight: usize,
 }
 
 impl<T> Answers<T> {
-    /// Forgets the oldest request of the principal that has the most. `None` if there is none.
+    /// Evicts the oldest request of the principal with the most entries. Returns `None` if the cache is empty.
     fn evict(&mut self) -> Option<()> {
         let (principal, keys) = self.by_principal.iter_mut().max_by_key(|(_, keys)| keys.weight)?;
         let (key, weight) = keys.queue.pop_front()?;
@@ -58,11 +58,11 @@ impl<T> Answers<T> {
     }
 }
 
-/// A request with a key.
+/// A request with an idempotency key.
 pub(crate) struct Request<T> {
-    /// What it was answered. A failure is not remembered.
+    /// The cached response. Failures are not cached.
     pub(crate) answer: OnceCell<T>,
-    /// Who writes its records, also when it is tried again: so they are there once.
+    /// The idempotent producer for all attempts of the request, which prevents duplicates.
     pub(crate) producer: OnceCell<Producer>,
 }
 
@@ -74,7 +74,7 @@ impl<T> Default for Once<T> {
 }
 
 impl<T> Once<T> {
-    /// The request with this key, which writes this many records.
+    /// Returns the entry for this key, for a request that writes `records` records.
     pub(crate) fn request(&self, principal: &str, key: String, records: usize) -> Arc<Request<T>> {
         let mut answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(request) = answers.by_key.get(&key) {
@@ -91,7 +91,7 @@ impl<T> Once<T> {
         request
     }
 
-    /// A producer for a request that is tried for the first time.
+    /// Returns a producer for the first attempt of a request.
     pub(crate) async fn producer(&self, client: &Client) -> Result<Producer, ApiError> {
         let idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner).pop();
         match idle.and_then(Producer::for_next_request) {
@@ -100,19 +100,19 @@ impl<T> Once<T> {
         }
     }
 
-    /// Every record of the producer's request is there, so it will not be tried again.
+    /// Releases a producer whose request has written all its records, and so will not be retried.
     pub(crate) fn give_back(&self, producer: Producer) {
         self.idle.lock().unwrap_or_else(PoisonError::into_inner).push(producer);
     }
 }
 
-/// The key that a request has, with what else makes it the same one.
+/// Returns the request's idempotency key, combined with `scope`.
 pub(crate) fn key_of(headers: &HeaderMap, scope: &[&str]) -> Result<Option<String>, ApiError> {
     let Some(value) = headers.get("idempotency-key") else { return Ok(None) };
     let text = value.to_str().unwrap_or_default().trim();
     if text.is_empty() || text.len() > KEY_BYTES_MAX {
         let message =
-            format!("the header Idempotency-Key has {} bytes: expected 1 to {KEY_BYTES_MAX}", text.len());
+            format!("the Idempotency-Key header is {} bytes: expected 1 to {KEY_BYTES_MAX}", text.len());
         return Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_idempotency_key", message));
     }
     Ok(Some([scope, &[text]].concat().join("\n")))

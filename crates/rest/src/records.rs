@@ -1,4 +1,4 @@
-//! `/v1/topics/{topic}/records`: writing records, and following a topic.
+//! `/v1/topics/{topic}/records`: producing records, and tailing a topic.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,24 +23,24 @@ use crate::schemas::{Choice, Schemas, Subject, Wanted, encode};
 use crate::write::{NewRecord, RequestSize, bad, bounded_records, write};
 use crate::{Shared, tail};
 
-/// The largest body: as many records as one request of a Kafka client may have.
+/// The maximum body size, which fits as many records as one Kafka produce request.
 const BODY_BYTES_MAX: usize = 8 << 20;
 
-/// Records that are to be written.
+/// The records to produce.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct RecordsToWrite {
     #[serde(deserialize_with = "bounded_records")]
     records: Vec<RecordToWrite>,
-    /// The schema of all keys: one of the subject `TOPIC-key`.
+    /// The schema of all keys, from the subject `TOPIC-key`.
     key_schema: Option<SchemaToUse>,
-    /// The schema of all values: one of the subject `TOPIC-value`.
+    /// The schema of all values, from the subject `TOPIC-value`.
     value_schema: Option<SchemaToUse>,
 }
 
-/// The id of a schema, or `latest`.
+/// A schema id, or `latest`.
 #[derive(Clone, Copy, Deserialize, JsonSchema)]
-#[serde(untagged, expecting = "expected the id of a schema, or `latest`")]
+#[serde(untagged, expecting = "expected a schema id, or `latest`")]
 enum SchemaToUse {
     Id(i32),
     Word(Word),
@@ -52,33 +52,33 @@ enum Word {
     Latest,
 }
 
-/// A record. Of `key` and `key_base64`, and of `value` and `value_base64`, at most one is there.
+/// A record. `key` and `key_base64` are mutually exclusive, as are `value` and `value_base64`.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct RecordToWrite {
-    /// Written like the value.
+    /// The key, encoded like the value.
     #[serde(default)]
     #[schemars(with = "Value")]
     key: Exact,
-    /// Any bytes.
+    /// The key as Base64-encoded bytes.
     key_base64: Option<String>,
-    /// Where there is a schema, what it describes. Else a text is written as it is, and everything else as
-    /// JSON. Without a value, a record deletes its key where the topic is compacted.
+    /// The value. With a schema, it is encoded with that schema. Otherwise a string is written as is, and anything else
+    /// as JSON. A record without a value is a tombstone, which deletes its key in a compacted topic.
     #[serde(default)]
     #[schemars(with = "Value")]
     value: Exact,
-    /// Any bytes.
+    /// The value as Base64-encoded bytes.
     value_base64: Option<String>,
     /// Headers, by name.
     #[serde(default)]
     headers: BTreeMap<String, Option<String>>,
-    /// The partition; without one, the key decides as for Kafka's clients.
+    /// The partition. By default it is derived from the key, as in Kafka's clients.
     partition: Option<i32>,
-    /// In milliseconds since 1970; without one, now.
+    /// Milliseconds since the Unix epoch; defaults to the current time.
     timestamp: Option<i64>,
 }
 
-/// Where records are, in the order in which they were given.
+/// The partition and offset of each record, in request order.
 #[derive(Clone, Serialize, JsonSchema)]
 pub(crate) struct RecordsWritten {
     records: Vec<RecordWritten>,
@@ -93,16 +93,16 @@ struct RecordWritten {
 pub(crate) fn add(routes: Routes<Shared>) -> Routes<Shared> {
     routes
         .add(
-            Operation::post("/v1/topics/{topic}/records", "write_records", "Writes records")
+            Operation::post("/v1/topics/{topic}/records", "write_records", "Produces records")
                 .writes_data()
                 .recorded_by_cluster()
                 .path::<String>("topic", "The topic")
                 .body::<RecordsToWrite>(
-                    "The records. A request with the header `Idempotency-Key` is carried out once",
+                    "The records. A request with an `Idempotency-Key` header is executed only once",
                 )
                 .body_limit(BODY_BYTES_MAX)
-                .answers::<RecordsWritten>("Every in-sync replica has them")
-                .refuses(404, "There is no such topic"),
+                .answers::<RecordsWritten>("All in-sync replicas have the records")
+                .refuses(404, "The topic does not exist"),
             write_records,
         )
         .add(tail::operation(), tail::follow)
@@ -127,10 +127,10 @@ async fn write_records(
     let records = RequestSize::collect(records)?;
     let client = client_of(&asker);
     if key.is_some() {
-        // Only requests for a valid topic are remembered.
+        // Only requests for a valid topic are cached.
         client.topic(&topic, true).await.map_err(refusal)?;
     }
-    // Who hangs up does not learn whether the records were written, and sends them again.
+    // A client that disconnects does not learn whether the records were written, and retries.
     let request = key.map(|key| shared.written.request(&principal, key, records.len()));
     let work = async {
         let producer = match &request {
@@ -155,7 +155,7 @@ async fn write_records(
     }
 }
 
-/// The schema that the keys or the values of a request are written by, if it names one.
+/// Resolves the schema for a request's keys or values, if it names one.
 async fn schema_of(
     schemas: &mut Schemas<'_>,
     part: RecordPart,
@@ -185,7 +185,7 @@ impl RecordToWrite {
     }
 }
 
-/// The bytes of a key or a value.
+/// Encodes a key or a value.
 fn bytes(
     at: usize,
     part: RecordPart,
@@ -198,13 +198,15 @@ fn bytes(
         (Value::Null, None, _) => Ok(None),
         (Value::Null, Some(text), None) => {
             let bytes = BASE64_STANDARD.decode(text);
-            let problem = |problem| bad(format!("record {at}: {name}_base64 is no Base64: {problem}"));
+            let problem = |problem| bad(format!("record {at}: {name}_base64 is not valid Base64: {problem}"));
             bytes.map(|bytes| Some(Bytes::from(bytes))).map_err(problem)
         }
-        (Value::Null, Some(_), Some(_)) => {
-            Err(bad(format!("record {at} has {name}_base64, and there is a {name}_schema: leave out one")))
+        (Value::Null, Some(_), Some(_)) => Err(bad(format!(
+            "record {at} has {name}_base64, but the request has a {name}_schema: remove one of them"
+        ))),
+        (_, Some(_), _) => {
+            Err(bad(format!("record {at} has both {name} and {name}_base64: remove one of them")))
         }
-        (_, Some(_), _) => Err(bad(format!("record {at} has {name} and {name}_base64: leave out one"))),
         (_, None, Some(schema)) => {
             let bytes = encode(schema, JsonForm::Readable, &value);
             bytes.map(Some).map_err(|problem| problem.in_words(&format!("record {at}: {name}")))

@@ -1,4 +1,4 @@
-//! Keys and values that are written by schemas of the registry.
+//! Encodes keys and values with schemas from the registry.
 
 use std::collections::HashMap;
 use std::fmt::Display;
@@ -14,37 +14,37 @@ use chronik_schemas::{Invalid, JsonForm, Misfit, ParsedSchema, frame};
 
 use crate::client::numbered;
 
-/// The registry's numbers for what its programs tell apart here.
+/// The registry error codes that are handled separately here.
 const DENIED: u32 = 40_301;
 const INVALID: u32 = 42_201;
 
-const NAMELESS: &str =
-    "the subject is named after the schema, and that has no name or is not said: name the subject";
+const NAMELESS: &str = "the subject is derived from the schema name, but the schema is unnamed or not given: specify the \
+     subject";
 
-/// The subject that has a schema, or gets it.
+/// The subject name strategy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) enum Subject {
     /// `TOPIC-key` or `TOPIC-value`.
     #[default]
     OfTopic,
-    /// The schema's own name.
+    /// The schema's record name.
     OfRecord,
-    /// `TOPIC-NAME`, with the schema's own name.
+    /// `TOPIC-NAME`, with the schema's record name.
     OfTopicAndRecord,
-    /// This one.
+    /// An explicit subject.
     Named(String),
 }
 
-/// Which schema of the subject it is.
+/// Selects a schema within the subject.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Choice {
-    /// One that is there.
+    /// An existing schema.
     Known(Which),
-    /// This text. It is registered if it isn't there.
+    /// This schema text, which is registered if necessary.
     Text(SchemaType, String),
 }
 
-/// The schema that keys or values are to be written by.
+/// The requested schema for keys or values.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Wanted {
     pub(crate) part: RecordPart,
@@ -52,26 +52,26 @@ pub(crate) struct Wanted {
     pub(crate) choice: Choice,
 }
 
-/// Why there is no schema, or why a value can't be written by it.
+/// Why a schema cannot be resolved, or a value cannot be encoded with it.
 #[derive(Clone, Debug)]
 pub(crate) enum Problem {
-    /// The registry says no.
+    /// The registry rejected the request.
     Refused(Refusal),
-    /// The text is no schema.
+    /// The schema text is invalid.
     Invalid(Invalid),
-    /// The subject is named after the schema, and the schema has no name or is not known yet.
+    /// The subject is derived from the schema name, but the schema is unnamed or not resolved yet.
     Nameless,
-    /// The value is not of the schema.
+    /// The value does not conform to the schema.
     Unfit(Misfit),
 }
 
-/// The schemas of one request, each looked for once.
+/// Resolves the schemas of one request, each at most once.
 pub(crate) struct Schemas<'a> {
     registry: &'a Arc<Registry>,
     asker: &'a Asker,
     topic: &'a str,
     found: HashMap<Wanted, Result<Arc<SubjectSchema>, Problem>>,
-    /// What was registered, in a few words.
+    /// Short descriptions of the schemas that were registered.
     registered: Vec<String>,
 }
 
@@ -80,7 +80,7 @@ impl<'a> Schemas<'a> {
         Self { registry, asker, topic, found: HashMap::new(), registered: Vec::new() }
     }
 
-    /// The schema that is wanted, registered if it has to be.
+    /// Resolves a schema, and registers it if necessary.
     pub(crate) async fn find(&mut self, wanted: Wanted) -> Result<Arc<SubjectSchema>, Problem> {
         if let Some(found) = self.found.get(&wanted) {
             return found.clone();
@@ -100,7 +100,7 @@ impl<'a> Schemas<'a> {
                 let (found, is_new) = registry.register_for(asker, &subject, new).await?;
                 if is_new {
                     let SubjectSchema { subject, version, id, .. } = &found;
-                    self.registered.push(format!("version {version} of {subject} is the schema {id}"));
+                    self.registered.push(format!("registered schema {id} as version {version} of {subject}"));
                 }
                 Ok(found)
             }
@@ -127,8 +127,7 @@ impl<'a> Schemas<'a> {
         name.map(|name| before + &name).ok_or(Problem::Nameless)
     }
 
-    /// The answer to the request, with what was registered for it: that goes into the record of changes, also
-    /// if the records could not be written.
+    /// Attaches the registered schemas to the response, so that they are audited even if producing failed.
     pub(crate) fn answer(self, answer: impl IntoResponse) -> Response {
         let mut answer = answer.into_response();
         if !self.registered.is_empty() {
@@ -138,10 +137,10 @@ impl<'a> Schemas<'a> {
     }
 }
 
-/// The bytes of a key or a value, after the id of its schema.
+/// Encodes a key or a value, prefixed with its schema id.
 pub(crate) fn encode(schema: &SubjectSchema, form: JsonForm, value: &Exact) -> Result<Bytes, Problem> {
     let bytes = schema.schema.encode_as(form, &value.value).map_err(Problem::Unfit)?;
-    // With a JSON Schema, the bytes are the text.
+    // With JSON Schema, the payload is the JSON text.
     let longer = value.longer_text().filter(|_| schema.schema.kind() == SchemaType::Json);
     Ok(Bytes::from(frame(schema.id, longer.map_or(bytes.as_slice(), str::as_bytes))))
 }
@@ -153,12 +152,12 @@ impl From<Refusal> for Problem {
 }
 
 impl Problem {
-    /// Whether there is no such schema or subject.
+    /// Returns whether the schema or subject does not exist.
     pub(crate) fn is_missing(&self) -> bool {
         matches!(self, Self::Refused(refusal) if refusal.status() == 404)
     }
 
-    /// An error as programs of Confluent's REST proxy know it.
+    /// Converts to the error format of Confluent's REST Proxy.
     pub(crate) fn numbered(&self) -> ApiError {
         match self {
             Self::Refused(refusal) => match refusal.code() {
@@ -175,7 +174,7 @@ impl Problem {
         }
     }
 
-    /// An error of our own routes, with the place in the request where it is.
+    /// Converts to the native error format, with the error's location in the request.
     pub(crate) fn in_words(&self, place: &str) -> ApiError {
         let error =
             |status, code, problem: &dyn Display| ApiError::new(status, code, format!("{place}: {problem}"));
@@ -184,10 +183,10 @@ impl Problem {
                 error(StatusCode::FORBIDDEN, "topic_authorization_failed", refusal)
             }
             Self::Refused(refusal) if refusal.status() >= 500 => {
-                error(StatusCode::SERVICE_UNAVAILABLE, "unavailable", refusal).hint("try again")
+                error(StatusCode::SERVICE_UNAVAILABLE, "unavailable", refusal).hint("retry the request")
             }
             Self::Refused(refusal) => error(StatusCode::BAD_REQUEST, "no_schema", refusal)
-                .hint("GET /subjects lists what the registry has"),
+                .hint("GET /subjects lists the registered subjects"),
             Self::Invalid(invalid) => error(StatusCode::BAD_REQUEST, "no_schema", invalid),
             Self::Nameless => error(StatusCode::BAD_REQUEST, "no_schema", &NAMELESS),
             Self::Unfit(misfit) => error(StatusCode::BAD_REQUEST, "bad_record", misfit),

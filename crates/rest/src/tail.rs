@@ -1,5 +1,5 @@
-//! `/v1/topics/{topic}/tail`: records as they come, as server-sent events. No record is left out: a reader
-//! that is slow is waited for. One that comes back says where it was.
+//! `/v1/topics/{topic}/tail`: streams new records as server-sent events. No record is dropped: a slow reader causes
+//! backpressure, and a reconnecting reader resumes from its last event id.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -21,39 +21,39 @@ use tokio::sync::mpsc::{Receiver, Sender, channel};
 
 use crate::client::{authorize_topic, client_of, refusal};
 
-/// Events that wait to be sent.
+/// The maximum number of queued events.
 const WAITING_MAX: usize = 64;
 
-/// What somebody is told whose rights have ended.
+/// The message for a client whose authentication is no longer valid.
 pub const ENDED: &str =
-    "the password, token or session that this was asked with is no longer valid: sign in again";
+    "the password, token or session of this request is no longer valid: authenticate again";
 
-/// Bytes of events that are held for a reader. One record may exceed it.
+/// The maximum buffered event bytes per reader. One record may exceed it.
 const HELD_BYTES: usize = 4 << 20;
 
 /// Bytes of one fetch, and of one partition in it. A reader that stalls keeps this much in memory.
 const FETCH_BYTES: i32 = 1 << 20;
 const PARTITION_FETCH_BYTES: i32 = 256 << 10;
 
-/// How long it takes until what failed is tried again.
+/// The retry backoff.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// A record, as an event has it.
+/// A record in an event.
 #[derive(Serialize, JsonSchema)]
 struct Line {
     partition: i32,
     offset: i64,
-    /// In milliseconds since 1970.
+    /// Milliseconds since the Unix epoch.
     timestamp: i64,
-    /// As text.
+    /// The key as text.
     key: Option<String>,
-    /// JSON where it is JSON, else text.
+    /// The value as JSON if it is valid JSON, or else as text.
     #[schemars(with = "Value")]
     value: Exact,
     headers: BTreeMap<String, Option<String>>,
 }
 
-/// Records that were read and not sent yet.
+/// Records that were fetched but not sent yet.
 #[derive(Default)]
 struct Held {
     /// The partition, the offset, and the JSON of a [`Line`]: as text it takes far less memory than parsed.
@@ -62,8 +62,7 @@ struct Held {
 }
 
 impl Held {
-    /// Adds a record. False if there is no room for another one: a megabyte that was fetched can be a hundred of
-    /// records.
+    /// Adds a record. Returns false when the buffer is full: one fetched megabyte can decompress to a hundred.
     fn add(&mut self, partition: i32, record: &Record<'_>) -> bool {
         let json = serde_json::to_string(&line_of(partition, record)).unwrap_or_default();
         self.bytes += json.len().max(record.encoded_size());
@@ -80,25 +79,31 @@ pub(crate) struct Begin {
 }
 
 pub(crate) fn operation() -> Operation {
-    Operation::get("/v1/topics/{topic}/tail", "tail_topic", "Follows a topic, from its end on")
-        .for_the_served()
-        .path::<String>("topic", "The topic")
-        .query::<bool>("from_start", "Begin with the first records there are")
-        .answers_as::<Line>(
-            "text/event-stream",
-            "An event for each record. Its id says where each partition is: sent back as `Last-Event-ID`, it goes on there",
-        )
-        .refuses(404, "There is no such topic")
+    Operation::get(
+        "/v1/topics/{topic}/tail",
+        "tail_topic",
+        "Streams new records, starting at the end of the topic",
+    )
+    .for_the_served()
+    .path::<String>("topic", "The topic")
+    .query::<bool>("from_start", "Start at the earliest offsets")
+    .answers_as::<Line>(
+        "text/event-stream",
+        "One event per record. The event id holds each partition's position: send it as \
+             `Last-Event-ID` to resume",
+    )
+    .refuses(404, "The topic does not exist")
 }
 
-/// Events that another task makes.
+/// A stream of events from another task.
 pub struct Events {
     receiver: Receiver<Event>,
     _request: InProgress,
 }
 
 impl Events {
-    /// Events, and where they are put. At most `waiting` wait. The request is in progress until the stream ends.
+    /// Creates the stream and its sender, with a queue of `waiting` events. The request is in progress until the stream
+    /// ends.
     pub fn new(waiting: usize, request: InProgress) -> (Sender<Event>, Self) {
         let (sender, receiver) = channel(waiting);
         (sender, Self { receiver, _request: request })
@@ -151,11 +156,11 @@ pub(crate) async fn follow(
     Ok(Sse::new(events))
 }
 
-/// Ends when nobody listens any more, when they may not any more, or when the topic can't be read.
+/// Sends events until the client disconnects or is no longer authorized, or the topic cannot be read.
 async fn send(asker: Asker, mut reader: TopicReader, events: Sender<Event>) {
     let mut places = reader.positions().clone();
     loop {
-        // Reads on only once all events are sent, so that large ones don't pile up.
+        // Fetch again only once all events are sent, so that large ones don't pile up.
         if events.reserve_many(WAITING_MAX).await.is_err() {
             return;
         }
@@ -166,7 +171,7 @@ async fn send(asker: Asker, mut reader: TopicReader, events: Sender<Event>) {
         let mut held = Held::default();
         let problem = reader.poll(|partition, record| held.add(partition, record)).await.err();
         if held.lines.is_empty() && problem.is_none() {
-            // So a listener that is gone is noticed.
+            // Detects a disconnected client.
             if events.send(Event::default().comment("")).await.is_err() {
                 return;
             }
@@ -190,8 +195,7 @@ async fn send(asker: Asker, mut reader: TopicReader, events: Sender<Event>) {
     }
 }
 
-/// Whether reading again would end in the same way. An election passes, and so does a node that is gone for a
-/// moment.
+/// Returns whether an error is permanent. Leader elections and brief node outages are transient.
 fn is_lasting(error: &ClientError) -> bool {
     match error {
         ClientError::Refused { .. } => !error.is_temporary(),
@@ -200,7 +204,7 @@ fn is_lasting(error: &ClientError) -> bool {
     }
 }
 
-/// `0:17,1:4`: the next offset of each partition.
+/// Formats the next offset of each partition as an event id: `0:17,1:4`.
 fn id_of(places: &BTreeMap<i32, i64>) -> String {
     places.iter().map(|(partition, offset)| format!("{partition}:{offset}")).collect::<Vec<_>>().join(",")
 }

@@ -13,10 +13,10 @@ use crate::client::{client_of, refusal};
 
 const TOPIC: &str = "The topic";
 
-/// DescribeConfigs names a value that was set for this topic by this number.
+/// The DescribeConfigs source of a topic-level override.
 const SET_FOR_THE_TOPIC: i8 = 1;
 
-/// Every topic that whoever asks may see.
+/// The topics that the caller is authorized to describe.
 #[derive(Serialize, JsonSchema)]
 struct Topics {
     topics: Vec<Topic>,
@@ -26,22 +26,22 @@ struct Topics {
 struct Topic {
     name: String,
     id: String,
-    /// True for the cluster's own topics.
+    /// True for internal topics.
     internal: bool,
     partitions: usize,
-    /// Replicas of each partition.
+    /// The replication factor.
     replicas: usize,
 }
 
-/// A topic that is to be created. What is left out is the cluster's default.
+/// A topic to create. Omitted fields use the cluster's defaults.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct TopicToCreate {
     name: String,
     partitions: Option<i32>,
-    /// Replicas of each partition.
+    /// The replication factor.
     replicas: Option<i16>,
-    /// Its settings, by name.
+    /// The topic configs, by name.
     #[serde(default)]
     settings: BTreeMap<String, String>,
 }
@@ -53,13 +53,13 @@ struct CreateQuery {
     validate_only: bool,
 }
 
-/// What is to change of a topic.
+/// The changes to a topic.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Changes {
-    /// Partitions that it is to have; there can't be fewer than now.
+    /// The new partition count, which cannot be lower than the current one.
     partitions: Option<i32>,
-    /// Settings and their new values; `null` sets one back to what the nodes have.
+    /// Configs and their new values; `null` resets a config to the broker default.
     #[serde(default)]
     settings: BTreeMap<String, Option<String>>,
 }
@@ -68,29 +68,29 @@ struct Changes {
 struct TopicDetails {
     #[serde(flatten)]
     topic: Topic,
-    /// Settings that were set for this topic.
+    /// The topic's config overrides.
     settings: BTreeMap<String, Option<String>>,
-    /// Its partitions, by number.
+    /// The partitions, ordered by index.
     partition_details: Vec<Partition>,
 }
 
 #[derive(Serialize, JsonSchema)]
 struct Partition {
     partition: i32,
-    /// The node that leads it; `null` while there is none.
+    /// The leader's node id; `null` if there is no leader.
     leader: Option<i32>,
     replicas: Vec<i32>,
-    /// Replicas that have everything.
+    /// The in-sync replicas.
     in_sync: Vec<i32>,
-    /// The first offset there is.
+    /// The log start offset.
     start_offset: Option<i64>,
     /// The offset after the last committed record.
     end_offset: Option<i64>,
-    /// The size of its largest replica, if whoever asks may know it.
+    /// The size of the largest replica, if the caller is authorized to see it.
     bytes: Option<i64>,
 }
 
-/// A topic that was deleted.
+/// A deleted topic.
 #[derive(Serialize, JsonSchema)]
 struct Deleted {
     deleted: String,
@@ -102,41 +102,41 @@ pub(crate) fn add(routes: Routes<crate::Shared>) -> Routes<crate::Shared> {
         .add(
             Operation::get("/v1/topics", "list_topics", "Lists the topics")
                 .for_the_served()
-                .answers::<Topics>("The topics, by name"),
+                .answers::<Topics>("The topics, sorted by name"),
             list,
         )
         .add(
             Operation::post("/v1/topics", "create_topic", "Creates a topic")
                 .writes_in_their_name()
-                .query::<bool>("validate_only", "Only say whether it could be created")
+                .query::<bool>("validate_only", "Only validate the request")
                 .body::<TopicToCreate>("The topic")
-                .answers::<TopicDetails>("The topic, as it is now")
-                .refuses(409, "There is a topic of this name"),
+                .answers::<TopicDetails>("The created topic")
+                .refuses(409, "The topic already exists"),
             create,
         )
         .add(
-            Operation::get(path, "describe_topic", "Describes a topic with its partitions and settings")
+            Operation::get(path, "describe_topic", "Describes a topic with its partitions and configs")
                 .for_the_served()
                 .path::<String>("topic", TOPIC)
                 .answers::<TopicDetails>("The topic")
-                .refuses(404, "There is no such topic"),
+                .refuses(404, "The topic does not exist"),
             describe,
         )
         .add(
-            Operation::new(Method::PATCH, path, "alter_topic", "Adds partitions, and changes settings")
+            Operation::new(Method::PATCH, path, "alter_topic", "Adds partitions and alters configs")
                 .writes_in_their_name()
                 .path::<String>("topic", TOPIC)
-                .body::<Changes>("What is to change")
-                .answers::<TopicDetails>("The topic, as it is now")
-                .refuses(404, "There is no such topic"),
+                .body::<Changes>("The changes")
+                .answers::<TopicDetails>("The updated topic")
+                .refuses(404, "The topic does not exist"),
             alter,
         )
         .add(
-            Operation::new(Method::DELETE, path, "delete_topic", "Deletes a topic with its records")
+            Operation::new(Method::DELETE, path, "delete_topic", "Deletes a topic and its records")
                 .writes_in_their_name()
                 .path::<String>("topic", TOPIC)
-                .answers::<Deleted>("It is gone")
-                .refuses(404, "There is no such topic"),
+                .answers::<Deleted>("The topic was deleted")
+                .refuses(404, "The topic does not exist"),
             delete,
         )
 }
@@ -187,8 +187,8 @@ async fn alter(
 ) -> Result<Json<TopicDetails>, ApiError> {
     let client = client_of(&asker);
     if changes.partitions.is_none() && changes.settings.is_empty() {
-        return Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_body", "nothing is to change")
-            .hint("give partitions or settings"));
+        return Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_body", "the request contains no changes")
+            .hint("specify partitions or settings"));
     }
     let (set, unset): (Vec<_>, Vec<_>) = changes.settings.into_iter().partition(|(_, value)| value.is_some());
     if !set.is_empty() || !unset.is_empty() {
@@ -221,7 +221,7 @@ async fn details(client: &chronik_client::Client, name: &str) -> Result<TopicDet
     let starts = client.offsets_at(&keys, EARLIEST).await.map_err(refusal)?;
     let ends = client.offsets_at(&keys, LATEST).await.map_err(refusal)?;
     let sizes = client.replica_sizes(Some(&[name])).await.unwrap_or_default();
-    // Who may see a topic may not always see its settings.
+    // Permission to describe a topic does not imply permission to describe its configs.
     let configs = client.topic_configs(name, None).await.unwrap_or_default();
     let own = configs.iter().filter(|config| config.config_source == SET_FOR_THE_TOPIC);
     let settings =

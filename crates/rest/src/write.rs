@@ -1,4 +1,4 @@
-//! Writes records to partitions, whatever form they came in.
+//! Produces records to partitions, for all request formats.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,17 +16,17 @@ use tokio::task::JoinSet;
 
 use crate::client::refusal;
 
-/// How long a write may take.
+/// The produce timeout.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// What a batch may hold. Unless `max.message.bytes` says otherwise, topics take batches of 1 MiB, and a
-/// request may be larger.
+/// The maximum batch size. Topics accept batches of 1 MiB unless `max.message.bytes` is set, and a request may be
+/// larger.
 const BATCH_BYTES_MAX: usize = 1_000_000;
 
-/// Records in one request. Three bytes of JSON can be a record, which takes hundreds in memory.
+/// The maximum records per request. Three bytes of JSON can be a record that takes hundreds in memory.
 const RECORDS_MAX: usize = 100_000;
 
-/// Bytes of one request's records once they are encoded. A schema's defaults can make them far larger than the body.
+/// The maximum encoded bytes per request. A schema's defaults can make records far larger than the body.
 const ENCODED_BYTES_MAX: usize = 32 << 20;
 
 /// Counts the records of a request, and their encoded bytes.
@@ -47,9 +47,7 @@ impl RequestSize {
         let message = if self.records > RECORDS_MAX {
             too_many_records()
         } else if self.bytes > ENCODED_BYTES_MAX {
-            format!(
-                "the encoded records have more than {ENCODED_BYTES_MAX} bytes, the limit: split the request"
-            )
+            format!("the encoded records exceed the limit of {ENCODED_BYTES_MAX} bytes: split the request")
         } else {
             return Ok(());
         };
@@ -66,7 +64,7 @@ impl RequestSize {
 }
 
 fn too_many_records() -> String {
-    format!("the request has more than {RECORDS_MAX} records, the limit: split it")
+    format!("the request exceeds the limit of {RECORDS_MAX} records: split it")
 }
 
 /// Deserializes the records of a request, and stops at the limit.
@@ -97,19 +95,19 @@ pub(crate) fn bounded_records<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     deserializer.deserialize_seq(Records(PhantomData))
 }
 
-/// A record that is to be written.
+/// A record to produce.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NewRecord {
     pub(crate) key: Option<Bytes>,
     pub(crate) value: Option<Bytes>,
     pub(crate) headers: Vec<(String, Option<Bytes>)>,
-    /// Where there is none, the key decides, or records go to each partition in turn.
+    /// By default, the partition is derived from the key, or chosen round-robin.
     pub(crate) partition: Option<i32>,
-    /// In milliseconds since 1970; now, where there is none.
+    /// Milliseconds since the Unix epoch; defaults to the current time.
     pub(crate) timestamp: Option<i64>,
 }
 
-/// Whose records are there once, however often they are sent.
+/// An idempotent producer: its records are written once, however often they are sent.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Producer {
     id: i64,
@@ -123,23 +121,23 @@ impl Producer {
         Ok(Self { id, epoch, turn: next_turn() })
     }
 
-    /// The same one for another request, once every record of this one is there. In a new epoch, partitions
-    /// count its records from 0 again. `None` after the last epoch.
+    /// Bumps the epoch for the next request, once all records of this one are written. Sequence numbers restart at 0 in
+    /// a new epoch. Returns `None` when the epochs are exhausted.
     pub(crate) fn for_next_request(self) -> Option<Self> {
         Some(Self { epoch: self.epoch.checked_add(1)?, turn: next_turn(), ..self })
     }
 }
 
-/// Records of one partition that are sent at once.
+/// A batch of records for one partition.
 struct Part {
     batch: BatchBuilder,
-    /// Which ones of the request they are.
+    /// The indexes of the records in the request.
     places: Vec<usize>,
     bytes: usize,
 }
 
 impl Part {
-    /// Begins after as many records of the partition.
+    /// Starts a batch that follows `records` earlier records of the partition.
     fn after(records: usize, producer: Option<Producer>) -> Self {
         let options = match producer {
             Some(Producer { id, epoch, .. }) => BatchOptions {
@@ -154,13 +152,13 @@ impl Part {
     }
 }
 
-/// Where a record is.
+/// The partition and offset of a record.
 pub(crate) type Written = (i32, i64);
 
-/// Writes records, those of a partition in order, and returns where each one is, or why it is nowhere.
+/// Produces records, preserving their order per partition, and returns the location or the error of each.
 ///
 /// # Errors
-/// The topic is not there, or a record can't be written. Then none is.
+/// Fails, without writing anything, if the topic does not exist or a record is invalid.
 pub(crate) async fn write(
     client: &Client,
     topic: &str,
@@ -169,11 +167,11 @@ pub(crate) async fn write(
 ) -> Result<Vec<Result<Written, ApiError>>, ApiError> {
     let known = client.topic(topic, true).await.map_err(refusal)?;
     let partitions = i32::try_from(known.partitions.len()).unwrap_or(i32::MAX);
-    // Without a key, the records of one request stay together.
+    // Records without a key in one request go to the same partition.
     let turn = (producer.map_or_else(next_turn, |producer| producer.turn) % partitions.max(1).unsigned_abs())
         .cast_signed();
     let now = now_ms();
-    // A request that is sent again must find each of its batches known, and of a producer the last five are.
+    // A retry must find all its batches deduplicated, and brokers retain only a producer's last five.
     let all: usize = if producer.is_some() { records.iter().map(size_of).sum() } else { 0 };
     let bytes_max = BATCH_BYTES_MAX.max(all / 3);
     let mut batches: BTreeMap<i32, Vec<Part>> = BTreeMap::new();
@@ -210,7 +208,7 @@ pub(crate) async fn write(
             let mut ended = Vec::new();
             let mut failed: Option<ApiError> = None;
             for (batch, places) in parts {
-                // What comes after a batch that is not there would be there in another order.
+                // Writing later batches after a failed one would reorder records.
                 let appended = match &failed {
                     Some(error) => Err(error.clone()),
                     None => client.produce(&topic, partition, batch, -1, TIMEOUT).await.map_err(refusal),
@@ -222,7 +220,7 @@ pub(crate) async fn write(
         });
     }
     let lost =
-        || ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "failed", "the write ended without an answer");
+        || ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "failed", "the write ended without a response");
     let mut written: Vec<Result<Written, ApiError>> = (0..count).map(|_| Err(lost())).collect();
     while let Some(ended) = writes.join_next().await {
         let Ok((partition, parts)) = ended else { continue };
@@ -239,7 +237,7 @@ pub(crate) async fn write(
     Ok(written)
 }
 
-/// What a record takes in a batch, at most: whenever it is sent, the same.
+/// Returns an upper bound on a record's size in a batch, which is the same for every attempt.
 fn size_of(record: &NewRecord) -> usize {
     let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
     let headers = record.headers.iter().map(|(name, value)| 10 + name.len() + length(value));

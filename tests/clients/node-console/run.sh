@@ -2,7 +2,7 @@
 # The console's pages in Chromium, driven by Playwright. Also checks the types of the console's script, and lints it.
 source "$(dirname "$0")/../common.sh"
 CHROMIUM=$(command -v chromium || command -v chromium-browser || command -v google-chrome) ||
-  die "needs Chromium (Debian's package chromium); install it, or leave this suite out"
+  die "needs Chromium (Debian's package chromium); install it, or skip this suite"
 export CHROMIUM
 secured
 node_tests

@@ -17,14 +17,14 @@ const axe = readFileSync(require.resolve('axe-core/axe.min.js'), 'utf8')
 let browser
 
 before(async () => {
-  // Nothing of the browser's own goes out.
+  // Disable the browser's own background traffic.
   const quiet = ['--disable-background-networking', '--disable-component-update', '--disable-sync', '--no-first-run']
   browser = await chromium.launch({ executablePath: process.env.CHROMIUM, args: quiet })
 })
 after(() => browser.close())
 
 /**
- * Opens a page, and fails the test if it logs an error or asks anybody but its node.
+ * Opens a page, and fails the test if it logs an error or sends a request to another origin.
  * @param {import('node:test').TestContext} context
  * @param {string} origin
  * @param {import('playwright-core').BrowserContextOptions} [options]
@@ -36,7 +36,7 @@ async function open(context, origin, options = {}) {
   const problems = []
   page.on('pageerror', (error) => problems.push(String(error)))
   page.on('request', (request) => {
-    if (!request.url().startsWith(origin)) problems.push(`asked ${request.url()}`)
+    if (!request.url().startsWith(origin)) problems.push(`requested ${request.url()}`)
   })
   context.after(async () => {
     await visitor.close()
@@ -57,7 +57,7 @@ function chronik(broker, args, input = '') {
 }
 
 /**
- * What axe finds: with the page's own styles and scripts.
+ * Returns axe's accessibility violations, with the page's own styles and scripts applied.
  * @param {Page} page
  */
 async function inaccessible(page) {
@@ -67,7 +67,7 @@ async function inaccessible(page) {
   return violations.map((/** @type {{ id: string, nodes: { html: string }[] }} */ one) => `${one.id}: ${one.nodes[0]?.html}`)
 }
 
-test('the script has types that fit, and no lint', () => {
+test('the script passes type checking and lint', () => {
   const binaries = path.join(process.env.NODE_PATH ?? '', '.bin')
   for (const [binary, ...args] of [['tsc', '-p', __dirname], ['biome', 'lint', '--error-on-warnings', script, __filename]]) {
     const { status, stdout, stderr } = spawnSync(path.join(binaries, String(binary)), args, { encoding: 'utf8' })
@@ -75,7 +75,7 @@ test('the script has types that fit, and no lint', () => {
   }
 })
 
-test('a topic is made, written to, looked at and deleted', async (context) => {
+test('a topic is created, produced to, browsed and deleted', async (context) => {
   const broker = await bootstrap()
   const page = await open(context, `http://${broker}`)
   const topic = unique('made')
@@ -87,38 +87,38 @@ test('a topic is made, written to, looked at and deleted', async (context) => {
   assert.equal(await page.locator('code.command').textContent(), `chronik topic create ${topic} --partitions 2`)
   await page.getByRole('button', { name: 'Create' }).click()
   await page.getByRole('link', { name: 'Records' }).click()
-  await page.getByText('Write a record').click()
+  await page.getByText('Produce a record').click()
   await page.getByLabel('Value', { exact: true }).fill('<img src=x onerror=alert(1)>')
-  await page.getByRole('button', { name: `Write to ${topic}` }).click()
+  await page.getByRole('button', { name: `Produce to ${topic}` }).click()
   await page.locator('.record summary').click()
   assert.equal(await page.locator('.record pre').textContent(), '<img src=x onerror=alert(1)>')
   await page.goto(`/console/topics/${topic}`)
   await page.getByText('Delete the topic').click()
-  await page.getByLabel('All of its records').fill(topic)
+  await page.getByLabel('The topic and all its records').fill(topic)
   await page.getByRole('button', { name: `Delete ${topic}` }).click()
   await page.waitForURL('**/console/topics')
   assert.equal(await page.getByRole('link', { name: topic }).count(), 0)
 })
 
-test('records are followed live, faster than anybody reads', async (context) => {
+test('the live view keeps up with a fast producer', async (context) => {
   const broker = await bootstrap()
   const topic = unique('live')
   chronik(broker, ['topic', 'create', topic, '--partitions', '2'])
   const page = await open(context, `http://${broker}`)
   await page.goto(`/console/topics/${topic}/records`)
   await page.getByRole('button', { name: 'Follow live' }).click()
-  // Before that, the node may not have begun to look.
+  // The node may not have started tailing yet.
   await until('the first record shows', async () => {
     chronik(broker, ['produce', topic], 'first\n')
     return await page.locator('.record.live').count() > 0
   })
   const lines = Array.from({ length: 20_000 }, (_, at) => `line ${at}`).join('\n')
   chronik(broker, ['produce', topic], `${lines}\n`)
-  await page.getByText(/^20,\d+ records since you began$/).waitFor()
+  await page.getByText(/^20,\d+ records received$/).waitFor()
   assert.ok(await page.locator('.record').count() <= 200)
 })
 
-test('a topic is emptied by who types its name', async (context) => {
+test('emptying a topic requires typing its name', async (context) => {
   const broker = await bootstrap()
   const topic = unique('emptied')
   chronik(broker, ['topic', 'create', topic])
@@ -137,7 +137,7 @@ test('a topic is emptied by who types its name', async (context) => {
   await page.getByText('0 records').waitFor()
 })
 
-test('a command that is copied does what it says, whatever the group is called', async (context) => {
+test('the CLI command quotes any group id', async (context) => {
   const broker = await bootstrap()
   const topic = unique('quoted')
   const group = `${topic} it's; echo $(id) --x {group}`
@@ -149,7 +149,7 @@ test('a command that is copied does what it says, whatever the group is called',
   assert.equal(shown, `chronik group delete '${topic} it'\\''s; echo $(id) --x {group}'`)
 })
 
-test('a schema is registered after a look at whether it fits', async (context) => {
+test('a schema is registered after a compatibility check', async (context) => {
   const broker = await bootstrap()
   const subject = `${unique('orders')}-value`
   const page = await open(context, `http://${broker}`)
@@ -159,23 +159,23 @@ test('a schema is registered after a look at whether it fits', async (context) =
   await page.getByRole('link', { name: 'New schema' }).click()
   await page.getByLabel(/^Subject/).fill(subject)
   await page.locator('textarea[name=schema]').fill(schema())
-  await page.getByRole('button', { name: 'Show whether it fits' }).click()
-  await page.getByText(`It fits, and would be version 1 of ${subject}`).waitFor()
+  await page.getByRole('button', { name: 'Check compatibility' }).click()
+  await page.getByText(`The schema is compatible, and would be version 1 of ${subject}`).waitFor()
   await page.getByRole('button', { name: 'Register' }).click()
   await page.waitForURL(`**/console/schemas/${subject}`)
   await page.getByRole('link', { name: 'New version' }).click()
   await page.locator('textarea[name=schema]').fill(schema({ name: 'note', type: 'string' }))
-  await page.getByRole('button', { name: 'Show whether it fits' }).click()
+  await page.getByRole('button', { name: 'Check compatibility' }).click()
   assert.match(await page.getByRole('alert').textContent() ?? '', /does not fit version 1.*'note'/)
   assert.equal(await page.getByRole('button', { name: 'Register' }).count(), 0)
   await page.locator('textarea[name=schema]').fill(schema({ name: 'note', type: 'string', default: '' }))
-  await page.getByRole('button', { name: 'Show whether it fits' }).click()
+  await page.getByRole('button', { name: 'Check compatibility' }).click()
   assert.match(await page.locator('pre.difference ins').first().textContent() ?? '', /^\+ /)
   await page.getByRole('button', { name: 'Register' }).click()
   await page.getByRole('heading', { name: 'Version 2' }).waitFor()
 })
 
-test('long lists are filtered as one types', async (context) => {
+test('long lists are filtered while typing', async (context) => {
   const broker = await bootstrap()
   const [one, other] = [unique('filter-one'), unique('filter-other')]
   chronik(broker, ['topic', 'create', one, other])
@@ -188,7 +188,7 @@ test('long lists are filtered as one types', async (context) => {
   assert.equal(await page.getByRole('searchbox', { name: 'Filter' }).inputValue(), one.toUpperCase())
 })
 
-test('a topic with a star is at hand, in this browser', async (context) => {
+test('favourite topics are stored in the browser', async (context) => {
   const broker = await bootstrap()
   const topic = unique('star')
   chronik(broker, ['topic', 'create', topic])
@@ -226,7 +226,7 @@ test('a record is copied, downloaded, and sent again by a click', async (context
   await page.getByRole('link', { name: 'Send again' }).click()
   assert.equal(await page.locator('textarea[name=value]').inputValue(), value)
   assert.equal(await page.locator('.record').count(), 1)
-  await page.getByRole('button', { name: `Write to ${topic}` }).click()
+  await page.getByRole('button', { name: `Produce to ${topic}` }).click()
   await page.locator('.record').nth(1).waitFor()
 })
 
@@ -236,7 +236,7 @@ test('a double click writes one record', async (context) => {
   chronik(broker, ['topic', 'create', topic])
   const page = await open(context, `http://${broker}`)
   await page.goto(`/console/topics/${topic}/records`)
-  await page.getByText('Write a record').click()
+  await page.getByText('Produce a record').click()
   await page.getByLabel('Value', { exact: true }).fill('once')
   let sent = 0
   const wait = (/** @type {number} */ ms) => new Promise((resolve) => setTimeout(resolve, ms))
@@ -245,7 +245,7 @@ test('a double click writes one record', async (context) => {
     await wait(1000)
     await route.continue()
   })
-  await page.getByRole('button', { name: `Write to ${topic}` }).evaluate(async (button) => {
+  await page.getByRole('button', { name: `Produce to ${topic}` }).evaluate(async (button) => {
     button.click()
     await new Promise((resolve) => setTimeout(resolve, 200))
     button.click()
@@ -260,19 +260,19 @@ test('a quota is set and removed', async (context) => {
   const page = await open(context, `http://${broker}`)
   const user = unique('user')
   await page.goto('/console/access')
-  await page.getByText('New quota').click()
-  const form = page.locator('form', { has: page.getByRole('button', { name: 'Set the quota' }) })
+  await page.getByText('Add or change a quota').click()
+  const form = page.locator('form', { has: page.getByRole('button', { name: 'Set quota' }) })
   await form.getByLabel('User').fill(user)
-  await form.getByLabel('At the most').fill('1048576')
+  await form.getByLabel('Limit').fill('1048576')
   assert.equal(await form.locator('code.command').textContent(), `kafka-configs.sh --bootstrap-server HOST:9092 --alter --user ${user} --add-config producer_byte_rate=1048576`)
-  await form.getByRole('button', { name: 'Set the quota' }).click()
+  await form.getByRole('button', { name: 'Set quota' }).click()
   const row = page.getByRole('row', { name: user })
   assert.match(await row.textContent() ?? '', /1.0 MiB/)
   await row.getByRole('button').click()
   await row.waitFor({ state: 'detached' })
 })
 
-test('times are those of the reader, with UTC beside', async (context) => {
+test('times are local, with UTC in the tooltip', async (context) => {
   const broker = await bootstrap()
   const topic = unique('times')
   chronik(broker, ['topic', 'create', topic])
@@ -285,20 +285,20 @@ test('times are those of the reader, with UTC beside', async (context) => {
   assert.equal(hour(own), (hour(utc) + 9) % 24)
 })
 
-test('a page says when its node is gone, and goes on when it is back', async (context) => {
+test('a page warns while its node is down, and recovers', async (context) => {
   const broker = await bootstrap()
   const page = await open(context, `http://${broker}`)
   await page.goto('/console/nodes')
   await page.route('**/console/nodes', (route) => route.abort())
   await page.getByRole('alert').waitFor()
-  assert.match(await page.getByRole('alert').textContent() ?? '', /does not answer/)
+  assert.match(await page.getByRole('alert').textContent() ?? '', /is not responding/)
   await page.unroute('**/console/nodes')
   await page.getByRole('alert').waitFor({ state: 'detached' })
 })
 
-test('every page is for everybody: with a keyboard, a screen reader, on a phone, in the dark', async (context) => {
+test('every page is accessible: keyboard, screen reader, phone and dark mode', async (context) => {
   const broker = await bootstrap()
-  const topic = unique('everybody')
+  const topic = unique('accessible')
   chronik(broker, ['topic', 'create', topic, '--partitions', '3'])
   chronik(broker, ['produce', topic, '--key', 'k'], '{"a":[1,2,{"b":"c"}]}\n')
   chronik(broker, ['group', 'reset-offsets', topic, '--topic', topic, '--to-earliest', '--execute'])
@@ -314,11 +314,11 @@ test('every page is for everybody: with a keyboard, a screen reader, on a phone,
     }
     await page.goto('/console')
     await page.keyboard.press('Tab')
-    assert.equal(await page.evaluate(() => document.activeElement?.textContent), 'Skip to the content')
+    assert.equal(await page.evaluate(() => document.activeElement?.textContent), 'Skip to content')
   }
 })
 
-test('who signs in sees their topics, until the session ends', async (context) => {
+test('an authenticated user sees their topics until the session ends', async (context) => {
   const origin = `https://${process.env.SECURED_BOOTSTRAP}`
   const page = await open(context, origin, { ignoreHTTPSErrors: true })
   await page.goto('/console/topics')
@@ -338,7 +338,7 @@ test('who signs in sees their topics, until the session ends', async (context) =
   await page.waitForURL('**/console/sign-in?next=*')
 })
 
-test('a cluster with something in it looks as in the docs', async (context) => {
+test('a cluster with traffic looks like the screenshot in the docs', async (context) => {
   const binary = process.env.BROKER
   assert.ok(binary)
   const broker = await start(binary, 'ignore')
@@ -346,7 +346,7 @@ test('a cluster with something in it looks as in the docs', async (context) => {
     chronik(broker, ['topic', 'create', String(topic), '--partitions', String(partitions)])
   }
   const page = await open(context, `http://${broker}`, { viewport: { width: 1100, height: 620 } })
-  // The chart begins with the second figure, ten seconds after the start.
+  // The chart starts at the second sample, ten seconds after startup.
   for (let second = 0; second < 22; second++) {
     const lines = Array.from({ length: 200 + 150 * (second % 5) }, (_, at) => `{"order":${at}}`).join('\n')
     chronik(broker, ['produce', 'orders'], `${lines}\n`)
@@ -354,11 +354,11 @@ test('a cluster with something in it looks as in the docs', async (context) => {
   }
   await page.goto('/')
   await page.locator('.history path[d^="M"]').first().waitFor({ state: 'attached' })
-  // The picture of the documentation is made anew when its path is given.
+  // Regenerate the documentation's screenshot if its path is given.
   if (process.env.CONSOLE_PICTURE) await page.screenshot({ path: process.env.CONSOLE_PICTURE })
 })
 
-test('an empty node says how to begin', async (context) => {
+test('an empty node explains how to create a topic', async (context) => {
   const binary = process.env.BROKER
   assert.ok(binary)
   const page = await open(context, `http://${await start(binary, 'ignore')}`)

@@ -1,4 +1,4 @@
-//! Records as files: JSON lines for programs, CSV for spreadsheets.
+//! Record downloads: JSON Lines for programs, CSV for spreadsheets.
 
 use chronik_client::{JsonRecord, json_headers};
 use chronik_http::axum::extract::State;
@@ -16,10 +16,10 @@ use crate::form::bad;
 use crate::page::Failure;
 use crate::values::{hexadecimal, utc};
 
-/// What spreadsheets take for the beginning of a formula, or pass over before one.
+/// Characters that start a spreadsheet formula, or are skipped before one.
 const FORMULA: [char; 7] = ['=', '+', '-', '@', '\t', '\r', '\n'];
 
-/// A file that somebody wants.
+/// The query of a download.
 #[derive(Deserialize)]
 pub(super) struct File {
     /// `jsonl` or `csv`.
@@ -27,12 +27,12 @@ pub(super) struct File {
     records: String,
 }
 
-/// Where the file of these records is.
+/// Returns the download URL for these records.
 pub(super) fn path(topic: &str, form: &str, places: &Places) -> String {
     format!("/console/topics/{topic}/records/file?form={form}&records={places}")
 }
 
-/// The files of what a page shows.
+/// Renders the download links for a page's records.
 pub(super) fn links(topic: &str, records: &[Kept]) -> Markup {
     let places = Places::of(records);
     html! {
@@ -43,7 +43,8 @@ pub(super) fn links(topic: &str, records: &[Kept]) -> Markup {
                 " or "
                 a href=(path(topic, "csv", &places)) download { "CSV" }
                 ". "
-                small { "In CSV, a ' stands before texts that begin with = + - or @, so that spreadsheets don't calculate them." }
+                small { "In CSV, values that start with = + - or @ are prefixed with ' so that spreadsheets \
+                     don't evaluate them." }
             }
         }
     }
@@ -59,13 +60,11 @@ pub(super) async fn send(
         "jsonl" => json_lines,
         "csv" => csv,
         other => {
-            return Err(
-                bad(format!("there are no files of the form {other:?}: expected jsonl or csv")).into()
-            );
+            return Err(bad(format!("unsupported file format {other:?}: expected jsonl or csv")).into());
         }
     };
     let client = client_of(&asker);
-    // Only what is a topic's name goes into a header.
+    // Only a valid topic name may go into a header.
     client.topic(&topic, false).await?;
     let mut records = places::read(&client, &topic, &wanted.records.parse()?, places::BYTES_MAX).await?;
     super::decode(&console, &asker, &topic, &mut records, places::BYTES_MAX).await;
@@ -99,7 +98,7 @@ fn headers(record: &Kept) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
 }
 
 fn csv(_: &str, records: &[Kept]) -> String {
-    // By this mark, spreadsheets know that it is UTF-8.
+    // The byte order mark makes spreadsheets read the file as UTF-8.
     let mut lines = "\u{feff}partition,offset,time (UTC),key,value,headers\r\n".to_owned();
     let text = |content: &Content| match String::from_utf8(content.shown().to_vec()) {
         Ok(text) => text,
@@ -122,7 +121,7 @@ fn csv(_: &str, records: &[Kept]) -> String {
     lines
 }
 
-/// Text that stays text.
+/// Appends a cell, escaped so that it is not evaluated as a formula.
 fn cell(line: &mut String, text: &str) {
     line.push('"');
     if text.starts_with(FORMULA) {

@@ -1,4 +1,4 @@
-//! Finds the records that a page shows. It reads a bounded number of them, and says so.
+//! Finds the records for a page. The scan is bounded, and the result reports whether it was complete.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -13,20 +13,20 @@ use crate::form::bad;
 use crate::page::Failure;
 use crate::values::time_from;
 
-/// Records on a page.
+/// Records per page.
 pub(super) const RECORDS: usize = 50;
 pub(super) const RECORDS_MAX: usize = 500;
 
-/// Of longer values the page has the beginning.
+/// Longer values are truncated.
 const VALUE_BYTES_MAX: usize = 16 << 10;
-/// The headers of a record on a page. Together they have at most as many bytes as a value.
+/// The maximum headers shown per record. Their total size has the same limit as a value.
 const HEADERS_MAX: usize = 100;
 
-/// So much is looked at for one page.
+/// The scan limits for one page.
 const SCANNED_MAX: u64 = 200_000;
 const TIME_MAX: Duration = Duration::from_secs(3);
 
-/// Which records a page shows: its form.
+/// The query that selects a page's records.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Wanted {
@@ -35,12 +35,12 @@ pub(super) struct Wanted {
     /// The offset or the time.
     pub(super) at: String,
     partition: String,
-    /// What their key, value or headers have in them.
+    /// Text that the key, value or headers must contain.
     pub(super) text: String,
-    /// Their whole key.
+    /// The exact key.
     pub(super) key: String,
     limit: Option<usize>,
-    /// A record that is to be sent again, such as `0:10`.
+    /// A record to send again, such as `0:10`.
     pub(super) again: Option<String>,
 }
 
@@ -68,25 +68,25 @@ pub(super) struct Kept {
     pub(super) key: Option<Content>,
     pub(super) value: Option<Content>,
     pub(super) headers: Vec<(String, Option<Bytes>)>,
-    /// How many headers the record has, if `headers` lacks some or the end of one.
+    /// The record's header count, if `headers` is truncated.
     pub(super) truncated_headers: Option<usize>,
 }
 
 /// A key or a value.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Content {
-    /// Its bytes, or the first of them.
+    /// The bytes, possibly truncated.
     pub(super) bytes: Bytes,
-    /// How many it has in all.
+    /// The full size in bytes.
     pub(super) size: usize,
-    /// The header that names its schema.
+    /// The header that identifies the schema.
     pub(super) schema_header: Option<Bytes>,
-    /// What it says, if it was written by a schema that is known.
+    /// The decoded content, if its schema is known.
     pub(super) meaning: Option<Decoded>,
 }
 
 impl Content {
-    /// What people read: what it says as JSON, or else its bytes.
+    /// Returns the decoded JSON if available, or else the raw bytes.
     pub(super) fn shown(&self) -> &[u8] {
         match &self.meaning {
             Some(Decoded { json, .. }) => json.as_bytes(),
@@ -96,7 +96,7 @@ impl Content {
 }
 
 impl Kept {
-    /// With the beginning of what is long.
+    /// Copies a record, and truncates long content.
     pub(super) fn of(partition: i32, record: &Record<'_>) -> Self {
         Self::up_to(VALUE_BYTES_MAX, HEADERS_MAX, partition, record)
     }
@@ -146,23 +146,23 @@ impl Kept {
     }
 }
 
-/// What was found.
+/// The result of a scan.
 #[derive(Debug, Default)]
 pub(super) struct Found {
     pub(super) records: Vec<Kept>,
-    /// Records that were looked at.
+    /// The number of records scanned.
     pub(super) scanned: u64,
-    /// Whether they were chosen by what is in them.
+    /// Whether records were filtered by content.
     pub(super) is_filtered: bool,
-    /// Whether all records were looked at, or enough were found.
+    /// Whether the scan covered all records, or found enough.
     pub(super) is_complete: bool,
-    /// If only the newest of what fits are shown, how many.
+    /// The number of records to keep, if only the newest matches are shown.
     newest: Option<usize>,
 }
 
 impl Found {
-    /// Adds a record. Once there are twice as many as are shown, the older half is dropped: each partition is read
-    /// as if it had the newest of all.
+    /// Adds a record. At twice the displayed count, the older half is dropped: each partition is read as if it held the
+    /// newest records of all.
     fn add(&mut self, record: Kept) {
         self.records.push(record);
         if let Some(newest) = self.newest.filter(|newest| self.records.len() >= 2 * newest) {
@@ -176,7 +176,7 @@ impl Found {
     }
 }
 
-/// Offsets of each partition, from the first to before the second.
+/// A half-open offset range per partition.
 type Ranges = BTreeMap<i32, (i64, i64)>;
 
 pub(super) async fn find(client: &Client, topic: &str, wanted: &Wanted) -> Result<Found, Failure> {
@@ -202,8 +202,11 @@ pub(super) async fn find(client: &Client, topic: &str, wanted: &Wanted) -> Resul
             match from {
                 "oldest" => {}
                 "offset" => {
-                    let offset: i64 =
-                        wanted.at.trim().parse().map_err(|_| bad(format!("{:?} is no offset", wanted.at)))?;
+                    let offset: i64 = wanted
+                        .at
+                        .trim()
+                        .parse()
+                        .map_err(|_| bad(format!("invalid offset {:?}", wanted.at)))?;
                     ranges.values_mut().for_each(|(start, end)| *start = offset.clamp(*start, *end));
                 }
                 "time" => {
@@ -212,7 +215,7 @@ pub(super) async fn find(client: &Client, topic: &str, wanted: &Wanted) -> Resul
                         *start = offsets.get(&(topic.to_owned(), *partition)).copied().unwrap_or(*end);
                     }
                 }
-                other => return Err(bad(format!("records can't be shown from {other:?}")).into()),
+                other => return Err(bad(format!("invalid start position {other:?}")).into()),
             }
             read(client, topic, wanted, &ranges, limit, &mut found, began).await?;
             found.records.sort_by_key(|record| (record.timestamp, record.offset));
@@ -222,7 +225,7 @@ pub(super) async fn find(client: &Client, topic: &str, wanted: &Wanted) -> Resul
     Ok(found)
 }
 
-/// Goes back from the ends, in steps that grow, until there is enough.
+/// Scans backward from the end offsets, in growing steps, until there are enough records.
 async fn newest(
     client: &Client,
     topic: &str,
@@ -234,7 +237,7 @@ async fn newest(
 ) -> Result<(), Failure> {
     let mut step = limit as i64;
     loop {
-        // Offsets may have no record: compaction removed it, or it is the end of a transaction.
+        // Offsets may have no record, because of compaction or transaction markers.
         let part: Ranges = ranges
             .iter()
             .map(|(partition, (start, end))| (*partition, ((end - step).max(*start), *end)))
@@ -256,7 +259,7 @@ async fn newest(
     }
 }
 
-/// Reads ranges from their beginning until `limit` records fit.
+/// Scans the ranges from their start until `limit` records match.
 async fn read(
     client: &Client,
     topic: &str,
@@ -300,7 +303,7 @@ async fn read(
             found.is_complete = false;
             return Ok(());
         }
-        // What is left has no records that can be read yet: an open transaction.
+        // The remainder is not readable yet: it belongs to an open transaction.
         if *reader.positions() == before {
             return Ok(());
         }

@@ -1,4 +1,4 @@
-//! Records as they come, as server-sent events. A reader that can't keep up is told how many it did not see.
+//! Streams new records as server-sent events. A slow reader gets the count of the records that it missed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -17,21 +17,21 @@ use super::{DECODED_BYTES_MAX, in_short, key_in_short};
 use crate::Shared;
 use crate::page::Failure;
 
-/// Events a second: as often as people can look.
+/// The interval between events, about as fast as a person can follow.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Records of one event. Of more, the last ones are sent.
+/// The maximum records per event. If more arrive, the last ones are sent.
 const RECORDS_MAX: usize = 50;
 
-/// Decompressed bytes that are read for one event.
+/// The maximum decompressed bytes read for one event.
 const SCANNED_BYTES_MAX: usize = 128 << 20;
 
-/// What came since the last event.
+/// The records since the previous event.
 #[derive(Serialize)]
 struct News {
-    /// How many records came.
+    /// The number of new records.
     count: u64,
-    /// The last of them.
+    /// The most recent of them.
     records: Vec<Line>,
 }
 
@@ -76,7 +76,7 @@ pub(super) async fn follow(
     Ok(Sse::new(events))
 }
 
-/// Ends when nobody listens any more, or when they may not any more.
+/// Sends events until the client disconnects or is no longer authorized.
 async fn send(console: Shared, asker: Asker, topic: String, mut reader: TopicReader, events: Sender<Event>) {
     loop {
         if asker.rights.have_ended() {
@@ -103,7 +103,7 @@ async fn send(console: Shared, asker: Asker, topic: String, mut reader: TopicRea
                 Event::default().event("failure").data(error.to_string().replace(['\r', '\n'], " "))
             }
         };
-        // Also without news: so a reader that is gone is noticed.
+        // Sent even without records, to detect a disconnected client.
         if events.send(event).await.is_err() {
             return;
         }

@@ -1,5 +1,5 @@
-//! Records that are named by where they are, such as `0:10-59,70;1:3`: partition 0 from offset 10 to 59, and
-//! so on. So a file has what its page showed, also when more records came meanwhile.
+//! Record selections such as `0:10-59,70;1:3`: partition 0 from offset 10 to 59, and so on. With these, a download
+//! matches its page even if more records have arrived.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -14,13 +14,13 @@ use super::find::{Kept, RECORDS_MAX};
 use crate::form::bad;
 use crate::page::Failure;
 
-/// Bytes of the records of one file: 32 MiB.
+/// The maximum record bytes in one file: 32 MiB.
 pub(super) const BYTES_MAX: usize = 32 << 20;
 
-/// What a header counts beside its name and value, in bytes. Empty headers take memory too.
+/// The overhead charged per header, in bytes. Empty headers take memory too.
 const HEADER_BYTES: usize = 64;
 
-/// Offsets of partitions.
+/// A set of offsets per partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Places(BTreeMap<i32, BTreeSet<i64>>);
 
@@ -64,7 +64,8 @@ impl FromStr for Places {
     type Err = ApiError;
 
     fn from_str(text: &str) -> Result<Self, ApiError> {
-        let wrong = || bad(format!("{text:?} names no records: expected such as 0:10-59,70;1:3"));
+        let wrong =
+            || bad(format!("invalid record selection {text:?}: expected a list such as 0:10-59,70;1:3"));
         let mut places = Self::default();
         for one in text.split(';') {
             let (partition, offsets) = one.split_once(':').ok_or_else(wrong)?;
@@ -75,7 +76,7 @@ impl FromStr for Places {
                     (first.parse().map_err(|_| wrong())?, last.parse().map_err(|_| wrong())?);
                 let room = RECORDS_MAX - places.count();
                 if last < first || last - first >= room as i64 {
-                    return Err(bad(format!("{text:?} is not between 1 and {RECORDS_MAX} records")));
+                    return Err(bad(format!("{text:?} must select between 1 and {RECORDS_MAX} records")));
                 }
                 places.0.entry(partition).or_default().extend(first..=last);
             }
@@ -84,7 +85,7 @@ impl FromStr for Places {
     }
 }
 
-/// Reads these records whole, the oldest first, unless they have more than `bytes_max`.
+/// Reads these records in full, oldest first. Fails if they exceed `bytes_max`.
 pub(super) async fn read(
     client: &Client,
     topic: &str,
@@ -110,10 +111,9 @@ pub(super) async fn read(
             .await?;
         if size > bytes_max {
             let limit = bytes(bytes_max as u64);
-            return Err(bad(format!(
-                "these records have more than {limit}: show fewer of them, or use `chronik consume`"
-            ))
-            .into());
+            return Err(
+                bad(format!("these records exceed {limit}: select fewer, or use `chronik consume`")).into()
+            );
         }
         for (partition, next) in reader.positions() {
             if let Some(offsets) = left.get_mut(partition) {
@@ -127,7 +127,7 @@ pub(super) async fn read(
     }
     if found.len() < places.count() {
         let gone = places.count() - found.len();
-        return Err(bad(format!("{gone} of these records are not there any more: show the page anew")).into());
+        return Err(bad(format!("{gone} of these records no longer exist: reload the page")).into());
     }
     found.sort_by_key(|record| (record.timestamp, record.partition, record.offset));
     Ok(found)

@@ -1,4 +1,4 @@
-//! Writing a record, or one that is there once more.
+//! Produces a new record, or a copy of an existing one.
 
 use bytes::Bytes;
 use chronik_client::{Client, ClientError, partition_for_key};
@@ -14,29 +14,29 @@ use crate::form::{Form, bad, go_to};
 use crate::page::Failure;
 use crate::values::{from_hexadecimal, hexadecimal, now_ms};
 
-/// How long a write may take.
+/// The produce timeout.
 const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 
-/// The largest form: a record of the default `message.max.bytes`, as browsers encode it.
+/// The maximum form size: a record of the default `message.max.bytes`, URL-encoded.
 pub(super) const FORM_BYTES_MAX: usize = 4 << 20;
 
-/// The most headers of a record in the form.
+/// The maximum number of headers in the form.
 const HEADERS_MAX: usize = 10_000;
 
-/// What the form to write a record is filled in with.
+/// The values in the produce form.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Draft {
     key: String,
     value: String,
     headers: String,
     partition: Option<i32>,
-    /// Key, value and headers are written as hexadecimal digits.
+    /// The key, value and headers are in hexadecimal.
     is_hexadecimal: bool,
-    /// It has no value.
+    /// The value is null.
     is_null: bool,
 }
 
-/// The draft of a record that is there. `place` is such as `0:10`.
+/// Builds a draft from an existing record. `place` has the form `0:10`.
 pub(super) async fn again(client: &Client, topic: &str, place: &str) -> Result<Draft, Failure> {
     let places: Places = place.parse()?;
     let found = places::read(client, topic, &places, FORM_BYTES_MAX).await?;
@@ -49,7 +49,7 @@ impl Draft {
         let (key, value) = (bytes(&record.key), bytes(&record.value));
         let headers = record.headers.iter().filter_map(|(_, value)| value.as_deref());
         let mut all = key.as_deref().into_iter().chain(value.as_deref()).chain(headers.clone());
-        // A form has lines and text. What would not come back as it was is written in digits.
+        // Forms carry line-based text. Use hexadecimal for anything that would not round-trip.
         let is_line = |bytes: &[u8]| !bytes.contains(&b'\n') && bytes.trim_ascii() == bytes;
         let is_hexadecimal = !all.all(fits_a_form)
             || key.as_deref().is_some_and(|key| key.contains(&b'\n'))
@@ -73,7 +73,7 @@ impl Draft {
     }
 }
 
-/// Whether browsers send these bytes as they got them.
+/// Returns whether these bytes survive a round trip through a browser form.
 fn fits_a_form(bytes: &[u8]) -> bool {
     let is_kept = |c: char| !c.is_control() || matches!(c, '\n' | '\t');
     std::str::from_utf8(bytes).is_ok_and(|text| text.chars().all(is_kept))
@@ -84,19 +84,19 @@ pub(super) fn form(topic: &str, partitions: usize, draft: Option<&Draft>) -> Mar
     let filled = draft.unwrap_or(&empty);
     html! {
         details #write open[draft.is_some()] {
-            summary { "Write a record" }
+            summary { "Produce a record" }
             form.fields method="post" action={ "/console/topics/" (topic) "/records" } {
                 label { "Key " input name="key" value=(filled.key) autocomplete="off"; }
-                // The first line break of a text area is not a part of it.
+                // Browsers drop the first line break of a text area.
                 label { "Value " textarea name="value" rows="5" { "\n" (filled.value) } }
-                label.choice { input type="checkbox" name="null" value="1" checked[filled.is_null]; " No value (null): it deletes the key where the topic is compacted" }
-                label { "Headers, name=value, one on each line " textarea name="headers" rows="2" { "\n" (filled.headers) } }
-                label { "All of these are " select name="as" {
+                label.choice { input type="checkbox" name="null" value="1" checked[filled.is_null]; " Null value (a tombstone: deletes the key in a compacted topic)" }
+                label { "Headers (name=value, one per line) " textarea name="headers" rows="2" { "\n" (filled.headers) } }
+                label { "Encoding " select name="as" {
                     option value="text" { "text" }
-                    option value="hex" selected[filled.is_hexadecimal] { "bytes, as hexadecimal digits" }
+                    option value="hex" selected[filled.is_hexadecimal] { "hexadecimal" }
                 } }
-                label { "Partition " input type="number" name="partition" min="0" max=(partitions.saturating_sub(1)) value=[filled.partition] placeholder="by the key"; }
-                button { "Write to " (topic) }
+                label { "Partition " input type="number" name="partition" min="0" max=(partitions.saturating_sub(1)) value=[filled.partition] placeholder="by key"; }
+                button { "Produce to " (topic) }
             }
         }
     }
@@ -133,10 +133,8 @@ impl Sent {
     fn of(form: &Form) -> Result<Self, ApiError> {
         let is_hexadecimal = form.text("as") == Some("hex");
         let bytes = |name: &str, text: &str| match is_hexadecimal {
-            true => {
-                from_hexadecimal(text).ok_or_else(|| bad(format!("{name} is no list of hexadecimal digits")))
-            }
-            // Browsers end lines with both characters.
+            true => from_hexadecimal(text).ok_or_else(|| bad(format!("{name} is not valid hexadecimal"))),
+            // Browsers send CRLF line endings.
             false => Ok(text.replace("\r\n", "\n").into_bytes()),
         };
         let key = form.raw("key").filter(|key| !key.is_empty()).map(|key| bytes("the key", key));
@@ -145,9 +143,7 @@ impl Sent {
         let lines =
             form.text("headers").unwrap_or_default().lines().map(str::trim).filter(|line| !line.is_empty());
         if lines.clone().nth(HEADERS_MAX).is_some() {
-            return Err(bad(format!(
-                "the record has more than {HEADERS_MAX} headers, the limit of this form"
-            )));
+            return Err(bad(format!("the record exceeds this form's limit of {HEADERS_MAX} headers")));
         }
         let header = |line: &str| match line.split_once('=') {
             Some((name, value)) => Ok((name.trim().to_owned(), Some(bytes(name, value.trim())?))),

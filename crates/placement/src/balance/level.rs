@@ -6,16 +6,17 @@ use chronik_base::NodeId;
 
 use super::STEPS_MAX;
 
-/// An item may weigh this much of what would make two nodes equal. Any factor below 2 lowers the variance. This
-/// one leaves at most a third of the gap on the other side, so noise can't make the way back worthwhile.
+/// The maximum item weight, relative to the amount that would equalize two nodes. Any factor below 2 lowers the
+/// variance. This one leaves at most a third of the gap on the other side, so noise cannot make the reverse move
+/// worthwhile.
 const OVERSHOOT: f64 = 4.0 / 3.0;
 
-/// What one node carries.
+/// The load of one node.
 pub(super) struct Scale {
     node: NodeId,
     amount: u64,
     capacity: f64,
-    /// (weight, partition) of what may leave the node, the heaviest first.
+    /// The movable items as (weight, partition), heaviest first.
     items: Vec<(u64, usize)>,
 }
 
@@ -36,13 +37,13 @@ impl Scale {
     }
 }
 
-/// Two nodes that are too far apart.
+/// An imbalance between two nodes.
 pub(super) struct Gap {
     pub(super) from: NodeId,
     pub(super) to: NodeId,
-    /// What `from` and `to` carry.
+    /// The amounts on `from` and `to`.
     pub(super) amounts: [u64; 2],
-    /// The same as fractions of their capacities.
+    /// The amounts as fractions of the nodes' capacities.
     pub(super) shares: [f64; 2],
 }
 

@@ -17,10 +17,10 @@ use crate::board::Board;
 use crate::{Move, Node, listed};
 use level::{Gap, Scale};
 
-/// The most steps of one kind in a plan. The next plan continues from there.
+/// The maximum steps of one kind in a plan. The next plan continues from there.
 pub const STEPS_MAX: usize = 1_000;
 
-/// What the balancer may do: the `balancer.*` settings.
+/// The balancer's policy: the `balancer.*` settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Policy {
     /// Move replicas to even out disk use.
@@ -29,7 +29,7 @@ pub struct Policy {
     pub balances_leaders: bool,
     /// Re-create the replicas of a node that has been down for this long; `None` for never.
     pub dead_after_ms: Option<u64>,
-    /// Partitions that are copied at a time, and leaders that change in one round.
+    /// The maximum concurrent partition copies, and leader changes per round.
     pub max_moves: usize,
     /// Two nodes are balanced if they differ by at most this percentage of the average.
     pub tolerance_percent: u64,
@@ -53,21 +53,21 @@ pub struct Snapshot {
 /// A node, as the planner sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeState {
-    /// Its id.
+    /// The node id.
     pub id: NodeId,
-    /// Its rack, if it has one.
+    /// The rack, if any.
     pub rack: Option<String>,
-    /// For how many milliseconds it has been fenced or shutting down; `None` while it is up.
+    /// How long the node has been fenced or shutting down, in milliseconds; `None` while it is up.
     pub down_ms: Option<u64>,
-    /// It accepts no new replicas (KIP-1066).
+    /// The node accepts no new replicas (KIP-1066).
     pub is_cordoned: bool,
-    /// It is in maintenance mode, and so is expected to go down and come back.
+    /// The node is in maintenance mode, and so is expected to go down and come back.
     pub in_maintenance: bool,
-    /// Its disk is full or has failed.
+    /// The node's disk is full or has failed.
     pub rejects_writes: bool,
-    /// The size of its file system in bytes; 0 if it is unknown.
+    /// The size of the file system in bytes; 0 if unknown.
     pub disk_bytes: u64,
-    /// The bytes of it that are not available, whatever uses them.
+    /// The unavailable bytes of the file system, whatever uses them.
     pub disk_used_bytes: u64,
 }
 
@@ -78,7 +78,7 @@ pub struct PartitionState {
     pub topic: String,
     /// The partition's index.
     pub partition: i32,
-    /// Its replicas, the preferred leader first. During a reassignment, the target replicas.
+    /// The replicas, with the preferred leader first. During a reassignment, the target replicas.
     pub replicas: Vec<NodeId>,
     /// The replicas that a reassignment adds.
     pub adding: Vec<NodeId>,
@@ -90,13 +90,13 @@ pub struct PartitionState {
     pub leader: Option<NodeId>,
     /// The balancer started the reassignment that is in progress.
     pub is_own_move: bool,
-    /// It was moved recently, so balancing skips it. Re-replication does not.
+    /// The partition was moved recently, so balancing skips it. Re-replication does not.
     pub is_cooling_down: bool,
     /// The size of one replica in bytes.
     pub bytes: u64,
-    /// Bytes per second that are produced to it.
+    /// Bytes produced per second.
     pub bytes_in: u64,
-    /// Bytes per second that consumers fetch from it.
+    /// Bytes fetched by consumers per second.
     pub bytes_out: u64,
 }
 
@@ -105,31 +105,31 @@ pub struct PartitionState {
 pub struct Step {
     /// The change. If a reassignment is in progress, `from` is its target.
     pub change: Move,
-    /// The goal that it serves.
+    /// The goal of the step.
     pub kind: BalanceKind,
     /// The partition's size in bytes.
     pub bytes: u64,
-    /// Why, for the operator.
+    /// The reason, for the operator.
     pub reason: String,
-    /// It fits within [`Policy::max_moves`], so it can start now.
+    /// The step fits within [`Policy::max_moves`], so it can start now.
     pub is_due: bool,
 }
 
-/// What a node carries once the reassignments in progress have completed.
+/// A node's usage once the reassignments in progress have completed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
-    /// Bytes of its replicas.
+    /// The total size of its replicas, in bytes.
     pub replica_bytes: u64,
-    /// Bytes per second that it receives and sends for producers, followers and consumers.
+    /// Bytes per second received and sent for producers, followers and consumers.
     pub load: u64,
 }
 
-/// What to do, and what can't be done.
+/// The planned steps, and the reasons for deferred work.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
     /// The steps, the most urgent first. A partition has at most one.
     pub steps: Vec<Step>,
-    /// Why the balancer leaves something undone, for the operator.
+    /// Why work is deferred, for the operator.
     pub waiting: Vec<String>,
     /// Each node's usage before the steps.
     pub usage: BTreeMap<NodeId, Usage>,
@@ -138,12 +138,12 @@ pub struct Plan {
 }
 
 impl NodeState {
-    /// Whether balancing may move replicas off it.
+    /// Returns whether balancing may move replicas off the node.
     fn takes_part(&self) -> bool {
         self.down_ms.is_none() && !self.is_cordoned && !self.in_maintenance && self.disk_bytes > 0
     }
 
-    /// Whether it may get replicas and leaderships.
+    /// Returns whether the node may receive replicas and leaderships.
     fn is_eligible(&self) -> bool {
         self.takes_part() && !self.rejects_writes
     }
@@ -154,17 +154,18 @@ impl PartitionState {
         !self.adding.is_empty() || !self.removing.is_empty()
     }
 
-    /// The new replicas that are not in sync yet.
+    /// Returns the new replicas that are not in sync yet.
     fn copying(&self) -> impl Iterator<Item = NodeId> {
         self.adding.iter().copied().filter(|id| !self.isr.contains(id))
     }
 
-    /// Whether it counts toward [`Policy::max_moves`].
+    /// Returns whether the partition counts toward [`Policy::max_moves`].
     fn holds_slot(&self) -> bool {
         self.is_own_move && self.leader.is_some() && self.copying().next().is_some()
     }
 
-    /// Whether balancing may move it off `source`. That replica need not be in sync: its disk may be full.
+    /// Returns whether balancing may move the partition off `source`. That replica need not be in sync: its disk may be
+    /// full.
     fn is_movable(&self, source: NodeId) -> bool {
         !self.is_reassigned()
             && !self.is_cooling_down
@@ -172,13 +173,13 @@ impl PartitionState {
             && self.replicas.iter().all(|id| *id == source || self.isr.contains(id))
     }
 
-    /// The leader once the reassignment in progress has completed.
+    /// Returns the leader once the reassignment in progress has completed.
     fn next_leader(&self) -> Option<NodeId> {
         let leader = self.leader?;
         if self.replicas.contains(&leader) { Some(leader) } else { self.replicas.first().copied() }
     }
 
-    /// The load that the leader has and a follower has not.
+    /// Returns the extra load of the leader over a follower.
     fn leader_load(&self) -> u64 {
         let followers = self.replicas.len().saturating_sub(1) as u64;
         self.bytes_in.saturating_mul(followers).saturating_add(self.bytes_out)
@@ -196,7 +197,7 @@ pub fn plan(snapshot: &Snapshot, policy: &Policy) -> Plan {
     planner.plan
 }
 
-/// A plan in the making, and the cluster as it will be after its steps.
+/// A plan under construction, and the cluster state after its steps.
 struct Planner<'a> {
     policy: &'a Policy,
     partitions: &'a [PartitionState],
@@ -248,7 +249,7 @@ impl<'a> Planner<'a> {
     }
 
     fn run(&mut self) {
-        // A node that is down but stores no replica is no loss, and would otherwise count for ever.
+        // A node that is down but stores no replicas loses nothing, and would otherwise be counted forever.
         let mut storing = BTreeSet::new();
         for partition in self.partitions {
             let replicas = partition.replicas.iter().filter(|id| !partition.adding.contains(id));
@@ -260,7 +261,8 @@ impl<'a> Planner<'a> {
         let total = down.len() + up.len();
         if down.len() * 3 > total {
             return self.plan.waiting.push(format!(
-                "more than a third of the nodes are down ({} of {total}: {}), so nothing is moved: start them, or run `chronik cluster drain` for those that are gone for good",
+                "more than a third of the nodes are down ({} of {total}: {}), so nothing is moved: \
+                 start them, or run `chronik cluster drain` for those that are permanently lost",
                 down.len(),
                 listed(&down)
             ));
@@ -288,7 +290,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// One scale for each included node, with the movable partitions to which `weight` gives a weight there.
+    /// Returns the load of each included node, with the movable partitions that `weight` assigns a weight to there.
     fn scales(
         &self,
         is_included: fn(&NodeState) -> bool,
@@ -381,7 +383,7 @@ impl<'a> Planner<'a> {
         is_free
     }
 
-    /// Adds the step that gives a partition the replicas that it has on the board.
+    /// Adds the step that assigns a partition its planned replicas.
     fn push(&mut self, at: usize, kind: BalanceKind, reason: String, is_due: bool) {
         let Some(partition) = self.partitions.get(at) else { return };
         let change = Move {

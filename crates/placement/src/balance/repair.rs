@@ -37,8 +37,11 @@ impl Planner<'_> {
             }
         }
         for (number, why) in [
-            (foreign, "an operator's reassignment is in progress; `chronik topic reassign --cancel` ends it"),
-            (offline, "there is no leader to copy from; `chronik cluster status` says what to do"),
+            (
+                foreign,
+                "an operator's reassignment is in progress; `chronik topic reassign --cancel` cancels it",
+            ),
+            (offline, "there is no leader to copy from; `chronik cluster status` shows the remedy"),
             (
                 homeless,
                 "no other node is up, uncordoned, out of maintenance, below balancer.disk.max.percent and in a rack that keeps the rack spread; add such a node",
@@ -46,12 +49,12 @@ impl Planner<'_> {
         ] {
             if number > 0 {
                 let partitions = count(number, "partition", "partitions");
-                self.plan.waiting.push(format!("{partitions} can't be re-replicated: {why}"));
+                self.plan.waiting.push(format!("{partitions} cannot be re-replicated: {why}"));
             }
         }
     }
 
-    /// Says why the replicas of nodes that are down stay where they are.
+    /// Explains why the replicas of nodes that are down are not moved.
     fn explain(&mut self, down: &[NodeId]) {
         for node in down.iter().filter_map(|id| self.nodes.get(id)) {
             let down_ms = node.down_ms.unwrap_or(0);
@@ -73,13 +76,13 @@ impl Planner<'_> {
         }
     }
 
-    /// For how long a node has been down, if its replicas are to be re-created.
+    /// Returns how long a node has been down, if its replicas are due to be re-created.
     fn dead_for(&self, id: NodeId) -> Option<u64> {
         let (node, timeout) = (self.nodes.get(&id)?, self.policy.dead_after_ms?);
         node.down_ms.filter(|down_ms| *down_ms >= timeout && !node.in_maintenance)
     }
 
-    /// Why a copy to this node is to be cancelled.
+    /// Returns the reason to cancel a copy to this node, if any.
     fn failure(&self, id: NodeId) -> Option<String> {
         let node = self.nodes.get(&id)?;
         let grace_ms = self.policy.dead_after_ms.unwrap_or(u64::MAX).min(TARGET_GRACE_MS);
@@ -93,7 +96,7 @@ impl Planner<'_> {
         }
     }
 
-    /// False if a dead replica has no node to go to.
+    /// Returns false if a dead replica has no target node.
     fn repair_partition(&mut self, at: usize, partition: &PartitionState) -> bool {
         let mut reasons = Vec::new();
         // Only the failed copy is undone. Cancelling the whole reassignment could drop a new replica that is in
@@ -127,7 +130,7 @@ impl Planner<'_> {
         is_placed
     }
 
-    /// The node that gives the most racks, and among those the one with the emptiest disk.
+    /// Returns the node that maximizes the rack count, and among those the one with the emptiest disk.
     fn best_target(&mut self, at: usize, from: NodeId) -> Option<NodeId> {
         self.plan.examined += self.nodes.len() as u64;
         let share = |id: NodeId| {

@@ -1,4 +1,4 @@
-//! How keys and values of records stand in bodies.
+//! The embedded formats of record keys and values.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -20,15 +20,15 @@ pub(super) const PROTOBUF: &str = "application/vnd.kafka.protobuf.v2+json";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Format {
-    /// In Base64.
+    /// Base64.
     Binary,
     Json,
-    /// In the JSON of a schema's language.
+    /// The JSON encoding of a schema type.
     BySchema(SchemaType),
 }
 
 impl Format {
-    /// Each with the name that consumers are made with, and its media type.
+    /// Each format with its name in consumer configurations, and its media type.
     const ALL: [(&'static str, &'static str, Self); 5] = [
         ("binary", BINARY, Self::Binary),
         ("json", JSON, Self::Json),
@@ -51,7 +51,7 @@ impl Format {
         Self::ALL.into_iter().find(|(.., format)| *format == self).map_or(BINARY, |(_, known, _)| known)
     }
 
-    /// The bytes that a key or a value stands for.
+    /// Encodes a key or a value.
     pub(super) fn bytes(
         self,
         part: RecordPart,
@@ -63,11 +63,12 @@ impl Format {
             (Format::Json, ..) => Ok(Some(Bytes::from(value.to_text()))),
             (Format::Binary, Value::String(text), _) => {
                 let bytes = BASE64_STANDARD.decode(text);
-                let problem = |problem| error(422, 42_203, format!("{text:?} is no Base64: {problem}"));
+                let problem =
+                    |problem| error(422, 42_203, format!("{text:?} is not valid Base64: {problem}"));
                 bytes.map(|bytes| Some(Bytes::from(bytes))).map_err(problem)
             }
             (Format::Binary, other, _) => {
-                Err(error(422, 42_203, format!("{other} is no Base64: send a text, or {JSON}")))
+                Err(error(422, 42_203, format!("{other} is not valid Base64: send a string, or use {JSON}")))
             }
             (Format::BySchema(_), _, Some(schema)) => {
                 let bytes = schemas::encode(schema, JsonForm::Standard, value);
@@ -81,8 +82,7 @@ impl Format {
         }
     }
 
-    /// How bytes that no schema describes are answered. Text that is no JSON stays a text, so that a consumer
-    /// gets past it.
+    /// Formats bytes that have no schema. Invalid JSON is returned as a string, so that a consumer can get past it.
     pub(super) fn value(self, bytes: Option<&[u8]>) -> Exact {
         match (self, bytes) {
             (_, None) => Exact::default(),

@@ -1,5 +1,4 @@
-//! The routes of version 2 of Confluent's REST proxy, so that programs that use them go on: topics, writing
-//! records, and consumers that are members of a group.
+//! The Confluent REST Proxy v2 API, for compatibility with its clients: topics, producing, and group consumers.
 
 mod consumers;
 mod format;
@@ -20,10 +19,10 @@ use serde::Serialize;
 use self::consumers::Consumers;
 use crate::client::numbered as error;
 
-/// The type of answers that are not about records.
+/// The media type of responses without records.
 const MEDIA_TYPE: &str = "application/vnd.kafka.v2+json";
 
-/// What requests share. Each handler takes the part that it needs.
+/// State shared by all requests. Each handler extracts the part that it needs.
 #[derive(Clone)]
 struct Shared {
     consumers: Consumers,
@@ -43,12 +42,12 @@ impl FromRef<Shared> for Arc<Registry> {
 }
 
 pub(crate) fn routes(registry: Arc<Registry>) -> Routes {
-    let routes = Routes::new("rest-proxy", "Version 2 of Confluent's REST proxy, for programs that use it");
+    let routes = Routes::new("rest-proxy", "Confluent REST Proxy v2 compatible API");
     let routes = write::add(topics::add(routes));
     consumers::add(routes).with_state(Shared { consumers: Arc::default(), registry })
 }
 
-/// An answer of a media type.
+/// A response with a specific media type.
 struct Typed<T>(&'static str, T);
 
 impl<T: Serialize> IntoResponse for Typed<T> {
@@ -59,7 +58,7 @@ impl<T: Serialize> IntoResponse for Typed<T> {
     }
 }
 
-/// What the cluster refused.
+/// Maps a cluster error to a REST Proxy error.
 fn refusal(refused: ClientError) -> ApiError {
     match refused.code() {
         Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId) => {

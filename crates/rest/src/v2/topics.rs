@@ -13,7 +13,7 @@ use crate::client::client_of;
 
 pub(super) const TOPIC: &str = "The topic";
 pub(super) const PARTITION: &str = "The partition";
-pub(super) const NO_TOPIC: &str = "There is no such topic or partition";
+pub(super) const NO_TOPIC: &str = "The topic or partition does not exist";
 
 #[derive(Serialize, JsonSchema)]
 struct Brokers {
@@ -23,7 +23,7 @@ struct Brokers {
 #[derive(Serialize, JsonSchema)]
 struct Topic {
     name: String,
-    /// Its settings.
+    /// The topic configs.
     configs: BTreeMap<String, String>,
     partitions: Vec<Partition>,
 }
@@ -31,7 +31,7 @@ struct Topic {
 #[derive(Serialize, JsonSchema)]
 struct Partition {
     partition: i32,
-    /// The node that leads it; -1 for none.
+    /// The leader's node id; -1 if there is no leader.
     leader: i32,
     replicas: Vec<Replica>,
 }
@@ -53,31 +53,31 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
     let get = |path, id, about| Operation::get(path, id, about).for_the_served().numbers_errors();
     routes
         .add(
-            get("/brokers", "rest_brokers", "The ids of the nodes")
+            get("/brokers", "rest_brokers", "Lists the broker ids")
                 .answers_as::<Brokers>(MEDIA_TYPE, "The ids"),
             brokers,
         )
         .add(
-            get("/topics", "rest_topics", "The names of the topics")
+            get("/topics", "rest_topics", "Lists the topic names")
                 .answers_as::<Vec<String>>(MEDIA_TYPE, "The names"),
             topics,
         )
         .add(
-            get("/topics/{topic}", "rest_topic", "A topic with its settings and partitions")
+            get("/topics/{topic}", "rest_topic", "Describes a topic with its configs and partitions")
                 .path::<String>("topic", TOPIC)
                 .answers_as::<Topic>(MEDIA_TYPE, "The topic")
                 .refuses(404, NO_TOPIC),
             topic,
         )
         .add(
-            get("/topics/{topic}/partitions", "rest_partitions", "The partitions of a topic")
+            get("/topics/{topic}/partitions", "rest_partitions", "Lists the partitions of a topic")
                 .path::<String>("topic", TOPIC)
                 .answers_as::<Vec<Partition>>(MEDIA_TYPE, "The partitions")
                 .refuses(404, NO_TOPIC),
             partitions,
         )
         .add(
-            get("/topics/{topic}/partitions/{partition}", "rest_partition", "A partition")
+            get("/topics/{topic}/partitions/{partition}", "rest_partition", "Describes a partition")
                 .path::<String>("topic", TOPIC)
                 .path::<i32>("partition", PARTITION)
                 .answers_as::<Partition>(MEDIA_TYPE, "The partition")
@@ -88,7 +88,7 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
             get(
                 "/topics/{topic}/partitions/{partition}/offsets",
                 "rest_offsets",
-                "Where a partition begins and ends",
+                "Returns the start and end offsets of a partition",
             )
             .path::<String>("topic", TOPIC)
             .path::<i32>("partition", PARTITION)

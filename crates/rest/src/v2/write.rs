@@ -1,4 +1,4 @@
-//! Writing records.
+//! Produces records.
 
 use std::sync::Arc;
 
@@ -19,21 +19,21 @@ use crate::client::{client_of, refusal};
 use crate::schemas::{Choice, Schemas, Subject, Wanted};
 use crate::write::{NewRecord, RequestSize, bounded_records, write};
 
-/// The largest body.
+/// The maximum body size.
 const BODY_BYTES_MAX: usize = 8 << 20;
 
-/// Records that are to be written. Only types with schemas take those.
+/// The records to produce. The schema fields apply only to schema-based content types.
 #[derive(Deserialize, JsonSchema)]
 struct Records {
     #[serde(deserialize_with = "bounded_records")]
     records: Vec<NewOne>,
-    /// The schema of all keys. It is registered if it isn't there.
+    /// The schema of all keys, which is registered if necessary.
     key_schema: Option<String>,
-    /// The id of the schema of all keys.
+    /// The schema id of all keys.
     key_schema_id: Option<i32>,
-    /// The schema of all values. It is registered if it isn't there.
+    /// The schema of all values, which is registered if necessary.
     value_schema: Option<String>,
-    /// The id of the schema of all values.
+    /// The schema id of all values.
     value_schema_id: Option<i32>,
 }
 
@@ -50,7 +50,7 @@ struct NewOne {
 
 #[derive(Serialize, JsonSchema)]
 struct Written {
-    /// One for each record, in their order.
+    /// One entry per record, in request order.
     offsets: Vec<Place>,
     key_schema_id: Option<i32>,
     value_schema_id: Option<i32>,
@@ -60,27 +60,27 @@ struct Written {
 struct Place {
     partition: Option<i32>,
     offset: Option<i64>,
-    /// 1: it can't be written, 2: it may be when it is sent again.
+    /// 1 for a non-retriable error, 2 for a retriable error.
     error_code: Option<i32>,
     error: Option<String>,
 }
 
 pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
     let post = |path, id| {
-        Operation::post(path, id, "Writes records, in the form that the content type says")
+        Operation::post(path, id, "Produces records, in the format that the content type selects")
             .writes_data()
             .recorded_by_cluster()
             .numbers_errors()
             .path::<String>("topic", TOPIC)
             .body_as::<Records>(JSON, "The records, with keys and values in JSON")
-            .body_as::<Records>(BINARY, "The same in Base64")
-            .body_as::<Records>(AVRO, "In JSON, to be written by schemas in Avro")
-            .body_as::<Records>(JSON_SCHEMA, "In JSON, to be written by JSON Schemas")
-            .body_as::<Records>(PROTOBUF, "In JSON, to be written by schemas in Protobuf")
+            .body_as::<Records>(BINARY, "The records, with keys and values in Base64")
+            .body_as::<Records>(AVRO, "The records in JSON, to be encoded with Avro schemas")
+            .body_as::<Records>(JSON_SCHEMA, "The records in JSON, to be encoded with JSON Schemas")
+            .body_as::<Records>(PROTOBUF, "The records in JSON, to be encoded with Protobuf schemas")
             .body_limit(BODY_BYTES_MAX)
-            .answers_as::<Written>(MEDIA_TYPE, "Where they are")
+            .answers_as::<Written>(MEDIA_TYPE, "The partition and offset of each record")
             .refuses(404, NO_TOPIC)
-            .refuses(422, "A key, a value or a schema can't be used")
+            .refuses(422, "Invalid key, value or schema")
     };
     routes.add(post("/topics/{topic}", "rest_write"), write_to_topic).add(
         post("/topics/{topic}/partitions/{partition}", "rest_write_to_partition")
@@ -178,12 +178,12 @@ fn format_of(headers: &HeaderMap) -> Result<Format, ApiError> {
         "application/json" => Ok(Format::Json),
         media_type => Format::of_media_type(media_type).ok_or_else(|| {
             let served = [JSON, BINARY, AVRO, JSON_SCHEMA, PROTOBUF].join(", ");
-            error(415, 415, format!("{media_type} is not served: send one of {served}"))
+            error(415, 415, format!("unsupported content type {media_type}: use one of {served}"))
         }),
     }
 }
 
-/// The schema that a request names for its keys or its values.
+/// Resolves the schema that a request names for its keys or values.
 async fn schema_of(
     schemas: &mut Schemas<'_>,
     format: Format,
@@ -198,7 +198,11 @@ async fn schema_of(
         (None, Some(text)) => Choice::Text(kind, text),
         (Some(_), Some(_)) => {
             let name = part.name();
-            return Err(error(400, 400, format!("of {name}_schema and {name}_schema_id, leave out one")));
+            return Err(error(
+                400,
+                400,
+                format!("{name}_schema and {name}_schema_id are mutually exclusive"),
+            ));
         }
     };
     let found = schemas.find(Wanted { part, subject: Subject::OfTopic, choice }).await;

@@ -1,4 +1,4 @@
-//! Access control lists.
+//! ACL routes.
 
 use chronik_access::{
     AclFilter as Filter, Operation as Right, Pattern, PatternFilter, Permission, Principal, ResourceKind,
@@ -12,15 +12,15 @@ use serde_json::json;
 
 use super::{CLUSTER, Cluster, List, Resource, Shared, error, get, in_capitals, refusal};
 
-/// A list, or what lists must be like. In a filter every field may be left out.
+/// An ACL, or an ACL filter. In a filter, every field is optional.
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(default)]
 struct Wanted {
     /// `TOPIC`, `GROUP`, `CLUSTER`, `TRANSACTIONAL_ID` or `DELEGATION_TOKEN`.
     resource_type: Option<String>,
     resource_name: Option<String>,
-    /// `LITERAL` or `PREFIXED`; in a filter also `ANY`, or `MATCH` for all that hold for the resource of this
-    /// name. Without it, a name is literal, but lists of either kind are shown.
+    /// `LITERAL` or `PREFIXED`; in a filter also `ANY`, or `MATCH` for all ACLs that apply to the named resource. By
+    /// default a name is literal, but listing returns ACLs of both types.
     pattern_type: Option<String>,
     /// `User:NAME`.
     principal: Option<String>,
@@ -31,7 +31,7 @@ struct Wanted {
     permission: Option<String>,
 }
 
-/// Several lists.
+/// A batch of ACLs.
 #[derive(Deserialize, JsonSchema)]
 struct Several {
     data: Vec<Wanted>,
@@ -49,10 +49,10 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
             "operation",
             "permission",
         ];
-        let operation = operation.refuses(404, "This is another cluster");
+        let operation = operation.refuses(404, "Unknown cluster id");
         names
             .into_iter()
-            .fold(operation, |operation, name| operation.query::<String>(name, "Only those with this"))
+            .fold(operation, |operation, name| operation.query::<String>(name, "Filters by this field"))
     };
     let change = |method, path, id, about| {
         Operation::new(method, path, id, about)
@@ -61,29 +61,29 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
             .path::<String>("cluster_id", CLUSTER)
     };
     routes
-        .add(filtered(get(path, "v3_acls", "Access control lists")).answers::<List>("The lists"), list)
+        .add(filtered(get(path, "v3_acls", "Lists ACLs")).answers::<List>("The ACLs"), list)
         .add(
-            change(Method::POST, path, "v3_create_acl", "Adds an access control list")
-                .body::<Wanted>("The list")
-                .answers_nothing(201, "It is there")
-                .refuses(404, "This is another cluster"),
+            change(Method::POST, path, "v3_create_acl", "Creates an ACL")
+                .body::<Wanted>("The ACL")
+                .answers_nothing(201, "The ACL was created")
+                .refuses(404, "Unknown cluster id"),
             create,
         )
         .add(
-            change(Method::POST, several, "v3_create_acls", "Adds several access control lists")
-                .body::<Several>("The lists")
-                .answers_nothing(204, "They are there")
-                .refuses(404, "This is another cluster"),
+            change(Method::POST, several, "v3_create_acls", "Creates several ACLs")
+                .body::<Several>("The ACLs")
+                .answers_nothing(204, "The ACLs were created")
+                .refuses(404, "Unknown cluster id"),
             create_several,
         )
         .add(
-            filtered(change(Method::DELETE, path, "v3_delete_acls", "Removes access control lists"))
-                .answers::<List>("Those that were removed"),
+            filtered(change(Method::DELETE, path, "v3_delete_acls", "Deletes ACLs"))
+                .answers::<List>("The deleted ACLs"),
             delete,
         )
 }
 
-/// `DESCRIBE_CONFIGS` is `DescribeConfigs`.
+/// Normalizes a name, so that `DESCRIBE_CONFIGS` matches `DescribeConfigs`.
 fn plain(name: &str) -> String {
     name.replace('_', "").to_ascii_lowercase()
 }
@@ -97,7 +97,7 @@ fn named<T: Copy>(
     let is_any = |text: &str| text.is_empty() || text.eq_ignore_ascii_case("any");
     let Some(text) = text.filter(|text| !is_any(text)) else { return Ok(None) };
     let found = known.iter().copied().find(|one| plain(&name(*one)) == plain(text));
-    found.map(Some).ok_or_else(|| error(400, 400, format!("{what} is {text:?}, which is not known")))
+    found.map(Some).ok_or_else(|| error(400, 400, format!("unknown {what} {text:?}")))
 }
 
 const KINDS: [ResourceKind; 5] = [
@@ -133,7 +133,7 @@ impl Wanted {
         }
     }
 
-    /// The list that is described, which must say everything but its host.
+    /// Converts to an ACL. All fields except the host are required.
     fn acl(&self) -> Result<Acl, ApiError> {
         let missing = |name: &'static str| move || error(400, 400, format!("{name} is missing"));
         Ok(Acl {
@@ -146,7 +146,7 @@ impl Wanted {
         })
     }
 
-    /// Whether something is there but empty, as where a script has lost a name.
+    /// Returns whether a field is present but empty, as with an unset variable in a script.
     fn has_gaps(&self) -> bool {
         let Self { resource_type, resource_name, pattern_type, principal, host, operation, permission } =
             self;
@@ -155,9 +155,9 @@ impl Wanted {
             .any(|text| text.as_deref() == Some(""))
     }
 
-    /// The lists that are meant. `unsaid` is how a name is compared where nothing is said of it.
+    /// Converts to a filter. `unsaid` is the default pattern type.
     fn filter(&self, unsaid: PatternFilter) -> Result<Filter, ApiError> {
-        // Programs may send what they leave out as an empty text.
+        // Clients may send an omitted field as an empty string.
         let given = |text: &Option<String>| text.clone().filter(|text| !text.is_empty());
         let name = given(&self.resource_name);
         let pattern = match given(&self.pattern_type).map(|text| text.to_uppercase()).as_deref() {
@@ -176,7 +176,7 @@ impl Wanted {
             kind: self.kind()?,
             pattern,
             name,
-            principal: principal.map_err(|_| error(400, 400, "principal: write User:NAME"))?,
+            principal: principal.map_err(|_| error(400, 400, "invalid principal: expected User:NAME"))?,
             host: given(&self.host),
             operation: self.operation()?,
             permission: self.permission()?,
@@ -184,8 +184,8 @@ impl Wanted {
     }
 }
 
-/// The lists that a filter finds. The client's own filters name a resource whole or not at all, and here each
-/// part of it may be left out: so all lists are looked through.
+/// Returns the ACLs that match a filter. Filters locally, because the client's filters specify a resource fully or not
+/// at all, whereas here each part is optional.
 async fn find(cluster: &Cluster, filter: &Filter) -> Result<Vec<Acl>, ApiError> {
     let mut acls = cluster.client.acls(&[AclFilter::default()]).await.map_err(refusal)?;
     acls.retain(|acl| {
@@ -229,7 +229,7 @@ async fn create_several(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Adds these lists, or none if one can't be read.
+/// Creates these ACLs, or none if any is invalid.
 async fn create_all(cluster: &Cluster, wanted: &[Wanted]) -> Result<(), ApiError> {
     let acls = wanted.iter().map(Wanted::acl).collect::<Result<Vec<Acl>, ApiError>>()?;
     match cluster.client.create_acls(acls).await.map_err(refusal)?.refusals.into_iter().next() {
@@ -239,14 +239,14 @@ async fn create_all(cluster: &Cluster, wanted: &[Wanted]) -> Result<(), ApiError
 }
 
 async fn delete(cluster: Cluster, Query(wanted): Query<Wanted>) -> Result<Json<List>, ApiError> {
-    // More must not be removed than was surely meant.
+    // Default to the narrowest match, to avoid deleting more than intended.
     let filter = wanted.filter(PatternFilter::Literal)?;
     if wanted.has_gaps() {
-        return Err(error(400, 400, "a parameter is empty: name what it stands for, or leave it out"));
+        return Err(error(400, 400, "a parameter is empty: give it a value, or omit it"));
     }
-    // How names are compared says nothing alone.
+    // A pattern type alone does not count as a filter.
     if (Filter { pattern: PatternFilter::Any, ..filter.clone() }) == Filter::EVERYTHING {
-        return Err(error(400, 400, "say which: without a filter every list would be removed"));
+        return Err(error(400, 400, "a filter is required: without one, all ACLs would be deleted"));
     }
     let filters: Vec<AclFilter> = find(&cluster, &filter).await?.iter().map(Acl::as_filter).collect();
     let removed = cluster.client.delete_acls(&filters).await.map_err(refusal)?;

@@ -1,4 +1,4 @@
-//! Writing several records at once, each with a name by which the answer tells what became of it.
+//! Produces a batch of records, each with an id that identifies its result in the response.
 
 use std::collections::HashSet;
 
@@ -16,24 +16,24 @@ use super::{CLUSTER, Cluster, Shared, error};
 use crate::schemas::Schemas;
 use crate::write::{RequestSize, bounded_records};
 
-/// The longest name of a record.
+/// The maximum length of a record id.
 const ID_BYTES_MAX: usize = 80;
-/// Characters of an error that applies to every record.
+/// The maximum characters of an error that is repeated for every record.
 const REPEATED_CHARS_MAX: usize = 512;
-/// The proxy's number for a batch that is wrong as a whole.
+/// The REST Proxy's error code for an invalid batch.
 const WRONG_BATCH: u32 = 42_208;
 
-/// Records that are to be written.
+/// The records to produce.
 #[derive(Deserialize, JsonSchema)]
 struct Batch {
     #[serde(deserialize_with = "bounded_records")]
     entries: Vec<Entry>,
 }
 
-/// A record with its name.
+/// A record with its id.
 #[derive(JsonSchema)]
 struct Entry {
-    /// 1 to 80 letters, digits, `-` and `_`, which no other record of the batch has.
+    /// 1 to 80 letters, digits, `-` and `_`, unique within the batch.
     id: String,
     #[schemars(flatten)]
     record: RecordToWrite,
@@ -45,7 +45,7 @@ struct Named {
 }
 
 impl<'de> Deserialize<'de> for Entry {
-    /// Reads the text twice: with a flattened field, long numbers would become others.
+    /// Parses the text twice, because a flattened field would lose the precision of long numbers.
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = Box::<RawValue>::deserialize(deserializer)?;
         let Named { id } = serde_json::from_str(text.get()).map_err(D::Error::custom)?;
@@ -54,7 +54,7 @@ impl<'de> Deserialize<'de> for Entry {
     }
 }
 
-/// What became of each record.
+/// The result for each record.
 #[derive(Default, Serialize, JsonSchema)]
 struct BatchWritten {
     successes: Vec<Success>,
@@ -80,7 +80,7 @@ struct Failure {
 pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
     let path = "/v3/clusters/{cluster_id}/topics/{topic_name}/records:batch";
     routes.add(
-        Operation::post(path, "v3_write_batch", "Writes several records, each with a name")
+        Operation::post(path, "v3_write_batch", "Produces a batch of records, each with an id")
             .writes_data()
             .recorded_by_cluster()
             .numbers_errors()
@@ -88,9 +88,9 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
             .path::<String>("topic_name", "The topic")
             .body::<Batch>("The records")
             .body_limit(BODY_BYTES_MAX)
-            .answers_with::<BatchWritten>(207, "application/json", "What became of each")
-            .refuses(404, "This is another cluster")
-            .refuses(422, "There is no record, or the names are none (42208)"),
+            .answers_with::<BatchWritten>(207, "application/json", "The result for each record")
+            .refuses(404, "Unknown cluster id")
+            .refuses(422, "The batch is empty, or has invalid ids (42208)"),
         answer,
     )
 }
@@ -107,7 +107,7 @@ async fn answer(
     schemas.answer(written.map(|written| (StatusCode::MULTI_STATUS, Json(written))))
 }
 
-/// Refuses a batch whose records can't be told apart.
+/// Rejects a batch that is empty, or has invalid or duplicate ids.
 fn check(entries: &[Entry]) -> Result<(), ApiError> {
     let refused = |why: String| Err(error(422, WRONG_BATCH, why));
     if entries.is_empty() {
@@ -118,7 +118,7 @@ fn check(entries: &[Entry]) -> Result<(), ApiError> {
         let is_plain = id.bytes().all(|each| each.is_ascii_alphanumeric() || matches!(each, b'-' | b'_'));
         if !is_plain || id.is_empty() || id.len() > ID_BYTES_MAX {
             return refused(format!(
-                "the id of entry {at} is none: 1 to {ID_BYTES_MAX} letters, digits, - and _"
+                "invalid id in entry {at}: expected 1 to {ID_BYTES_MAX} letters, digits, - and _"
             ));
         }
         if !ids.insert(id) {
@@ -143,9 +143,9 @@ async fn write_batch(
         read.push(record);
     }
     let unread: Vec<Option<ApiError>> = read.iter().map(|one| one.as_ref().err().cloned()).collect();
-    // What is wrong with the topic is said of each record that could be read.
+    // A topic-level error is reported for each valid record.
     let places = write_if_any(cluster, topic, read).await.unwrap_or_else(|refused| {
-        // It may quote the topic's name, and is repeated for each record.
+        // The message may quote the topic name, and is repeated for each record.
         let message: String = refused.body().message.chars().take(REPEATED_CHARS_MAX).collect();
         let refused = ApiError::new(refused.status(), &refused.body().code, message);
         unread.into_iter().map(|own| Err(own.unwrap_or_else(|| refused.clone()))).collect()
@@ -163,7 +163,7 @@ async fn write_batch(
     Ok(written)
 }
 
-/// Asks for nothing if no record could be read: a topic may be created by asking for it.
+/// Sends no request if no record is valid, because a metadata request may auto-create the topic.
 async fn write_if_any(
     cluster: &Cluster,
     topic: &str,

@@ -1,4 +1,4 @@
-//! The cluster and its nodes.
+//! Cluster and broker routes.
 
 use chronik_client::protocol::messages::metadata::MetadataResponseBroker;
 use chronik_http::{ApiError, Json, Operation, Path, Routes};
@@ -9,7 +9,7 @@ use super::{Cluster, List, Resource, Shared, error, get};
 pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
     routes
         .add(
-            Operation::get("/v3/clusters", "v3_clusters", "The cluster, as a list")
+            Operation::get("/v3/clusters", "v3_clusters", "Lists the clusters (always one)")
                 .for_the_served()
                 .numbers_errors()
                 .answers::<List>("One cluster"),
@@ -22,25 +22,25 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
             },
         )
         .add(
-            get("/v3/clusters/{cluster_id}", "v3_cluster", "The cluster")
+            get("/v3/clusters/{cluster_id}", "v3_cluster", "Describes the cluster")
                 .answers::<Resource>("The cluster")
-                .refuses(404, "This is another cluster"),
+                .refuses(404, "Unknown cluster id"),
             async |cluster: Cluster| Json(of(&cluster)),
         )
         .add(
-            get("/v3/clusters/{cluster_id}/brokers", "v3_brokers", "The nodes")
-                .answers::<List>("The nodes")
-                .refuses(404, "This is another cluster"),
+            get("/v3/clusters/{cluster_id}/brokers", "v3_brokers", "Lists the brokers")
+                .answers::<List>("The brokers")
+                .refuses(404, "Unknown cluster id"),
             async |cluster: Cluster| {
                 let brokers = cluster.metadata.brokers.iter().map(|one| broker_of(&cluster, one)).collect();
                 Json(cluster.list("KafkaBrokerList", "/brokers", brokers))
             },
         )
         .add(
-            get("/v3/clusters/{cluster_id}/brokers/{broker_id}", "v3_broker", "A node")
-                .path::<i32>("broker_id", "Its id")
-                .answers::<Resource>("The node")
-                .refuses(404, "There is no such node"),
+            get("/v3/clusters/{cluster_id}/brokers/{broker_id}", "v3_broker", "Describes a broker")
+                .path::<i32>("broker_id", "The broker id")
+                .answers::<Resource>("The broker")
+                .refuses(404, "The broker does not exist"),
             broker,
         )
 }

@@ -1,4 +1,4 @@
-//! Settings: of topics, of one node, and of all nodes.
+//! Config routes: for topics, for one broker, and cluster-wide.
 
 use std::collections::BTreeSet;
 
@@ -13,21 +13,21 @@ use serde_json::json;
 
 use super::{CLUSTER, Cluster, List, Resource, Shared, error, escaped, get, refusal};
 
-const NONE: &str = "There is no such setting, or nothing that has it";
+const NONE: &str = "The config or its resource does not exist";
 
-/// The routes for one kind of owner.
+/// The routes for one resource type.
 struct Settings {
     about: &'static str,
-    /// For all settings, for one, and for changing several.
+    /// The paths for all configs, for one config, and for batch changes.
     paths: [&'static str; 3],
-    /// Of the operations that list, show, set, unset and alter.
+    /// The operation ids of list, show, set, unset and alter.
     ids: [&'static str; 5],
-    /// Adds the parameter that names the owner.
+    /// Adds the parameter that names the resource.
     named: fn(Operation) -> Operation,
 }
 
 const OF_TOPIC: Settings = Settings {
-    about: "The settings of a topic",
+    about: "Lists the configs of a topic",
     paths: [
         "/v3/clusters/{cluster_id}/topics/{topic_name}/configs",
         "/v3/clusters/{cluster_id}/topics/{topic_name}/configs/{name}",
@@ -44,7 +44,7 @@ const OF_TOPIC: Settings = Settings {
 };
 
 const OF_BROKER: Settings = Settings {
-    about: "The settings of a node",
+    about: "Lists the configs of a broker",
     paths: [
         "/v3/clusters/{cluster_id}/brokers/{broker_id}/configs",
         "/v3/clusters/{cluster_id}/brokers/{broker_id}/configs/{name}",
@@ -57,11 +57,11 @@ const OF_BROKER: Settings = Settings {
         "v3_unset_broker_config",
         "v3_alter_broker_configs",
     ],
-    named: |operation| operation.path::<i32>("broker_id", "The node's id"),
+    named: |operation| operation.path::<i32>("broker_id", "The broker id"),
 };
 
 const OF_ALL_BROKERS: Settings = Settings {
-    about: "What was set for all nodes at once",
+    about: "Lists the cluster-wide broker configs",
     paths: [
         "/v3/clusters/{cluster_id}/broker-configs",
         "/v3/clusters/{cluster_id}/broker-configs/{name}",
@@ -82,11 +82,11 @@ struct NewValue {
     value: Option<String>,
 }
 
-/// Several changes at once.
+/// A batch of config changes.
 #[derive(Deserialize, JsonSchema)]
 struct Changes {
     data: Vec<Change>,
-    /// Only checks whether they could be made.
+    /// Only validates the changes.
     #[serde(default)]
     validate_only: bool,
 }
@@ -95,19 +95,19 @@ struct Changes {
 struct Change {
     name: String,
     value: Option<String>,
-    /// `SET`, or `DELETE` for what holds without it.
+    /// `SET`, or `DELETE` to reset to the default.
     operation: Option<String>,
 }
 
 pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
     let path = "/v3/clusters/{cluster_id}/brokers/-/configs";
-    let of_each = get(path, "v3_configs_of_each_broker", "The settings of every node")
-        .answers::<List>("The settings")
-        .refuses(404, "This is another cluster");
+    let of_each = get(path, "v3_configs_of_each_broker", "Lists the configs of all brokers")
+        .answers::<List>("The configs")
+        .refuses(404, "Unknown cluster id");
     let path = "/v3/clusters/{cluster_id}/topics/-/configs";
-    let of_topics = get(path, "v3_configs_of_each_topic", "The settings of every topic")
-        .answers::<List>("The settings, by topic")
-        .refuses(404, "This is another cluster");
+    let of_topics = get(path, "v3_configs_of_each_topic", "Lists the configs of all topics")
+        .answers::<List>("The configs, by topic")
+        .refuses(404, "Unknown cluster id");
     let routes = routes.add(of_each, list_of_each_broker).add(of_topics, list_of_each_topic);
     [OF_TOPIC, OF_BROKER, OF_ALL_BROKERS].into_iter().fold(routes, |routes, settings| settings.add(routes))
 }
@@ -121,31 +121,31 @@ impl Settings {
             let operation = Operation::new(method, path, id, about).writes_in_their_name().numbers_errors();
             named(operation.path::<String>("cluster_id", CLUSTER)).refuses(404, NONE)
         };
-        let setting = |operation: Operation| operation.path::<String>("name", "The setting");
+        let setting = |operation: Operation| operation.path::<String>("name", "The config name");
         routes
-            .add(get(all, list_id, about).answers::<List>("The settings"), list)
-            .add(setting(get(one, show_id, "One of them")).answers::<Resource>("The setting"), show)
+            .add(get(all, list_id, about).answers::<List>("The configs"), list)
+            .add(setting(get(one, show_id, "Describes a config")).answers::<Resource>("The config"), show)
             .add(
-                setting(change(Method::PUT, one, set_id, "Sets it"))
-                    .body::<NewValue>("Its value")
-                    .answers_nothing(204, "It is set"),
+                setting(change(Method::PUT, one, set_id, "Sets a config"))
+                    .body::<NewValue>("The new value")
+                    .answers_nothing(204, "The config was set"),
                 set,
             )
             .add(
-                setting(change(Method::DELETE, one, unset_id, "Sets it back to what holds without it"))
-                    .answers_nothing(204, "It is set back"),
+                setting(change(Method::DELETE, one, unset_id, "Resets a config to its default"))
+                    .answers_nothing(204, "The config was reset"),
                 unset,
             )
             .add(
-                change(Method::POST, altered, alter_id, "Changes several settings at once")
+                change(Method::POST, altered, alter_id, "Alters several configs")
                     .body::<Changes>("The changes")
-                    .answers_nothing(204, "They are made"),
+                    .answers_nothing(204, "The changes were applied"),
                 alter,
             )
     }
 }
 
-/// Whose settings a path names, and which one.
+/// The resource and the config name in a path.
 #[derive(Deserialize)]
 struct Place {
     topic_name: Option<String>,
@@ -163,7 +163,7 @@ impl Place {
         }
     }
 
-    /// The path of all settings.
+    /// Returns the path of the config list.
     fn path(&self) -> String {
         match self.owner() {
             ConfigOwner::Topic(topic) => format!("/topics/{}/configs", escaped(topic)),
@@ -177,7 +177,7 @@ impl Place {
         cluster.client.configs(self.owner(), None).await.map_err(refusal)
     }
 
-    /// Refuses a node that there is not.
+    /// Rejects an unknown broker.
     fn check(&self, cluster: &Cluster) -> Result<(), ApiError> {
         match self.owner() {
             ConfigOwner::Broker(id) if cluster.metadata.brokers.iter().all(|one| one.node_id != id) => {
@@ -201,7 +201,7 @@ impl Place {
         match self.owner() {
             ConfigOwner::Topic(topic) => {
                 fields["topic_name"] = topic.into();
-                // What the nodes have counts as a default, too.
+                // A value inherited from the broker also counts as a default.
                 fields["is_default"] = (config.config_source != 1).into();
                 let names = [("topic", topic), ("config", &*config.name)];
                 cluster.resource("KafkaTopicConfig", &path, &names, fields)
@@ -242,7 +242,7 @@ impl Place {
     }
 }
 
-/// Where a value comes from, as DescribeConfigs numbers it.
+/// Returns the name of a DescribeConfigs source code.
 fn source(code: i8) -> &'static str {
     match code {
         1 => "DYNAMIC_TOPIC_CONFIG",
@@ -283,7 +283,7 @@ async fn list_of_each_topic(cluster: Cluster) -> Result<Json<List>, ApiError> {
         match cluster.client.configs(place.owner(), None).await {
             Ok(configs) => data.extend(configs.iter().map(|config| place.resource(&cluster, config))),
             Err(refused) => match refused.code() {
-                // It was deleted meanwhile, or only others may see its settings.
+                // The topic was deleted in the meantime, or the caller may not describe its configs.
                 Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::TopicAuthorizationFailed) => {}
                 _ => return Err(refusal(refused)),
             },

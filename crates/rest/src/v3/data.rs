@@ -1,4 +1,4 @@
-//! Keys and values of records that are written, in all their types.
+//! Encodes the keys and values of produced records, for all data types.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -14,33 +14,33 @@ use serde_json::Value;
 use super::error;
 use crate::schemas::{Choice, Problem, Schemas, Subject, Wanted, encode};
 
-/// What goes together.
-const TYPES: &str = "AVRO, JSONSCHEMA and PROTOBUF go with `schema`; one of schema_id, schema_version and subject goes without a type";
+/// The valid combinations of fields.
+const TYPES: &str = "AVRO, JSONSCHEMA and PROTOBUF require `schema`; schema_id, schema_version or subject is used \
+     without a type";
 
 /// A key or a value.
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct Data {
-    /// `BINARY` (in Base64), `JSON` or `STRING`; with a `schema` it is `AVRO`, `JSONSCHEMA` or `PROTOBUF`.
-    /// Without a type, the schema that is named counts, or the latest one for the topic. Where there is
-    /// none, it is `BINARY`.
+    /// `BINARY` (Base64), `JSON` or `STRING`; with a `schema`, `AVRO`, `JSONSCHEMA` or `PROTOBUF`. Without a type, the
+    /// named schema is used, or else the topic's latest schema. If there is none, the type is `BINARY`.
     r#type: Option<String>,
-    /// The subject that has the schema.
+    /// The schema's subject.
     subject: Option<String>,
-    /// What the subject is named after: `TOPIC_NAME` (without this), `RECORD_NAME` or `TOPIC_RECORD_NAME`.
+    /// The subject name strategy: `TOPIC_NAME` (default), `RECORD_NAME` or `TOPIC_RECORD_NAME`.
     subject_name_strategy: Option<String>,
     schema_id: Option<i32>,
     schema_version: Option<i32>,
-    /// The text of a schema. It is registered if it isn't there.
+    /// The schema text, which is registered if necessary.
     schema: Option<String>,
     #[serde(default)]
     #[schemars(with = "Value")]
     data: Exact,
 }
 
-/// What became of a key or a value.
+/// How a key or a value was encoded.
 #[derive(Clone, Serialize, JsonSchema)]
 pub(super) struct Encoded {
-    /// Its bytes.
+    /// The size in bytes.
     size: usize,
     r#type: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -53,18 +53,18 @@ pub(super) struct Encoded {
 
 type Part = (Option<Bytes>, Encoded);
 
-/// What the data stand for.
+/// How the data is interpreted.
 enum Meaning {
     Binary,
     Json,
     Text,
     Written(Wanted),
-    /// The request doesn't say. This is the schema that it may be.
+    /// The request specifies no type. This is the candidate schema.
     Unsaid(Wanted),
 }
 
 impl Data {
-    /// The bytes to write.
+    /// Returns the bytes to produce.
     pub(super) async fn encode(&self, part: RecordPart, schemas: &mut Schemas<'_>) -> Result<Part, ApiError> {
         match self.meaning(part)? {
             Meaning::Written(wanted) => {
@@ -85,7 +85,7 @@ impl Data {
         let kind = self.r#type.as_deref().map(str::to_uppercase);
         let choice = match kind.as_deref() {
             Some(kind @ ("BINARY" | "JSON" | "STRING")) if names_schema => {
-                return Err(error(400, 400, format!("the type {kind} has no schemas: {TYPES}")));
+                return Err(error(400, 400, format!("the type {kind} does not use schemas: {TYPES}")));
             }
             Some("BINARY") => return Ok(Meaning::Binary),
             Some("JSON") => return Ok(Meaning::Json),
@@ -95,7 +95,7 @@ impl Data {
             Some("PROTOBUF") => self.given(SchemaType::Protobuf)?,
             Some(other) => {
                 let known = "BINARY, STRING, JSON, AVRO, JSONSCHEMA or PROTOBUF";
-                return Err(error(422, 422, format!("the type {other} is not served: use {known}")));
+                return Err(error(422, 422, format!("unsupported type {other}: use {known}")));
             }
             None => Choice::Known(self.named()?),
         };
@@ -103,7 +103,7 @@ impl Data {
         Ok(if names_schema { Meaning::Written(wanted) } else { Meaning::Unsaid(wanted) })
     }
 
-    /// The schema whose text is there.
+    /// Selects the schema given as text.
     fn given(&self, kind: SchemaType) -> Result<Choice, ApiError> {
         match (&self.schema, self.schema_id, self.schema_version) {
             (Some(text), None, None) => Ok(Choice::Text(kind, text.clone())),
@@ -111,7 +111,7 @@ impl Data {
         }
     }
 
-    /// The schema that is there already.
+    /// Selects an existing schema.
     fn named(&self) -> Result<Which, ApiError> {
         match (self.schema_id, self.schema_version, &self.schema) {
             (Some(id), None, None) => Ok(Which::Id(id)),
@@ -123,7 +123,9 @@ impl Data {
 
     fn subject(&self) -> Result<Subject, ApiError> {
         match (&self.subject, self.subject_name_strategy.as_deref()) {
-            (Some(_), Some(_)) => Err(error(400, 400, "of subject and subject_name_strategy, leave out one")),
+            (Some(_), Some(_)) => {
+                Err(error(400, 400, "subject and subject_name_strategy are mutually exclusive"))
+            }
             (Some(name), None) => Ok(Subject::Named(name.clone())),
             (None, None | Some("TOPIC_NAME")) => Ok(Subject::OfTopic),
             (None, Some("RECORD_NAME")) => Ok(Subject::OfRecord),
@@ -147,10 +149,12 @@ impl Data {
             (Value::String(text), Meaning::Text) => Some(Bytes::from(text.clone())),
             (Value::String(text), _) => {
                 let bytes = BASE64_STANDARD.decode(text);
-                let problem = |problem| error(422, 422, format!("{text:?} is no Base64: {problem}"));
+                let problem = |problem| error(422, 422, format!("{text:?} is not valid Base64: {problem}"));
                 Some(Bytes::from(bytes.map_err(problem)?))
             }
-            (other, _) => return Err(error(422, 422, format!("{other} is no text, as {name} wants it"))),
+            (other, _) => {
+                return Err(error(422, 422, format!("{other} is not a string, which {name} requires")));
+            }
         };
         Ok(Encoded::of(bytes, name, None))
     }
@@ -168,9 +172,9 @@ impl Data {
         Ok(Encoded::of(bytes, name, Some(schema)))
     }
 
-    /// Writes data of which nothing is said by the topic's latest schema, as Confluent's proxy does. Programs
-    /// may also rely on `BINARY`, which it is here where that can't be meant: there is no schema, the bytes
-    /// name theirs already, or they are no value of it.
+    /// Encodes untyped data with the topic's latest schema, as Confluent's proxy does. Clients may also rely on the
+    /// `BINARY` default, so that is the fallback if there is no schema, the bytes already carry a schema id, or the
+    /// data does not conform.
     async fn guessed(&self, latest: Wanted, schemas: &mut Schemas<'_>) -> Result<Part, ApiError> {
         let bytes = self.data.value.as_str().and_then(|text| BASE64_STANDARD.decode(text).ok());
         let names_schema = bytes.as_ref().is_some_and(|bytes| written_by(bytes, None).is_some());

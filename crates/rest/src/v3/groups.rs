@@ -9,7 +9,7 @@ use super::{Cluster, List, Resource, Shared, error, escaped, get, in_capitals, r
 
 const GROUP: &str = "The group";
 const MEMBER: &str = "The member's id";
-const NO_GROUP: &str = "There is no such group";
+const NO_GROUP: &str = "The group does not exist";
 
 pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
     let one = "/v3/clusters/{cluster_id}/consumer-groups/{consumer_group_id}";
@@ -30,17 +30,17 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
     };
     routes
         .add(
-            get("/v3/clusters/{cluster_id}/consumer-groups", "v3_groups", "The consumer groups")
+            get("/v3/clusters/{cluster_id}/consumer-groups", "v3_groups", "Lists the consumer groups")
                 .answers::<List>("The groups")
-                .refuses(404, "This is another cluster"),
+                .refuses(404, "Unknown cluster id"),
             list,
         )
-        .add(below(one, "v3_group", "A consumer group").answers::<Resource>("The group"), show)
+        .add(below(one, "v3_group", "Describes a consumer group").answers::<Resource>("The group"), show)
         .add(
             below(
                 "/v3/clusters/{cluster_id}/consumer-groups/{consumer_group_id}/consumers",
                 "v3_group_consumers",
-                "The members of a group",
+                "Lists the members of a group",
             )
             .answers::<List>("The members"),
             consumers,
@@ -49,20 +49,20 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
             below(
                 "/v3/clusters/{cluster_id}/consumer-groups/{consumer_group_id}/consumers/{consumer_id}",
                 "v3_group_consumer",
-                "A member of a group",
+                "Describes a group member",
             )
             .path::<String>("consumer_id", MEMBER)
             .answers::<Resource>("The member"),
             consumer,
         )
         .add(
-            below(assignments_path, "v3_group_assignments", "The partitions of a member")
+            below(assignments_path, "v3_group_assignments", "Lists the partitions assigned to a member")
                 .path::<String>("consumer_id", MEMBER)
                 .answers::<List>("The partitions"),
             assignments,
         )
         .add(
-            below(assignment_path, "v3_group_assignment", "A partition of a member")
+            below(assignment_path, "v3_group_assignment", "Describes a partition assigned to a member")
                 .path::<String>("consumer_id", MEMBER)
                 .path::<String>("topic_name", TOPIC)
                 .path::<i32>("partition_id", "The partition")
@@ -73,13 +73,13 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
             below(
                 "/v3/clusters/{cluster_id}/consumer-groups/{consumer_group_id}/lags",
                 "v3_group_lags",
-                "The lag of a group by partition",
+                "Lists the lag of a group by partition",
             )
             .answers::<List>("The lags"),
             lags,
         )
         .add(
-            below(lag_path, "v3_group_lag", "The lag of a group in a partition")
+            below(lag_path, "v3_group_lag", "Returns the lag of a group in one partition")
                 .path::<String>("topic_name", TOPIC)
                 .path::<i32>("partition_id", "The partition")
                 .answers::<Resource>("The lag"),
@@ -89,7 +89,7 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
             below(
                 "/v3/clusters/{cluster_id}/consumer-groups/{consumer_group_id}/lag-summary",
                 "v3_group_lag_summary",
-                "The lag of a group in short",
+                "Returns the lag summary of a group",
             )
             .answers::<Resource>("The lag"),
             lag_summary,
@@ -179,7 +179,7 @@ async fn consumer(
     Ok(Json(member_of(&cluster, &group, &find_member(&cluster, &group, &id).await?)))
 }
 
-/// A partition of a member, such as `orders-0`.
+/// Builds the resource for an assigned partition, such as `orders-0`.
 fn assignment_of(cluster: &Cluster, group: &str, member: &str, partition: &str) -> Option<Resource> {
     let (topic, index) = partition.rsplit_once('-')?;
     let below = format!("{}/partitions/{index}", escaped(topic));
@@ -216,17 +216,17 @@ async fn assignment(
     let name = format!("{topic}-{index}");
     let partition = member.partitions.iter().find(|one| **one == name);
     let found = partition.and_then(|partition| assignment_of(&cluster, &group, &id, partition));
-    found.map(Json).ok_or_else(|| error(404, 404, format!("Consumer {id} does not have {name}.")))
+    found.map(Json).ok_or_else(|| error(404, 404, format!("Consumer {id} is not assigned {name}.")))
 }
 
-/// The member that has a partition: its id, instance id and client id.
+/// Returns the member id, instance id and client id of a partition's consumer.
 fn owner<'a>(group: &'a GroupDescription, offset: &GroupOffset) -> (&'a str, Option<&'a str>, &'a str) {
     let name = format!("{}-{}", offset.topic, offset.partition);
     let found = group.members.iter().find(|member| member.partitions.contains(&name));
     found.map_or(("", None, ""), |member| (&member.id, member.instance_id.as_deref(), &member.client_id))
 }
 
-/// The lag in a partition; `None` if nothing is committed there, or the partition is gone.
+/// Returns the lag in a partition, or `None` if it has no committed offset or no longer exists.
 fn lag_of(cluster: &Cluster, group: &GroupDescription, offset: &GroupOffset) -> Option<Resource> {
     let (consumer_id, instance_id, client_id) = owner(group, offset);
     let fields = json!({

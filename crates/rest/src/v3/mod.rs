@@ -1,5 +1,4 @@
-//! The routes of version 3 of Confluent's REST proxy: the cluster, its topics and groups as resources with
-//! links, and writing records.
+//! The Confluent REST Proxy v3 API: the cluster, its topics and groups as linked resources, and producing records.
 
 mod acls;
 mod batch;
@@ -28,40 +27,39 @@ use serde_json::{Map, Value, json};
 use crate::client::{client_of, escaped, numbered as error};
 
 const CLUSTER: &str = "The cluster's id";
-/// Brokers of Confluent, and their cloud, have the same routes below this path.
+/// Confluent Server and Confluent Cloud serve the same routes under this prefix.
 const PREFIX: &str = "/kafka";
 
-/// What requests share.
+/// State shared by all requests.
 type Shared = Arc<Registry>;
 
 pub(crate) fn routes(registry: Shared) -> Routes {
-    let routes =
-        Routes::new("rest-proxy-v3", "Version 3 of Confluent's REST proxy, for programs that use it");
+    let routes = Routes::new("rest-proxy-v3", "Confluent REST Proxy v3 compatible API");
     let routes = reassignments::add(topics::add(clusters::add(routes)));
     let routes = batch::add(records::add(configs::add(routes)));
     acls::add(groups::add(routes)).also_below(PREFIX).with_state(registry)
 }
 
-/// Something with a place of its own.
+/// A resource with its own URL.
 #[derive(Serialize, JsonSchema)]
 struct Resource {
-    /// What it is: `KafkaTopic`, and so on.
+    /// The resource type: `KafkaTopic`, and so on.
     kind: &'static str,
     metadata: Metadata,
-    /// Its own fields.
+    /// The type-specific fields.
     #[serde(flatten)]
     fields: Map<String, Value>,
 }
 
 #[derive(Serialize, JsonSchema)]
 struct Metadata {
-    /// Where it is.
+    /// The resource's URL.
     #[serde(rename = "self")]
     this: String,
-    /// Its name among all.
+    /// The globally unique resource name.
     #[serde(skip_serializing_if = "Option::is_none")]
     resource_name: Option<String>,
-    /// Everything is in one answer.
+    /// Always null: responses are not paginated.
     #[serde(skip_serializing_if = "Option::is_none")]
     next: Option<Option<String>>,
 }
@@ -73,18 +71,18 @@ struct List {
     data: Vec<Resource>,
 }
 
-/// The cluster that a request names, and how links to it begin.
+/// The cluster that a request names, and the base URL of its links.
 struct Cluster {
     id: String,
-    /// `http://HOST/v3/clusters/ID`, or the same below `/kafka` if that was asked.
+    /// `http://HOST/v3/clusters/ID`, with the `/kafka` prefix if the request used it.
     base: String,
     client: Client,
-    /// The cluster with its nodes.
+    /// The cluster's metadata, with its brokers.
     metadata: MetadataResponse,
 }
 
 impl Cluster {
-    /// A resource below the cluster. `names` are pairs such as `topic` and its name.
+    /// Builds a resource under the cluster. `names` are pairs such as `topic` and its name.
     fn resource(&self, kind: &'static str, path: &str, names: &[(&str, &str)], fields: Value) -> Resource {
         let names: String = names.iter().map(|(kind, name)| format!("/{kind}={name}")).collect();
         let metadata = Metadata {
@@ -104,13 +102,13 @@ impl Cluster {
         List { kind, metadata: Metadata { this, resource_name: None, next: Some(None) }, data }
     }
 
-    /// A link to something below the cluster.
+    /// Builds a link to a resource under the cluster.
     fn link(&self, path: &str) -> Value {
         json!({ "related": format!("{}{path}", self.base) })
     }
 }
 
-/// The cluster of every request below `/v3/clusters`: found by the id in its path, where there is one.
+/// Extracts the cluster of a request under `/v3/clusters`, and checks the id in the path if there is one.
 impl<S: Send + Sync> FromRequestParts<S> for Cluster {
     type Rejection = ApiError;
 
@@ -123,7 +121,11 @@ impl<S: Send + Sync> FromRequestParts<S> for Cluster {
         let (below, path) = path.strip_prefix(PREFIX).map_or(("", path), |path| (PREFIX, path));
         let wanted = path.strip_prefix("/v3/clusters/").and_then(|rest| rest.split('/').next());
         if let Some(wanted) = wanted.filter(|wanted| !wanted.is_empty() && *wanted != id) {
-            return Err(error(404, 404, format!("Cluster {wanted} cannot be found: this one is {id}")));
+            return Err(error(
+                404,
+                404,
+                format!("Cluster {wanted} cannot be found: this cluster's id is {id}"),
+            ));
         }
         let host = parts.headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or("localhost");
         let scheme = if asker.is_over_tls { "https" } else { "http" };
@@ -131,12 +133,12 @@ impl<S: Send + Sync> FromRequestParts<S> for Cluster {
     }
 }
 
-/// An operation that only reads.
+/// Declares a read-only operation.
 fn get(path: &'static str, id: &'static str, about: &'static str) -> Operation {
     Operation::get(path, id, about).for_the_served().numbers_errors().path::<String>("cluster_id", CLUSTER)
 }
 
-/// What the cluster refused.
+/// Maps a cluster error to a REST Proxy error.
 fn refusal(refused: ClientError) -> ApiError {
     let message = refused.to_string();
     match refused.code() {
@@ -155,7 +157,7 @@ fn refusal(refused: ClientError) -> ApiError {
     }
 }
 
-/// `PreparingRebalance` becomes `PREPARING_REBALANCE`.
+/// Converts `PreparingRebalance` to `PREPARING_REBALANCE`.
 fn in_capitals(name: &str) -> String {
     let mut capitals = String::with_capacity(name.len() + 2);
     for (at, letter) in name.char_indices() {

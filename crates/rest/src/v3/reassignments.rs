@@ -1,4 +1,4 @@
-//! Partitions whose replicas are moving.
+//! Partition reassignment routes.
 
 use chronik_client::protocol::messages::list_partition_reassignments::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsTopics,
@@ -18,10 +18,10 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
             get(
                 "/v3/clusters/{cluster_id}/topics/-/partitions/-/reassignment",
                 "v3_reassignments",
-                "The partitions whose replicas are moving",
+                "Lists the ongoing reassignments",
             )
-            .answers::<List>("The partitions")
-            .refuses(404, "This is another cluster"),
+            .answers::<List>("The reassignments")
+            .refuses(404, "Unknown cluster id"),
             async |cluster: Cluster| {
                 let moving = moving(&cluster, None).await?;
                 Ok::<_, ApiError>(Json(cluster.list(LIST, "/topics/-/partitions/-/reassignment", moving)))
@@ -31,10 +31,10 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
             get(
                 "/v3/clusters/{cluster_id}/topics/{topic_name}/partitions/-/reassignment",
                 "v3_topic_reassignments",
-                "Those of a topic",
+                "Lists the ongoing reassignments of a topic",
             )
             .path::<String>("topic_name", TOPIC)
-            .answers::<List>("The partitions")
+            .answers::<List>("The reassignments")
             .refuses(404, NO_TOPIC),
             of_topic,
         )
@@ -42,19 +42,19 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
             get(
                 "/v3/clusters/{cluster_id}/topics/{topic_name}/partitions/{partition_id}/reassignment",
                 "v3_reassignment",
-                "Where the replicas of a partition are moving",
+                "Describes the ongoing reassignment of a partition",
             )
             .path::<String>("topic_name", TOPIC)
             .path::<i32>("partition_id", "The partition")
-            .answers::<Resource>("The partition")
-            .refuses(404, "There is no such partition, or it is not moving"),
+            .answers::<Resource>("The reassignment")
+            .refuses(404, "The partition does not exist, or is not being reassigned"),
             of_partition,
         )
 }
 
 const LIST: &str = "KafkaReassignmentList";
 
-/// What is moving, in all topics or in these partitions.
+/// Lists the ongoing reassignments of all topics, or of these partitions.
 async fn moving(
     cluster: &Cluster,
     of: Option<ListPartitionReassignmentsTopics>,
@@ -62,7 +62,7 @@ async fn moving(
     let request =
         ListPartitionReassignmentsRequest { timeout_ms: TIMEOUT_MS, topics: of.map(|topic| vec![topic]) };
     let answer = cluster.client.send(To::Controller, &request).await.map_err(refusal)?;
-    let about = || "what is moving".to_owned();
+    let about = || "cannot list reassignments".to_owned();
     ClientError::check(answer.error_code, answer.error_message.as_deref(), about).map_err(refusal)?;
     let mut moving = Vec::new();
     for topic in &answer.topics {
@@ -103,5 +103,5 @@ async fn of_partition(
     let found = moving(&cluster, Some(of)).await?.pop();
     found
         .map(Json)
-        .ok_or_else(|| error(404, 404, format!("Partition {index} of topic {name} is not moving.")))
+        .ok_or_else(|| error(404, 404, format!("Partition {index} of topic {name} is not being reassigned.")))
 }

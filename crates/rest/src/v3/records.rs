@@ -1,4 +1,4 @@
-//! Writing records: one for each JSON value of the body, answered in their order.
+//! Produces one record per JSON value in the body, and returns the results in the same order.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -20,10 +20,10 @@ use crate::client::{refusal, time};
 use crate::schemas::Schemas;
 use crate::write::{NewRecord, RequestSize, write};
 
-/// The largest body.
+/// The maximum body size.
 pub(super) const BODY_BYTES_MAX: usize = 8 << 20;
 
-/// A record that is to be written.
+/// A record to produce.
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct RecordToWrite {
     partition_id: Option<i32>,
@@ -31,21 +31,21 @@ pub(super) struct RecordToWrite {
     headers: Vec<Header>,
     key: Option<Data>,
     value: Option<Data>,
-    /// Such as `2026-01-31T12:00:00Z`; without it, now.
+    /// Such as `2026-01-31T12:00:00Z`; defaults to the current time.
     timestamp: Option<String>,
 }
 
 #[derive(Deserialize, JsonSchema)]
 struct Header {
     name: String,
-    /// In Base64.
+    /// The value in Base64.
     value: Option<String>,
 }
 
-/// What became of a record.
+/// The result for a record.
 #[derive(Serialize, JsonSchema)]
 struct Written {
-    /// 200 if it was written.
+    /// 200 if the record was written.
     error_code: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
     message: Option<String>,
@@ -53,7 +53,7 @@ struct Written {
     place: Option<Place>,
 }
 
-/// Where a record is, and what it was written as.
+/// The location and encoding of a produced record.
 #[derive(Serialize, JsonSchema)]
 pub(super) struct Place {
     cluster_id: String,
@@ -69,7 +69,7 @@ pub(super) struct Place {
 }
 
 pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
-    let about = "Writes records: the body is one or several JSON values, and so is the answer";
+    let about = "Produces records: the body and the response are each one or more JSON values";
     routes.add(
         Operation::post("/v3/clusters/{cluster_id}/topics/{topic_name}/records", "v3_write_records", about)
             .writes_data()
@@ -79,14 +79,14 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
             .path::<String>("topic_name", "The topic")
             .body::<RecordToWrite>("A record")
             .body_limit(BODY_BYTES_MAX)
-            .answers::<Written>("What became of it")
-            .refuses(404, "This is another cluster, or there is no such topic")
-            .refuses(422, "No record can be read, or no schema can be used"),
+            .answers::<Written>("The result for the record")
+            .refuses(404, "Unknown cluster id, or the topic does not exist")
+            .refuses(422, "No record is valid, or no schema is usable"),
         answer,
     )
 }
 
-/// A record, and what became of its key and its value.
+/// A record, with the encodings of its key and value.
 pub(super) type Read = (NewRecord, Option<Encoded>, Option<Encoded>);
 
 impl RecordToWrite {
@@ -96,7 +96,7 @@ impl RecordToWrite {
         let header = |header: Header| {
             let value = header.value.map(|text| BASE64_STANDARD.decode(text)).transpose();
             let value = value.map_err(|problem| {
-                error(422, 422, format!("the header {:?} is no Base64: {problem}", header.name))
+                error(422, 422, format!("the header {:?} is not valid Base64: {problem}", header.name))
             })?;
             Ok((header.name, value.map(Bytes::from)))
         };
@@ -129,7 +129,7 @@ async fn answer(
     schemas.answer(written)
 }
 
-/// Refuses a request of which no record can be written.
+/// Rejects a request without any valid record.
 fn check_any(read: &[Result<Read, ApiError>]) -> Result<(), ApiError> {
     match read.first() {
         None => Err(error(400, 400, "the body is empty: send a record")),
@@ -146,7 +146,7 @@ async fn write_records(
 ) -> Result<Response, ApiError> {
     check_value_count(body)?;
     let (mut read, mut size) = (Vec::new(), RequestSize::default());
-    // Each is read by itself, so that one that can't be leaves the others as they are.
+    // Parse each record separately, so that an invalid one does not affect the others.
     for (at, text) in serde_json::Deserializer::from_slice(body).into_iter::<&RawValue>().enumerate() {
         let text = text.map_err(|problem| error(400, 400, format!("record {at}: {problem}")))?;
         let record = match serde_json::from_str::<RecordToWrite>(text.get()) {
@@ -178,18 +178,18 @@ async fn write_records(
     Ok(([(header::CONTENT_TYPE, "application/json")], answers).into_response())
 }
 
-/// The number of an error. What the broker refused has a word instead.
+/// Returns the numeric code of an error. Broker errors have a textual code instead.
 pub(super) fn number_of(refused: &ApiError) -> u32 {
     refused.body().code.parse().unwrap_or(refused.status().as_u16().into())
 }
 
-/// Why no record can be written at all.
+/// Converts an error that prevents writing any record.
 fn unwritten(refused: ApiError) -> ApiError {
     let status = refused.status().as_u16();
     error(status, if status == 404 { 40_403 } else { u32::from(status) }, refused.body().message.clone())
 }
 
-/// Refuses records for partitions that the topic doesn't have, and all of them if there is no such topic.
+/// Rejects records for unknown partitions, and all records if the topic does not exist.
 pub(super) async fn check_partitions(
     cluster: &Cluster,
     topic: &str,
@@ -208,7 +208,7 @@ pub(super) async fn check_partitions(
     Ok(())
 }
 
-/// Writes what was read. Says of each record where it is, or why it is nowhere.
+/// Produces the parsed records, and returns the location or the error of each.
 pub(super) async fn write_all(
     cluster: &Cluster,
     topic: &str,
@@ -225,7 +225,7 @@ pub(super) async fn write_all(
     let mut written = write(&cluster.client, topic, records, None).await.map_err(unwritten)?.into_iter();
     let places = encoded.into_iter().map(|one| -> Result<Place, ApiError> {
         let (timestamp, key, value) = one?;
-        let lost = || Err(error(500, 500, "the write ended without an answer"));
+        let lost = || Err(error(500, 500, "the write ended without a response"));
         let (partition_id, offset) = written.next().unwrap_or_else(lost)?;
         let (cluster_id, topic_name) = (cluster.id.clone(), topic.to_owned());
         Ok(Place { cluster_id, topic_name, partition_id, offset, timestamp: shown(timestamp), key, value })
@@ -233,7 +233,7 @@ pub(super) async fn write_all(
     Ok(places.collect())
 }
 
-/// The time of a record, in milliseconds since 1970; without one, it is now.
+/// Formats a record's timestamp, given in milliseconds since the Unix epoch. Defaults to the current time.
 fn shown(timestamp: Option<i64>) -> Option<String> {
     let time = match timestamp {
         Some(ms) => OffsetDateTime::from_unix_timestamp_nanos(i128::from(ms) * 1_000_000).ok()?,

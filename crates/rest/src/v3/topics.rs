@@ -17,19 +17,19 @@ use serde_json::json;
 use super::{CLUSTER, Cluster, List, Resource, Shared, error, escaped, get, in_capitals, refusal};
 
 pub(super) const TOPIC: &str = "The topic";
-pub(super) const NO_TOPIC: &str = "There is no such topic or partition";
+pub(super) const NO_TOPIC: &str = "The topic or partition does not exist";
 
-/// A topic that is to be created.
+/// A topic to create.
 #[derive(Deserialize, JsonSchema)]
 struct TopicToCreate {
     topic_name: String,
     partitions_count: Option<i32>,
     replication_factor: Option<i16>,
-    /// The nodes that get the replicas of each partition, by its number. Then the counts don't matter.
+    /// The replica assignment, by partition index. It overrides the partition count and the replication factor.
     replicas_assignments: Option<BTreeMap<i32, Vec<i32>>>,
     #[serde(default)]
     configs: Vec<ConfigToSet>,
-    /// Only checks whether it could be created.
+    /// Only validates the request.
     #[serde(default)]
     validate_only: bool,
 }
@@ -61,23 +61,23 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
     };
     routes
         .add(
-            get(all, "v3_topics", "The topics")
+            get(all, "v3_topics", "Lists the topics")
                 .answers::<List>("The topics")
-                .refuses(404, "This is another cluster"),
+                .refuses(404, "Unknown cluster id"),
             list,
         )
         .add(
             change(Method::POST, all, "v3_create_topic", "Creates a topic")
                 .body::<TopicToCreate>("The topic")
                 .answers_with::<Resource>(201, "application/json", "The topic")
-                .answers::<Resource>("It could be created")
-                .refuses(404, "This is another cluster"),
+                .answers::<Resource>("The request is valid (validate_only)")
+                .refuses(404, "Unknown cluster id"),
             create,
         )
         .add(
-            get(one, "v3_topic", "A topic")
+            get(one, "v3_topic", "Describes a topic")
                 .path::<String>("topic_name", TOPIC)
-                .query::<bool>("include_authorized_operations", "Also says what you may do with it")
+                .query::<bool>("include_authorized_operations", "Include the caller's authorized operations")
                 .answers::<Resource>("The topic")
                 .refuses(404, NO_TOPIC),
             show,
@@ -85,27 +85,27 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
         .add(
             change(Method::PATCH, one, "v3_alter_topic", "Adds partitions")
                 .path::<String>("topic_name", TOPIC)
-                .body::<PartitionsToHave>("How many it is to have")
+                .body::<PartitionsToHave>("The new partition count")
                 .answers::<Resource>("The topic")
                 .refuses(404, NO_TOPIC),
             alter,
         )
         .add(
-            change(Method::DELETE, one, "v3_delete_topic", "Deletes a topic with its records")
+            change(Method::DELETE, one, "v3_delete_topic", "Deletes a topic and its records")
                 .path::<String>("topic_name", TOPIC)
-                .answers_nothing(204, "It is gone")
+                .answers_nothing(204, "The topic was deleted")
                 .refuses(404, NO_TOPIC),
             delete,
         )
         .add(
-            get(partitions, "v3_partitions", "The partitions of a topic")
+            get(partitions, "v3_partitions", "Lists the partitions of a topic")
                 .path::<String>("topic_name", TOPIC)
                 .answers::<List>("The partitions")
                 .refuses(404, NO_TOPIC),
             partitions_of_topic,
         )
         .add(
-            get(partition, "v3_partition", "A partition")
+            get(partition, "v3_partition", "Describes a partition")
                 .path::<String>("topic_name", TOPIC)
                 .path::<i32>("partition_id", "The partition")
                 .answers::<Resource>("The partition")
@@ -116,11 +116,11 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
             get(
                 "/v3/clusters/{cluster_id}/topics/{topic_name}/partitions/{partition_id}/offset",
                 "v3_partition_offset",
-                "Where a partition begins and ends",
+                "Returns the start and end offsets of a partition",
             )
             .path::<String>("topic_name", TOPIC)
             .path::<i32>("partition_id", "The partition")
-            .answers::<Resource>("The partition")
+            .answers::<Resource>("The offsets")
             .refuses(404, NO_TOPIC),
             offsets,
         )
@@ -128,7 +128,7 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
             get(
                 "/v3/clusters/{cluster_id}/topics/{topic_name}/partitions/{partition_id}/replicas",
                 "v3_replicas",
-                "The replicas of a partition",
+                "Lists the replicas of a partition",
             )
             .path::<String>("topic_name", TOPIC)
             .path::<i32>("partition_id", "The partition")
@@ -137,10 +137,10 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
             replicas,
         )
         .add(
-            get(replica_path, "v3_replica", "A replica of a partition")
+            get(replica_path, "v3_replica", "Describes a replica of a partition")
                 .path::<String>("topic_name", TOPIC)
                 .path::<i32>("partition_id", "The partition")
-                .path::<i32>("broker_id", "The node that has it")
+                .path::<i32>("broker_id", "The id of the replica's broker")
                 .answers::<Resource>("The replica")
                 .refuses(404, NO_TOPIC),
             replica,
@@ -149,11 +149,11 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
             get(
                 "/v3/clusters/{cluster_id}/brokers/{broker_id}/partition-replicas",
                 "v3_broker_replicas",
-                "The replicas of a node",
+                "Lists the replicas on a broker",
             )
-            .path::<i32>("broker_id", "The node's id")
+            .path::<i32>("broker_id", "The broker id")
             .answers::<List>("The replicas")
-            .refuses(404, "There is no such node"),
+            .refuses(404, "The broker does not exist"),
             replicas_of_broker,
         )
 }
@@ -238,7 +238,7 @@ async fn show(
     Ok(Json(topic))
 }
 
-/// What whoever asks may do with a topic.
+/// Returns the operations that the caller is authorized for on a topic.
 async fn authorized_operations(cluster: &Cluster, name: &str) -> Result<Vec<String>, ApiError> {
     let topic = MetadataRequestTopic { name: Some(name.into()), ..Default::default() };
     let request = MetadataRequest {
@@ -248,7 +248,7 @@ async fn authorized_operations(cluster: &Cluster, name: &str) -> Result<Vec<Stri
         ..Default::default()
     };
     let answer = cluster.client.send(To::Any, &request).await.map_err(refusal)?;
-    // A bit for each operation.
+    // One bit per operation.
     let bits = answer.topics.first().map_or(0, |topic| topic.topic_authorized_operations);
     let allowed = Right::ALL.iter().filter(|right| bits & (1 << right.code()) != 0);
     Ok(allowed.map(|right| in_capitals(right.name())).collect())

@@ -1,4 +1,4 @@
-//! Making and ending consumers.
+//! Creates and deletes consumer instances.
 
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
@@ -18,20 +18,19 @@ use crate::client::{client_of, escaped};
 use crate::v2::format::Format;
 use crate::v2::{MEDIA_TYPE, Shared, Typed, error};
 
-/// A consumer that nobody asks for so long leaves its group.
+/// A consumer that is idle for this long leaves its group.
 const IDLE_MAX: Duration = Duration::from_secs(300);
 
 #[derive(Default, Deserialize, JsonSchema)]
 struct NewConsumer {
-    /// Its name; one is made if there is none.
+    /// The instance name; generated if omitted.
     name: Option<String>,
-    /// `binary` (without this), `json`, or `avro`, `jsonschema` or `protobuf` for records that were written
-    /// by schemas.
+    /// `binary` (default), `json`, or `avro`, `jsonschema` or `protobuf` for schema-encoded records.
     format: Option<String>,
-    /// `earliest` or `latest` (without this).
+    /// `earliest` or `latest` (default).
     #[serde(rename = "auto.offset.reset")]
     auto_offset_reset: Option<String>,
-    /// Whether what was read is committed by itself; so it is without this.
+    /// Whether offsets are committed automatically; true by default.
     #[serde(rename = "auto.commit.enable")]
     auto_commit_enable: Option<Value>,
 }
@@ -39,22 +38,22 @@ struct NewConsumer {
 #[derive(Serialize, JsonSchema)]
 struct Created {
     instance_id: String,
-    /// Where it is: on this node only.
+    /// The instance's URL, which is valid only on this node.
     base_uri: String,
 }
 
 pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
     routes
         .add(
-            Operation::post("/consumers/{group}", "rest_consumer_create", "Makes a consumer")
+            Operation::post("/consumers/{group}", "rest_consumer_create", "Creates a consumer instance")
                 .for_the_served()
                 .numbers_errors()
-                .path::<String>("group", "Its group")
-                .body_as::<NewConsumer>(MEDIA_TYPE, "The consumer")
+                .path::<String>("group", "The consumer group")
+                .body_as::<NewConsumer>(MEDIA_TYPE, "The consumer configuration")
                 .body_is_optional()
-                .answers_as::<Created>(MEDIA_TYPE, "Where it is")
-                .refuses(409, "There is one of this name")
-                .refuses(422, "A setting can't be used"),
+                .answers_as::<Created>(MEDIA_TYPE, "The instance's id and URL")
+                .refuses(409, "An instance with this name already exists")
+                .refuses(422, "Invalid consumer configuration"),
             create,
         )
         .add(
@@ -62,9 +61,9 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
                 Method::DELETE,
                 "/consumers/{group}/instances/{instance}",
                 "rest_consumer_delete",
-                "Ends a consumer",
+                "Deletes a consumer instance",
             )
-            .answers_nothing(204, "It has left its group"),
+            .answers_nothing(204, "The consumer has left its group"),
             end,
         )
 }
@@ -79,11 +78,13 @@ async fn create(
     // The least that any consumer needs: even with assigned partitions it fetches the group's offsets.
     if !asker.rights.may(Right::Describe, ResourceKind::Group, &group) {
         let message = format!("{} is not authorized to access the group {group:?}", asker.principal);
-        return Err(error(403, 40_301, message).hint("an administrator allows it with `chronik acl allow`"));
+        return Err(
+            error(403, 40_301, message).hint("an administrator can grant access with `chronik acl allow`")
+        );
     }
     let new = match new {
         Ok(Json(new)) => new,
-        // All of it may be left out, and so may the body. That it is JSON must be said even then.
+        // All fields are optional, and so is the body. The JSON content type is still required.
         Err(refused) if refused.status() == StatusCode::BAD_REQUEST && has_no_body(&headers) => {
             NewConsumer::default()
         }
@@ -93,7 +94,7 @@ async fn create(
     let format = new.format.as_deref().unwrap_or("binary");
     let format = Format::of_name(format).ok_or_else(|| {
         let served = "binary, json, avro, jsonschema or protobuf";
-        invalid(format!("the format {format:?} is not served: use {served}"))
+        invalid(format!("unsupported format {format:?}: use {served}"))
     })?;
     let from_start = match new.auto_offset_reset.as_deref() {
         None | Some("latest") => false,
@@ -143,11 +144,14 @@ async fn create(
 fn too_many(asker: &Asker, limit: NoSlot) -> ApiError {
     match limit {
         NoSlot::Principal(max) => {
-            let message = format!("{} has {max} consumer instances on this node, the limit", asker.principal);
+            let message =
+                format!("{} has reached the limit of {max} consumer instances on this node", asker.principal);
             error(429, 429, message).hint("delete some, or raise http.max.consumers.per.principal")
         }
-        NoSlot::Total(max) => error(503, 503, format!("this node has {max} consumer instances, the limit"))
-            .hint("delete some, use another node, or raise http.max.consumers"),
+        NoSlot::Total(max) => {
+            error(503, 503, format!("this node has reached the limit of {max} consumer instances"))
+                .hint("delete some, use another node, or raise http.max.consumers")
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! Consumers that live on this node, as members of their groups, for programs that ask for their records.
+//! Consumer instances that run on this node as group members, and that HTTP clients poll.
 
 mod life;
 mod offsets;
@@ -26,7 +26,7 @@ pub(super) type Consumers = Arc<Mutex<ByName>>;
 type ByName = HashMap<(String, String), Arc<Instance>>;
 
 pub(super) struct Instance {
-    /// Nobody else may use it.
+    /// The only principal that may use the instance.
     principal: Arc<Principal>,
     format: Format,
     commits: bool,
@@ -40,7 +40,7 @@ pub(super) struct Instance {
 struct Reading {
     consumer: Consumer,
     committed: Instant,
-    /// Where topics were not named one by one.
+    /// The topic pattern, for a pattern subscription.
     pattern: Option<Pattern>,
 }
 
@@ -61,21 +61,21 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
     offsets::add(records::add(subscriptions::add(life::add(routes))))
 }
 
-/// An operation on one consumer.
+/// Declares an operation on one consumer instance.
 fn of(method: Method, path: &'static str, id: &'static str, about: &'static str) -> Operation {
     Operation::new(method, path, id, about)
         .for_the_served()
         .numbers_errors()
         .path::<String>("group", "The group")
-        .path::<String>("instance", "The consumer")
-        .refuses(404, "There is no such consumer on this node")
+        .path::<String>("instance", "The consumer instance")
+        .refuses(404, "The consumer instance does not exist on this node")
 }
 
 fn hold<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The consumer, if it is there and belongs to `asker`.
+/// Returns the consumer instance, if it exists and belongs to `asker`.
 fn find(consumers: &Consumers, asker: &Asker, key: (String, String)) -> Result<Arc<Instance>, ApiError> {
     let found = hold(consumers).get(&key).filter(|one| one.principal == asker.principal).cloned();
     let found = found.ok_or_else(|| error(404, 40_403, "Consumer instance not found."))?;
@@ -84,7 +84,7 @@ fn find(consumers: &Consumers, asker: &Asker, key: (String, String)) -> Result<A
 }
 
 impl Reading {
-    /// Commits where it is. The group may have gone on without it: then it joins again.
+    /// Commits the current positions. If the group has rebalanced without this member, it rejoins.
     async fn commit(&mut self) {
         let positions = self.consumer.positions().clone();
         let _ = self.consumer.commit(&positions).await;

@@ -1,4 +1,4 @@
-//! Where consumers are, and what their groups have committed.
+//! Consumer positions and committed offsets.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -28,11 +28,11 @@ struct Offsets {
     offsets: Vec<Offset>,
 }
 
-/// Where a consumer is to go on.
+/// The positions to seek to.
 #[derive(Deserialize, JsonSchema)]
 struct Positions {
     offsets: Option<Vec<Offset>>,
-    /// The first record from a time on, or what is new if there is none.
+    /// Seeks to the first record at or after a time, or to the end if there is none.
     timestamps: Option<Vec<Moment>>,
 }
 
@@ -49,14 +49,14 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
     let post = |path, id, about| of(Method::POST, path, id, about);
     routes
         .add(
-            post(offsets, "rest_consumer_commit", "Commits offsets: all that was read, if none is given")
-                .body_as::<Offsets>(MEDIA_TYPE, "The last offsets that were read")
-                .answers_nothing(200, "They are committed"),
+            post(offsets, "rest_consumer_commit", "Commits offsets; by default, for all consumed records")
+                .body_as::<Offsets>(MEDIA_TYPE, "The last consumed offsets")
+                .answers_nothing(200, "The offsets were committed"),
             commit,
         )
         .add(
-            of(Method::GET, offsets, "rest_consumer_committed", "What the group has committed")
-                .body_as::<Places>(MEDIA_TYPE, "Of these partitions; all, if none is given")
+            of(Method::GET, offsets, "rest_consumer_committed", "Returns the group's committed offsets")
+                .body_as::<Places>(MEDIA_TYPE, "The partitions; all by default")
                 .answers_as::<Offsets>(MEDIA_TYPE, "The offsets"),
             committed,
         )
@@ -64,41 +64,41 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
             post(
                 "/consumers/{group}/instances/{instance}/positions",
                 "rest_consumer_seek",
-                "Goes on elsewhere",
+                "Seeks to the given positions",
             )
             .body_as::<Positions>(MEDIA_TYPE, "Where")
-            .answers_nothing(204, "It goes on there"),
+            .answers_nothing(204, "The positions were updated"),
             seek,
         )
         .add(
             post(
                 "/consumers/{group}/instances/{instance}/positions/beginning",
                 "rest_consumer_seek_to_beginning",
-                "Goes on at the first records",
+                "Seeks to the earliest offsets",
             )
-            .body_as::<Places>(MEDIA_TYPE, "Of these partitions")
-            .answers_nothing(204, "It goes on there"),
+            .body_as::<Places>(MEDIA_TYPE, "The partitions")
+            .answers_nothing(204, "The positions were updated"),
             seek_to_beginning,
         )
         .add(
             post(
                 "/consumers/{group}/instances/{instance}/positions/end",
                 "rest_consumer_seek_to_end",
-                "Goes on with what is new",
+                "Seeks to the end offsets",
             )
-            .body_as::<Places>(MEDIA_TYPE, "Of these partitions")
-            .answers_nothing(204, "It goes on there"),
+            .body_as::<Places>(MEDIA_TYPE, "The partitions")
+            .answers_nothing(204, "The positions were updated"),
             seek_to_end,
         )
 }
 
-/// A body that may be left out.
+/// Parses an optional body.
 fn if_any<T: Default + serde::de::DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
     if body.trim_ascii().is_empty() {
         return Ok(T::default());
     }
     serde_json::from_slice(body)
-        .map_err(|problem| error(422, 422, format!("the body can't be read: {problem}")))
+        .map_err(|problem| error(422, 422, format!("invalid request body: {problem}")))
 }
 
 async fn commit(
@@ -148,11 +148,11 @@ async fn seek(
     let mut places: Vec<(TopicPartition, i64)> =
         offsets.map(|one| ((one.topic, one.partition), one.offset)).collect();
     let client = client_of(&asker);
-    // Each takes a request to the leader. Of a partition that is repeated, the last entry counts.
+    // Each lookup costs a request to the leader. If a partition is repeated, the last entry wins.
     let moments = wanted.timestamps.into_iter().flatten();
     let moments: BTreeMap<_, _> = moments.map(|one| ((one.topic, one.partition), one.timestamp)).collect();
     for ((topic, partition), timestamp) in moments {
-        // Numbers below 0 have meanings of their own.
+        // Negative timestamps have special meanings.
         let from = time(&timestamp)?.max(0);
         let found = match client.stable_offset_at(&topic, partition, from).await.map_err(refusal)? {
             None => client.stable_offset_at(&topic, partition, LATEST).await.map_err(refusal)?,

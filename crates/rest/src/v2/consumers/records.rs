@@ -1,4 +1,4 @@
-//! Reading records.
+//! Polls records for a consumer instance.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -21,28 +21,28 @@ use crate::client::client_of;
 use crate::v2::format::{AVRO, BINARY, Format, JSON, JSON_SCHEMA, PROTOBUF};
 use crate::v2::{Shared, Typed, error, refusal};
 
-/// How long a request waits for records if it does not say so, and at most.
+/// The default and the maximum time that a request waits for records.
 const WAIT: Duration = Duration::from_secs(1);
 const WAIT_MAX: Duration = Duration::from_secs(20);
 
-/// Bytes of records in one answer, if the request does not say so, and at most.
+/// The default and the maximum record bytes in one response.
 const BYTES_MAX: usize = 64 << 20;
 
-/// With many consumer instances, each gets an equal share of this many bytes for a poll, but at least the second.
+/// With many consumer instances, each gets an equal share of this many bytes per poll, but at least the minimum below.
 const SHARED_BYTES: usize = 128 << 20;
 const SHARE_BYTES_MIN: usize = 256 << 10;
 
-/// Records in one response. Empty records take memory too.
+/// The maximum records in one response. Empty records take memory too.
 const RECORDS_MAX: usize = 100_000;
 const RECORD_OVERHEAD_BYTES: usize = 256;
 
-/// How often offsets are committed for those who don't do it themselves.
+/// The auto-commit interval.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Serialize, JsonSchema)]
 struct Answered {
     topic: String,
-    // As text, which takes less memory than what it says.
+    // Kept as text, which takes less memory than the parsed value.
     #[schemars(with = "Value")]
     key: Box<RawValue>,
     #[schemars(with = "Value")]
@@ -57,7 +57,7 @@ struct Wanted {
     max_bytes: Option<i64>,
 }
 
-/// A record as it was read.
+/// A fetched record.
 struct Received {
     topic: String,
     partition: i32,
@@ -68,21 +68,21 @@ struct Received {
 
 struct Part {
     bytes: Option<Vec<u8>>,
-    /// The header that names its schema, if there is one.
+    /// The header that identifies the schema, if any.
     header: Option<Vec<u8>>,
 }
 
 pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
     let path = "/consumers/{group}/instances/{instance}/records";
     routes.add(
-        of(Method::GET, path, "rest_consumer_records", "Reads on")
-            .query::<i64>("timeout", "How long to wait if there is nothing, in ms; 1000 if it is not said")
-            .query::<i64>("max_bytes", "The most bytes of keys and values")
+        of(Method::GET, path, "rest_consumer_records", "Fetches records")
+            .query::<i64>("timeout", "How long to wait for records, in ms; 1000 by default")
+            .query::<i64>("max_bytes", "The maximum total bytes of keys and values")
             .answers_as::<Vec<Answered>>(JSON, "Records, with keys and values in JSON")
-            .answers_as::<Vec<Answered>>(BINARY, "The same in Base64")
-            .answers_as::<Vec<Answered>>(AVRO, "In JSON, as schemas in Avro describe them")
-            .answers_as::<Vec<Answered>>(JSON_SCHEMA, "In JSON, as JSON Schemas describe them")
-            .answers_as::<Vec<Answered>>(PROTOBUF, "In JSON, as schemas in Protobuf describe them"),
+            .answers_as::<Vec<Answered>>(BINARY, "Records, with keys and values in Base64")
+            .answers_as::<Vec<Answered>>(AVRO, "Records in JSON, decoded with Avro schemas")
+            .answers_as::<Vec<Answered>>(JSON_SCHEMA, "Records in JSON, decoded with JSON Schemas")
+            .answers_as::<Vec<Answered>>(PROTOBUF, "Records in JSON, decoded with Protobuf schemas"),
         records,
     )
 }
@@ -96,7 +96,7 @@ async fn records(
 ) -> Result<Typed<Vec<Answered>>, ApiError> {
     let instance = find(&consumers, &asker, key)?;
     let mut reading = instance.consumer.lock().await;
-    // What was answered before was received, since there is another request.
+    // A new request implies that the previous response was received.
     if instance.commits && reading.committed.elapsed() >= COMMIT_INTERVAL {
         reading.commit().await;
     }
@@ -128,7 +128,7 @@ async fn records(
         };
         bytes += record.key.get().len() + record.value.get().len();
         answered.push(record);
-        // What a few bytes say by their schema may be long.
+        // A few encoded bytes may decode to a long value.
         if bytes >= share {
             reading.go_back(received.get(at + 1..).unwrap_or_default());
             break;
@@ -138,7 +138,7 @@ async fn records(
 }
 
 impl Reading {
-    /// Reads these records again next time.
+    /// Rewinds, so that the next poll returns these records again.
     fn go_back(&mut self, records: &[Received]) {
         for one in records.iter().rev() {
             self.consumer.seek(&(one.topic.clone(), one.partition), one.offset);
@@ -156,12 +156,12 @@ impl Part {
     }
 }
 
-/// What the keys and values of one answer were written by.
+/// Caches the schemas of the keys and values in one response.
 struct Schemas<'a> {
     registry: &'a Arc<Registry>,
     scope: SchemaScope,
     format: Format,
-    /// By topic. `None` for those that are not known here.
+    /// The schemas by topic; `None` for unknown ones.
     found: HashMap<(String, SchemaName), Option<Arc<ParsedSchema>>>,
 }
 
@@ -184,7 +184,7 @@ impl Schemas<'_> {
         to_raw_value(&value).map_err(|problem| error(500, 500, problem.to_string()))
     }
 
-    /// What a key or a value says by its schema; `None` if there is none that describes it.
+    /// Decodes a key or a value with its schema. Returns `None` if no schema applies.
     async fn by_schema(&mut self, topic: &str, part: &Part) -> Result<Option<Exact>, ApiError> {
         let Some(bytes) = part.bytes.as_deref().filter(|_| matches!(self.format, Format::BySchema(_))) else {
             return Ok(None);
@@ -198,7 +198,7 @@ impl Schemas<'_> {
         }
         let schema = self.found.get(&name).and_then(Option::as_ref);
         Ok(schema.and_then(|schema| match schema.kind() {
-            // The bytes are the value's text.
+            // The payload is the JSON text.
             SchemaType::Json => Exact::parse(&written.bytes),
             _ => schema.decode_as(JsonForm::Standard, &written.bytes).ok().map(Exact::from),
         }))

@@ -1,4 +1,4 @@
-//! Which topics and partitions a consumer reads.
+//! Consumer subscriptions and manual assignments.
 
 use std::time::{Duration, Instant};
 
@@ -14,27 +14,27 @@ use super::{Consumers, InstancePath, Place, Places, Reading, find, of};
 use crate::client::client_of;
 use crate::v2::{MEDIA_TYPE, Shared, Typed, error, refusal};
 
-/// How often somebody looks for new topics that a pattern fits.
+/// How often a pattern subscription checks for new topics.
 const LOOK_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The most memory for a compiled `topic_pattern`, and again for its cache, in bytes.
+/// The memory limit for a compiled `topic_pattern`, and again for its cache, in bytes.
 const PATTERN_BYTES_MAX: usize = 256 << 10;
 /// The longest `topic_pattern`, in bytes. Parsing takes 200 times that, before the limit above applies.
 const PATTERN_LENGTH_MAX: usize = 16 << 10;
 /// The longest `topic_pattern` that may have Unicode classes, in bytes: each can take milliseconds to compile.
 const UNICODE_PATTERN_LENGTH_MAX: usize = 128;
 
-/// Topics that are known by how their names look.
+/// A pattern subscription.
 pub(super) struct Pattern {
     names: Regex,
-    /// When all topics were last looked through.
+    /// When the pattern was last matched against all topics.
     looked: Option<Instant>,
 }
 
 #[derive(Deserialize, JsonSchema)]
 struct NewSubscription {
     topics: Option<Vec<String>>,
-    /// A regular expression for whole names, instead of `topics`. The cluster's own topics are left out.
+    /// A regular expression that matches whole topic names, instead of `topics`. Internal topics are excluded.
     topic_pattern: Option<String>,
 }
 
@@ -48,24 +48,19 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
     let assignments = "/consumers/{group}/instances/{instance}/assignments";
     routes
         .add(
-            of(
-                Method::POST,
-                subscription,
-                "rest_consumer_subscribe",
-                "Has a consumer share topics with its group",
-            )
-            .body_as::<NewSubscription>(MEDIA_TYPE, "The topics")
-            .answers_nothing(204, "It joins with the next request for records"),
+            of(Method::POST, subscription, "rest_consumer_subscribe", "Subscribes a consumer to topics")
+                .body_as::<NewSubscription>(MEDIA_TYPE, "The topics")
+                .answers_nothing(204, "The consumer joins the group on its next fetch"),
             subscribe,
         )
         .add(
-            of(Method::GET, subscription, "rest_consumer_subscription", "The topics that a consumer shares")
+            of(Method::GET, subscription, "rest_consumer_subscription", "Returns a consumer's subscription")
                 .answers_as::<Subscription>(MEDIA_TYPE, "The topics"),
             subscribed,
         )
         .add(
-            of(Method::DELETE, subscription, "rest_consumer_unsubscribe", "Has a consumer leave its group")
-                .answers_nothing(204, "It has left"),
+            of(Method::DELETE, subscription, "rest_consumer_unsubscribe", "Unsubscribes a consumer")
+                .answers_nothing(204, "The consumer has left its group"),
             unsubscribe,
         )
         .add(
@@ -73,15 +68,20 @@ pub(super) fn add(routes: Routes<Shared>) -> Routes<Shared> {
                 Method::POST,
                 assignments,
                 "rest_consumer_assign",
-                "Has a consumer read partitions, whoever else does",
+                "Manually assigns partitions to a consumer",
             )
             .body_as::<Places>(MEDIA_TYPE, "The partitions")
-            .answers_nothing(204, "It reads them"),
+            .answers_nothing(204, "The partitions were assigned"),
             assign,
         )
         .add(
-            of(Method::GET, assignments, "rest_consumer_assignment", "The partitions that a consumer reads")
-                .answers_as::<Places>(MEDIA_TYPE, "The partitions"),
+            of(
+                Method::GET,
+                assignments,
+                "rest_consumer_assignment",
+                "Returns a consumer's assigned partitions",
+            )
+            .answers_as::<Places>(MEDIA_TYPE, "The partitions"),
             assigned,
         )
 }
@@ -101,11 +101,11 @@ async fn subscribe(
         }
         (None, Some(pattern)) => {
             let names = compile(&pattern)
-                .map_err(|problem| error(400, 400, format!("topic_pattern can't be used: {problem}")))?;
+                .map_err(|problem| error(400, 400, format!("invalid topic_pattern: {problem}")))?;
             reading.pattern = Some(Pattern { names, looked: None });
             reading.look_for_topics(&client_of(&asker), false).await.map_err(refusal)?;
         }
-        (None, None) => return Err(error(400, 400, "send topics, or a topic_pattern")),
+        (None, None) => return Err(error(400, 400, "specify topics or topic_pattern")),
     }
     Ok(StatusCode::NO_CONTENT)
 }
@@ -113,7 +113,7 @@ async fn subscribe(
 /// Topic names are ASCII, so Unicode classes, which are large, are used only where the pattern needs them.
 fn compile(pattern: &str) -> Result<Regex, regex::Error> {
     if pattern.len() > PATTERN_LENGTH_MAX {
-        let message = format!("it has {} bytes, and {PATTERN_LENGTH_MAX} are allowed", pattern.len());
+        let message = format!("{} bytes exceeds the limit of {PATTERN_LENGTH_MAX}", pattern.len());
         return Err(regex::Error::Syntax(message));
     }
     let mut builder = RegexBuilder::new(&format!("^(?:{pattern})$"));
@@ -182,8 +182,8 @@ async fn assigned(
 }
 
 impl Reading {
-    /// Shares the topics that its pattern fits now, if it has one and nobody looked lately. With `commits`,
-    /// the group learns first where the consumer was.
+    /// Refreshes a pattern subscription, unless it was refreshed recently. With `commits`, commits the current
+    /// positions first.
     pub(super) async fn look_for_topics(
         &mut self,
         client: &Client,
