@@ -249,7 +249,7 @@ mod tests {
             assert_eq!(read(&path).unwrap().as_deref(), seen);
         }
         let error = read(folder.path()).unwrap_err();
-        assert!(error.to_string().starts_with("can't read "), "{error}");
+        assert!(error.to_string().starts_with("cannot read "), "{error}");
     }
 
     #[test]

@@ -172,7 +172,7 @@ fn bulk_that_can_not_be_flushed_is_failed() {
     stalled.disk.stall_flushes(None);
     assert!(stalled.listener.wait(key(0), |h| h.failed_from == Some(0)));
     let state = stalled.manager.state();
-    assert!(matches!(&state, StorageState::Poisoned(why) if why.contains("flushing segment")), "{state:?}");
+    assert!(matches!(&state, StorageState::Poisoned(why) if why.contains("fsync of segment")), "{state:?}");
     assert_eq!((stalled.bulk.flushed_offset(), stalled.small.flushed_offset()), (0, 2));
     assert!(stalled.small.append_leader(batch(1, 100, 0), 0, 0).is_err());
 }

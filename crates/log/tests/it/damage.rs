@@ -142,7 +142,7 @@ fn a_segment_that_lost_its_end_is_damage() {
     cut(&disk, path, *length as u64 - 1);
     let (manager, summary) = open(&disk);
     assert_eq!(summary.offline.len(), 1, "{summary:?}");
-    assert!(summary.offline[0].1.contains("shorter than it was"), "{summary:?}");
+    assert!(summary.offline[0].1.contains("shorter than when it was fsynced"), "{summary:?}");
     let log = manager.create_partition(key(0), partition_options()).unwrap();
     assert!(log.append_leader(batch(1, 10, 0), 1, 0).is_err());
 }

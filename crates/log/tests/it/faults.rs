@@ -89,7 +89,7 @@ fn after_a_failed_flush_nothing_is_acknowledged() {
     manager.kick();
     assert!(listener.wait(key(0), |h| h.failed_from == Some(1)));
     disk.fail_flushes(false);
-    assert!(matches!(manager.state(), StorageState::Poisoned(why) if why.contains("flushing journal")));
+    assert!(matches!(manager.state(), StorageState::Poisoned(why) if why.contains("fsync of journal")));
     let refused = log.append_leader(batch(1, 100, 2), 0, 0).unwrap_err();
     assert_eq!(refused.error_code(), ErrorCode::KafkaStorageError);
     assert_eq!(log.flushed_offset(), 1, "a later flush that works is not believed");
@@ -644,7 +644,7 @@ fn a_torn_end_of_the_journal_is_cut_and_reported() {
     assert!((15..20).contains(&end), "{summary:?}");
     assert_eq!(read_all(&log, 10_000).len() as i64, end);
     assert!(summary.offline.is_empty());
-    assert!(summary.cut.iter().any(|c| c.contains("was cut at offset")), "{summary:?}");
+    assert!(summary.cut.iter().any(|c| c.contains("was truncated at offset")), "{summary:?}");
     assert_eq!(log.append_leader(batch(1, 10, 1), 1, 0).unwrap().base_offset, end);
 }
 

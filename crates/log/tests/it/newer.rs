@@ -66,7 +66,7 @@ fn an_entry_of_an_unknown_kind_is_no_torn_end() {
         let Err(error) = open() else { panic!("it opens") };
         assert!(matches!(&error, LogError::Newer { position, .. } if *position == at as u64), "{error}");
         assert!(
-            error.to_string().contains("entry of kind 99") && error.to_string().contains("run the version"),
+            error.to_string().contains("entry kind 99") && error.to_string().contains("run the version"),
             "{error}"
         );
         assert_eq!(fs::read(&path).unwrap(), newer, "nothing is cut");

@@ -97,7 +97,7 @@ fn two_files(flush_mode: FlushMode) -> SimulatedDisk {
 fn is_cut_at(disk: &SimulatedDisk, end: u64) {
     let (manager, summary) = open(disk);
     assert!(summary.offline.is_empty(), "{summary:?}");
-    assert!(summary.cut.iter().all(|c| !c.contains("damage")) && !summary.cut.is_empty(), "{summary:?}");
+    assert!(summary.cut.iter().all(|c| !c.contains("corrupt")) && !summary.cut.is_empty(), "{summary:?}");
     let log = manager.create_partition(key(0), Arc::default()).unwrap();
     assert_eq!(log.log_end_offset(), end as i64, "{summary:?}");
     assert_eq!(read_all(&log, 5_000).len() as u64, end);

@@ -79,7 +79,7 @@ fn exactly_one_whole_batch() {
     let more = Bytes::from([&batch[..], &[0]].concat());
     refused(more, &rules, ErrorCode::InvalidRecord, "1 bytes follow");
     for cut in 1..batch.len() {
-        refused(batch.slice(..cut), &rules, ErrorCode::InvalidRecord, "cut short");
+        refused(batch.slice(..cut), &rules, ErrorCode::InvalidRecord, "incomplete record batch");
     }
 }
 
@@ -112,9 +112,9 @@ fn header_fields_have_to_agree() {
     use ErrorCode::{InvalidRecord, InvalidTimestamp, UnsupportedCompressionType};
     altered(|h| h.record_count = 0, InvalidRecord, "0 records");
     altered(|h| h.record_count = -1, InvalidRecord, "-1 records");
-    altered(|h| h.record_count = 3, InvalidRecord, "no gaps");
-    altered(|h| h.last_offset_delta = i32::MAX, InvalidRecord, "no gaps");
-    altered(|h| (h.record_count, h.last_offset_delta) = (3, 2), InvalidRecord, "bytes are left");
+    altered(|h| h.record_count = 3, InvalidRecord, "no offset gaps");
+    altered(|h| h.last_offset_delta = i32::MAX, InvalidRecord, "no offset gaps");
+    altered(|h| (h.record_count, h.last_offset_delta) = (3, 2), InvalidRecord, "trailing bytes");
     altered(|h| (h.record_count, h.last_offset_delta) = (5, 4), InvalidRecord, "record 4");
     altered(|h| (h.record_count, h.last_offset_delta) = (i32::MAX, i32::MAX - 1), InvalidRecord, "record 4");
     altered(|h| h.attributes.0 |= 0x20, InvalidRecord, "control");
@@ -156,9 +156,9 @@ fn size_limits_name_their_settings() {
         ProduceRules { max_message_bytes: batch.len(), segment_bytes: batch.len(), ..Default::default() };
     validate_produce(batch.clone(), &fits, NOW).unwrap();
     let small = ProduceRules { max_message_bytes: batch.len() - 1, ..fits };
-    refused(batch.clone(), &small, ErrorCode::MessageTooLarge, "max.message.bytes allows");
+    refused(batch.clone(), &small, ErrorCode::MessageTooLarge, "exceeds max.message.bytes");
     let segment = ProduceRules { segment_bytes: batch.len() - 1, ..fits };
-    refused(batch, &segment, ErrorCode::RecordListTooLarge, "segment.bytes=");
+    refused(batch, &segment, ErrorCode::RecordListTooLarge, "exceeds segment.bytes");
 }
 
 #[test]
@@ -221,7 +221,7 @@ fn compacted_topics_need_keys() {
     let batch = builder.finish().unwrap();
     validate(batch.clone()).unwrap();
     let rules = ProduceRules { compacted: true, ..Default::default() };
-    let error = refused(batch, &rules, ErrorCode::InvalidRecord, "2 records refused, the first at index 1");
+    let error = refused(batch, &rules, ErrorCode::InvalidRecord, "2 records rejected, the first at index 1");
     assert_eq!(error.records.iter().map(|r| r.batch_index).collect::<Vec<_>>(), [1, 3]);
     assert!(error.records[0].message.contains("key"));
 }
@@ -233,7 +233,7 @@ fn the_list_of_refused_records_is_bounded() {
         builder.append(NOW, None, None, &[]).unwrap();
     }
     let rules = ProduceRules { compacted: true, ..Default::default() };
-    let error = refused(builder.finish().unwrap(), &rules, ErrorCode::InvalidRecord, "5000 records refused");
+    let error = refused(builder.finish().unwrap(), &rules, ErrorCode::InvalidRecord, "5000 records rejected");
     assert_eq!(error.records.len(), crate::RECORD_ISSUES_MAX);
 }
 

@@ -33,7 +33,7 @@ impl Node {
             checkpoint_interval_ms: 600_000,
             ..LogOptions::default()
         };
-        disk.hold_thread(Some("log-keeper"));
+        disk.hold_thread(Some("log-checkpoint"));
         let (manager, summary, _) = try_open_on(Arc::new(disk.clone()), Path::new("/data"), options)?;
         Ok((Self { manager, logs: Vec::new(), disk: disk.clone() }, summary))
     }
