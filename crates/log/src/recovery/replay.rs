@@ -50,7 +50,7 @@ pub(crate) struct Replayed {
 struct Suspect {
     fault: Fault,
     /// Where the log ends without it, which is also its place.
-    cut: Cut,
+    truncation: Cut,
     header: BatchHeader,
 }
 
@@ -65,7 +65,7 @@ pub(crate) struct Replay<'a> {
     /// the cut is read, because other batches may be there by now.
     last_cuts: HashMap<PartitionKey, JournalPosition>,
     /// Partitions that gave up an entry: what follows in this file is not theirs.
-    cut: HashMap<PartitionKey, JournalPosition>,
+    abandoned: HashMap<PartitionKey, JournalPosition>,
     /// Something is missing between here and the entries before.
     gap: bool,
     faults: Vec<Fault>,
@@ -94,7 +94,7 @@ impl<'a> Replay<'a> {
             partitions,
             is_lost,
             last_cuts: HashMap::new(),
-            cut: HashMap::new(),
+            abandoned: HashMap::new(),
             gap: false,
             faults: Vec::new(),
             suspects: HashMap::new(),
@@ -251,14 +251,14 @@ impl<'a> Replay<'a> {
         if end <= partition.lock().stored.applied {
             return Ok(());
         }
-        let cut = Cut::decode(&payload).filter(|_| kind == Kind::Truncate);
-        if let Some(cut) = cut {
-            self.truncated(&partition, cut.end);
+        let truncation = Cut::decode(&payload).filter(|_| kind == Kind::Truncate);
+        if let Some(truncation) = truncation {
+            self.truncated(&partition, truncation.end);
         }
         if matches!(kind, Kind::Reset | Kind::Delete) {
             self.thrown_away(&key);
         }
-        if self.cut.contains_key(&key) {
+        if self.abandoned.contains_key(&key) {
             return Ok(());
         }
         match kind {
@@ -274,16 +274,17 @@ impl<'a> Replay<'a> {
                 }
             }
             Kind::Truncate => {
-                if let Some(cut) = cut {
+                if let Some(truncation) = truncation {
                     let log_end = partition.log_end_offset();
-                    if cut.end > log_end {
+                    if truncation.end > log_end {
                         // What it left was lost: the log ends before it, and must not be said to reach up to
                         // there.
-                        let what = format!("truncation offset {} exceeds log end offset {log_end}", cut.end);
+                        let what =
+                            format!("truncation offset {} exceeds log end offset {log_end}", truncation.end);
                         self.misses(&partition, at, &what);
                         return Ok(());
                     }
-                    partition.cut_at(cut)?;
+                    partition.cut_at(truncation)?;
                     self.shortened.insert(key);
                 }
             }
@@ -344,7 +345,7 @@ impl<'a> Replay<'a> {
             let what = format!("the log continues at offset {} but ended at {end}", d.end_offset);
             self.misses(&partition, at, &what);
         } else {
-            self.cut.remove(&d.key);
+            self.abandoned.remove(&d.key);
             partition.replay_log_start(d.log_start);
         }
         Ok(partition)
@@ -352,7 +353,7 @@ impl<'a> Replay<'a> {
 
     /// What follows of a partition can't be used.
     fn give_up(&mut self, partition: &Arc<PartitionLog>, at: JournalPosition, what: &str) {
-        self.cut.insert(partition.key(), at);
+        self.abandoned.insert(partition.key(), at);
         self.fault(at.file, at.position, Some(partition.clone()), what);
     }
 
@@ -428,9 +429,9 @@ impl<'a> Replay<'a> {
             let whose = Some(partition.clone());
             let fault = Fault { flaw: Flaw::MarkedBatch, at, partition: whose, since: None, what };
             let (segment, position) = partition.replay_place(&header, roll);
-            let cut = Cut { end: header.base_offset, segment, position };
+            let truncation = Cut { end: header.base_offset, segment, position };
             let suspects = self.suspects.entry(partition.key()).or_default();
-            suspects.push(Suspect { fault, cut, header });
+            suspects.push(Suspect { fault, truncation, header });
         }
         self.goes_on(partition, roll);
         partition.replay_batch(&header, Bytes::new(), roll, end);
@@ -444,8 +445,8 @@ impl<'a> Replay<'a> {
         if let Some(suspects) = self.suspects.get_mut(&key) {
             suspects.retain(|s| s.header.last_offset() < to);
         }
-        if self.cut.contains_key(&key) && to <= partition.log_end_offset() {
-            self.cut.remove(&key);
+        if self.abandoned.contains_key(&key) && to <= partition.log_end_offset() {
+            self.abandoned.remove(&key);
             self.faults.retain(|f| f.partition.as_ref().is_none_or(|p| p.key() != key));
         }
     }
@@ -453,7 +454,7 @@ impl<'a> Replay<'a> {
     /// The log was thrown away: nothing that could not be read of it matters any more.
     fn thrown_away(&mut self, key: &PartitionKey) {
         self.suspects.remove(key);
-        self.cut.remove(key);
+        self.abandoned.remove(key);
         self.faults.retain(|f| f.partition.as_ref().is_none_or(|p| p.key() != *key));
     }
 
@@ -462,15 +463,15 @@ impl<'a> Replay<'a> {
         for (key, suspects) in std::mem::take(&mut self.suspects) {
             let Some(partition) = self.partitions.get(&key).cloned() else { continue };
             let log_start = partition.log_start_offset();
-            for Suspect { fault, cut, header } in suspects {
+            for Suspect { fault, truncation, header } in suspects {
                 let is_below = header.last_offset() < log_start;
                 let extent = if is_below { Extent::Outside } else { Extent::Inside };
                 match decide(fault.flaw, extent, fault.at < self.flushed) {
                     Decision::Keep => {
-                        partition.fill_place(cut.segment, cut.position, &header)?;
+                        partition.fill_place(truncation.segment, truncation.position, &header)?;
                         continue;
                     }
-                    Decision::Cut => drop(partition.cut_at(cut)?),
+                    Decision::Cut => drop(partition.cut_at(truncation)?),
                     Decision::Offline => {}
                 }
                 // Where the first one is missing, those behind it tell nothing new.
@@ -487,7 +488,7 @@ impl<'a> Replay<'a> {
         let house = self.house;
         let unspilled = || house.shared.counters.unspilled.load(Relaxed);
         if unspilled() > self.relieve_at.max(house.journal.memory_limit() / 2) {
-            house.spill_those(|log| self.last_cuts.get(&log.key()).is_none_or(|cut| *cut < read_to));
+            house.spill_those(|log| self.last_cuts.get(&log.key()).is_none_or(|cut| *truncation < read_to));
             // Nobody reads yet: no cache is kept.
             for partition in house.partitions.changed() {
                 partition.evict(i64::MAX);
