@@ -159,11 +159,11 @@ impl Host {
 }
 
 /// Handles the next job. False if there is none.
-type Step = Box<dyn FnMut() -> bool + Send>;
+type WorkerStep = Box<dyn FnMut() -> bool + Send>;
 
 enum Runner {
     Thread(Mutex<Option<JoinHandle<()>>>),
-    Scheduled(Scheduler, Arc<Mutex<Option<Step>>>),
+    Scheduled(Scheduler, Arc<Mutex<Option<WorkerStep>>>),
 }
 
 /// A queue of jobs that are handled one at a time: see [`Host::worker`].

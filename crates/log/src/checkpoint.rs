@@ -18,9 +18,9 @@ use crate::entry::JournalPosition;
 use crate::error::LogError;
 use crate::ids::PartitionKey;
 use crate::index::IndexCursor;
-use crate::producers::aborted::{Aborted, AbortedFile, AbortedTransactions};
+use crate::producers::aborted::{Aborted, AbortedFile, AbortedIndex};
 use crate::producers::snapshot::ProducerSnapshot;
-use crate::producers::transactions::{Ended, Extent, Transactions};
+use crate::producers::transactions::{CompletedTransaction, PartitionTransactions, TransactionRange};
 
 const MAGIC: [u8; 8] = *b"CHRCKPT1";
 const BLOCK_MAGIC: u32 = 0x4b4c_4243;
@@ -40,7 +40,7 @@ const WRITE_BYTES: Capacity = Capacity::new(256 << 10, 100);
 
 /// How a partition stood.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Record {
+pub(crate) struct PartitionCheckpoint {
     pub(crate) log_start: i64,
     pub(crate) end: i64,
     pub(crate) segment: i64,
@@ -53,7 +53,7 @@ pub(crate) struct Record {
     pub(crate) cleaned_horizon_ms: i64,
     pub(crate) epochs: Vec<(i32, i64)>,
     pub(crate) producers: ProducerSnapshot,
-    pub(crate) transactions: Transactions,
+    pub(crate) transactions: PartitionTransactions,
     /// Why the partition is offline, if it is.
     pub(crate) offline: Option<String>,
 }
@@ -66,13 +66,13 @@ pub(crate) struct Block {
     /// The log was closed with it.
     pub(crate) clean: bool,
     /// How partitions stand; `None` for one that was deleted.
-    pub(crate) records: Vec<(PartitionKey, Option<Record>)>,
+    pub(crate) records: Vec<(PartitionKey, Option<PartitionCheckpoint>)>,
 }
 
 /// Takes encoded bytes, a few at a time.
 type Sink<'a> = &'a mut dyn FnMut(&[u8]);
 
-fn write_record(sink: Sink<'_>, key: &PartitionKey, record: Option<&Record>) {
+fn write_record(sink: Sink<'_>, key: &PartitionKey, record: Option<&PartitionCheckpoint>) {
     let mut out = Vec::new();
     put_record(&mut out, key, record);
     sink(&out);
@@ -86,7 +86,7 @@ fn write_record(sink: Sink<'_>, key: &PartitionKey, record: Option<&Record>) {
 }
 
 /// The part of a record before its producers.
-fn put_record(out: &mut Vec<u8>, key: &PartitionKey, record: Option<&Record>) {
+fn put_record(out: &mut Vec<u8>, key: &PartitionKey, record: Option<&PartitionCheckpoint>) {
     out.push(match record {
         None => DELETED,
         Some(r) if r.has_transactions() => HAS_TRANSACTIONS,
@@ -120,7 +120,7 @@ fn put_record(out: &mut Vec<u8>, key: &PartitionKey, record: Option<&Record>) {
     }
 }
 
-fn put_transactions(out: &mut Vec<u8>, r: &Record) {
+fn put_transactions(out: &mut Vec<u8>, r: &PartitionCheckpoint) {
     out.extend_from_slice(&r.transactions.forgotten_to().to_le_bytes());
     out.extend_from_slice(&(r.transactions.ended().len() as u32).to_le_bytes());
     for ended in r.transactions.ended() {
@@ -130,7 +130,7 @@ fn put_transactions(out: &mut Vec<u8>, r: &Record) {
             out.extend_from_slice(&n.to_le_bytes());
         }
     }
-    let AbortedTransactions { files, recent } = &r.transactions.aborted;
+    let AbortedIndex { files, recent } = &r.transactions.aborted;
     out.extend_from_slice(&(files.len() as u32).to_le_bytes());
     for file in files {
         for n in [file.first_marker, file.last_marker, file.first] {
@@ -145,16 +145,16 @@ fn put_transactions(out: &mut Vec<u8>, r: &Record) {
     }
 }
 
-impl Record {
+impl PartitionCheckpoint {
     fn has_transactions(&self) -> bool {
         !self.transactions.is_empty() || self.producers.has_transactions()
     }
 }
 
 /// Takes fixed-size numbers off the front of bytes.
-struct Fields<'a>(&'a [u8]);
+struct CheckpointDecoder<'a>(&'a [u8]);
 
-impl Fields<'_> {
+impl CheckpointDecoder<'_> {
     fn take<const N: usize>(&mut self) -> Option<[u8; N]> {
         let (head, rest) = self.0.split_first_chunk::<N>()?;
         self.0 = rest;
@@ -181,7 +181,7 @@ impl Fields<'_> {
         self.take().map(|[b]: [u8; 1]| b)
     }
 
-    fn record(&mut self) -> Option<(PartitionKey, Option<Record>)> {
+    fn record(&mut self) -> Option<(PartitionKey, Option<PartitionCheckpoint>)> {
         let kind = self.u8()?;
         let key = PartitionKey { topic_id: Uuid(self.take()?), partition: self.i32()? };
         match kind {
@@ -206,10 +206,10 @@ impl Fields<'_> {
         let producers = ProducerSnapshot::read(&mut self.0, kind == HAS_TRANSACTIONS)?;
         let transactions = match kind {
             HAS_TRANSACTIONS => self.transactions()?,
-            _ => Transactions::default(),
+            _ => PartitionTransactions::default(),
         };
         let index = IndexCursor { count, last_position, max_timestamp };
-        let record = Record {
+        let record = PartitionCheckpoint {
             log_start,
             end,
             segment,
@@ -228,15 +228,15 @@ impl Fields<'_> {
         Some((key, Some(record)))
     }
 
-    fn transactions(&mut self) -> Option<Transactions> {
+    fn transactions(&mut self) -> Option<PartitionTransactions> {
         let forgotten_to = self.i64()?;
         let mut ended = Vec::new();
         for _ in 0..self.u32()? {
             let (producer_id, epoch) = (self.i64()?, self.take().map(i16::from_le_bytes)?);
-            let records = Extent { first: self.i64()?, last: self.i64()? };
-            ended.push(Ended { producer_id, epoch, records, marker: self.i64()? });
+            let records = TransactionRange { first: self.i64()?, last: self.i64()? };
+            ended.push(CompletedTransaction { producer_id, epoch, records, marker: self.i64()? });
         }
-        let mut aborted = AbortedTransactions::default();
+        let mut aborted = AbortedIndex::default();
         for _ in 0..self.u32()? {
             let (first_marker, last_marker) = (self.i64()?, self.i64()?);
             aborted.files.push(AbortedFile { first_marker, last_marker, first: self.i64()? });
@@ -248,7 +248,7 @@ impl Fields<'_> {
                 marker: self.i64()?,
             });
         }
-        Some(Transactions::restore(forgotten_to, ended, aborted))
+        Some(PartitionTransactions::restore(forgotten_to, ended, aborted))
     }
 
     fn block(&mut self) -> Option<Block> {
@@ -323,14 +323,14 @@ impl Block {
 }
 
 /// A checkpoint file is read one block at a time, so that superseded blocks don't pile up in memory.
-trait Source {
+trait CheckpointSource {
     /// `count` bytes at `position`, or fewer at the end.
     fn read(&self, position: u64, count: usize) -> io::Result<Vec<u8>>;
 
     /// The payload of the block at `position`, if it is whole.
     fn payload(&self, position: u64) -> io::Result<Option<Vec<u8>>> {
         let header = self.read(position, BLOCK_HEADER)?;
-        let mut header = Fields(&header);
+        let mut header = CheckpointDecoder(&header);
         let (Some(BLOCK_MAGIC), Some(length), Some(crc)) = (header.u32(), header.u32(), header.u32()) else {
             return Ok(None);
         };
@@ -342,7 +342,7 @@ trait Source {
 }
 
 /// A file with its length.
-impl Source for (Arc<dyn DiskFile>, u64) {
+impl CheckpointSource for (Arc<dyn DiskFile>, u64) {
     fn read(&self, position: u64, count: usize) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; (count as u64).min(self.1.saturating_sub(position)) as usize];
         let read = self.0.read_at(&mut bytes, position)?;
@@ -380,8 +380,8 @@ impl Steps for WithBlock<'_> {
 
 /// What a checkpoint file says.
 #[derive(Debug, Default)]
-pub(crate) struct Loaded {
-    pub(crate) records: HashMap<PartitionKey, Record>,
+pub(crate) struct LoadedCheckpoint {
+    pub(crate) records: HashMap<PartitionKey, PartitionCheckpoint>,
     pub(crate) replay_from: u64,
     pub(crate) clean: bool,
     /// There is something behind the last whole block.
@@ -407,16 +407,17 @@ impl CheckpointFile {
     ///
     /// # Errors
     /// The operating system says no, or a later version wrote it.
-    pub(crate) fn load(disk: &dyn Disk, root: &Path) -> Result<(Self, Loaded), LogError> {
+    pub(crate) fn load(disk: &dyn Disk, root: &Path) -> Result<(Self, LoadedCheckpoint), LogError> {
         let path = root.join("checkpoint");
-        let mut loaded = Loaded::default();
+        let mut loaded = LoadedCheckpoint::default();
         let read = disk.open(&path, OpenMode::Read).and_then(|file| {
             let length = file.len()?;
             loaded.read(&(file, length))
         });
         match read {
-            Ok(known) => known
-                .map_err(|Newer(at)| LogError::newer(&path, at as u64, "unsupported checkpoint format"))?,
+            Ok(known) => known.map_err(|NewerFormat(at)| {
+                LogError::newer(&path, at as u64, "unsupported checkpoint format")
+            })?,
             Err(e) if e.kind() == io::ErrorKind::NotFound => {}
             Err(e) => return Err(LogError::io("read", path)(e)),
         }
@@ -459,22 +460,24 @@ impl CheckpointFile {
 
 /// What is there is whole and has a form that a later version brought; where.
 #[derive(Debug, PartialEq, Eq)]
-struct Newer(usize);
+struct NewerFormat(usize);
 
-impl Loaded {
-    fn read(&mut self, source: &impl Source) -> io::Result<Result<(), Newer>> {
+impl LoadedCheckpoint {
+    fn read(&mut self, source: &impl CheckpointSource) -> io::Result<Result<(), NewerFormat>> {
         let magic = source.read(0, MAGIC.len())?;
         if magic[..] != MAGIC {
             self.broken = true;
             let name = MAGIC.split_last().map_or(&[][..], |(_, name)| name);
             // A power loss leaves zeros, and no other version.
             let version = magic.strip_prefix(name).and_then(<[u8]>::first);
-            return Ok(if version.is_some_and(u8::is_ascii_digit) { Err(Newer(0)) } else { Ok(()) });
+            return Ok(if version.is_some_and(u8::is_ascii_digit) { Err(NewerFormat(0)) } else { Ok(()) });
         }
         let mut position = MAGIC.len();
         while let Some(payload) = source.payload(position as u64)? {
             let length = BLOCK_HEADER + payload.len();
-            let Some(block) = Fields(&payload).block() else { return Ok(Err(Newer(position))) };
+            let Some(block) = CheckpointDecoder(&payload).block() else {
+                return Ok(Err(NewerFormat(position)));
+            };
             position += length;
             self.found = true;
             self.replay_from = block.replay_from;
@@ -496,9 +499,9 @@ mod tests {
     use std::borrow::Cow;
 
     use super::*;
-    use crate::producers::{BatchMark, Producer};
+    use crate::producers::{BatchMark, ProducerEntry};
 
-    impl Source for &[u8] {
+    impl CheckpointSource for &[u8] {
         fn read(&self, position: u64, count: usize) -> io::Result<Vec<u8>> {
             Ok(self.iter().skip(position as usize).take(count).copied().collect())
         }
@@ -512,23 +515,23 @@ mod tests {
         }
     }
 
-    impl Loaded {
-        fn parse(&mut self, bytes: &[u8]) -> Result<(), Newer> {
+    impl LoadedCheckpoint {
+        fn parse(&mut self, bytes: &[u8]) -> Result<(), NewerFormat> {
             self.read(&bytes).unwrap()
         }
     }
 
-    fn producer() -> Producer {
+    fn producer() -> ProducerEntry {
         let batch = BatchMark { first_sequence: 1, last_sequence: 2, base_offset: 3, last_offset: 4 };
-        Producer::new(6, 7, vec![batch])
+        ProducerEntry::new(6, 7, vec![batch])
     }
 
-    fn snapshot(ids: std::ops::Range<i64>, producer: &Producer) -> ProducerSnapshot {
+    fn snapshot(ids: std::ops::Range<i64>, producer: &ProducerEntry) -> ProducerSnapshot {
         ProducerSnapshot::new(ids.map(|id| (id, Cow::Borrowed(producer))))
     }
 
-    fn record(end: i64) -> Record {
-        Record {
+    fn record(end: i64) -> PartitionCheckpoint {
+        PartitionCheckpoint {
             log_start: 1,
             end,
             segment: 3,
@@ -541,7 +544,7 @@ mod tests {
             cleaned_horizon_ms: 13,
             epochs: vec![(1, 2), (3, 4)],
             producers: snapshot(5..6, &producer()),
-            transactions: Transactions::default(),
+            transactions: PartitionTransactions::default(),
             offline: Some("damaged".to_owned()),
         }
     }
@@ -550,19 +553,24 @@ mod tests {
         PartitionKey { topic_id: Uuid([9; 16]), partition: n }
     }
 
-    fn with_transactions() -> Record {
+    fn with_transactions() -> PartitionCheckpoint {
         let mut record = record(200);
         let mut producer = producer();
-        producer.transaction = Some(Extent { first: 14, last: 15 });
+        producer.transaction = Some(TransactionRange { first: 14, last: 15 });
         producer.coordinator_epoch = 16;
         producer.from_zero = true;
         record.producers = snapshot(5..6, &producer);
-        let ended = Ended { producer_id: 17, epoch: 18, records: Extent { first: 19, last: 20 }, marker: 21 };
-        let aborted = AbortedTransactions {
+        let ended = CompletedTransaction {
+            producer_id: 17,
+            epoch: 18,
+            records: TransactionRange { first: 19, last: 20 },
+            marker: 21,
+        };
+        let aborted = AbortedIndex {
             files: vec![AbortedFile { first_marker: 22, last_marker: 23, first: 24 }],
             recent: [Aborted { producer_id: 25, first: 26, marker: 27 }].into(),
         };
-        record.transactions = Transactions::restore(28, vec![ended], aborted);
+        record.transactions = PartitionTransactions::restore(28, vec![ended], aborted);
         record
     }
 
@@ -584,7 +592,7 @@ mod tests {
         let end_of_first = bytes.len();
         bytes.extend(second.bytes(1, usize::MAX));
 
-        let mut loaded = Loaded::default();
+        let mut loaded = LoadedCheckpoint::default();
         loaded.parse(&bytes).unwrap();
         assert!(loaded.clean && !loaded.broken && loaded.found);
         assert_eq!(loaded.replay_from, 5);
@@ -592,7 +600,7 @@ mod tests {
         assert_eq!(loaded.records.len(), 1);
 
         for cut in end_of_first + 1..bytes.len() {
-            let mut loaded = Loaded::default();
+            let mut loaded = LoadedCheckpoint::default();
             loaded.parse(&bytes[..cut]).unwrap();
             assert!(loaded.broken && !loaded.clean);
             assert_eq!(loaded.replay_from, 1);
@@ -601,7 +609,7 @@ mod tests {
         for flip in end_of_first..bytes.len() {
             let mut flipped = bytes.clone();
             flipped[flip] ^= 1;
-            let mut loaded = Loaded::default();
+            let mut loaded = LoadedCheckpoint::default();
             loaded.parse(&flipped).unwrap();
             assert!(loaded.broken, "byte {flip}");
         }
@@ -610,7 +618,8 @@ mod tests {
     #[test]
     fn a_block_that_takes_several_writes_is_read_back() {
         let (folder, disk) = (tempfile::tempdir().unwrap(), crate::disk::OsDisk);
-        let large = Record { producers: snapshot(0..10_000, &producer()), ..with_transactions() };
+        let large =
+            PartitionCheckpoint { producers: snapshot(0..10_000, &producer()), ..with_transactions() };
         let block = |n| Block { replay_from: 1, clean: true, records: vec![(key(n), Some(large.clone()))] };
         let (mut file, _) = CheckpointFile::load(&disk, folder.path()).unwrap();
         let written =
@@ -630,7 +639,7 @@ mod tests {
         assert!(bytes.len() > MAGIC.len() + block.bytes(7, usize::MAX).len());
         let mut known = 0;
         for end in MAGIC.len()..=bytes.len() {
-            let mut loaded = Loaded::default();
+            let mut loaded = LoadedCheckpoint::default();
             loaded.parse(&bytes[..end]).unwrap();
             assert!(loaded.records.len() == known || loaded.records.len() == known + 1);
             known = loaded.records.len();
@@ -666,9 +675,9 @@ mod tests {
         let first = [&MAGIC[..], &block].concat();
         // A further field at the end of the block.
         let longer = whole(&[&block[BLOCK_HEADER..], &[7]].concat());
-        let read = |bytes: &[u8]| Loaded::default().parse(bytes);
-        assert_eq!(read(&[&first[..], &longer].concat()), Err(Newer(first.len())));
-        assert_eq!(read(b"CHRCKPT2 and more"), Err(Newer(0)));
+        let read = |bytes: &[u8]| LoadedCheckpoint::default().parse(bytes);
+        assert_eq!(read(&[&first[..], &longer].concat()), Err(NewerFormat(first.len())));
+        assert_eq!(read(b"CHRCKPT2 and more"), Err(NewerFormat(0)));
         assert_eq!(read(b"CHRCKPT\0\0\0"), Ok(()));
         assert_eq!(read(&[0; 100]), Ok(()));
     }

@@ -2,7 +2,7 @@
 
 /// What is not as it should be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Flaw {
+pub(crate) enum RecoveryFinding {
     /// The file of a log's last segment goes on behind the log's end.
     MoreBytes,
     /// Something in the journal is no entry, or an entry doesn't follow the one before it.
@@ -17,7 +17,7 @@ pub(crate) enum Flaw {
 
 /// How far the log reaches, by the checkpoint and the journal after it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Extent {
+pub(crate) enum LogCoverage {
     /// Over the place.
     Inside,
     /// It begins behind the place, or was cut back before it since.
@@ -28,7 +28,7 @@ pub(crate) enum Extent {
 
 /// What is done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Decision {
+pub(crate) enum RecoveryAction {
     /// The log stays as it is.
     Keep,
     /// The log ends before the place, and what is behind it goes.
@@ -38,25 +38,25 @@ pub(crate) enum Decision {
 }
 
 /// Decides what is done. `flushed` says whether the place had been flushed, as far as the journal tells.
-pub(crate) fn decide(flaw: Flaw, extent: Extent, flushed: bool) -> Decision {
+pub(crate) fn decide(flaw: RecoveryFinding, extent: LogCoverage, flushed: bool) -> RecoveryAction {
     match (flaw, extent, flushed) {
         // An earlier run wrote them, and they were lost or taken back.
-        (Flaw::MoreBytes, _, _) => Decision::Cut,
+        (RecoveryFinding::MoreBytes, _, _) => RecoveryAction::Cut,
         // Nobody misses what is there no more.
-        (_, Extent::Outside, _) => Decision::Keep,
+        (_, LogCoverage::Outside, _) => RecoveryAction::Keep,
         // The end was torn: nobody was told that it is safe.
-        (Flaw::Entry, _, false) => Decision::Cut,
+        (RecoveryFinding::Entry, _, false) => RecoveryAction::Cut,
         // It was on the disk for good, and acknowledged: this is damage.
-        (Flaw::Entry, _, true) => Decision::Offline,
+        (RecoveryFinding::Entry, _, true) => RecoveryAction::Offline,
         // The same: a marker counts as much as the batch itself would.
-        (Flaw::MarkedBatch, _, false) => Decision::Cut,
-        (Flaw::MarkedBatch, _, true) => Decision::Offline,
+        (RecoveryFinding::MarkedBatch, _, false) => RecoveryAction::Cut,
+        (RecoveryFinding::MarkedBatch, _, true) => RecoveryAction::Offline,
         // A checkpoint speaks only of what was flushed, and what the journal has was written there just now.
-        (Flaw::LastSegment, Extent::Inside, _) => Decision::Offline,
+        (RecoveryFinding::LastSegment, LogCoverage::Inside, _) => RecoveryAction::Offline,
         // Nobody knows of more.
-        (Flaw::LastSegment, Extent::Unknown, _) => Decision::Cut,
+        (RecoveryFinding::LastSegment, LogCoverage::Unknown, _) => RecoveryAction::Cut,
         // It was whole before the next one began.
-        (Flaw::EarlierSegment, _, _) => Decision::Offline,
+        (RecoveryFinding::EarlierSegment, _, _) => RecoveryAction::Offline,
     }
 }
 
@@ -64,20 +64,23 @@ pub(crate) fn decide(flaw: Flaw, extent: Extent, flushed: bool) -> Decision {
 mod tests {
     use super::*;
 
-    const FLAWS: [(Flaw, &str); 5] = [
-        (Flaw::MoreBytes, "bytes behind the log's end"),
-        (Flaw::Entry, "no entry in the journal, or one that doesn't follow"),
-        (Flaw::MarkedBatch, "a marker, and no batch in the segment"),
-        (Flaw::LastSegment, "no whole batch in the last segment"),
-        (Flaw::EarlierSegment, "no whole batch in an earlier segment"),
+    const FLAWS: [(RecoveryFinding, &str); 5] = [
+        (RecoveryFinding::MoreBytes, "bytes behind the log's end"),
+        (RecoveryFinding::Entry, "no entry in the journal, or one that doesn't follow"),
+        (RecoveryFinding::MarkedBatch, "a marker, and no batch in the segment"),
+        (RecoveryFinding::LastSegment, "no whole batch in the last segment"),
+        (RecoveryFinding::EarlierSegment, "no whole batch in an earlier segment"),
     ];
-    const EXTENTS: [(Extent, &str); 3] = [
-        (Extent::Inside, "reaches over it"),
-        (Extent::Outside, "begins behind it, or was cut before it"),
-        (Extent::Unknown, "is not known: the checkpoint is lost"),
+    const EXTENTS: [(LogCoverage, &str); 3] = [
+        (LogCoverage::Inside, "reaches over it"),
+        (LogCoverage::Outside, "begins behind it, or was cut before it"),
+        (LogCoverage::Unknown, "is not known: the checkpoint is lost"),
     ];
-    const DECISIONS: [(Decision, &str); 3] =
-        [(Decision::Keep, "stays"), (Decision::Cut, "is cut"), (Decision::Offline, "goes offline")];
+    const DECISIONS: [(RecoveryAction, &str); 3] = [
+        (RecoveryAction::Keep, "stays"),
+        (RecoveryAction::Cut, "is cut"),
+        (RecoveryAction::Offline, "goes offline"),
+    ];
 
     /// The cells of the table in docs/internals/storage-format.md, row by row.
     fn documented() -> Vec<Vec<String>> {

@@ -11,16 +11,16 @@ pub(crate) const ENTRY_HEADER: usize = 12;
 pub(crate) const MAX_PAYLOAD: usize = (1 << 24) - 1;
 /// Bytes of a batch that the entry's CRC covers; the batch's own CRC covers the rest.
 const BATCH_PREFIX: usize = 21;
-/// Payload of [`Kind::Define`].
+/// Payload of [`JournalEntryKind::Define`].
 pub(crate) const DEFINE_SIZE: usize = 68;
-/// Payload of [`Kind::Truncate`].
+/// Payload of [`JournalEntryKind::Truncate`].
 pub(crate) const CUT_SIZE: usize = 24;
 
 /// What an entry says. A build that doesn't know a kind refuses the journal, so a new one takes a new
 /// [`DATA_FORMAT_VERSION`](chronik_base::DATA_FORMAT_VERSION); the CRC of all but the first two covers the
 /// whole payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum JournalEntryKind {
     /// The payload is a record batch.
     Batch,
     /// The same, and it begins a new segment.
@@ -46,43 +46,43 @@ pub(crate) enum Kind {
     End,
 }
 
-impl Kind {
+impl JournalEntryKind {
     fn code(self) -> u8 {
         match self {
-            Kind::Batch => 1,
-            Kind::BatchRoll => 2,
-            Kind::Marker => 3,
-            Kind::MarkerRoll => 4,
-            Kind::Define => 5,
-            Kind::LogStart => 6,
-            Kind::Truncate => 7,
-            Kind::Delete => 8,
-            Kind::Flushed => 9,
-            Kind::Reset => 10,
-            Kind::End => 11,
+            JournalEntryKind::Batch => 1,
+            JournalEntryKind::BatchRoll => 2,
+            JournalEntryKind::Marker => 3,
+            JournalEntryKind::MarkerRoll => 4,
+            JournalEntryKind::Define => 5,
+            JournalEntryKind::LogStart => 6,
+            JournalEntryKind::Truncate => 7,
+            JournalEntryKind::Delete => 8,
+            JournalEntryKind::Flushed => 9,
+            JournalEntryKind::Reset => 10,
+            JournalEntryKind::End => 11,
         }
     }
 
     fn from_code(code: u8) -> Option<Self> {
         Some(match code {
-            1 => Kind::Batch,
-            2 => Kind::BatchRoll,
-            3 => Kind::Marker,
-            4 => Kind::MarkerRoll,
-            5 => Kind::Define,
-            6 => Kind::LogStart,
-            7 => Kind::Truncate,
-            8 => Kind::Delete,
-            9 => Kind::Flushed,
-            10 => Kind::Reset,
-            11 => Kind::End,
+            1 => JournalEntryKind::Batch,
+            2 => JournalEntryKind::BatchRoll,
+            3 => JournalEntryKind::Marker,
+            4 => JournalEntryKind::MarkerRoll,
+            5 => JournalEntryKind::Define,
+            6 => JournalEntryKind::LogStart,
+            7 => JournalEntryKind::Truncate,
+            8 => JournalEntryKind::Delete,
+            9 => JournalEntryKind::Flushed,
+            10 => JournalEntryKind::Reset,
+            11 => JournalEntryKind::End,
             _ => return None,
         })
     }
 
     /// True for the kinds that hold a whole batch.
     fn is_batch(self) -> bool {
-        matches!(self, Kind::Batch | Kind::BatchRoll)
+        matches!(self, JournalEntryKind::Batch | JournalEntryKind::BatchRoll)
     }
 }
 
@@ -95,7 +95,7 @@ pub(crate) struct JournalPosition {
 
 /// How a partition's log stood when it got its number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Definition {
+pub(crate) struct PartitionDefinition {
     pub(crate) key: PartitionKey,
     pub(crate) log_start: i64,
     pub(crate) end_offset: i64,
@@ -105,7 +105,7 @@ pub(crate) struct Definition {
     pub(crate) sealed_bytes: u64,
 }
 
-impl Definition {
+impl PartitionDefinition {
     pub(crate) fn encode(&self) -> [u8; DEFINE_SIZE] {
         let mut out = [0; DEFINE_SIZE];
         out[..16].copy_from_slice(&self.key.topic_id.0);
@@ -144,13 +144,13 @@ impl Definition {
 /// Where a log is cut: what the journal says of it names the place, because what a later start finds in the
 /// files may have been written after the cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Cut {
+pub(crate) struct TruncationPoint {
     pub(crate) end: i64,
     pub(crate) segment: i64,
     pub(crate) position: u64,
 }
 
-impl Cut {
+impl TruncationPoint {
     pub(crate) fn encode(&self) -> [u8; CUT_SIZE] {
         let mut out = [0; CUT_SIZE];
         out[..8].copy_from_slice(&self.end.to_le_bytes());
@@ -176,7 +176,7 @@ impl Cut {
 /// much of it as the CRC covers.
 pub(crate) fn encode_header(
     file: u64,
-    kind: Kind,
+    kind: JournalEntryKind,
     slot: u32,
     length: usize,
     first: &[u8],
@@ -190,7 +190,7 @@ pub(crate) fn encode_header(
     out
 }
 
-fn covered(kind: Kind, payload: &[u8]) -> &[u8] {
+fn covered(kind: JournalEntryKind, payload: &[u8]) -> &[u8] {
     match payload.get(..BATCH_PREFIX) {
         Some(prefix) if kind.is_batch() => prefix,
         _ => payload,
@@ -205,14 +205,14 @@ fn crc(file: u64, header: &[u8], payload: &[u8]) -> u32 {
 /// An entry as it was found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct EntryHeader {
-    pub(crate) kind: Kind,
+    pub(crate) kind: JournalEntryKind,
     pub(crate) slot: u32,
     pub(crate) length: usize,
 }
 
 /// What stands at a place in a journal file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Found {
+pub(crate) enum DecodedEntry {
     /// An entry, whose payload may or may not be what was written: a batch has its own CRC.
     Entry(EntryHeader),
     /// An entry whose checksum is right and whose kind, which this is, a later version brought.
@@ -224,41 +224,41 @@ pub(crate) enum Found {
 }
 
 /// Looks at the bytes of a place in journal file `file`.
-pub(crate) fn decode_header(file: u64, bytes: &[u8]) -> Found {
-    let Some(header) = bytes.first_chunk::<ENTRY_HEADER>() else { return Found::Need(ENTRY_HEADER) };
+pub(crate) fn decode_header(file: u64, bytes: &[u8]) -> DecodedEntry {
+    let Some(header) = bytes.first_chunk::<ENTRY_HEADER>() else { return DecodedEntry::Need(ENTRY_HEADER) };
     let [c0, c1, c2, c3, s0, s1, s2, s3, w0, w1, w2, w3] = *header;
     let word = u32::from_le_bytes([w0, w1, w2, w3]);
     let code = (word >> 24) as u8;
     let length = (word & MAX_PAYLOAD as u32) as usize;
     let stated = u32::from_le_bytes([c0, c1, c2, c3]);
-    let Some(kind) = Kind::from_code(code) else {
+    let Some(kind) = JournalEntryKind::from_code(code) else {
         return match bytes.get(ENTRY_HEADER..ENTRY_HEADER + length) {
             // Zeros are no entry of any version.
-            _ if code == 0 => Found::Nothing,
-            None => Found::Need(ENTRY_HEADER + length),
-            Some(payload) if crc(file, &header[4..], payload) == stated => Found::Newer(code),
-            Some(_) => Found::Nothing,
+            _ if code == 0 => DecodedEntry::Nothing,
+            None => DecodedEntry::Need(ENTRY_HEADER + length),
+            Some(payload) if crc(file, &header[4..], payload) == stated => DecodedEntry::Newer(code),
+            Some(_) => DecodedEntry::Nothing,
         };
     };
     let fits = match kind {
-        Kind::Batch | Kind::BatchRoll => length >= HEADER_SIZE,
-        Kind::Marker | Kind::MarkerRoll => length == HEADER_SIZE,
-        Kind::Define => length == DEFINE_SIZE,
-        Kind::LogStart | Kind::Flushed | Kind::Reset => length == 8,
-        Kind::Truncate => length == CUT_SIZE,
-        Kind::Delete | Kind::End => length == 0,
+        JournalEntryKind::Batch | JournalEntryKind::BatchRoll => length >= HEADER_SIZE,
+        JournalEntryKind::Marker | JournalEntryKind::MarkerRoll => length == HEADER_SIZE,
+        JournalEntryKind::Define => length == DEFINE_SIZE,
+        JournalEntryKind::LogStart | JournalEntryKind::Flushed | JournalEntryKind::Reset => length == 8,
+        JournalEntryKind::Truncate => length == CUT_SIZE,
+        JournalEntryKind::Delete | JournalEntryKind::End => length == 0,
     };
     if !fits {
-        return Found::Nothing;
+        return DecodedEntry::Nothing;
     }
     let covers = if kind.is_batch() { BATCH_PREFIX } else { length };
     let Some(first) = bytes.get(ENTRY_HEADER..ENTRY_HEADER + covers) else {
-        return Found::Need(ENTRY_HEADER + covers);
+        return DecodedEntry::Need(ENTRY_HEADER + covers);
     };
     if crc(file, &header[4..], first) != stated {
-        return Found::Nothing;
+        return DecodedEntry::Nothing;
     }
-    Found::Entry(EntryHeader { kind, slot: u32::from_le_bytes([s0, s1, s2, s3]), length })
+    DecodedEntry::Entry(EntryHeader { kind, slot: u32::from_le_bytes([s0, s1, s2, s3]), length })
 }
 
 /// Magic number that opens a journal file; its last byte is the version of the file's form.
@@ -282,7 +282,7 @@ fn file_header(magic: [u8; 8], file: u64) -> [u8; FILE_HEADER] {
 
 /// What opens a journal file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Opening {
+pub(crate) enum JournalFileHeader {
     /// The file's number.
     Number(u64),
     /// The file is of a form that a later version brought.
@@ -292,16 +292,16 @@ pub(crate) enum Opening {
 }
 
 /// Looks at the bytes that open a journal file.
-pub(crate) fn file_opening(bytes: &[u8]) -> Opening {
-    let Some(header) = bytes.first_chunk::<FILE_HEADER>() else { return Opening::Nothing };
+pub(crate) fn file_opening(bytes: &[u8]) -> JournalFileHeader {
+    let Some(header) = bytes.first_chunk::<FILE_HEADER>() else { return JournalFileHeader::Nothing };
     let (Some(magic), Some(number)) = (header.first_chunk::<8>(), header[8..].first_chunk::<8>()) else {
-        return Opening::Nothing;
+        return JournalFileHeader::Nothing;
     };
     let number = u64::from_le_bytes(*number);
     match *header == file_header(*magic, number) {
-        true if *magic == MAGIC => Opening::Number(number),
-        true if magic[..7] == MAGIC[..7] => Opening::Newer,
-        _ => Opening::Nothing,
+        true if *magic == MAGIC => JournalFileHeader::Number(number),
+        true if magic[..7] == MAGIC[..7] => JournalFileHeader::Newer,
+        _ => JournalFileHeader::Nothing,
     }
 }
 
@@ -312,23 +312,23 @@ mod tests {
     #[test]
     fn an_entry_belongs_to_its_file() {
         let payload = [7; 100];
-        let mut bytes = encode_header(3, Kind::BatchRoll, 9, 100, &payload).to_vec();
+        let mut bytes = encode_header(3, JournalEntryKind::BatchRoll, 9, 100, &payload).to_vec();
         bytes.extend_from_slice(&payload);
-        let entry = EntryHeader { kind: Kind::BatchRoll, slot: 9, length: 100 };
-        assert_eq!(decode_header(3, &bytes), Found::Entry(entry));
-        assert_eq!(decode_header(4, &bytes), Found::Nothing);
-        assert_eq!(decode_header(3, &bytes[..11]), Found::Need(12));
-        assert_eq!(decode_header(3, &bytes[..20]), Found::Need(33));
+        let entry = EntryHeader { kind: JournalEntryKind::BatchRoll, slot: 9, length: 100 };
+        assert_eq!(decode_header(3, &bytes), DecodedEntry::Entry(entry));
+        assert_eq!(decode_header(4, &bytes), DecodedEntry::Nothing);
+        assert_eq!(decode_header(3, &bytes[..11]), DecodedEntry::Need(12));
+        assert_eq!(decode_header(3, &bytes[..20]), DecodedEntry::Need(33));
         for i in 0..33 {
             let mut flipped = bytes.clone();
             flipped[i] ^= 4;
-            assert_ne!(decode_header(3, &flipped), Found::Entry(entry), "byte {i}");
+            assert_ne!(decode_header(3, &flipped), DecodedEntry::Entry(entry), "byte {i}");
         }
     }
 
     #[test]
     fn definitions_come_back() {
-        let d = Definition {
+        let d = PartitionDefinition {
             key: PartitionKey { topic_id: Uuid([5; 16]), partition: 6 },
             log_start: 1,
             end_offset: 2,
@@ -337,36 +337,36 @@ mod tests {
             active_created_ms: 5,
             sealed_bytes: 6,
         };
-        assert_eq!(Definition::decode(&d.encode()), Some(d));
-        assert_eq!(Definition::decode(&[0; 60]), None);
+        assert_eq!(PartitionDefinition::decode(&d.encode()), Some(d));
+        assert_eq!(PartitionDefinition::decode(&[0; 60]), None);
     }
 
     #[test]
     fn what_a_later_version_wrote_is_told_from_what_nobody_wrote() {
         let payload = [5; 40];
-        let mut bytes = encode_header(3, Kind::End, 9, payload.len(), &payload).to_vec();
+        let mut bytes = encode_header(3, JournalEntryKind::End, 9, payload.len(), &payload).to_vec();
         bytes.extend_from_slice(&payload);
         bytes[11] = 200;
-        assert_eq!(decode_header(3, &bytes), Found::Nothing);
+        assert_eq!(decode_header(3, &bytes), DecodedEntry::Nothing);
         let crc = crc(3, &bytes[4..12], &payload);
         bytes[..4].copy_from_slice(&crc.to_le_bytes());
-        assert_eq!(decode_header(3, &bytes), Found::Newer(200));
-        assert_eq!(decode_header(4, &bytes), Found::Nothing);
-        assert_eq!(decode_header(3, &bytes[..30]), Found::Need(52));
-        assert_eq!(decode_header(3, &[0; 64]), Found::Nothing);
+        assert_eq!(decode_header(3, &bytes), DecodedEntry::Newer(200));
+        assert_eq!(decode_header(4, &bytes), DecodedEntry::Nothing);
+        assert_eq!(decode_header(3, &bytes[..30]), DecodedEntry::Need(52));
+        assert_eq!(decode_header(3, &[0; 64]), DecodedEntry::Nothing);
 
         let mut header = encode_file_header(7);
-        assert_eq!(file_opening(&header), Opening::Number(7));
-        assert_eq!(file_opening(&header[..19]), Opening::Nothing);
-        assert_eq!(file_opening(&file_header(*b"CHRJRNL2", 7)), Opening::Newer);
-        assert_eq!(file_opening(&file_header(*b"OTHERS_1", 7)), Opening::Nothing);
+        assert_eq!(file_opening(&header), JournalFileHeader::Number(7));
+        assert_eq!(file_opening(&header[..19]), JournalFileHeader::Nothing);
+        assert_eq!(file_opening(&file_header(*b"CHRJRNL2", 7)), JournalFileHeader::Newer);
+        assert_eq!(file_opening(&file_header(*b"OTHERS_1", 7)), JournalFileHeader::Nothing);
         header[9] ^= 1;
-        assert_eq!(file_opening(&header), Opening::Nothing);
+        assert_eq!(file_opening(&header), JournalFileHeader::Nothing);
     }
 
     #[test]
     fn a_new_kind_takes_a_new_format() {
-        let known = (0..=u8::MAX).filter_map(|code| Some((code, Kind::from_code(code)?)));
+        let known = (0..=u8::MAX).filter_map(|code| Some((code, JournalEntryKind::from_code(code)?)));
         let known: Vec<String> = known
             .map(|(code, kind)| {
                 assert_eq!(kind.code(), code);

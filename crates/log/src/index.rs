@@ -66,13 +66,13 @@ pub(crate) enum IndexFault {
 }
 
 /// Entries of an index file.
-pub(crate) struct Index<'a> {
+pub(crate) struct SegmentIndex<'a> {
     file: &'a dyn DiskFile,
     base: i64,
     count: u64,
 }
 
-impl<'a> Index<'a> {
+impl<'a> SegmentIndex<'a> {
     /// The first `count` entries of the index of segment `base`.
     pub(crate) fn new(file: &'a dyn DiskFile, base: i64, count: u64) -> Self {
         Self { file, base, count }

@@ -84,9 +84,9 @@ pub struct Digest {
     pub digest: String,
 }
 
-struct Deaf;
+struct NoopListener;
 
-impl LogListener for Deaf {
+impl LogListener for NoopListener {
     fn on_written(&self, _: &[Progress]) {}
     fn on_flushed(&self, _: &[Progress]) {}
     fn on_failed(&self, _: &[Progress], _: &str) {}
@@ -110,7 +110,8 @@ impl OfflineLogs {
         let dir = DataDir::look(path)?;
         let clock: Arc<dyn Clock> = Arc::new(ManualClock::new(0));
         let disk = Arc::new(OverlayDisk::default());
-        let (house, summary) = recovery::open(&dir, disk, clock, LogOptions::default(), Arc::new(Deaf))?;
+        let (house, summary) =
+            recovery::open(&dir, disk, clock, LogOptions::default(), Arc::new(NoopListener))?;
         Ok((Self { house, _dir: dir }, summary))
     }
 

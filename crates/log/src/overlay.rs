@@ -28,12 +28,12 @@ struct OverlayTree {
 
 struct OverlayFile {
     below: Arc<dyn DiskFile>,
-    changes: Mutex<Changes>,
+    changes: Mutex<FileChanges>,
 }
 
 /// What became of the contents of a file.
 #[derive(Default)]
-struct Changes {
+struct FileChanges {
     pages: HashMap<u64, Vec<u8>>,
     length: Option<u64>,
     /// How much of the file below still shows, if it was cut; what lies behind reads as zeros.

@@ -11,7 +11,9 @@ use bytes::{Bytes, BytesMut};
 use chronik_base::Capacity;
 use chronik_records::{BatchHeader, HEADER_SIZE};
 
-use crate::entry::{Cut, Definition, ENTRY_HEADER, FILE_HEADER, Kind, encode_header};
+use crate::entry::{
+    ENTRY_HEADER, FILE_HEADER, JournalEntryKind, PartitionDefinition, TruncationPoint, encode_header,
+};
 use crate::sync::Lock;
 
 /// Bytes of a buffer that groups are collected in; it also serves the readers of the logs' tails.
@@ -34,12 +36,12 @@ pub(crate) struct QueueMark {
 
 /// One entry of a group.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Entry {
+pub(crate) struct QueuedEntry {
     /// Where in the group's buffers: which one, where in it, and how many bytes of journal.
     pub(crate) chunk: u32,
     pub(crate) start: u32,
     pub(crate) length: u32,
-    pub(crate) kind: Kind,
+    pub(crate) kind: JournalEntryKind,
     /// The partition's next entry in the group.
     pub(crate) next: u32,
     /// For batches: offsets, place in the segment, and largest timestamp.
@@ -52,7 +54,7 @@ pub(crate) struct Entry {
 }
 
 /// A partition's share of a group.
-pub(crate) struct Part<P> {
+pub(crate) struct PartitionShare<P> {
     pub(crate) partition: Arc<P>,
     /// The log's end after the share.
     pub(crate) end: i64,
@@ -61,18 +63,18 @@ pub(crate) struct Part<P> {
 }
 
 /// A batch that goes straight to its segment.
-pub(crate) struct Direct {
+pub(crate) struct DirectWrite {
     pub(crate) part: u32,
     pub(crate) segment: i64,
     pub(crate) position: u64,
     /// The bytes that the broker owns, in place of the body's first 16.
     pub(crate) prefix: [u8; 16],
     pub(crate) body: Bytes,
-    /// See [`Way::Copied`].
+    /// See [`WritePath::Copied`].
     pub(crate) is_copied: bool,
 }
 
-impl Direct {
+impl DirectWrite {
     /// Whether the next one lies behind it in the same segment.
     pub(crate) fn is_followed_by(&self, next: &Self) -> bool {
         let end = self.position + self.body.len() as u64;
@@ -92,9 +94,9 @@ pub(crate) struct AppendGroup<P> {
     pub(crate) batch_bytes: u64,
     /// Records in these batches.
     pub(crate) records: u64,
-    pub(crate) entries: Vec<Entry>,
-    pub(crate) parts: Vec<Part<P>>,
-    pub(crate) directs: Vec<Direct>,
+    pub(crate) entries: Vec<QueuedEntry>,
+    pub(crate) parts: Vec<PartitionShare<P>>,
+    pub(crate) directs: Vec<DirectWrite>,
     /// Entries ever queued, up to and with the last one of this group.
     pub(crate) last_sequence: u64,
 }
@@ -118,7 +120,7 @@ impl<P> Default for AppendGroup<P> {
 
 /// How a batch gets to its segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Way {
+pub(crate) enum WritePath {
     /// Through the journal, and later from memory.
     Journal,
     /// At once. The journal gets a marker.
@@ -128,10 +130,10 @@ pub(crate) enum Way {
 }
 
 /// What is to be queued.
-pub(crate) enum Item<'a> {
-    Batch { header: &'a BatchHeader, bytes: &'a Bytes, place: Place, way: Way },
+pub(crate) enum QueueItem<'a> {
+    Batch { header: &'a BatchHeader, bytes: &'a Bytes, place: SegmentLocation, way: WritePath },
     LogStart(i64),
-    Truncate(Cut),
+    Truncate(TruncationPoint),
     Reset(i64),
     Delete,
     Create,
@@ -139,7 +141,7 @@ pub(crate) enum Item<'a> {
 
 /// Where a batch goes in its log.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Place {
+pub(crate) struct SegmentLocation {
     pub(crate) segment: i64,
     pub(crate) position: u64,
     /// The segment begins with it.
@@ -147,16 +149,16 @@ pub(crate) struct Place {
 }
 
 /// Why nothing is taken.
-struct Refusal {
+struct QueueRejection {
     reason: Arc<str>,
     /// Space is short: what gives some back is taken all the same.
     for_space: bool,
 }
 
 /// What is collected, and where it will be written.
-struct Collecting<P> {
+struct QueueState<P> {
     /// Why nothing is taken, if so.
-    refusing: Option<Refusal>,
+    refusing: Option<QueueRejection>,
     /// Bytes that a full disk still accepts from the logs that may use its reserve, while `is_reserve_open`.
     reserve_budget: u64,
     is_reserve_open: bool,
@@ -179,19 +181,19 @@ struct Collecting<P> {
 }
 
 /// See the module's description.
-pub(crate) struct Queue<P> {
-    collecting: Mutex<Collecting<P>>,
+pub(crate) struct JournalQueue<P> {
+    collecting: Mutex<QueueState<P>>,
     wake: Condvar,
     appended: AtomicU64,
     bytes: AtomicU64,
 }
 
-impl<P> Queue<P> {
+impl<P> JournalQueue<P> {
     /// An empty queue whose first group goes to journal file `file`. Files are left at `file_limit` bytes.
     pub(crate) fn new(file: u64, file_limit: u64) -> Self {
         let group = AppendGroup { id: 1, file, ..AppendGroup::default() };
         Self {
-            collecting: Mutex::new(Collecting {
+            collecting: Mutex::new(QueueState {
                 refusing: None,
                 reserve_budget: 0,
                 is_reserve_open: false,
@@ -237,8 +239,8 @@ impl<P> Queue<P> {
         partition: &Arc<P>,
         mark: &mut QueueMark,
         end: i64,
-        define: impl FnOnce() -> Definition,
-        item: &Item<'_>,
+        define: impl FnOnce() -> PartitionDefinition,
+        item: &QueueItem<'_>,
         uses_reserve: impl FnOnce() -> bool,
     ) -> Result<(), Arc<str>> {
         let mut collecting = self.collecting.hold();
@@ -253,25 +255,31 @@ impl<P> Queue<P> {
             mark.slot = collecting.next_slot;
             collecting.next_slot += 1;
             let part = collecting.part(partition, mark, end);
-            collecting.control(part, Kind::Define, mark.slot, &define().encode());
+            collecting.control(part, JournalEntryKind::Define, mark.slot, &define().encode());
         }
         let part = collecting.part(partition, mark, end);
         let slot = mark.slot;
         let mut memory = ENTRY_HEADER;
         match item {
-            Item::Batch { header, bytes, place, way } => {
+            QueueItem::Batch { header, bytes, place, way } => {
                 memory += bytes.len();
                 collecting.batch(part, slot, header, bytes, *place, *way);
                 collecting.batch_bytes += bytes.len() as u64;
                 collecting.group.batch_bytes += bytes.len() as u64;
                 collecting.group.records += u64::from(header.record_count.unsigned_abs());
             }
-            Item::LogStart(offset) => collecting.control(part, Kind::LogStart, slot, &offset.to_le_bytes()),
-            Item::Truncate(cut) => collecting.control(part, Kind::Truncate, slot, &cut.encode()),
-            Item::Reset(offset) => collecting.control(part, Kind::Reset, slot, &offset.to_le_bytes()),
-            Item::Delete => collecting.control(part, Kind::Delete, slot, &[]),
+            QueueItem::LogStart(offset) => {
+                collecting.control(part, JournalEntryKind::LogStart, slot, &offset.to_le_bytes())
+            }
+            QueueItem::Truncate(cut) => {
+                collecting.control(part, JournalEntryKind::Truncate, slot, &cut.encode())
+            }
+            QueueItem::Reset(offset) => {
+                collecting.control(part, JournalEntryKind::Reset, slot, &offset.to_le_bytes())
+            }
+            QueueItem::Delete => collecting.control(part, JournalEntryKind::Delete, slot, &[]),
             // The definition that precedes it, at a partition's first entry, says all.
-            Item::Create => {}
+            QueueItem::Create => {}
         }
         collecting.sequence += 1;
         collecting.group.last_sequence = collecting.sequence;
@@ -353,7 +361,7 @@ impl<P> Queue<P> {
     /// Takes nothing more, for this reason, and gives what was waiting.
     pub(crate) fn refuse(&self, reason: Arc<str>) -> Vec<AppendGroup<P>> {
         let mut collecting = self.collecting.hold();
-        collecting.refusing = Some(Refusal { reason, for_space: false });
+        collecting.refusing = Some(QueueRejection { reason, for_space: false });
         collecting.is_reserve_open = false;
         let mut groups = Vec::new();
         while let Some(group) = collecting.take() {
@@ -366,7 +374,7 @@ impl<P> Queue<P> {
     /// Takes nothing new, for this reason, while what waits is still written. Where it is `for_space`, the
     /// starts of logs may still move up, and logs may be deleted.
     pub(crate) fn refuse_new(&self, reason: Arc<str>, for_space: bool) {
-        self.collecting.hold().refusing = Some(Refusal { reason, for_space });
+        self.collecting.hold().refusing = Some(QueueRejection { reason, for_space });
     }
 
     /// Takes entries again, unless it is stopped: nobody would write them.
@@ -383,7 +391,7 @@ impl<P> Queue<P> {
         self.collecting.hold().reserve_budget = bytes;
     }
 
-    /// Accepts entries within that budget, until the next [`Queue::refuse`].
+    /// Accepts entries within that budget, until the next [`JournalQueue::refuse`].
     pub(crate) fn open_reserve(&self) {
         self.collecting.hold().is_reserve_open = true;
     }
@@ -399,23 +407,23 @@ impl<P> Queue<P> {
     pub(crate) fn stop(&self) {
         let mut collecting = self.collecting.hold();
         collecting.stop = true;
-        let closed = || Refusal { reason: "the log is closed".into(), for_space: false };
+        let closed = || QueueRejection { reason: "the log is closed".into(), for_space: false };
         collecting.refusing.get_or_insert_with(closed).for_space = false;
         collecting.writer_waits = false;
         self.wake.notify_all();
     }
 }
 
-impl<P> Collecting<P> {
+impl<P> QueueState<P> {
     /// Admits what a full disk still accepts, and charges it to the reserve.
     #[cold]
-    fn admit_despite_refusal(&mut self, item: &Item<'_>, uses_reserve: bool) -> Result<(), Arc<str>> {
+    fn admit_despite_refusal(&mut self, item: &QueueItem<'_>, uses_reserve: bool) -> Result<(), Arc<str>> {
         let Some(refusal) = &self.refusing else { return Ok(()) };
         let payload = match item {
-            Item::LogStart(_) | Item::Delete if refusal.for_space => return Ok(()),
-            Item::Batch { bytes, .. } if uses_reserve => Some(bytes.len() as u64),
+            QueueItem::LogStart(_) | QueueItem::Delete if refusal.for_space => return Ok(()),
+            QueueItem::Batch { bytes, .. } if uses_reserve => Some(bytes.len() as u64),
             // The first consumer group creates the offsets topic.
-            Item::Create => Some(0),
+            QueueItem::Create => Some(0),
             _ => None,
         };
         let cost = payload.filter(|_| refusal.for_space && self.is_reserve_open);
@@ -472,7 +480,7 @@ impl<P> Collecting<P> {
         }
         mark.group = self.group.id;
         mark.part = self.group.parts.len() as u32;
-        self.group.parts.push(Part { partition: partition.clone(), end, first: NONE, last: NONE });
+        self.group.parts.push(PartitionShare { partition: partition.clone(), end, first: NONE, last: NONE });
         mark.part
     }
 
@@ -488,7 +496,7 @@ impl<P> Collecting<P> {
         (self.group.chunks.len() as u32, self.chunk.len() as u32)
     }
 
-    fn link(&mut self, part: u32, entry: Entry) {
+    fn link(&mut self, part: u32, entry: QueuedEntry) {
         let index = self.group.entries.len() as u32;
         self.group.journal_bytes += u64::from(entry.length);
         self.file_bytes += u64::from(entry.length);
@@ -502,7 +510,7 @@ impl<P> Collecting<P> {
         part.last = index;
     }
 
-    fn control(&mut self, part: u32, kind: Kind, slot: u32, payload: &[u8]) {
+    fn control(&mut self, part: u32, kind: JournalEntryKind, slot: u32, payload: &[u8]) {
         let length = ENTRY_HEADER + payload.len();
         let (chunk, start) = self.room(length);
         self.chunk.extend_from_slice(&encode_header(self.file, kind, slot, payload.len(), payload));
@@ -510,7 +518,7 @@ impl<P> Collecting<P> {
         let length = length as u32;
         self.link(
             part,
-            Entry {
+            QueuedEntry {
                 chunk,
                 start,
                 length,
@@ -526,14 +534,22 @@ impl<P> Collecting<P> {
         );
     }
 
-    fn batch(&mut self, part: u32, slot: u32, header: &BatchHeader, bytes: &Bytes, place: Place, way: Way) {
+    fn batch(
+        &mut self,
+        part: u32,
+        slot: u32,
+        header: &BatchHeader,
+        bytes: &Bytes,
+        place: SegmentLocation,
+        way: WritePath,
+    ) {
         let head = header.encode();
-        let direct = way != Way::Journal;
+        let direct = way != WritePath::Journal;
         let (kind, payload) = match (direct, place.roll) {
-            (false, false) => (Kind::Batch, bytes.len()),
-            (false, true) => (Kind::BatchRoll, bytes.len()),
-            (true, false) => (Kind::Marker, HEADER_SIZE),
-            (true, true) => (Kind::MarkerRoll, HEADER_SIZE),
+            (false, false) => (JournalEntryKind::Batch, bytes.len()),
+            (false, true) => (JournalEntryKind::BatchRoll, bytes.len()),
+            (true, false) => (JournalEntryKind::Marker, HEADER_SIZE),
+            (true, true) => (JournalEntryKind::MarkerRoll, HEADER_SIZE),
         };
         let (chunk, start) = self.room(ENTRY_HEADER + payload);
         self.chunk.extend_from_slice(&encode_header(self.file, kind, slot, payload, &head));
@@ -542,14 +558,14 @@ impl<P> Collecting<P> {
             let mut prefix = [0; 16];
             prefix.copy_from_slice(&head[..16]);
             let (segment, position) = (place.segment, place.position);
-            let (body, is_copied) = (bytes.clone(), way == Way::Copied);
-            self.group.directs.push(Direct { part, segment, position, prefix, body, is_copied });
+            let (body, is_copied) = (bytes.clone(), way == WritePath::Copied);
+            self.group.directs.push(DirectWrite { part, segment, position, prefix, body, is_copied });
         } else {
             self.chunk.extend_from_slice(bytes.get(HEADER_SIZE..).unwrap_or_default());
         }
         self.link(
             part,
-            Entry {
+            QueuedEntry {
                 chunk,
                 start,
                 length: (ENTRY_HEADER + payload) as u32,

@@ -7,7 +7,7 @@ use crate::sync::{Lock, wait_for};
 
 /// What was asked for since the keeper last looked.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct AskedOfKeeper {
+pub(crate) struct CheckpointerWork {
     /// To move batches from memory to their segments.
     pub(crate) spill: bool,
     pub(crate) checkpoint: bool,
@@ -17,12 +17,12 @@ pub(crate) struct AskedOfKeeper {
 
 /// Where it is asked.
 #[derive(Default)]
-pub(crate) struct KeeperRequests {
-    asked: Mutex<AskedOfKeeper>,
+pub(crate) struct CheckpointerRequests {
+    asked: Mutex<CheckpointerWork>,
     wake: Condvar,
 }
 
-impl KeeperRequests {
+impl CheckpointerRequests {
     pub(crate) fn ask_for_spill(&self) {
         self.ask(|asked| asked.spill = true);
     }
@@ -35,20 +35,20 @@ impl KeeperRequests {
         self.ask(|asked| asked.stop = true);
     }
 
-    fn ask(&self, ask: impl FnOnce(&mut AskedOfKeeper)) {
+    fn ask(&self, ask: impl FnOnce(&mut CheckpointerWork)) {
         let mut asked = self.asked.hold();
         ask(&mut asked);
         self.wake.notify_all();
     }
 
     /// Waits until something is asked for, at most so long.
-    pub(crate) fn wait(&self, timeout: Duration) -> AskedOfKeeper {
+    pub(crate) fn wait(&self, timeout: Duration) -> CheckpointerWork {
         let mut asked = self.asked.hold();
         if !asked.spill && !asked.checkpoint && !asked.stop {
             asked = wait_for(&self.wake, asked, timeout);
         }
         let taken = *asked;
-        *asked = AskedOfKeeper { stop: taken.stop, ..AskedOfKeeper::default() };
+        *asked = CheckpointerWork { stop: taken.stop, ..CheckpointerWork::default() };
         taken
     }
 }

@@ -222,25 +222,25 @@ pub(crate) fn reader<'a>(
     Ok(match compression {
         Compression::None => limited(data, compression, limit),
         Compression::Gzip => limited(flate2::bufread::MultiGzDecoder::new(data), compression, limit),
-        Compression::Snappy => limited(snappy::Decoder::new(data, limit), compression, limit),
+        Compression::Snappy => limited(snappy::SnappyDecoder::new(data, limit), compression, limit),
         Compression::Lz4 => limited(lz4_flex::frame::FrameDecoder::new(data), compression, limit),
-        Compression::Zstd => limited(zstd_stream::Decoder::new(data)?, compression, limit),
+        Compression::Zstd => limited(zstd_stream::ZstdDecoder::new(data)?, compression, limit),
     })
 }
 
 fn limited<'a>(inner: impl Read + 'a, compression: Compression, limit: usize) -> Box<dyn Read + 'a> {
-    Box::new(Limited { inner, compression, limit, left: limit })
+    Box::new(LimitedReader { inner, compression, limit, left: limit })
 }
 
 /// Stops a decoder that produces too much and names the codec in its errors.
-struct Limited<R> {
+struct LimitedReader<R> {
     inner: R,
     compression: Compression,
     limit: usize,
     left: usize,
 }
 
-impl<R: Read> Read for Limited<R> {
+impl<R: Read> Read for LimitedReader<R> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         match self.inner.read(buf) {
             Ok(count) => match self.left.checked_sub(count) {

@@ -6,7 +6,7 @@ use chronik_base::Timestamp;
 
 use crate::compression::CompressionError;
 use crate::header::{BatchHeader, TimestampType};
-use crate::source::{SliceSource, Source, SourceError};
+use crate::source::{RecordSource, SliceSource, SourceError};
 
 /// What is wrong with a record's bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -114,7 +114,7 @@ pub(crate) struct RecordShape {
 
 /// Reads one record and checks all of its lengths.
 #[inline(always)]
-pub(crate) fn read_record<S: Source>(source: &mut S) -> Result<RecordShape, SourceError> {
+pub(crate) fn read_record<S: RecordSource>(source: &mut S) -> Result<RecordShape, SourceError> {
     let length = source.varint32()?;
     let length = u64::try_from(length).map_err(|_| RecordFault::Length { field: "record", length })?;
     let start = source.position();
@@ -141,7 +141,7 @@ pub(crate) fn read_record_in_slice(source: &mut SliceSource<'_>) -> Result<Recor
 }
 
 #[inline(always)]
-fn read_fields<S: Source>(source: &mut S) -> Result<RecordShape, SourceError> {
+fn read_fields<S: RecordSource>(source: &mut S) -> Result<RecordShape, SourceError> {
     let attributes = source.byte()?;
     let timestamp_delta = source.varint64()?;
     let offset_delta = source.varint32()?;
@@ -169,7 +169,10 @@ fn read_fields<S: Source>(source: &mut S) -> Result<RecordShape, SourceError> {
 }
 
 #[inline(always)]
-fn read_nullable<S: Source>(source: &mut S, field: &'static str) -> Result<Option<(u64, u64)>, SourceError> {
+fn read_nullable<S: RecordSource>(
+    source: &mut S,
+    field: &'static str,
+) -> Result<Option<(u64, u64)>, SourceError> {
     let length = source.varint32()?;
     if length < 0 {
         return if length == -1 { Ok(None) } else { Err(RecordFault::Length { field, length }.into()) };
@@ -181,7 +184,7 @@ fn read_nullable<S: Source>(source: &mut S, field: &'static str) -> Result<Optio
 
 type Span = (u64, u64);
 
-fn read_header<S: Source>(source: &mut S) -> Result<(Span, Option<Span>), SourceError> {
+fn read_header<S: RecordSource>(source: &mut S) -> Result<(Span, Option<Span>), SourceError> {
     let key = read_nullable(source, "header key")?
         .ok_or(RecordFault::Length { field: "header key", length: -1 })?;
     Ok((key, read_nullable(source, "header value")?))

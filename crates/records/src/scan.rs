@@ -5,7 +5,7 @@ use chronik_base::{ErrorCode, Timestamp};
 
 use crate::header::{BatchHeader, NO_TIMESTAMP, TimestampType};
 use crate::record::{RecordFault, timestamp};
-use crate::source::{SliceSource, Source, SourceError};
+use crate::source::{RecordSource, SliceSource, SourceError};
 use crate::validate::{ProduceRules, RecordIssue};
 use crate::varint;
 
@@ -13,7 +13,7 @@ use crate::varint;
 pub const RECORD_ISSUES_MAX: usize = 1000;
 
 /// The result of the checks.
-pub(crate) struct Scan {
+pub(crate) struct RecordScan {
     /// Largest timestamp, -1 if no record has one.
     pub max_timestamp: Timestamp,
     /// Offset delta of the first record that has it, -1 if none.
@@ -26,7 +26,7 @@ pub(crate) struct Scan {
     pub is_misnumbered: bool,
 }
 
-impl Scan {
+impl RecordScan {
     #[cold]
     #[inline(never)]
     fn misnumbered(&mut self) {
@@ -54,16 +54,16 @@ impl Issues {
 }
 
 /// Reads all records of the batch. An error comes with the index of its record.
-pub(crate) fn scan<S: Source>(
+pub(crate) fn scan<S: RecordSource>(
     source: &mut S,
     header: &BatchHeader,
     rules: &ProduceRules,
     now_ms: Timestamp,
-) -> Result<Scan, (usize, SourceError)> {
+) -> Result<RecordScan, (usize, SourceError)> {
     let check_timestamps = rules.timestamp_type == TimestampType::CreateTime;
     let earliest = now_ms.saturating_sub(rules.timestamp_before_max_ms);
     let latest = now_ms.saturating_add(rules.timestamp_after_max_ms);
-    let mut scan = Scan {
+    let mut scan = RecordScan {
         max_timestamp: NO_TIMESTAMP,
         max_timestamp_delta: -1,
         uncompressed_size: 0,

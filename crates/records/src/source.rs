@@ -23,7 +23,7 @@ impl From<RecordFault> for SourceError {
 }
 
 /// Bytes in order, read once.
-pub(crate) trait Source {
+pub(crate) trait RecordSource {
     /// Bytes read or skipped so far.
     fn position(&self) -> u64;
 
@@ -120,7 +120,7 @@ impl<'a> SliceSource<'a> {
     }
 }
 
-impl Source for SliceSource<'_> {
+impl RecordSource for SliceSource<'_> {
     #[inline(always)]
     fn position(&self) -> u64 {
         self.position as u64
@@ -184,7 +184,7 @@ impl<'w, R: Read> ReadSource<'w, R> {
     }
 }
 
-impl<R: Read> Source for ReadSource<'_, R> {
+impl<R: Read> RecordSource for ReadSource<'_, R> {
     fn position(&self) -> u64 {
         self.position
     }

@@ -13,7 +13,7 @@ use crate::batch::Batch;
 use crate::compression::{self, Compression, CompressionError, DEFAULT_MAX_DECOMPRESSED_BYTES, Encoding};
 use crate::header::{BatchError, BatchHeader, HEADER_SIZE, LENGTH_PREFIX_SIZE, MAGIC_V2, TimestampType};
 use crate::record::records_error;
-use crate::scan::{Issues, Scan, number, scan};
+use crate::scan::{Issues, RecordScan, number, scan};
 use crate::source::{ReadSource, SliceSource, SourceError};
 
 /// Bytes of decompressed records that are looked at at once.
@@ -306,7 +306,7 @@ fn scan_batch(
     codec: Compression,
     rules: &ProduceRules,
     now_ms: Timestamp,
-) -> Result<Scan, RecordError> {
+) -> Result<RecordScan, RecordError> {
     let (header, bytes) = (batch.header(), batch.record_bytes());
     let result = if codec == Compression::None {
         scan(&mut SliceSource::new(bytes), header, rules, now_ms)

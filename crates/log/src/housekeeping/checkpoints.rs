@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use super::partitions::each_once;
 use super::spill::BETWEEN_LOOKS;
 use super::{DELETED, Housekeeping};
-use crate::checkpoint::{Block, CheckpointFile, Record};
+use crate::checkpoint::{Block, CheckpointFile, PartitionCheckpoint};
 use crate::counters::count;
 use crate::error::LogError;
 use crate::ids::PartitionKey;
@@ -18,10 +18,10 @@ use crate::sync::Lock;
 const FLUSHERS: usize = 4;
 
 /// How a partition stood.
-type Stood = (PartitionKey, Option<Record>);
+type CheckpointEntry = (PartitionKey, Option<PartitionCheckpoint>);
 
 /// A partition that is to be noted apart from the others.
-pub(super) struct ToNote {
+pub(super) struct PendingCheckpoint {
     partition: Arc<PartitionLog>,
     is_noted: AtomicBool,
 }
@@ -128,7 +128,8 @@ impl Housekeeping {
     /// block.
     pub(crate) fn checkpoint_one(&self, partition: &Arc<PartitionLog>) -> Result<(), LogError> {
         partition.settle_segments().map_err(|e| self.not_stored(e))?;
-        let own = Arc::new(ToNote { partition: partition.clone(), is_noted: AtomicBool::new(false) });
+        let own =
+            Arc::new(PendingCheckpoint { partition: partition.clone(), is_noted: AtomicBool::new(false) });
         self.to_note.hold().push(own.clone());
         let mut file = self.checkpoint.hold();
         if own.is_noted.load(Ordering::Acquire) {
@@ -146,7 +147,7 @@ impl Housekeeping {
         }
     }
 
-    fn note(&self, file: &mut CheckpointFile, some: &[Arc<ToNote>]) -> Result<(), LogError> {
+    fn note(&self, file: &mut CheckpointFile, some: &[Arc<PendingCheckpoint>]) -> Result<(), LogError> {
         if self.wants_all(file) {
             self.checkpoint_all(file, false)?;
         } else {
@@ -158,7 +159,10 @@ impl Housekeeping {
         Ok(())
     }
 
-    pub(super) fn store_all(&self, partitions: &[Arc<PartitionLog>]) -> Result<Vec<Stood>, LogError> {
+    pub(super) fn store_all(
+        &self,
+        partitions: &[Arc<PartitionLog>],
+    ) -> Result<Vec<CheckpointEntry>, LogError> {
         let mut records = Vec::with_capacity(partitions.len());
         for (done, partition) in (1..).zip(partitions) {
             if let Some(record) = partition.store()? {

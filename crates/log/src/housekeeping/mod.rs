@@ -1,9 +1,9 @@
 //! What is done for the logs of a node while others append and read: checkpoints, retention, compaction.
 
+mod checkpointer;
 mod checkpoints;
 mod cleaner;
 mod full_disk;
-mod keeper;
 mod partitions;
 mod retention;
 mod scrubber;
@@ -23,9 +23,9 @@ use crate::journal::Journal;
 use crate::listener::LogListener;
 use crate::options::{LogOptions, PartitionOptions};
 use crate::partition::{Housekeeper, LogShared, PartitionLog};
-use crate::queue::Queue;
+use crate::queue::JournalQueue;
 use crate::storage::NodeStorage;
-use checkpoints::ToNote;
+use checkpoints::PendingCheckpoint;
 pub(crate) use cleaner::Cleaner;
 pub use cleaner::CleanerOptions;
 pub(crate) use partitions::PartitionLogs;
@@ -45,7 +45,7 @@ pub(crate) struct Housekeeping {
     /// Held while a checkpoint is made.
     checkpoint: Mutex<CheckpointFile>,
     /// Partitions that wait for that, to be noted apart from the others.
-    to_note: Mutex<Vec<Arc<ToNote>>>,
+    to_note: Mutex<Vec<Arc<PendingCheckpoint>>>,
     /// Bytes that had been appended when busy logs were last looked for. Held while they are spilled.
     busy_looked_at: Mutex<u64>,
 }
@@ -62,7 +62,7 @@ impl Housekeeping {
         checkpoint: CheckpointFile,
     ) -> Arc<Self> {
         let storage = Arc::new(NodeStorage::new(disk.clone(), root.clone(), options.keeps_reserve));
-        let queue = Queue::new(first_file, storage.journal_file_bytes(&options));
+        let queue = JournalQueue::new(first_file, storage.journal_file_bytes(&options));
         Arc::new_cyclic(|this: &Weak<Self>| {
             let shared = Arc::new(LogShared::new(root, disk, clock, options, queue, this.clone()));
             Self {

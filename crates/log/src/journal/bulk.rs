@@ -15,11 +15,11 @@ use crate::entry::JournalPosition;
 use crate::listener::Progress;
 
 /// How far everything is flushed: entries up to this number, and the journal up to here.
-pub(crate) type Covered = (u64, JournalPosition);
+pub(crate) type FlushPoint = (u64, JournalPosition);
 
 /// The flushes that are not done: at most one is under way, and one collects.
 #[derive(Default)]
-pub(crate) struct Bulk {
+pub(crate) struct BulkFlushes {
     /// Flushes that are done.
     done: u64,
     /// What the flush that collects has.
@@ -35,10 +35,10 @@ pub(crate) struct Bulk {
     /// What is told after a flush, by its number and the partition.
     progress: HashMap<(u64, u64), Progress>,
     /// How far everything is flushed once the one under way is done.
-    covers: Covered,
+    covers: FlushPoint,
 }
 
-impl Bulk {
+impl BulkFlushes {
     /// True if no segment waits for its flush.
     pub(crate) fn is_idle(&self) -> bool {
         self.needs.is_empty()
@@ -50,7 +50,7 @@ impl Bulk {
     }
 
     /// These segments are to be flushed, in which replicas copied so many bytes. What is told of their partitions must
-    /// come by [`Bulk::keep_back`].
+    /// come by [`BulkFlushes::keep_back`].
     pub(crate) fn add(&mut self, segments: Vec<DirtySegment>, copied: u64) {
         let flush = self.collecting();
         self.copied += copied;
@@ -76,7 +76,7 @@ impl Bulk {
     }
 
     /// Begins to flush what collected; `covered` is how far the journal is flushed.
-    pub(crate) fn begin(&mut self, covered: Covered) -> Option<Vec<DirtySegment>> {
+    pub(crate) fn begin(&mut self, covered: FlushPoint) -> Option<Vec<DirtySegment>> {
         if self.busy || self.segments.is_empty() {
             return None;
         }
@@ -99,7 +99,7 @@ impl Bulk {
 
     /// The flush under way is done, and everything was told. Gives how far everything is flushed, if the
     /// journal is up to `covered`.
-    pub(crate) fn end(&mut self, covered: Covered) -> Covered {
+    pub(crate) fn end(&mut self, covered: FlushPoint) -> FlushPoint {
         self.done += 1;
         self.busy = false;
         let done = self.done;

@@ -7,9 +7,9 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use super::Journal;
-use super::bulk::{Bulk, Covered};
-use super::company::Company;
-use super::neighbours::Neighbours;
+use super::bulk::{BulkFlushes, FlushPoint};
+use super::group_commit::GroupCommit;
+use super::mixed_load::MixedLoad;
 use crate::counters::{count, uncount};
 use crate::disk::{DiskFile, are_too_many_open};
 use crate::entry::JournalPosition;
@@ -40,7 +40,7 @@ pub(crate) struct DirtySegment {
 
 /// What is written and not flushed.
 #[derive(Default)]
-struct Unflushed {
+struct PendingFlush {
     progress: Vec<Progress>,
     journals: Vec<(u64, Arc<dyn DiskFile>)>,
     segments: Vec<DirtySegment>,
@@ -58,17 +58,17 @@ struct Unflushed {
 /// How far everything is written and flushed, and what waits for it.
 #[derive(Default)]
 struct FlushState {
-    unflushed: Unflushed,
+    unflushed: PendingFlush,
     /// Numbers the contents of `unflushed`, so that partitions know whether they are in it.
     generation: u64,
     /// The journal file in use, which any later write makes unflushed again.
     journal: Option<(u64, Arc<dyn DiskFile>)>,
     written: u64,
     /// The journal is flushed up to here, and so are segments that were flushed along with it.
-    synced: Covered,
+    synced: FlushPoint,
     /// Everything is.
-    flushed: Covered,
-    bulk: Bulk,
+    flushed: FlushPoint,
+    bulk: BulkFlushes,
     /// A flush is under way.
     busy: bool,
     /// Entries up to this number were taken back meanwhile.
@@ -76,7 +76,7 @@ struct FlushState {
     waits: bool,
     /// The flush thread waits until so many entries are written and not flushed.
     enough: u64,
-    company: Company,
+    company: GroupCommit,
     /// When the last flush began.
     began: Option<Instant>,
     /// Threads that wait for something to be written or flushed.
@@ -87,7 +87,7 @@ struct FlushState {
 
 impl FlushState {
     /// The journal is flushed up to here.
-    fn sync_to(&mut self, covered: Covered) {
+    fn sync_to(&mut self, covered: FlushPoint) {
         self.synced = self.synced.max(covered);
         if self.bulk.is_idle() {
             self.flushed = self.synced;
@@ -96,7 +96,7 @@ impl FlushState {
 }
 
 /// What the flush threads and those who wait for them share.
-pub(crate) struct Flush {
+pub(crate) struct FlushCoordinator {
     state: Mutex<FlushState>,
     wake: Condvar,
     bulk_wake: Condvar,
@@ -112,7 +112,7 @@ pub(crate) struct Flush {
     early: u64,
 }
 
-impl Flush {
+impl FlushCoordinator {
     /// Nothing to flush yet. `direct_bytes` is the size from which on an append goes straight to its segment.
     pub(crate) fn new(direct_bytes: usize) -> Self {
         Self {
@@ -174,7 +174,7 @@ impl Flush {
     }
 
     /// So much waits for a flush that it begins although nobody asks.
-    fn is_much(&self, unflushed: &Unflushed) -> bool {
+    fn is_much(&self, unflushed: &PendingFlush) -> bool {
         unflushed.direct_bytes > self.early
     }
 
@@ -333,8 +333,8 @@ impl Flush {
         flush_ms: u64,
         os: bool,
         now_ms: &dyn Fn() -> u64,
-        neighbours: &Neighbours,
-    ) -> Option<Unflushed> {
+        neighbours: &MixedLoad,
+    ) -> Option<PendingFlush> {
         let mut state = self.state.hold();
         loop {
             if state.stop || state.failed {
@@ -382,7 +382,7 @@ impl Flush {
 
     /// The journal is flushed: keeps back of `unflushed` what must wait for segments as well. False if the
     /// storage failed meanwhile; then nobody knows what these records lack.
-    fn keep_back(&self, unflushed: &mut Unflushed) -> bool {
+    fn keep_back(&self, unflushed: &mut PendingFlush) -> bool {
         let mut state = self.state.hold();
         state.bulk.keep_back(&mut unflushed.progress);
         !state.failed
@@ -390,7 +390,7 @@ impl Flush {
 
     /// What was taken is as safe as it is meant to be: on the disk, or (`took`, which is how long that was,
     /// is `None`) with the operating system alone, of which the journal must not say that it was flushed.
-    fn finish(&self, flushed: &Unflushed, took: Option<Duration>) {
+    fn finish(&self, flushed: &PendingFlush, took: Option<Duration>) {
         let mut state = self.state.hold();
         state.busy = false;
         let sequence = flushed.sequence.max(std::mem::take(&mut state.skipped));
@@ -494,7 +494,7 @@ impl Journal {
     }
 
     /// Flushes the journal, and the segments that are flushed along with it.
-    fn sync(&self, unflushed: &Unflushed) -> Result<(), String> {
+    fn sync(&self, unflushed: &PendingFlush) -> Result<(), String> {
         let journal = || {
             unflushed.journals.iter().try_for_each(|(number, file)| {
                 file.sync_data().map_err(|e| format!("fsync of journal file {number} failed: {e}"))?;
@@ -565,9 +565,9 @@ impl Journal {
     }
 }
 
-impl Flush {
+impl FlushCoordinator {
     /// Returns what could not be flushed to what is not.
-    fn put_back(&self, mut older: Unflushed) {
+    fn put_back(&self, mut older: PendingFlush) {
         let mut state = self.state.hold();
         state.generation += 1;
         let newer = std::mem::take(&mut state.unflushed);

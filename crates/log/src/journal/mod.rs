@@ -3,11 +3,11 @@
 //! What is to be written waits in the queue (`queue.rs`); `entry.rs` has the form that it is written in.
 
 mod bulk;
-mod company;
 mod failures;
 mod files;
 mod flusher;
-mod neighbours;
+mod group_commit;
+mod mixed_load;
 mod pressure;
 mod spares;
 mod writer;
@@ -21,8 +21,8 @@ use crate::partition::LogShared;
 use crate::storage::NodeStorage;
 use crate::sync::Lock;
 pub(crate) use files::parse_journal_name;
-use flusher::Flush;
-use neighbours::Neighbours;
+use flusher::FlushCoordinator;
+use mixed_load::MixedLoad;
 use spares::Spares;
 use writer::JournalFile;
 
@@ -32,9 +32,9 @@ pub(crate) struct Journal {
     storage: Arc<NodeStorage>,
     listener: Arc<dyn LogListener>,
     file: Mutex<JournalFile>,
-    flush: Flush,
+    flush: FlushCoordinator,
     spares: Spares,
-    neighbours: Neighbours,
+    neighbours: MixedLoad,
     /// Groups whose batches are in memory, for the readers of tails and until they are in their segments: how
     /// far they brought each log. The oldest first.
     tails: Mutex<VecDeque<Vec<Progress>>>,
@@ -66,13 +66,13 @@ impl Journal {
         listener: Arc<dyn LogListener>,
     ) -> Self {
         Self {
-            flush: Flush::new(shared.options.direct_bytes),
+            flush: FlushCoordinator::new(shared.options.direct_bytes),
             shared,
             storage,
             listener,
             file: Mutex::default(),
             spares: Spares::default(),
-            neighbours: Neighbours::default(),
+            neighbours: MixedLoad::default(),
             tails: Mutex::default(),
             replay_since_checkpoint: AtomicU64::new(0),
             torn_behind: AtomicBool::new(false),

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use super::Journal;
 use super::writer::FILES_PER_CHECKPOINT;
 use crate::disk::{DiskFile, OpenMode};
-use crate::entry::{ENTRY_HEADER, FILE_HEADER, Kind, encode_file_header, encode_header};
+use crate::entry::{ENTRY_HEADER, FILE_HEADER, JournalEntryKind, encode_file_header, encode_header};
 use crate::sync::Lock;
 
 /// Kept at most: as many as are written from one checkpoint to the next.
@@ -38,7 +38,7 @@ struct Spare {
 }
 
 /// A journal file that begins a new life.
-pub(crate) struct Reused {
+pub(crate) struct OpenedJournalFile {
     pub(crate) file: Arc<dyn DiskFile>,
     /// Up to here it holds what its former life left.
     pub(crate) length: u64,
@@ -46,7 +46,7 @@ pub(crate) struct Reused {
 
 /// The entry that says that nothing follows in journal file `file`.
 pub(crate) fn end_entry(file: u64) -> [u8; ENTRY_HEADER] {
-    encode_header(file, Kind::End, 0, 0, &[])
+    encode_header(file, JournalEntryKind::End, 0, 0, &[])
 }
 
 impl Journal {
@@ -68,7 +68,7 @@ impl Journal {
     }
 
     /// Makes journal file `number` of the longest spare one, if there is any.
-    pub(crate) fn reuse_journal(&self, number: u64) -> Option<Reused> {
+    pub(crate) fn reuse_journal(&self, number: u64) -> Option<OpenedJournalFile> {
         let spare = {
             let mut spares = self.spares.kept.hold();
             spares.used_ms = self.shared.clock.monotonic_ms();
@@ -81,7 +81,10 @@ impl Journal {
             let (header, end) = (encode_file_header(number), end_entry(number));
             file.write_at(&mut [IoSlice::new(&header), IoSlice::new(&end)], 0)?;
             self.shared.disk.rename(&spare.path, &self.path(number))?;
-            Ok::<_, io::Error>(Reused { file, length: spare.length.max((FILE_HEADER + ENTRY_HEADER) as u64) })
+            Ok::<_, io::Error>(OpenedJournalFile {
+                file,
+                length: spare.length.max((FILE_HEADER + ENTRY_HEADER) as u64),
+            })
         };
         match begin() {
             Ok(reused) => Some(reused),

@@ -7,14 +7,16 @@ use std::sync::atomic::Ordering;
 use chronik_base::Capacity;
 
 use super::Journal;
-use super::spares::{Reused, end_entry};
+use super::spares::{OpenedJournalFile, end_entry};
 use crate::counters::count;
 use crate::disk::{DiskFile, OpenMode, are_too_many_open, flush, is_full};
-use crate::entry::{ENTRY_HEADER, FILE_HEADER, JournalPosition, Kind, encode_file_header, encode_header};
+use crate::entry::{
+    ENTRY_HEADER, FILE_HEADER, JournalEntryKind, JournalPosition, encode_file_header, encode_header,
+};
 use crate::listener::Progress;
 use crate::options::FlushMode;
 use crate::partition::PartitionLog;
-use crate::queue::{AppendGroup, Direct};
+use crate::queue::{AppendGroup, DirectWrite};
 use crate::sync::Lock;
 
 /// What is said of appends that came after the storage failed.
@@ -155,7 +157,10 @@ impl Journal {
         is_full(error)
             && !are_too_many_open(error)
             && group.batch_bytes == 0
-            && group.entries.iter().any(|entry| matches!(entry.kind, Kind::LogStart | Kind::Delete))
+            && group
+                .entries
+                .iter()
+                .any(|entry| matches!(entry.kind, JournalEntryKind::LogStart | JournalEntryKind::Delete))
             && self.storage.release_for_deletion()
     }
 
@@ -202,10 +207,10 @@ impl Journal {
     }
 
     /// A journal file that nothing was written to before.
-    pub(super) fn new_journal(&self, number: u64) -> io::Result<Reused> {
+    pub(super) fn new_journal(&self, number: u64) -> io::Result<OpenedJournalFile> {
         let file = self.shared.disk.open(&self.path(number), OpenMode::Create)?;
         file.write_at(&mut [IoSlice::new(&encode_file_header(number))], 0)?;
-        Ok(Reused { file, length: 0 })
+        Ok(OpenedJournalFile { file, length: 0 })
     }
 
     /// Writes a group; gives where its first entry is in the journal.
@@ -215,7 +220,7 @@ impl Journal {
         group: &AppendGroup<PartitionLog>,
     ) -> Result<u64, (String, io::Error)> {
         // Those that lie side by side are written at once.
-        for run in group.directs.chunk_by(Direct::is_followed_by) {
+        for run in group.directs.chunk_by(DirectWrite::is_followed_by) {
             let Some(first) = run.first() else { continue };
             let Some(part) = group.parts.get(first.part as usize) else { continue };
             let (partition, segment) = (&part.partition, first.segment);
@@ -240,7 +245,7 @@ impl Journal {
         }
         let failed = |e: io::Error| (format!("writing journal file {}", group.file), e);
         if journal.file.is_none() || journal.at.file != group.file {
-            let Reused { file, length } = match self.reuse_journal(group.file) {
+            let OpenedJournalFile { file, length } = match self.reuse_journal(group.file) {
                 Some(reused) => reused,
                 None => self.new_journal(group.file).map_err(failed)?,
             };
@@ -263,7 +268,7 @@ impl Journal {
             && !self.torn_behind.load(Ordering::Relaxed)
         {
             let payload = flushed.position.to_le_bytes();
-            let header = encode_header(group.file, Kind::Flushed, files_back, 8, &payload);
+            let header = encode_header(group.file, JournalEntryKind::Flushed, files_back, 8, &payload);
             mark[..ENTRY_HEADER].copy_from_slice(&header);
             mark[ENTRY_HEADER..].copy_from_slice(&payload);
             before = mark.len() as u64;

@@ -10,9 +10,9 @@ use chronik_records::{Batch, BatchHeader, TimestampType};
 use super::transactions::marker_in;
 use super::{LogState, PartitionLog};
 use crate::error::{AppendError, OffsetOutOfRange};
-use crate::producers::Verdict;
+use crate::producers::SequenceVerdict;
 use crate::producers::guards::VerificationGuard;
-use crate::queue::{Item, Place, Way};
+use crate::queue::{QueueItem, SegmentLocation, WritePath};
 
 /// What became of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,8 +65,8 @@ impl PartitionLog {
         let high_watermark = self.high_watermark.load(Ordering::Acquire);
         let judged = state.producers.judge(&header, state.led_since, high_watermark, now_ms, expire);
         match judged? {
-            Verdict::Append => {}
-            Verdict::Duplicate { base_offset, last_offset } => {
+            SequenceVerdict::Append => {}
+            SequenceVerdict::Duplicate { base_offset, last_offset } => {
                 return Ok(Appended {
                     base_offset,
                     last_offset,
@@ -194,7 +194,7 @@ impl PartitionLog {
         }
         if before > log_start {
             state.not_cutting()?;
-            self.queue(&mut state, &Item::LogStart(before))?;
+            self.queue(&mut state, &QueueItem::LogStart(before))?;
             self.log_start.store(before, Ordering::Release);
             state.advance_start(before);
             self.publish_unstable(&mut state);
@@ -227,15 +227,19 @@ impl PartitionLog {
         let mut state = self.lock();
         if state.taken_back && state.usable().is_ok() && state.not_cutting().is_ok() {
             // If it is refused, `taken_back` stays set.
-            let _ = self.queue(&mut state, &Item::LogStart(self.log_start_offset()));
+            let _ = self.queue(&mut state, &QueueItem::LogStart(self.log_start_offset()));
         }
     }
 
     /// Puts an entry of this partition into the queue.
-    pub(crate) fn queue(self: &Arc<Self>, state: &mut LogState, item: &Item<'_>) -> Result<(), AppendError> {
+    pub(crate) fn queue(
+        self: &Arc<Self>,
+        state: &mut LogState,
+        item: &QueueItem<'_>,
+    ) -> Result<(), AppendError> {
         let mut mark = state.mark;
         let end = match item {
-            Item::Batch { header, .. } => header.next_offset(),
+            QueueItem::Batch { header, .. } => header.next_offset(),
             _ => state.end,
         };
         let define = || state.definition(self.key, self.log_start_offset());
@@ -262,13 +266,13 @@ impl PartitionLog {
         let place = state.place(header, size, now_ms);
         // A start learns from the journal what a control batch says.
         let way = if is_history && !header.attributes.is_control() {
-            Way::Copied
+            WritePath::Copied
         } else if bytes.len() >= self.shared.direct_bytes() {
-            Way::Direct
+            WritePath::Direct
         } else {
-            Way::Journal
+            WritePath::Journal
         };
-        self.queue(state, &Item::Batch { header, bytes, place, way })?;
+        self.queue(state, &QueueItem::Batch { header, bytes, place, way })?;
         state.advance(header, place, size, now_ms);
         if header.attributes.is_transactional() || header.attributes.is_control() {
             state.note_marker(header, bytes, now_ms);
@@ -292,7 +296,7 @@ impl LogState {
     }
 
     /// Where a batch goes: to the active segment, unless that is full or old.
-    fn place(&self, header: &BatchHeader, size: u64, now_ms: i64) -> Place {
+    fn place(&self, header: &BatchHeader, size: u64, now_ms: i64) -> SegmentLocation {
         let active = self.active;
         let roll = active.position > 0
             && (self.leaves_segment
@@ -303,9 +307,9 @@ impl LogState {
         // A segment that holds nothing yet is named by its first batch, which need not be the log's end
         // (compaction).
         if roll || active.position == 0 {
-            Place { segment: header.base_offset, position: 0, roll: true }
+            SegmentLocation { segment: header.base_offset, position: 0, roll: true }
         } else {
-            Place { segment: active.segment, position: active.position, roll: false }
+            SegmentLocation { segment: active.segment, position: active.position, roll: false }
         }
     }
 
@@ -323,7 +327,7 @@ impl LogState {
     }
 
     /// Takes note of a batch that was appended. For a control batch, [`LogState::note_marker`] follows.
-    pub(crate) fn advance(&mut self, header: &BatchHeader, place: Place, size: u64, now_ms: i64) {
+    pub(crate) fn advance(&mut self, header: &BatchHeader, place: SegmentLocation, size: u64, now_ms: i64) {
         if place.position == 0 {
             self.active.created_ms = now_ms;
             self.leaves_segment = false;

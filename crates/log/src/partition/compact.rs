@@ -13,21 +13,21 @@ use crate::segment::{Scanner, Sealed};
 
 /// How far a log is compacted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Cleaned {
+pub(crate) struct CleanerProgress {
     /// Below this offset, each key is there once.
     pub(crate) to: i64,
     /// When the first of its tombstones may go, in milliseconds since the Unix epoch.
     pub(crate) horizon_ms: i64,
 }
 
-impl Default for Cleaned {
+impl Default for CleanerProgress {
     fn default() -> Self {
         Self { to: 0, horizon_ms: i64::MAX }
     }
 }
 
 /// What there is to clean in a log.
-pub(crate) struct Dirt {
+pub(crate) struct CleanableRange {
     /// The segments that may be cleaned, the oldest first.
     pub(crate) segments: Vec<StoredSegment>,
     /// The files were so when that was looked up.
@@ -44,7 +44,7 @@ pub(crate) struct Dirt {
 
 impl PartitionLog {
     /// What there is to clean; `None` if it can wait.
-    pub(crate) fn dirt(self: &Arc<Self>, now_ms: i64) -> Result<Option<Dirt>, LogError> {
+    pub(crate) fn dirt(self: &Arc<Self>, now_ms: i64) -> Result<Option<CleanableRange>, LogError> {
         let (options, cleaned, settled_segment, cuts, in_memory_since) = {
             let state = self.lock();
             let is_left_alone = state.deleted || state.offline.is_some() || now_ms < state.set_aside_until_ms;
@@ -116,7 +116,7 @@ impl PartitionLog {
         due |= lacks_its_end && to_the_end;
         let ratio = dirty as f64 / (all.max(1)) as f64;
         let is_wanted = due || dirty > 0 && ratio >= options.min_cleanable_dirty_ratio;
-        Ok(is_wanted.then_some(Dirt { segments: cleanable, version, cuts, to_the_end, ratio, due }))
+        Ok(is_wanted.then_some(CleanableRange { segments: cleanable, version, cuts, to_the_end, ratio, due }))
     }
 
     /// Timestamp of a segment's first batch that has records; -1 if it has none.

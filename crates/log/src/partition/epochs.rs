@@ -2,11 +2,11 @@
 
 /// Epochs in the order in which they appear in the log: both columns rise.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Epochs {
+pub(crate) struct LeaderEpochCache {
     entries: Vec<(i32, i64)>,
 }
 
-impl Epochs {
+impl LeaderEpochCache {
     pub(crate) fn from_entries(entries: Vec<(i32, i64)>) -> Self {
         Self { entries }
     }
@@ -61,11 +61,11 @@ impl Epochs {
 
 #[cfg(test)]
 mod tests {
-    use super::Epochs;
+    use super::LeaderEpochCache;
 
     #[test]
     fn ends_of_epochs() {
-        let mut e = Epochs::default();
+        let mut e = LeaderEpochCache::default();
         assert_eq!(e.end_offset(5, 10), None);
         e.note(-1, 0);
         e.note(1, 0);
@@ -86,7 +86,7 @@ mod tests {
 
     #[test]
     fn an_epoch_without_records_gives_way() {
-        let mut e = Epochs::default();
+        let mut e = LeaderEpochCache::default();
         e.note(2, 0);
         e.note(5, 100);
         assert_eq!((e.latest(), e.end_offset(2, 100)), (Some(5), Some((2, 100))));

@@ -30,22 +30,22 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use crate::error::LogError;
 use crate::ids::PartitionKey;
 use crate::options::PartitionOptions;
-pub(crate) use crate::producers::LastWord;
+pub(crate) use crate::producers::ProducerAnchor;
 use crate::producers::ProducerInfo;
-use crate::queue::Item;
+use crate::queue::QueueItem;
 use crate::sync::Lock;
 
 pub(crate) use aborted::AbortedRanges;
 pub use aborted::AbortedTransaction;
 pub use append::Appended;
-pub(crate) use compact::{Cleaned, Dirt};
+pub(crate) use compact::{CleanableRange, CleanerProgress};
 pub use damage::DamagedRange;
 pub(crate) use damage::RANGES_MAX;
 pub use read::ReadPlan;
 pub use repair::Patch;
 pub(crate) use segments::StoredSegment;
 pub(crate) use shared::{Housekeeper, LogShared};
-use state::{LogState, Stored};
+use state::{LogState, StoredEnd};
 pub use times::TimestampAndOffset;
 
 /// One partition's log. Cheap calls, safe from any thread; only [`PartitionLog::read`] and the look-ups by
@@ -85,7 +85,7 @@ impl PartitionLog {
         options: Arc<PartitionOptions>,
     ) -> Result<Arc<Self>, LogError> {
         let log = Arc::new(Self::new(shared.clone(), key, 0, LogState::empty(options, 0)));
-        log.queue(&mut log.lock(), &Item::Create).map_err(|e| LogError::Refused(e.to_string()))?;
+        log.queue(&mut log.lock(), &QueueItem::Create).map_err(|e| LogError::Refused(e.to_string()))?;
         Ok(log)
     }
 
@@ -285,7 +285,7 @@ impl PartitionLog {
         let _io = self.lock_io();
         let mut state = self.lock();
         // Where the storage takes no writes the next checkpoint says it.
-        let _ = self.queue(&mut state, &Item::Delete);
+        let _ = self.queue(&mut state, &QueueItem::Delete);
         state.deleted = true;
         self.count_producers(&mut state);
         let memory: u64 = state.tail.iter().map(|b| b.memory()).sum();

@@ -12,7 +12,7 @@ use super::verify::follows;
 use super::{LogState, PartitionLog};
 use crate::disk::{DiskFile, OpenMode};
 use crate::error::{LogError, OffsetOutOfRange, ReadError};
-use crate::index::{self, Index, IndexEntry, IndexFault};
+use crate::index::{self, IndexEntry, IndexFault, SegmentIndex};
 use crate::segment::Scanner;
 
 /// Whole record batches, ready to be sent.
@@ -32,7 +32,7 @@ const SMALL: Capacity = Capacity::new(2 << 10, 100);
 pub(crate) const ATTEMPTS: usize = 4;
 
 /// Where a read goes.
-pub(super) enum Source {
+pub(super) enum ReadLocation {
     Memory(Vec<TailBatch>),
     Stored(StoredSegment, Option<u64>),
     Nothing,
@@ -72,9 +72,9 @@ impl PartitionLog {
             }
             let (source, version) = self.source(from, max_bytes, limit, at_least_one)?;
             let (segment, read) = match source {
-                Source::Nothing => return Ok(ReadPlan { next_offset: offset, ..ReadPlan::default() }),
-                Source::Memory(batches) => (None, self.plan_of(batches, offset).map(Some)),
-                Source::Stored(segment, hint) => {
+                ReadLocation::Nothing => return Ok(ReadPlan { next_offset: offset, ..ReadPlan::default() }),
+                ReadLocation::Memory(batches) => (None, self.plan_of(batches, offset).map(Some)),
+                ReadLocation::Stored(segment, hint) => {
                     let (segment, begin) = self.lock().damage.intact_part(segment, from)?;
                     let read = self.read_stored(
                         &segment,
@@ -122,9 +122,9 @@ impl PartitionLog {
             let log_start = self.log_start_offset();
             let (source, version) = self.source(log_start, 0, self.written_offset(), true)?;
             let first = match source {
-                Source::Nothing => Ok(None),
-                Source::Memory(batches) => Ok(batches.first().map(|batch| batch.base_offset)),
-                Source::Stored(segment, _) => self.first_of_segment(&segment, log_start),
+                ReadLocation::Nothing => Ok(None),
+                ReadLocation::Memory(batches) => Ok(batches.first().map(|batch| batch.base_offset)),
+                ReadLocation::Stored(segment, _) => self.first_of_segment(&segment, log_start),
             };
             attempts += 1;
             if first.is_err() && attempts < ATTEMPTS && self.changed_since(version) {
@@ -157,18 +157,19 @@ impl PartitionLog {
         max_bytes: usize,
         limit: i64,
         at_least_one: bool,
-    ) -> Result<(Source, u64), LogError> {
+    ) -> Result<(ReadLocation, u64), LogError> {
         {
             let state = self.lock();
             state.usable()?;
             if offset >= state.stored.end || state.tail.front().is_some_and(|b| b.base_offset <= offset) {
                 let batches = state.tail_from(offset, max_bytes, limit, at_least_one);
-                let source = if batches.is_empty() { Source::Nothing } else { Source::Memory(batches) };
+                let source =
+                    if batches.is_empty() { ReadLocation::Nothing } else { ReadLocation::Memory(batches) };
                 return Ok((source, state.version));
             }
             if offset >= state.stored.segment && state.stored.position > 0 {
                 let segment = state.stored_active();
-                return Ok((Source::Stored(segment, state.hint(offset, segment.base)), state.version));
+                return Ok((ReadLocation::Stored(segment, state.hint(offset, segment.base)), state.version));
             }
         }
         self.ensure_listed()?;
@@ -176,9 +177,9 @@ impl PartitionLog {
         let after = state.sealed.partition_point(|s| s.base <= offset);
         // Below the first segment there is nothing (retention took it): reading begins with the first.
         let source = match state.stored_sealed(after.saturating_sub(1)) {
-            Some(segment) => Source::Stored(segment, state.hint(offset, segment.base)),
-            None if state.stored.position > 0 => Source::Stored(state.stored_active(), None),
-            None => Source::Nothing,
+            Some(segment) => ReadLocation::Stored(segment, state.hint(offset, segment.base)),
+            None if state.stored.position > 0 => ReadLocation::Stored(state.stored_active(), None),
+            None => ReadLocation::Nothing,
         };
         Ok((source, state.version))
     }
@@ -199,7 +200,8 @@ impl PartitionLog {
         let path = self.segment_path(segment.base);
         let file = self.segment_file(segment.base, OpenMode::Read).map_err(LogError::io("open", &path))?;
         let floor = |offset| {
-            let entry = |index: &Index<'_>| Ok(index.by_offset(offset)?.filter(|e| e.position >= begin));
+            let entry =
+                |index: &SegmentIndex<'_>| Ok(index.by_offset(offset)?.filter(|e| e.position >= begin));
             self.floor(segment, &*file, entry).map(|position| position.max(begin))
         };
         let start = match hint {
@@ -273,7 +275,7 @@ impl PartitionLog {
         &self,
         segment: &StoredSegment,
         file: &dyn DiskFile,
-        ask: impl Fn(&Index<'_>) -> Result<Option<IndexEntry>, IndexFault>,
+        ask: impl Fn(&SegmentIndex<'_>) -> Result<Option<IndexEntry>, IndexFault>,
     ) -> Result<u64, LogError> {
         self.with_index(segment, |index| match ask(index)? {
             Some(entry) if entry.position < segment.size => {

@@ -6,14 +6,14 @@ use std::sync::atomic::Ordering;
 
 use chronik_records::{Batch, BatchHeader};
 
-use super::epochs::Epochs;
-use super::{PartitionLog, Stored};
+use super::epochs::LeaderEpochCache;
+use super::{PartitionLog, StoredEnd};
 use crate::counters::uncount;
-use crate::decision::{Decision, Extent, Flaw, decide};
+use crate::decision::{LogCoverage, RecoveryAction, RecoveryFinding, decide};
 use crate::disk::OpenMode;
 use crate::error::LogError;
 use crate::index::{self, IndexCursor};
-use crate::producers::Producers;
+use crate::producers::PartitionProducers;
 use crate::segment::{ScanFault, Scanner, Sealed, index_name, parse_log_name};
 
 /// The next batch, checked, and where it is. Of records below the log's start only the header is read: a power loss
@@ -101,9 +101,9 @@ impl PartitionLog {
         };
         let now_ms = self.shared.clock.wall_ms();
         let interval = self.lock().options.index_interval_bytes;
-        let mut epochs = Epochs::default();
-        let mut producers = Producers::default();
-        let mut stored = Stored { end: first, applied: before.applied, ..Stored::default() };
+        let mut epochs = LeaderEpochCache::default();
+        let mut producers = PartitionProducers::default();
+        let mut stored = StoredEnd { end: first, applied: before.applied, ..StoredEnd::default() };
         let mut sealed = Vec::new();
         // Offset after the last batch.
         let mut reached = first;
@@ -149,10 +149,13 @@ impl PartitionLog {
                     Err(fault) => break Some(fault),
                 }
             };
-            let flaw = if base == last { Flaw::LastSegment } else { Flaw::EarlierSegment };
-            let extent = if told { Extent::Inside } else { Extent::Unknown };
+            let flaw =
+                if base == last { RecoveryFinding::LastSegment } else { RecoveryFinding::EarlierSegment };
+            let extent = if told { LogCoverage::Inside } else { LogCoverage::Unknown };
             match fault {
-                Some(ScanFault::Bad { position, what }) if decide(flaw, extent, false) == Decision::Cut => {
+                Some(ScanFault::Bad { position, what })
+                    if decide(flaw, extent, false) == RecoveryAction::Cut =>
+                {
                     let left = length - position;
                     cut = Some(format!(
                         "partition {} was truncated at offset {}: dropped {left} bytes of {} from byte \
@@ -179,7 +182,7 @@ impl PartitionLog {
         let mut state = self.lock();
         let end = if journalled { before.end.max(stored.end) } else { stored.end };
         state.end = end;
-        state.stored = Stored { end, ..stored };
+        state.stored = StoredEnd { end, ..stored };
         state.active.segment = stored.segment;
         state.active.position = stored.position;
         state.active.created_ms = now_ms;

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use super::epochs::Epochs;
-use super::{LogShared, LogState, PartitionLog, Stored};
-use crate::checkpoint::Record;
+use super::epochs::LeaderEpochCache;
+use super::{LogShared, LogState, PartitionLog, StoredEnd};
+use crate::checkpoint::PartitionCheckpoint;
 use crate::disk::{OpenMode, flush};
 use crate::error::LogError;
 use crate::ids::PartitionKey;
-use crate::producers::Producers;
+use crate::producers::PartitionProducers;
 
 impl PartitionLog {
     /// Notes for good how the log stands.
@@ -50,7 +50,7 @@ impl PartitionLog {
 
     /// Moves what is written to the segments, flushes them, and says how the log stands. `None` if it was
     /// deleted.
-    pub(crate) fn store(&self) -> Result<Option<Record>, LogError> {
+    pub(crate) fn store(&self) -> Result<Option<PartitionCheckpoint>, LogError> {
         let _io = self.lock_io();
         {
             let mut state = self.lock();
@@ -76,7 +76,7 @@ impl PartitionLog {
             let stored = state.stored;
             state.producers.pack();
             let (producers, transactions) = state.producers.as_of(stored.end);
-            let record = Record {
+            let record = PartitionCheckpoint {
                 // It may have moved past what is stored by now: then the journal has both, or, after a power
                 // loss, neither.
                 log_start: self.log_start_offset().min(stored.end),
@@ -102,12 +102,12 @@ impl PartitionLog {
     }
 
     /// The log as a checkpoint noted it. Its files are not touched.
-    pub(crate) fn restore(shared: &Arc<LogShared>, key: PartitionKey, r: Record) -> Arc<Self> {
+    pub(crate) fn restore(shared: &Arc<LogShared>, key: PartitionKey, r: PartitionCheckpoint) -> Arc<Self> {
         let mut state = LogState::empty(Arc::default(), r.end);
         state.active.segment = r.segment;
         state.active.position = r.position;
         state.active.created_ms = r.created_ms;
-        state.stored = Stored {
+        state.stored = StoredEnd {
             end: r.end,
             segment: r.segment,
             position: r.position,
@@ -119,8 +119,8 @@ impl PartitionLog {
         state.applied = r.applied;
         state.settled_segment = r.segment;
         state.listed = r.sealed_bytes == 0;
-        state.epochs = Epochs::from_entries(r.epochs);
-        state.producers = Producers::restore(&r.producers, r.transactions);
+        state.epochs = LeaderEpochCache::from_entries(r.epochs);
+        state.producers = PartitionProducers::restore(&r.producers, r.transactions);
         // What came after the checkpoint may be all that was left of a transaction.
         state.producers.advance_start(r.log_start);
         state.offline = r.offline.map(Into::into);

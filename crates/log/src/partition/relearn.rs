@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use super::PartitionLog;
 use crate::disk::OpenMode;
 use crate::error::LogError;
-use crate::producers::Producers;
+use crate::producers::PartitionProducers;
 use crate::segment::Scanner;
 
 impl PartitionLog {
@@ -71,7 +71,7 @@ impl PartitionLog {
     }
 
     /// What the stored batches say. The caller holds the I/O lock.
-    pub(super) fn read_transactions(&self) -> Result<Producers, LogError> {
+    pub(super) fn read_transactions(&self) -> Result<PartitionProducers, LogError> {
         let segments = {
             let state = self.lock();
             let sealed = (0..state.sealed.len()).filter_map(|i| state.stored_sealed(i));
@@ -79,7 +79,7 @@ impl PartitionLog {
             sealed.chain(active).collect::<Vec<_>>()
         };
         let (log_start, now_ms) = (self.log_start_offset(), self.shared.clock.wall_ms());
-        let mut learned = Producers::default();
+        let mut learned = PartitionProducers::default();
         for segment in segments {
             let path = self.segment_path(segment.base);
             let file =

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use chronik_base::Capacity;
 use chronik_records::Batches;
 
-use super::read::Source;
+use super::read::ReadLocation;
 use super::{DamagedRange, PartitionLog, StoredSegment};
 use crate::disk::{DiskFile, OpenMode};
 use crate::error::LogError;
 use crate::files::FileKind;
-use crate::index::{self, Index};
+use crate::index::{self, SegmentIndex};
 use crate::segment::{ScanFault, Scanner};
 
 /// Bytes that are read at a time, unless one batch is larger.
@@ -68,8 +68,8 @@ impl PartitionLog {
         let (mut from, mut bytes) = (offsets.start, Vec::new());
         while from < offsets.end && bytes.is_empty() {
             match self.source(from, PIECE.get(), offsets.end, true)?.0 {
-                Source::Nothing => break,
-                Source::Memory(batches) => {
+                ReadLocation::Nothing => break,
+                ReadLocation::Memory(batches) => {
                     for batch in batches {
                         if batch.bytes.is_empty() {
                             self.read_bytes(batch.segment, batch.position..batch.end_position(), &mut bytes)?;
@@ -77,7 +77,7 @@ impl PartitionLog {
                         bytes.extend_from_slice(&batch.bytes);
                     }
                 }
-                Source::Stored(segment, _) => {
+                ReadLocation::Stored(segment, _) => {
                     let (segment, begin) = self.lock().damage.intact_part(segment, from)?;
                     let piece = self.find_piece(&segment, begin, from..offsets.end)?;
                     self.read_bytes(segment.base, piece, &mut bytes)?;
@@ -99,7 +99,7 @@ impl PartitionLog {
         let file = self.segment_file(segment.base, OpenMode::Read).map_err(LogError::io("open", &path))?;
         // A bad index is not rebuilt: that takes the log offline if it meets damage.
         let entry =
-            self.try_index(segment, |index: &Index<'_>| index.by_offset(offsets.start)).ok().flatten();
+            self.try_index(segment, |index: &SegmentIndex<'_>| index.by_offset(offsets.start)).ok().flatten();
         let entry = entry.filter(|e| e.position < segment.size && index::confirm(&*file, e).is_ok());
         let start = entry.map_or(begin, |entry| entry.position.max(begin));
         let mut scanner = Scanner::new(&*file, start, segment.size);

@@ -8,22 +8,22 @@ use bytes::Bytes;
 use chronik_records::{Batch, BatchHeader, HEADER_SIZE};
 
 use super::state::TailBatch;
-use super::{LogShared, LogState, PartitionLog, Stored};
+use super::{LogShared, LogState, PartitionLog, StoredEnd};
 use crate::counters::{count, uncount};
 use crate::disk::OpenMode;
-use crate::entry::{Definition, JournalPosition};
+use crate::entry::{JournalPosition, PartitionDefinition};
 use crate::error::LogError;
 use crate::ids::PartitionKey;
 use crate::index::IndexCursor;
 use crate::options::PartitionOptions;
-use crate::queue::Place;
+use crate::queue::SegmentLocation;
 
 impl LogState {
-    fn replay_place(&self, header: &BatchHeader, roll: bool) -> Place {
+    fn replay_place(&self, header: &BatchHeader, roll: bool) -> SegmentLocation {
         if roll {
-            Place { segment: header.base_offset, position: 0, roll }
+            SegmentLocation { segment: header.base_offset, position: 0, roll }
         } else {
-            Place { segment: self.active.segment, position: self.active.position, roll }
+            SegmentLocation { segment: self.active.segment, position: self.active.position, roll }
         }
     }
 }
@@ -37,7 +37,7 @@ impl PartitionLog {
     /// A log as it stood when it got its number in a journal file, `at` that place.
     pub(crate) fn defined(
         shared: &Arc<LogShared>,
-        d: &Definition,
+        d: &PartitionDefinition,
         at: JournalPosition,
         options: Arc<PartitionOptions>,
     ) -> Arc<Self> {
@@ -45,13 +45,13 @@ impl PartitionLog {
         state.active.segment = d.active_base;
         state.active.position = d.active_position;
         state.active.created_ms = d.active_created_ms;
-        state.stored = Stored {
+        state.stored = StoredEnd {
             end: d.end_offset,
             segment: d.active_base,
             position: d.active_position,
             sealed_bytes: d.sealed_bytes,
             applied: at,
-            ..Stored::default()
+            ..StoredEnd::default()
         };
         state.listed = d.sealed_bytes == 0;
         let log = Arc::new(Self::new(shared.clone(), d.key, d.log_start, state));
@@ -210,7 +210,8 @@ impl PartitionLog {
         if state.stored.segment == segment {
             let end = state.tail.front().map_or(state.end, |next| next.base_offset.min(log_start));
             let index = IndexCursor::default();
-            state.stored = Stored { end, segment: end, position: 0, index, reindex: false, ..state.stored };
+            state.stored =
+                StoredEnd { end, segment: end, position: 0, index, reindex: false, ..state.stored };
         }
         if state.active.segment == segment {
             state.active.segment = state.end;

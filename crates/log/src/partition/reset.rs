@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::epochs::Epochs;
-use super::state::{Active, Cutting};
-use super::{PartitionLog, Stored};
+use super::epochs::LeaderEpochCache;
+use super::state::{ActiveSegment, PendingTruncation};
+use super::{PartitionLog, StoredEnd};
 use crate::counters::uncount;
 use crate::error::{AppendError, LogError, OffsetOutOfRange};
-use crate::producers::Producers;
-use crate::queue::Item;
+use crate::producers::PartitionProducers;
+use crate::queue::QueueItem;
 use crate::segment::parse_log_name;
 use crate::sync::Lock;
 
@@ -33,8 +33,9 @@ impl PartitionLog {
             if state.deleted {
                 return Err(LogError::Deleted.into());
             }
-            let is_first = matches!(state.cutting, None | Some(Cutting::Anew { is_first: true, .. }));
-            state.cutting = Some(Cutting::Anew { offset, is_first });
+            let is_first =
+                matches!(state.cutting, None | Some(PendingTruncation::Anew { is_first: true, .. }));
+            state.cutting = Some(PendingTruncation::Anew { offset, is_first });
         }
         self.begin_anew(offset)?;
         self.lock().cutting = None;
@@ -46,7 +47,7 @@ impl PartitionLog {
     /// [`PartitionLog::truncate_to`] has to end it first. Not to be called during a cut.
     pub fn prepare_to_lead(&self) -> bool {
         let mut state = self.lock();
-        let is_anew = matches!(state.cutting, Some(Cutting::Anew { is_first: true, .. }));
+        let is_anew = matches!(state.cutting, Some(PendingTruncation::Anew { is_first: true, .. }));
         // Once the journal has the reset, the records are gone, or the storage takes no more writes.
         if is_anew && self.log_start_offset() < state.end {
             tracing::warn!(partition = %self.key, "cancelling the pending log reset because this node is now the leader");
@@ -62,7 +63,7 @@ impl PartitionLog {
             return Err(failed());
         }
         let io = self.lock_io();
-        self.queue(&mut self.lock(), &Item::Reset(offset))?;
+        self.queue(&mut self.lock(), &QueueItem::Reset(offset))?;
         // Files go only once the journal says so for good: else a power loss could leave a log that misses
         // them.
         if !housekeeper.flush_and_wait() || self.lock().taken_back {
@@ -85,12 +86,13 @@ impl PartitionLog {
         state.tail = Default::default();
         state.spilled = 0;
         state.end = offset;
-        state.active = Active { segment: offset, position: 0, created_ms: 0 };
-        state.stored = Stored { end: offset, segment: offset, applied: state.applied, ..Stored::default() };
+        state.active = ActiveSegment { segment: offset, position: 0, created_ms: 0 };
+        state.stored =
+            StoredEnd { end: offset, segment: offset, applied: state.applied, ..StoredEnd::default() };
         state.sealed = Vec::new();
         state.listed = true;
-        state.epochs = Epochs::default();
-        state.producers = Producers::default();
+        state.epochs = LeaderEpochCache::default();
+        state.producers = PartitionProducers::default();
         state.cleaned = Default::default();
         state.cuts += 1;
         state.deletions_forgotten_to = i64::MIN;

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use super::state::TailBatch;
-use super::{LogState, PartitionLog, Stored};
+use super::{LogState, PartitionLog, StoredEnd};
 use crate::counters::uncount;
 use crate::error::{AppendError, LogError};
 use crate::producers::idle::forget_producers;
-use crate::queue::Item;
+use crate::queue::QueueItem;
 use crate::segment::Sealed;
 
 impl PartitionLog {
@@ -95,7 +95,7 @@ impl PartitionLog {
         if state.cutting.is_some() || !(has_old_segments || state.is_emptied(log_start)) {
             return Ok(false);
         }
-        Ok(!state.taken_back || self.queue(&mut state, &Item::LogStart(log_start)).is_ok())
+        Ok(!state.taken_back || self.queue(&mut state, &QueueItem::LogStart(log_start)).is_ok())
     }
 
     /// Whether a segment's newest record is older than `retention_ms`. Where none has a timestamp, it counts
@@ -177,7 +177,7 @@ impl PartitionLog {
         uncount(&self.shared.counters.tail_bytes, tail.iter().map(TailBatch::memory).sum());
         let sealed_bytes = stored.sealed_bytes + stored.position;
         state.stored =
-            Stored { end, segment: end, sealed_bytes, applied: state.applied, ..Stored::default() };
+            StoredEnd { end, segment: end, sealed_bytes, applied: state.applied, ..StoredEnd::default() };
         (state.active.segment, state.active.position) = (end, 0);
         self.mark_dirty(state);
     }

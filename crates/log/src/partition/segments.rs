@@ -9,7 +9,7 @@ use super::{LogState, PartitionLog};
 use crate::disk::{DiskFile, OpenMode};
 use crate::error::LogError;
 use crate::files::{FileKey, FileKind};
-use crate::index::{self, ENTRY_SIZE, Index, IndexFault};
+use crate::index::{self, ENTRY_SIZE, IndexFault, SegmentIndex};
 use crate::segment::{Sealed, index_name, log_name, parse_log_name, partition_dir};
 
 /// A stored part of the log: one segment, as far as it is in its file.
@@ -185,7 +185,7 @@ impl PartitionLog {
     pub(crate) fn with_index<T>(
         &self,
         segment: &StoredSegment,
-        ask: impl Fn(&Index<'_>) -> Result<T, IndexFault>,
+        ask: impl Fn(&SegmentIndex<'_>) -> Result<T, IndexFault>,
     ) -> Result<T, LogError> {
         let path = self.dir().join(index_name(segment.base));
         for _ in 0..ATTEMPTS {
@@ -205,7 +205,7 @@ impl PartitionLog {
     pub(super) fn try_index<T>(
         &self,
         segment: &StoredSegment,
-        ask: impl Fn(&Index<'_>) -> Result<T, IndexFault>,
+        ask: impl Fn(&SegmentIndex<'_>) -> Result<T, IndexFault>,
     ) -> Result<T, IndexFault> {
         // The index may have been made again, or the segment sealed, since the caller looked.
         let (active, sealed) = {
@@ -214,14 +214,14 @@ impl PartitionLog {
             (active, state.sealed.iter().find(|s| s.base == segment.base).map(|s| s.size))
         };
         if active == Some(0) {
-            return ask(&Index::new(&crate::disk::NoFile, segment.base, 0));
+            return ask(&SegmentIndex::new(&crate::disk::NoFile, segment.base, 0));
         }
         let file = self.index_file(segment.base, OpenMode::Read).map_err(IndexFault::Io)?;
         if let Some(count) = active {
-            return ask(&Index::new(&*file, segment.base, count));
+            return ask(&SegmentIndex::new(&*file, segment.base, count));
         }
         let count = file.len().map_err(IndexFault::Io)? / ENTRY_SIZE;
-        let index = Index::new(&*file, segment.base, count);
+        let index = SegmentIndex::new(&*file, segment.base, count);
         // A sealed segment's index ends with the segment's end.
         if index.last()?.map(|e| e.position) != sealed {
             return Err(IndexFault::Bad);

@@ -13,8 +13,8 @@ use crate::error::LogError;
 use crate::files::FileCache;
 use crate::ids::PartitionKey;
 use crate::options::LogOptions;
-use crate::queue::Queue;
-use crate::requests::KeeperRequests;
+use crate::queue::JournalQueue;
+use crate::requests::CheckpointerRequests;
 
 /// What a log asks of those who write, flush and keep all logs.
 pub(crate) trait Housekeeper: Send + Sync {
@@ -45,11 +45,11 @@ pub(crate) struct LogShared {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) options: LogOptions,
-    pub(crate) queue: Queue<PartitionLog>,
+    pub(crate) queue: JournalQueue<PartitionLog>,
     pub(crate) counters: LogCounters,
     /// See [`LogManager::set_max_producer_ids`](crate::LogManager::set_max_producer_ids).
     pub(crate) max_producer_ids: AtomicU64,
-    pub(crate) requests: KeeperRequests,
+    pub(crate) requests: CheckpointerRequests,
     pub(super) files: FileCache,
     /// Held while a piece of a segment is flushed on the way to a checkpoint, so that the disk has one of
     /// them to do at a time.
@@ -64,14 +64,14 @@ impl LogShared {
         disk: Arc<dyn Disk>,
         clock: Arc<dyn Clock>,
         options: LogOptions,
-        queue: Queue<PartitionLog>,
+        queue: JournalQueue<PartitionLog>,
         housekeeper: Weak<dyn Housekeeper>,
     ) -> Self {
         Self {
             queue,
             counters: LogCounters::default(),
             max_producer_ids: AtomicU64::new(u64::MAX),
-            requests: KeeperRequests::default(),
+            requests: CheckpointerRequests::default(),
             files: FileCache::new(options.max_open_files),
             settling: Mutex::default(),
             housekeeper,

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::damage::KnownDamage;
-use super::epochs::Epochs;
+use super::epochs::LeaderEpochCache;
 use super::verify::CheckedPart;
-use crate::entry::{Definition, JournalPosition};
+use crate::entry::{JournalPosition, PartitionDefinition};
 use crate::error::LogError;
 use crate::ids::PartitionKey;
 use crate::index::IndexCursor;
 use crate::options::PartitionOptions;
-use crate::producers::Producers;
+use crate::producers::PartitionProducers;
 use crate::queue::QueueMark;
 use crate::segment::Sealed;
 
@@ -22,7 +22,7 @@ pub(crate) const TAIL_OVERHEAD: u64 = 96;
 
 /// The segment that the next batch goes to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Active {
+pub(crate) struct ActiveSegment {
     pub(crate) segment: i64,
     /// Where the next batch begins.
     pub(crate) position: u64,
@@ -32,7 +32,7 @@ pub(crate) struct Active {
 
 /// How far the log is in its segments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub(crate) struct Stored {
+pub(crate) struct StoredEnd {
     /// Offset after the last batch that is in its segment.
     pub(crate) end: i64,
     /// That batch's segment, and the bytes in it.
@@ -81,7 +81,7 @@ pub(crate) struct ReadHint {
 /// How a log is being cut. What was begun stands in the journal, or may still get there; so after an error it
 /// has to be done, whatever else is wanted by then.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Cutting {
+pub(crate) enum PendingTruncation {
     /// Back to this end.
     BackTo(i64),
     /// Everything is thrown away, and it begins anew at `offset`. With `is_first`, no cut back was unfinished
@@ -98,7 +98,7 @@ pub(crate) struct LogState {
     pub(crate) uses_reserve: bool,
     pub(crate) deleted: bool,
     /// A cut that was begun: appends have to wait for the end of it.
-    pub(crate) cutting: Option<Cutting>,
+    pub(crate) cutting: Option<PendingTruncation>,
     /// The log's files were cut since the node started, in a replay or later: what a checkpoint said of their
     /// lengths before no longer holds.
     pub(crate) files_cut: bool,
@@ -112,16 +112,16 @@ pub(crate) struct LogState {
     pub(crate) began_anew: Option<i64>,
     /// Offset that the next record gets.
     pub(crate) end: i64,
-    pub(crate) active: Active,
-    pub(crate) producers: Producers,
+    pub(crate) active: ActiveSegment,
+    pub(crate) producers: PartitionProducers,
     /// This partition's share of the node's count of producer ids.
     pub(crate) counted_producers: u64,
     /// Since when this node leads the partition, if another one may have done so before, and from which
     /// offset on; in milliseconds of the wall clock.
     pub(crate) led_since: Option<(i64, i64)>,
-    pub(crate) epochs: Epochs,
+    pub(crate) epochs: LeaderEpochCache,
     pub(crate) mark: QueueMark,
-    pub(crate) stored: Stored,
+    pub(crate) stored: StoredEnd,
     /// Batches from `stored.end` on, and before them a cache of the last ones that are stored.
     pub(crate) tail: VecDeque<TailBatch>,
     /// So many batches of the tail are stored.
@@ -153,7 +153,7 @@ pub(crate) struct LogState {
     /// Where readers of segments were last, the latest one last.
     pub(crate) hints: Vec<ReadHint>,
     /// When the cleaner was last through, and up to which offset.
-    pub(crate) cleaned: super::compact::Cleaned,
+    pub(crate) cleaned: super::compact::CleanerProgress,
     /// The cleaner could not do its work, and leaves the log alone until then, in milliseconds of the wall
     /// clock.
     pub(crate) set_aside_until_ms: i64,
@@ -180,13 +180,13 @@ impl LogState {
             taken_back: false,
             began_anew: None,
             end: start,
-            active: Active { segment: start, position: 0, created_ms: 0 },
-            producers: Producers::default(),
+            active: ActiveSegment { segment: start, position: 0, created_ms: 0 },
+            producers: PartitionProducers::default(),
             counted_producers: 0,
             led_since: None,
-            epochs: Epochs::default(),
+            epochs: LeaderEpochCache::default(),
             mark: QueueMark::default(),
-            stored: Stored { end: start, segment: start, ..Stored::default() },
+            stored: StoredEnd { end: start, segment: start, ..StoredEnd::default() },
             tail: VecDeque::new(),
             spilled: 0,
             applied: JournalPosition::default(),
@@ -202,7 +202,7 @@ impl LogState {
             version: 0,
             checked: BTreeMap::new(),
             hints: Vec::new(),
-            cleaned: super::compact::Cleaned::default(),
+            cleaned: super::compact::CleanerProgress::default(),
             set_aside_until_ms: i64::MIN,
             cuts: 0,
             deletions_forgotten_to: i64::MIN,
@@ -227,8 +227,8 @@ impl LogState {
     }
 
     /// How the log stands, for the journal.
-    pub(crate) fn definition(&self, key: PartitionKey, log_start: i64) -> Definition {
-        Definition {
+    pub(crate) fn definition(&self, key: PartitionKey, log_start: i64) -> PartitionDefinition {
+        PartitionDefinition {
             key,
             log_start,
             end_offset: self.end,

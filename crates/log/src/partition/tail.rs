@@ -9,12 +9,12 @@ use bytes::Bytes;
 use chronik_base::{Capacity, ErrorCode};
 
 use super::state::TailBatch;
-use super::{LogState, PartitionLog, Stored};
+use super::{LogState, PartitionLog, StoredEnd};
 use crate::counters::{count, uncount};
 use crate::disk::{OpenMode, flush};
-use crate::entry::{ENTRY_HEADER, JournalPosition, Kind};
+use crate::entry::{ENTRY_HEADER, JournalEntryKind, JournalPosition};
 use crate::index::{ENTRY_SIZE, IndexCursor};
-use crate::queue::{AppendGroup, NONE, Part};
+use crate::queue::{AppendGroup, NONE, PartitionShare};
 use crate::segment::Sealed;
 use crate::sync::Lock;
 
@@ -23,7 +23,7 @@ const PIECE_BYTES: Capacity<u64> = Capacity::new(256 << 10, 300);
 
 /// What a spill changes in the state.
 struct Spilled {
-    stored: Stored,
+    stored: StoredEnd,
     sealed: Vec<Sealed>,
     touched: Vec<i64>,
 }
@@ -33,7 +33,7 @@ impl PartitionLog {
     /// entries ends in the journal file. Gives the bytes of memory that it takes.
     pub(crate) fn keep_tail(
         self: &Arc<Self>,
-        part: &Part<Self>,
+        part: &PartitionShare<Self>,
         group: &AppendGroup<Self>,
         ends: &[u64],
     ) -> u64 {
@@ -47,7 +47,7 @@ impl PartitionLog {
             let Some(entry) = group.entries.get(next as usize) else { break };
             next = entry.next;
             let bytes = match entry.kind {
-                Kind::Batch | Kind::BatchRoll => {
+                JournalEntryKind::Batch | JournalEntryKind::BatchRoll => {
                     let start = entry.start as usize + ENTRY_HEADER;
                     let end = entry.start as usize + entry.length as usize;
                     match group.chunks.get(entry.chunk as usize) {
@@ -55,7 +55,7 @@ impl PartitionLog {
                         None => continue,
                     }
                 }
-                Kind::Marker | Kind::MarkerRoll => {
+                JournalEntryKind::Marker | JournalEntryKind::MarkerRoll => {
                     state.note_dirty_segment(entry.segment);
                     Bytes::new()
                 }
@@ -122,7 +122,7 @@ impl PartitionLog {
                 return Ok(());
             }
             let batches: Vec<TailBatch> = state.tail.iter().skip(state.spilled).cloned().collect();
-            let stored = Stored { applied: state.applied, ..state.stored };
+            let stored = StoredEnd { applied: state.applied, ..state.stored };
             (batches, stored, state.options.index_interval_bytes)
         };
         let spilled = self.write_batches(&batches, stored, interval)?;
@@ -140,7 +140,12 @@ impl PartitionLog {
     }
 
     /// Writes batches, in order, to their places in the segments, and what the indexes get of them.
-    fn write_batches(&self, batches: &[TailBatch], mut stored: Stored, interval: u64) -> io::Result<Spilled> {
+    fn write_batches(
+        &self,
+        batches: &[TailBatch],
+        mut stored: StoredEnd,
+        interval: u64,
+    ) -> io::Result<Spilled> {
         let mut sealed = Vec::new();
         let mut touched = Vec::new();
         let mut index = Vec::new();
@@ -195,7 +200,7 @@ impl PartitionLog {
 
     /// Ends the segment that is stored last; the next batch begins another. False if a batch came in between.
     /// The caller holds the I/O lock.
-    pub(crate) fn seal_stored(self: &Arc<Self>, mut stored: Stored) -> io::Result<bool> {
+    pub(crate) fn seal_stored(self: &Arc<Self>, mut stored: StoredEnd) -> io::Result<bool> {
         let (segment, from) = (stored.segment, stored.index.count);
         if stored.reindex {
             // Whoever needs it makes it again.
@@ -213,7 +218,7 @@ impl PartitionLog {
         }
         let max_timestamp = (!stored.reindex).then_some(stored.index.max_timestamp);
         state.sealed.push(Sealed { base: segment, size: stored.position, max_timestamp });
-        state.stored = Stored {
+        state.stored = StoredEnd {
             end: stored.end,
             segment: stored.end,
             position: 0,
@@ -332,7 +337,7 @@ mod tests {
 
     use super::*;
     use crate::manager::tests::a_log;
-    use crate::queue::Entry;
+    use crate::queue::QueuedEntry;
 
     /// The writer gives each log its share of a group, and meanwhile another thread moves it on.
     #[test]
@@ -343,11 +348,11 @@ mod tests {
         let batch = batch.finish().unwrap();
         let mut group = AppendGroup::default();
         group.chunks.push([&[0; ENTRY_HEADER][..], &batch[..]].concat().into());
-        group.entries.push(Entry {
+        group.entries.push(QueuedEntry {
             chunk: 0,
             start: 0,
             length: (ENTRY_HEADER + batch.len()) as u32,
-            kind: Kind::Batch,
+            kind: JournalEntryKind::Batch,
             next: NONE,
             base_offset: 0,
             last_offset: 0,
@@ -356,7 +361,7 @@ mod tests {
             size: batch.len() as u32,
             max_timestamp: 1,
         });
-        let part = Part { partition: log.clone(), end: 1, first: 0, last: 0 };
+        let part = PartitionShare { partition: log.clone(), end: 1, first: 0, last: 0 };
         let unspilled = || log.shared.counters.unspilled.load(Ordering::Relaxed);
         assert_eq!(log.keep_tail(&part, &group, &[1]), unspilled());
         log.spill().unwrap();

@@ -10,7 +10,7 @@ use super::{Appended, LogState, PartitionLog};
 use crate::error::AppendError;
 use crate::options::TimestampType;
 use crate::producers::guards::VerificationGuard;
-use crate::producers::transactions::MarkerOf;
+use crate::producers::transactions::MarkerRequest;
 
 impl PartitionLog {
     /// First offset of the earliest transaction that is open, or whose marker is not below the high
@@ -88,7 +88,7 @@ impl PartitionLog {
     ) -> Result<Option<Appended>, AppendError> {
         let mut state = self.lock();
         state.usable()?;
-        let of = MarkerOf { producer_id, producer_epoch, coordinator_epoch, transaction_version };
+        let of = MarkerRequest { producer_id, producer_epoch, coordinator_epoch, transaction_version };
         if !state.producers.check_marker(&of)? {
             return Ok(None);
         }

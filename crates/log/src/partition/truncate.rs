@@ -4,14 +4,14 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::state::Cutting;
-use super::{LogState, PartitionLog, Stored};
+use super::state::PendingTruncation;
+use super::{LogState, PartitionLog, StoredEnd};
 use crate::counters::uncount;
 use crate::disk::OpenMode;
-use crate::entry::Cut;
+use crate::entry::TruncationPoint;
 use crate::error::{AppendError, LogError};
 use crate::index::IndexCursor;
-use crate::queue::Item;
+use crate::queue::QueueItem;
 use crate::segment::Scanner;
 use crate::sync::Lock;
 
@@ -49,16 +49,16 @@ impl PartitionLog {
                     state.epochs.truncate(end);
                     return Ok(());
                 }
-                None => Cutting::BackTo(end),
-                Some(Cutting::BackTo(begun)) => Cutting::BackTo(begun.min(end)),
-                Some(anew @ Cutting::Anew { .. }) => anew,
+                None => PendingTruncation::BackTo(end),
+                Some(PendingTruncation::BackTo(begun)) => PendingTruncation::BackTo(begun.min(end)),
+                Some(anew @ PendingTruncation::Anew { .. }) => anew,
             };
             state.cutting = Some(cutting);
             (cutting, is_begun)
         };
         match cutting {
-            Cutting::BackTo(end) => self.truncate(end, is_urgent && !is_begun)?,
-            Cutting::Anew { offset, .. } => self.begin_anew(offset)?,
+            PendingTruncation::BackTo(end) => self.truncate(end, is_urgent && !is_begun)?,
+            PendingTruncation::Anew { offset, .. } => self.begin_anew(offset)?,
         }
         self.lock().cutting = None;
         Ok(())
@@ -85,7 +85,7 @@ impl PartitionLog {
         let cut = self.find_cut(end)?;
         let leaves_segment = {
             let mut state = self.lock();
-            self.queue(&mut state, &Item::Truncate(cut))?;
+            self.queue(&mut state, &QueueItem::Truncate(cut))?;
             may_leave_segment && state.is_in_memory_alone(cut)
         };
         // Files go only once the journal says so for good: else a power loss could leave a log that misses
@@ -124,7 +124,7 @@ impl PartitionLog {
     }
 
     /// Where the log has to be cut so that nothing at `end` or above is left. All of it is written.
-    fn find_cut(&self, end: i64) -> Result<Cut, LogError> {
+    fn find_cut(&self, end: i64) -> Result<TruncationPoint, LogError> {
         self.ensure_listed_locked()?;
         let segments = {
             let state = self.lock();
@@ -132,13 +132,17 @@ impl PartitionLog {
                 // An earlier cut went so far, and what had to follow failed. The last batches may be in memory
                 // alone, so the next one goes behind them, and not where the files end.
                 let active = state.active;
-                return Ok(Cut { end: state.end, segment: active.segment, position: active.position });
+                return Ok(TruncationPoint {
+                    end: state.end,
+                    segment: active.segment,
+                    position: active.position,
+                });
             }
             let in_memory = state.tail.front().is_some_and(|first| first.base_offset <= end);
             let found = state.tail.iter().find(|b| b.last_offset >= end);
             if let Some(batch) = found.filter(|_| in_memory) {
                 let (segment, position) = (batch.segment, batch.position);
-                return Ok(Cut { end: end.min(batch.base_offset), segment, position });
+                return Ok(TruncationPoint { end: end.min(batch.base_offset), segment, position });
             }
             let mut segments: Vec<(i64, u64)> = state.sealed.iter().map(|s| (s.base, s.size)).collect();
             segments.push((state.stored.segment, state.stored.position));
@@ -146,7 +150,7 @@ impl PartitionLog {
         };
         let after = segments.partition_point(|(base, _)| *base <= end);
         let Some((base, size)) = segments.get(after.saturating_sub(1)).copied() else {
-            return Ok(Cut { end, segment: end, position: 0 });
+            return Ok(TruncationPoint { end, segment: end, position: 0 });
         };
         let path = self.segment_path(base);
         if size > 0 {
@@ -156,19 +160,19 @@ impl PartitionLog {
                 scanner.next_header().map_err(|f| self.damage(f.into_error(&path)))?
             {
                 if header.last_offset() >= end {
-                    return Ok(Cut { end: end.min(header.base_offset), segment: base, position });
+                    return Ok(TruncationPoint { end: end.min(header.base_offset), segment: base, position });
                 }
             }
         }
         // The end falls into a gap that compaction left, behind the segment's last batch.
-        Ok(Cut { end, segment: base, position: size })
+        Ok(TruncationPoint { end, segment: base, position: size })
     }
 
     /// Takes what lies behind a cut out of the log. Gives the segments whose files no longer belong to it.
     /// The caller holds the I/O lock, or is the only one there, and calls [`PartitionLog::reindex`]
     /// afterwards: in a replay the segment may not be what it was at the time of the cut before the replay is
     /// through.
-    pub(crate) fn cut_at(&self, cut: Cut) -> Result<Vec<i64>, LogError> {
+    pub(crate) fn cut_at(&self, cut: TruncationPoint) -> Result<Vec<i64>, LogError> {
         let freed = {
             let mut state = self.lock();
             let freed = state.cut_tail(cut.end);
@@ -201,7 +205,7 @@ impl PartitionLog {
         state.files_cut = true;
         state.settled_segment = state.settled_segment.min(cut.segment);
         state.sealed = sealed;
-        state.stored = Stored {
+        state.stored = StoredEnd {
             end: cut.end,
             segment: cut.segment,
             position: cut.position,
@@ -254,7 +258,7 @@ struct Freed {
 impl LogState {
     /// Whether only memory and the journal have what goes with a cut, and nothing of that began a segment, whose name
     /// the next one could get.
-    fn is_in_memory_alone(&self, cut: Cut) -> bool {
+    fn is_in_memory_alone(&self, cut: TruncationPoint) -> bool {
         let mut gone = self.tail.iter().rev().take_while(|batch| batch.base_offset >= cut.end);
         // A batch that went straight to its segment has no bytes here.
         cut.position > 0
@@ -307,7 +311,7 @@ mod tests {
         manager.checkpoint().unwrap();
         (0..5).for_each(|_| append());
         assert!(log.shared.housekeeper().unwrap().write_and_wait());
-        log.lock().cutting = Some(Cutting::BackTo(8));
+        log.lock().cutting = Some(PendingTruncation::BackTo(8));
         log.truncate_to(8).unwrap();
         append();
         manager.checkpoint().unwrap();

@@ -38,12 +38,12 @@ impl AbortedFile {
 
 /// See the module's description. Everything is in the order of the markers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct AbortedTransactions {
+pub(crate) struct AbortedIndex {
     pub(crate) files: Vec<AbortedFile>,
     pub(crate) recent: VecDeque<Aborted>,
 }
 
-impl AbortedTransactions {
+impl AbortedIndex {
     pub(crate) fn is_empty(&self) -> bool {
         self.files.is_empty() && self.recent.is_empty()
     }
@@ -55,7 +55,7 @@ impl AbortedTransactions {
         }
     }
 
-    /// The log begins at `start` now. Files are left to [`AbortedTransactions::take_old_files`].
+    /// The log begins at `start` now. Files are left to [`AbortedIndex::take_old_files`].
     pub(super) fn advance_start(&mut self, start: i64) {
         while self.recent.front().is_some_and(|aborted| aborted.marker < start) {
             self.recent.pop_front();
@@ -90,7 +90,7 @@ impl AbortedTransactions {
         self.recent.iter().take(over).take_while(|aborted| aborted.marker < settled).copied().collect()
     }
 
-    /// Those that [`AbortedTransactions::too_many`] gave are in a file now.
+    /// Those that [`AbortedIndex::too_many`] gave are in a file now.
     pub(crate) fn moved(&mut self, file: AbortedFile) {
         self.advance_start(file.last_marker + 1);
         self.files.push(file);

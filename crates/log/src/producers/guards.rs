@@ -41,7 +41,7 @@ impl VerificationGuard {
 
 /// A question to a coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Verification {
+struct PendingVerification {
     guard: VerificationGuard,
     /// Batches that were given the guard and that the coordinator has not rejected.
     batches: u64,
@@ -57,7 +57,7 @@ struct Verification {
 /// verifications of other epochs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Guards {
-    by_producer: BTreeMap<(i64, i16), Verification>,
+    by_producer: BTreeMap<(i64, i16), PendingVerification>,
     /// Old ones are looked for when there are so many.
     sweep_at: usize,
 }
@@ -82,7 +82,7 @@ impl Guards {
             self.sweep_at = 2 * self.by_producer.len();
         }
         let guard = VerificationGuard(NEXT.fetch_add(1, Ordering::Relaxed));
-        let begun = Verification { guard, batches: 1, lowest_sequence, begun_ms: now_ms };
+        let begun = PendingVerification { guard, batches: 1, lowest_sequence, begun_ms: now_ms };
         self.by_producer.insert((producer_id, epoch), begun);
         guard
     }

@@ -8,7 +8,7 @@
 
 use chronik_records::BatchHeader;
 
-use super::{Producer, Producers, SequenceError};
+use super::{PartitionProducers, ProducerEntry, SequenceError};
 
 /// Idle producers that a partition remembers.
 const REMEMBERED: usize = 32;
@@ -17,7 +17,7 @@ const REMEMBERED: usize = 32;
 /// will do, at a node that leads since `led.0`, from offset `led.1` on, where it comes ahead of others of its
 /// producer.
 pub(crate) fn comes_ahead(
-    producers: &Producers,
+    producers: &PartitionProducers,
     batch: &BatchHeader,
     led: (i64, i64),
     now_ms: i64,
@@ -29,8 +29,8 @@ pub(crate) fn comes_ahead(
 
 /// Forgets producers that sent nothing for `expire_ms`, but for the last [`REMEMBERED`], of which it keeps
 /// the last batch. One with an open transaction is not idle.
-pub(crate) fn forget_producers(producers: &mut Producers, now_ms: i64, expire_ms: i64) {
-    let is_idle = |known: &Producer| known.is_expired(now_ms, expire_ms);
+pub(crate) fn forget_producers(producers: &mut PartitionProducers, now_ms: i64, expire_ms: i64) {
+    let is_idle = |known: &ProducerEntry| known.is_expired(now_ms, expire_ms);
     let idle = producers.by_id.iter().filter(|(_, known)| is_idle(known));
     let mut idle: Vec<i64> = idle.map(|(_, known)| now_ms.saturating_sub(known.last_append_ms)).collect();
     idle.sort_unstable();
@@ -53,11 +53,13 @@ mod tests {
 
     #[test]
     fn the_last_idle_producers_are_remembered() {
-        let mut producers = Producers::default();
+        let mut producers = PartitionProducers::default();
         for id in 0..100 {
-            producers.insert(id, Producer::new(0, id, Vec::new()));
+            producers.insert(id, ProducerEntry::new(0, id, Vec::new()));
         }
-        let ids = |producers: &Producers| producers.infos().iter().map(|p| p.producer_id).collect::<Vec<_>>();
+        let ids = |producers: &PartitionProducers| {
+            producers.infos().iter().map(|p| p.producer_id).collect::<Vec<_>>()
+        };
         // 50 of them are not idle.
         forget_producers(&mut producers, 149, 99);
         assert_eq!(ids(&producers), (18..100).collect::<Vec<_>>());
@@ -65,7 +67,7 @@ mod tests {
         assert_eq!(ids(&producers), (68..100).collect::<Vec<_>>());
         // As after a start that had nothing but the segments to learn from.
         for id in 0..100 {
-            producers.insert(id, Producer::new(0, 500, Vec::new()));
+            producers.insert(id, ProducerEntry::new(0, 500, Vec::new()));
         }
         forget_producers(&mut producers, 1_000, 99);
         assert_eq!(ids(&producers), []);

@@ -15,7 +15,7 @@ use chronik_base::ErrorCode;
 use chronik_records::BatchHeader;
 
 use table::ProducerTable;
-use transactions::{Extent, Transactions};
+use transactions::{PartitionTransactions, TransactionRange};
 
 /// A producer as the log knows it, for DescribeProducers (KIP-664).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -145,7 +145,7 @@ const REFUSED_MAX: usize = 4096;
 /// after it have the same fate: were they told that they are out of order, a producer would begin a new
 /// epoch, and send again under it what may already be in the log under the old one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Refused {
+struct RejectedBatch {
     first_sequence: i32,
     /// The last sequence of the last one that was refused.
     last_sequence: i32,
@@ -164,7 +164,7 @@ pub(crate) struct BatchMark {
 
 /// One producer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Producer {
+pub(crate) struct ProducerEntry {
     pub(crate) epoch: i16,
     pub(crate) last_append_ms: i64,
     /// Its last batches, the newest last; all of this epoch. May be empty where all were taken back.
@@ -174,12 +174,12 @@ pub(crate) struct Producer {
     run_first: i32,
     /// Its epoch began with a marker, and `batches` has all that it sent in it: sequence 0 comes first.
     pub(crate) from_zero: bool,
-    pub(crate) transaction: Option<Extent>,
+    pub(crate) transaction: Option<TransactionRange>,
     /// Epoch of the coordinator that wrote the last marker; -1 without one.
     pub(crate) coordinator_epoch: i32,
 }
 
-impl Producer {
+impl ProducerEntry {
     pub(crate) fn new(epoch: i16, last_append_ms: i64, batches: Vec<BatchMark>) -> Self {
         let run_first = batches.first().map_or(0, |oldest| oldest.first_sequence);
         Self {
@@ -212,20 +212,20 @@ impl Producer {
 
 /// What in a log tells how a producer goes on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LastWord {
+pub(crate) enum ProducerAnchor {
     /// Its last batch, by the offset of the last record.
     Batch(i64),
     /// The marker that began this epoch.
     Marker(i16),
 }
 
-impl LastWord {
+impl ProducerAnchor {
     /// Whether the batch holds the last sequence or the epoch of its producer. `words` are ordered by producer id.
     pub(crate) fn is_in(words: &[(i64, Self)], header: &BatchHeader) -> bool {
         let found = words.binary_search_by_key(&header.producer_id, |(id, _)| *id);
         match found.ok().and_then(|at| words.get(at)) {
-            Some((_, LastWord::Batch(last))) => header.last_offset() == *last,
-            Some((_, LastWord::Marker(epoch))) => {
+            Some((_, ProducerAnchor::Batch(last))) => header.last_offset() == *last,
+            Some((_, ProducerAnchor::Marker(epoch))) => {
                 header.attributes.is_control() && header.producer_epoch == *epoch
             }
             None => false,
@@ -235,28 +235,28 @@ impl LastWord {
 
 /// What to do with a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum SequenceVerdict {
     Append,
     Duplicate { base_offset: i64, last_offset: i64 },
 }
 
 /// The producers of one log.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Producers {
+pub(crate) struct PartitionProducers {
     by_id: ProducerTable,
     /// By producer id and epoch: the epoch of a refused batch is unverified, and must not affect other epochs.
     /// Not persisted: after a restart the connections that it is about are gone.
-    refused: BTreeMap<(i64, i16), Refused>,
-    pub(crate) transactions: Transactions,
+    refused: BTreeMap<(i64, i16), RejectedBatch>,
+    pub(crate) transactions: PartitionTransactions,
 }
 
-impl Refused {
+impl RejectedBatch {
     fn error(&self, producer_id: i64, expected: i32, found: i32) -> SequenceError {
         SequenceError::AfterRefused { producer_id, expected, found, refused: self.code }
     }
 }
 
-impl Producers {
+impl PartitionProducers {
     /// The number of producer ids.
     pub(crate) fn len(&self) -> usize {
         self.by_id.len()
@@ -272,7 +272,7 @@ impl Producers {
     }
 
     #[cfg(test)]
-    pub(crate) fn insert(&mut self, id: i64, producer: Producer) {
+    pub(crate) fn insert(&mut self, id: i64, producer: ProducerEntry) {
         *self.by_id.get_or_insert(id, || producer.clone()) = producer.clone();
     }
 
@@ -283,9 +283,9 @@ impl Producers {
         batch: &BatchHeader,
         now_ms: i64,
         expire_ms: i64,
-    ) -> Result<Verdict, SequenceError> {
+    ) -> Result<SequenceVerdict, SequenceError> {
         if !batch.has_producer_id() {
-            return Ok(Verdict::Append);
+            return Ok(SequenceVerdict::Append);
         }
         let refused = self.refused.get(&(batch.producer_id, batch.producer_epoch));
         let refused = refused.filter(|refused| now_ms.saturating_sub(refused.at_ms) <= REFUSED_FOR_MS);
@@ -294,7 +294,7 @@ impl Producers {
             Some(refused) if batch.base_sequence > refused.first_sequence => {
                 Err(refused.error(batch.producer_id, refused.first_sequence, batch.base_sequence))
             }
-            _ => Ok(Verdict::Append),
+            _ => Ok(SequenceVerdict::Append),
         };
         let Some(known) = self.by_id.get(batch.producer_id) else { return any() };
         if batch.producer_epoch < known.epoch {
@@ -305,10 +305,10 @@ impl Producers {
             });
         }
         if batch.base_sequence < 0 {
-            return Ok(Verdict::Append);
+            return Ok(SequenceVerdict::Append);
         }
         let fits = |expected: i32| match refused {
-            _ if batch.base_sequence == expected => Ok(Verdict::Append),
+            _ if batch.base_sequence == expected => Ok(SequenceVerdict::Append),
             // What was refused may be in the log already, from before the leader changed: then what follows
             // it is missing.
             Some(refused) if batch.base_sequence > expected => {
@@ -334,12 +334,12 @@ impl Producers {
         let same =
             |b: &&BatchMark| b.first_sequence == batch.base_sequence && b.last_sequence == last_sequence;
         if let Some(b) = known.batches.iter().rev().take(REMEMBERED).find(same) {
-            return Ok(Verdict::Duplicate { base_offset: b.base_offset, last_offset: b.last_offset });
+            return Ok(SequenceVerdict::Duplicate { base_offset: b.base_offset, last_offset: b.last_offset });
         }
         match known.batches.last() {
             None if known.from_zero => fits(0),
             None => any(),
-            Some(_) if known.is_expired(now_ms, expire_ms) => Ok(Verdict::Append),
+            Some(_) if known.is_expired(now_ms, expire_ms) => Ok(SequenceVerdict::Append),
             Some(last) => fits(last.last_sequence.checked_add(1).unwrap_or(0)),
         }
     }
@@ -352,11 +352,14 @@ impl Producers {
         &self,
         batch: &BatchHeader,
         committed: i64,
-    ) -> Option<Result<Verdict, SequenceError>> {
+    ) -> Option<Result<SequenceVerdict, SequenceError>> {
         let known = self.by_id.get(batch.producer_id).filter(|known| known.epoch == batch.producer_epoch)?;
         let (first, last) = (batch.base_sequence, batch.last_sequence());
         if let Some(b) = known.batches.iter().find(|b| (b.first_sequence, b.last_sequence) == (first, last)) {
-            return Some(Ok(Verdict::Duplicate { base_offset: b.base_offset, last_offset: b.last_offset }));
+            return Some(Ok(SequenceVerdict::Duplicate {
+                base_offset: b.base_offset,
+                last_offset: b.last_offset,
+            }));
         }
         let oldest = known.batches.first()?;
         if !(known.run_first..=last).contains(&first) || last >= oldest.first_sequence {
@@ -419,7 +422,7 @@ impl Producers {
     /// Takes note that a batch was refused with `code`, for a reason that passes.
     pub(crate) fn refuse(&mut self, batch: &BatchHeader, code: ErrorCode, now_ms: i64) {
         if batch.has_producer_id() && batch.base_sequence >= 0 {
-            let refused = Refused {
+            let refused = RejectedBatch {
                 first_sequence: batch.base_sequence,
                 last_sequence: batch.last_sequence(),
                 code,
@@ -430,7 +433,7 @@ impl Producers {
     }
 
     /// Adds to what was refused of the same epoch lately; takes the place of what was refused before that.
-    fn note_refused(&mut self, producer: (i64, i16), mut refused: Refused) {
+    fn note_refused(&mut self, producer: (i64, i16), mut refused: RejectedBatch) {
         if let Some(earlier) = self.refused.get(&producer) {
             if refused.at_ms.saturating_sub(earlier.at_ms) <= REFUSED_FOR_MS {
                 refused.first_sequence = refused.first_sequence.min(earlier.first_sequence);
@@ -442,7 +445,7 @@ impl Producers {
         self.refused.insert(producer, refused);
     }
 
-    /// Notes a batch that was appended. For control batches see [`Producers::note_marker`].
+    /// Notes a batch that was appended. For control batches see [`PartitionProducers::note_marker`].
     pub(crate) fn note(&mut self, batch: &BatchHeader, now_ms: i64) {
         if !batch.has_producer_id() || batch.attributes.is_control() {
             return;
@@ -452,9 +455,9 @@ impl Producers {
             // Everything that was refused is in the log now.
             self.refused.remove(&key);
         }
-        let producer = self
-            .by_id
-            .get_or_insert(batch.producer_id, || Producer::new(batch.producer_epoch, now_ms, Vec::new()));
+        let producer = self.by_id.get_or_insert(batch.producer_id, || {
+            ProducerEntry::new(batch.producer_epoch, now_ms, Vec::new())
+        });
         if producer.epoch != batch.producer_epoch {
             producer.epoch = batch.producer_epoch;
             producer.batches.clear();
@@ -502,7 +505,7 @@ impl Producers {
             .iter()
             .filter_map(|(id, producer)| {
                 let first = producer.batches.iter().find(|b| b.last_offset >= end)?;
-                let refused = Refused {
+                let refused = RejectedBatch {
                     first_sequence: first.first_sequence,
                     last_sequence: producer.batches.last()?.last_sequence,
                     code,
@@ -524,10 +527,10 @@ impl Producers {
     }
 
     /// What below `end` tells of each producer how it goes on, ordered by producer id.
-    pub(crate) fn last_words(&self, end: i64) -> Vec<(i64, LastWord)> {
-        let last = |p: &Producer| match p.batches.iter().rev().find(|b| b.last_offset < end) {
-            Some(last) => Some(LastWord::Batch(last.last_offset)),
-            None => p.from_zero.then_some(LastWord::Marker(p.epoch)),
+    pub(crate) fn last_words(&self, end: i64) -> Vec<(i64, ProducerAnchor)> {
+        let last = |p: &ProducerEntry| match p.batches.iter().rev().find(|b| b.last_offset < end) {
+            Some(last) => Some(ProducerAnchor::Batch(last.last_offset)),
+            None => p.from_zero.then_some(ProducerAnchor::Marker(p.epoch)),
         };
         let mut words: Vec<_> = self.by_id.iter().filter_map(|(id, p)| Some((id, last(&p)?))).collect();
         words.sort_unstable_by_key(|(id, _)| *id);

@@ -8,15 +8,15 @@ use std::borrow::Cow;
 use bytes::{Buf, BufMut};
 
 use super::table::ProducerTable;
-use super::transactions::{Extent, Transactions};
-use super::{BatchMark, Producer, Producers};
+use super::transactions::{PartitionTransactions, TransactionRange};
+use super::{BatchMark, PartitionProducers, ProducerEntry};
 
 /// Stored sizes: a producer without its batches, one of its batches, and its transactional state.
 const PRODUCER_BYTES: usize = 19;
 const BATCH_BYTES: usize = 24;
 const TRANSACTIONAL_BYTES: usize = 29;
 /// How the absence of an open transaction is stored.
-const NOT_OPEN: Extent = Extent { first: -1, last: -1 };
+const NOT_OPEN: TransactionRange = TransactionRange { first: -1, last: -1 };
 
 /// Producers, ordered by id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -59,7 +59,7 @@ fn take_row<const N: usize>(bytes: &mut &[u8], previous: &mut [i64; N]) -> Optio
 
 impl ProducerSnapshot {
     /// The producers must be ordered by id.
-    pub(crate) fn new<'a>(all: impl Iterator<Item = (i64, Cow<'a, Producer>)>) -> Self {
+    pub(crate) fn new<'a>(all: impl Iterator<Item = (i64, Cow<'a, ProducerEntry>)>) -> Self {
         // Enough for producers with one batch, so that the buffer rarely has to be copied.
         let rows = Vec::with_capacity(all.size_hint().1.unwrap_or(0) * 16);
         let mut new = Self { rows, ..Self::default() };
@@ -81,7 +81,7 @@ impl ProducerSnapshot {
         new
     }
 
-    fn iter(&self) -> impl Iterator<Item = (i64, Producer)> {
+    fn iter(&self) -> impl Iterator<Item = (i64, ProducerEntry)> {
         let (mut rest, mut previous, mut previous_batch) = (&self.rows[..], [0; 8], [0; 4]);
         std::iter::from_fn(move || {
             let [id, epoch, last_append_ms, coordinator_epoch, from_zero, first, last, count] =
@@ -92,11 +92,11 @@ impl ProducerSnapshot {
                 let (first_sequence, last_sequence) = (first as i32, last as i32);
                 batches.push(BatchMark { first_sequence, last_sequence, base_offset, last_offset });
             }
-            let producer = Producer {
-                transaction: (first >= 0).then_some(Extent { first, last }),
+            let producer = ProducerEntry {
+                transaction: (first >= 0).then_some(TransactionRange { first, last }),
                 coordinator_epoch: coordinator_epoch as i32,
                 from_zero: from_zero != 0,
-                ..Producer::new(epoch as i16, last_append_ms, batches)
+                ..ProducerEntry::new(epoch as i16, last_append_ms, batches)
             };
             Some((id, producer))
         })
@@ -161,7 +161,7 @@ impl ProducerSnapshot {
 fn read_producer(
     bytes: &mut &[u8],
     transactional: &mut &[u8],
-) -> Result<(i64, Producer), bytes::TryGetError> {
+) -> Result<(i64, ProducerEntry), bytes::TryGetError> {
     let (id, epoch, last_append_ms) =
         (bytes.try_get_i64_le()?, bytes.try_get_i16_le()?, bytes.try_get_i64_le()?);
     let mut batches = Vec::new();
@@ -173,10 +173,13 @@ fn read_producer(
             last_offset: bytes.try_get_i64_le()?,
         });
     }
-    let mut producer = Producer::new(epoch, last_append_ms, batches);
+    let mut producer = ProducerEntry::new(epoch, last_append_ms, batches);
     if let Some(rest) = transactional.strip_prefix(&id.to_le_bytes()) {
         *transactional = rest;
-        let open = Extent { first: transactional.try_get_i64_le()?, last: transactional.try_get_i64_le()? };
+        let open = TransactionRange {
+            first: transactional.try_get_i64_le()?,
+            last: transactional.try_get_i64_le()?,
+        };
         producer.transaction = (open.first >= 0).then_some(open);
         producer.coordinator_epoch = transactional.try_get_i32_le()?;
         producer.from_zero = transactional.try_get_u8()? != 0;
@@ -184,9 +187,9 @@ fn read_producer(
     Ok((id, producer))
 }
 
-impl Producers {
+impl PartitionProducers {
     /// The state that a checkpoint stored.
-    pub(crate) fn restore(snapshot: &ProducerSnapshot, transactions: Transactions) -> Self {
+    pub(crate) fn restore(snapshot: &ProducerSnapshot, transactions: PartitionTransactions) -> Self {
         let mut by_id = ProducerTable::default();
         for (id, producer) in snapshot.iter() {
             by_id.get_or_insert(id, || producer);
@@ -197,7 +200,7 @@ impl Producers {
     }
 
     /// The producers and their transactions as they were when the log ended at `end`.
-    pub(crate) fn as_of(&self, end: i64) -> (ProducerSnapshot, Transactions) {
+    pub(crate) fn as_of(&self, end: i64) -> (ProducerSnapshot, PartitionTransactions) {
         // Only the producers that a truncation to `end` can change are copied.
         let mut then = Self { transactions: self.transactions.without_guards(), ..Self::default() };
         let ended_later = self.transactions.ended().iter().filter(|ended| ended.marker >= end);
@@ -226,7 +229,7 @@ mod tests {
 
     use super::*;
 
-    fn producer() -> impl Strategy<Value = Producer> {
+    fn producer() -> impl Strategy<Value = ProducerEntry> {
         let batch = any::<(i32, i32, i64, i64)>().prop_map(
             |(first_sequence, last_sequence, base_offset, last_offset)| BatchMark {
                 first_sequence,
@@ -240,8 +243,13 @@ mod tests {
         (any::<(i16, i64)>(), prop::collection::vec(batch, 0..3), transactional).prop_map(
             |((epoch, time), batches, transactional)| {
                 let (open, coordinator_epoch, from_zero) = transactional.unwrap_or((None, -1, false));
-                let transaction = open.map(|(first, last)| Extent { first, last });
-                Producer { transaction, coordinator_epoch, from_zero, ..Producer::new(epoch, time, batches) }
+                let transaction = open.map(|(first, last)| TransactionRange { first, last });
+                ProducerEntry {
+                    transaction,
+                    coordinator_epoch,
+                    from_zero,
+                    ..ProducerEntry::new(epoch, time, batches)
+                }
             },
         )
     }
@@ -265,7 +273,7 @@ mod tests {
     fn a_producer_with_one_batch_takes_about_twelve_bytes() {
         let producer = |id| {
             let batch = BatchMark { first_sequence: 0, last_sequence: 0, base_offset: id, last_offset: id };
-            (id, Cow::Owned(Producer::new(0, 1_700_000_000_000 + id, vec![batch])))
+            (id, Cow::Owned(ProducerEntry::new(0, 1_700_000_000_000 + id, vec![batch])))
         };
         assert_eq!(ProducerSnapshot::new((0..1_000).map(producer)).rows.len() / 1_000, 12);
     }

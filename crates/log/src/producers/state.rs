@@ -4,15 +4,15 @@ use chronik_records::{BatchHeader, EndTransaction};
 
 use super::guards::VerificationGuard;
 use super::idle::comes_ahead;
-use super::transactions::{MarkerOf, TransactionError};
-use super::{LastWord, Producers, SequenceError, Verdict};
+use super::transactions::{MarkerRequest, TransactionError};
+use super::{PartitionProducers, ProducerAnchor, SequenceError, SequenceVerdict};
 
 /// `producer.id.expiration.ms`, as Kafka has it by default.
 const EXPIRE_MS: i64 = 86_400_000;
 
 /// The producers of a log, and their transactions.
 #[derive(Clone, Debug, Default)]
-pub struct ProducerState(Producers);
+pub struct ProducerState(PartitionProducers);
 
 /// A batch as its log has it, with what it says if it is a marker.
 pub type Noted = (BatchHeader, Option<EndTransaction>);
@@ -32,8 +32,8 @@ impl ProducerState {
         now_ms: i64,
     ) -> Result<Option<i64>, TransactionError> {
         match self.0.judge(batch, led, high_watermark, now_ms, EXPIRE_MS)? {
-            Verdict::Duplicate { last_offset, .. } => Ok(Some(last_offset)),
-            Verdict::Append => self.0.check_transaction(batch, guard).map(|()| None),
+            SequenceVerdict::Duplicate { last_offset, .. } => Ok(Some(last_offset)),
+            SequenceVerdict::Append => self.0.check_transaction(batch, guard).map(|()| None),
         }
     }
 
@@ -64,7 +64,12 @@ impl ProducerState {
         transaction_version: i16,
     ) -> Result<bool, TransactionError> {
         let (producer_id, producer_epoch) = (marker.producer_id, marker.producer_epoch);
-        self.0.check_marker(&MarkerOf { producer_id, producer_epoch, coordinator_epoch, transaction_version })
+        self.0.check_marker(&MarkerRequest {
+            producer_id,
+            producer_epoch,
+            coordinator_epoch,
+            transaction_version,
+        })
     }
 
     /// The log has a further batch.
@@ -102,14 +107,14 @@ impl ProducerState {
     /// As a process finds it that starts with a checkpoint made when the log ended at `end`.
     pub fn restored(&self, end: i64) -> Self {
         let (producers, transactions) = self.0.as_of(end);
-        Self(Producers::restore(&producers, transactions))
+        Self(PartitionProducers::restore(&producers, transactions))
     }
 
     /// Whether compaction that goes up to `end` keeps a batch of which no record is left: it is the one that
     /// tells how its producer goes on.
     pub fn kept_empty(&self, end: i64) -> impl Fn(&BatchHeader) -> bool + use<> {
         let words = self.0.last_words(end);
-        move |header| LastWord::is_in(&words, header)
+        move |header| ProducerAnchor::is_in(&words, header)
     }
 
     /// Compaction has met only the markers of these aborted transactions: nobody has to know of them any more.
@@ -131,7 +136,7 @@ impl ProducerState {
     }
 }
 
-impl Producers {
+impl PartitionProducers {
     /// What to do with a client's batch. `led` is since when this node leads, and from which offset on: what
     /// was sent to the leader before may come late.
     pub(crate) fn judge(
@@ -141,11 +146,11 @@ impl Producers {
         high_watermark: i64,
         now_ms: i64,
         expire_ms: i64,
-    ) -> Result<Verdict, SequenceError> {
+    ) -> Result<SequenceVerdict, SequenceError> {
         match (self.check(header, now_ms, expire_ms), led) {
-            (Ok(Verdict::Append), Some(led)) => {
+            (Ok(SequenceVerdict::Append), Some(led)) => {
                 self.check_begin(header, led.0, now_ms)?;
-                comes_ahead(self, header, led, now_ms).map_or(Ok(Verdict::Append), Err)
+                comes_ahead(self, header, led, now_ms).map_or(Ok(SequenceVerdict::Append), Err)
             }
             (Err(error @ SequenceError::OutOfOrder { .. }), Some((since_ms, led_from)))
                 if Self::is_young(since_ms, now_ms) =>

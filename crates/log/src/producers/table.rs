@@ -8,7 +8,7 @@ use std::hash::{BuildHasher, RandomState};
 
 use chronik_base::Capacity;
 
-use super::{BatchMark, Producer};
+use super::{BatchMark, ProducerEntry};
 
 /// Up to this many producers are searched linearly, without an index.
 const UNINDEXED: Capacity = Capacity::new(8, 1);
@@ -19,7 +19,7 @@ const FREE: u32 = u32::MAX;
 
 /// A producer with at most one batch and no open transaction.
 #[derive(Clone, Copy, Debug)]
-struct Packed {
+struct PackedProducer {
     last_append_ms: i64,
     /// Of its batch; -1 without one.
     base_offset: i64,
@@ -30,9 +30,9 @@ struct Packed {
     from_zero: bool,
 }
 
-impl Packed {
+impl PackedProducer {
     /// `None` unless all of the producer's state fits.
-    fn new(producer: &Producer) -> Option<Self> {
+    fn new(producer: &ProducerEntry) -> Option<Self> {
         let batch = producer.batches.first();
         if producer.batches.len() > 1
             || producer.transaction.is_some()
@@ -61,69 +61,69 @@ impl Packed {
     }
 
     #[cold]
-    fn unpack(&self) -> Producer {
-        Producer {
+    fn unpack(&self) -> ProducerEntry {
+        ProducerEntry {
             coordinator_epoch: self.coordinator_epoch,
             from_zero: self.from_zero,
-            ..Producer::new(self.epoch, self.last_append_ms, self.batch().as_slice().to_vec())
+            ..ProducerEntry::new(self.epoch, self.last_append_ms, self.batch().as_slice().to_vec())
         }
     }
 }
 
 #[derive(Clone, Debug)]
-enum Stored {
-    Packed(Packed),
-    Full(Box<Producer>),
+enum StoredProducer {
+    Packed(PackedProducer),
+    Full(Box<ProducerEntry>),
 }
 
-impl Stored {
-    fn get(&self) -> Cow<'_, Producer> {
+impl StoredProducer {
+    fn get(&self) -> Cow<'_, ProducerEntry> {
         match self {
-            Stored::Full(producer) => Cow::Borrowed(producer),
-            Stored::Packed(packed) => Cow::Owned(packed.unpack()),
+            StoredProducer::Full(producer) => Cow::Borrowed(producer),
+            StoredProducer::Packed(packed) => Cow::Owned(packed.unpack()),
         }
     }
 
-    fn get_mut(&mut self) -> &mut Producer {
+    fn get_mut(&mut self) -> &mut ProducerEntry {
         loop {
             match self {
-                Stored::Full(producer) => return producer,
-                Stored::Packed(packed) => *self = Stored::Full(Box::new(packed.unpack())),
+                StoredProducer::Full(producer) => return producer,
+                StoredProducer::Packed(packed) => *self = StoredProducer::Full(Box::new(packed.unpack())),
             }
         }
     }
 
     fn pack(&mut self) {
-        if let Stored::Full(producer) = self
-            && let Some(packed) = Packed::new(producer)
+        if let StoredProducer::Full(producer) = self
+            && let Some(packed) = PackedProducer::new(producer)
         {
-            *self = Stored::Packed(packed);
+            *self = StoredProducer::Packed(packed);
         }
     }
 }
 
 /// A list in chunks, of which all but the last are full.
 #[derive(Clone, Debug, Default)]
-struct Entries(Vec<Vec<(i64, Stored)>>);
+struct ChunkedEntries(Vec<Vec<(i64, StoredProducer)>>);
 
-impl Entries {
+impl ChunkedEntries {
     fn len(&self) -> usize {
         self.0.last().map_or(0, |last| (self.0.len() - 1) * CHUNK.get() + last.len())
     }
 
-    fn get(&self, position: usize) -> Option<&(i64, Stored)> {
+    fn get(&self, position: usize) -> Option<&(i64, StoredProducer)> {
         self.0.get(position / CHUNK.get())?.get(position % CHUNK.get())
     }
 
-    fn get_mut(&mut self, position: usize) -> Option<&mut (i64, Stored)> {
+    fn get_mut(&mut self, position: usize) -> Option<&mut (i64, StoredProducer)> {
         self.0.get_mut(position / CHUNK.get())?.get_mut(position % CHUNK.get())
     }
 
-    fn iter(&self) -> impl Iterator<Item = &(i64, Stored)> {
+    fn iter(&self) -> impl Iterator<Item = &(i64, StoredProducer)> {
         self.0.iter().flatten()
     }
 
-    fn push(&mut self, entry: (i64, Stored)) {
+    fn push(&mut self, entry: (i64, StoredProducer)) {
         match self.0.last_mut() {
             Some(last) if last.len() < CHUNK.get() => last.push(entry),
             _ => self.0.push(vec![entry]),
@@ -131,10 +131,10 @@ impl Entries {
     }
 }
 
-/// A map from producer id to [`Producer`] that iterates in insertion order.
+/// A map from producer id to [`ProducerEntry`] that iterates in insertion order.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ProducerTable {
-    entries: Entries,
+    entries: ChunkedEntries,
     /// Positions in `entries`, as a hash table with linear probing. Its length is a power of two, and at least a
     /// quarter of it is free. Empty for up to [`UNINDEXED`] entries.
     index: Vec<u32>,
@@ -151,22 +151,26 @@ impl ProducerTable {
         self.position(id).is_some()
     }
 
-    pub(crate) fn get(&self, id: i64) -> Option<Cow<'_, Producer>> {
+    pub(crate) fn get(&self, id: i64) -> Option<Cow<'_, ProducerEntry>> {
         Some(self.entries.get(self.position(id)?)?.1.get())
     }
 
-    pub(crate) fn get_mut(&mut self, id: i64) -> Option<&mut Producer> {
+    pub(crate) fn get_mut(&mut self, id: i64) -> Option<&mut ProducerEntry> {
         let position = self.position(id)?;
         Some(self.entries.get_mut(position)?.1.get_mut())
     }
 
     #[allow(clippy::indexing_slicing, reason = "the position was just found or filled")]
-    pub(crate) fn get_or_insert(&mut self, id: i64, new: impl FnOnce() -> Producer) -> &mut Producer {
+    pub(crate) fn get_or_insert(
+        &mut self,
+        id: i64,
+        new: impl FnOnce() -> ProducerEntry,
+    ) -> &mut ProducerEntry {
         let position = self.position(id).unwrap_or_else(|| self.push(id, new()));
         self.entries.0[position / CHUNK.get()][position % CHUNK.get()].1.get_mut()
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (i64, Cow<'_, Producer>)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (i64, Cow<'_, ProducerEntry>)> {
         self.entries.iter().map(|(id, stored)| (*id, stored.get()))
     }
 
@@ -175,7 +179,7 @@ impl ProducerTable {
     }
 
     /// Keeps the producers for which `keep` returns true. It may change them.
-    pub(crate) fn retain(&mut self, mut keep: impl FnMut(i64, &mut Producer) -> bool) {
+    pub(crate) fn retain(&mut self, mut keep: impl FnMut(i64, &mut ProducerEntry) -> bool) {
         let before = self.entries.len();
         for (id, mut stored) in std::mem::take(&mut self.entries).0.into_iter().flatten() {
             if keep(id, stored.get_mut()) {
@@ -189,7 +193,7 @@ impl ProducerTable {
     }
 
     /// Changes every producer.
-    pub(crate) fn update_all(&mut self, mut update: impl FnMut(i64, &mut Producer)) {
+    pub(crate) fn update_all(&mut self, mut update: impl FnMut(i64, &mut ProducerEntry)) {
         self.retain(|id, producer| {
             update(id, producer);
             true
@@ -203,13 +207,13 @@ impl ProducerTable {
 
     /// Adds a producer that is not in the table, and returns its position.
     #[cold]
-    fn push(&mut self, id: i64, producer: Producer) -> usize {
+    fn push(&mut self, id: i64, producer: ProducerEntry) -> usize {
         // The previous newcomer has its first batch by now.
         if let Some((_, previous)) = self.entries.0.last_mut().and_then(|last| last.last_mut()) {
             previous.pack();
         }
         let position = self.entries.len();
-        self.entries.push((id, Stored::Full(Box::new(producer))));
+        self.entries.push((id, StoredProducer::Full(Box::new(producer))));
         if self.entries.len() > self.index.len() / 4 * 3 {
             self.rebuild_index();
         } else {
@@ -260,7 +264,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::producers::transactions::Extent;
+    use crate::producers::transactions::TransactionRange;
 
     fn mark(first_sequence: i32, count: i32, base_offset: i64) -> BatchMark {
         let last_sequence = first_sequence.wrapping_add(count - 1) & i32::MAX;
@@ -276,18 +280,18 @@ mod tests {
     fn a_producer_with_one_batch_takes_less_than_50_bytes() {
         let mut table = ProducerTable::default();
         for id in 0..62_500 {
-            table.get_or_insert(id, || Producer::new(0, id, vec![mark(0, 3, 3 * id)]));
+            table.get_or_insert(id, || ProducerEntry::new(0, id, vec![mark(0, 3, 3 * id)]));
         }
-        let unpacked = table.entries.iter().filter(|(_, stored)| matches!(stored, Stored::Full(_)));
+        let unpacked = table.entries.iter().filter(|(_, stored)| matches!(stored, StoredProducer::Full(_)));
         assert_eq!(unpacked.count(), 1);
         let entries: usize = table.entries.0.iter().map(Vec::capacity).sum();
-        let bytes = entries * size_of::<(i64, Stored)>() + size_of_val(&table.index[..]);
+        let bytes = entries * size_of::<(i64, StoredProducer)>() + size_of_val(&table.index[..]);
         assert!(bytes < 50 * table.len(), "{bytes}");
         table.retain(|id, _| id == 7);
         assert_eq!((table.entries.0[0].capacity(), table.index.capacity()), (1, 0));
     }
 
-    fn producer() -> impl Strategy<Value = Producer> {
+    fn producer() -> impl Strategy<Value = ProducerEntry> {
         let batch = (prop_oneof![0..5, i32::MAX - 3..=i32::MAX], 1..6, 0..100i64, 0..2i64);
         let batch = batch.prop_map(|(sequence, count, offset, skew)| {
             let mark = mark(sequence, count, offset);
@@ -295,10 +299,10 @@ mod tests {
         });
         (prop::collection::vec(batch, 0..3), any::<(i16, i64, i32, bool, bool, bool)>()).prop_map(
             |(batches, (epoch, time, coordinator_epoch, from_zero, is_open, has_longer_run))| {
-                let mut producer = Producer::new(epoch, time, batches);
+                let mut producer = ProducerEntry::new(epoch, time, batches);
                 producer.run_first -= i32::from(has_longer_run && !producer.batches.is_empty());
-                producer.transaction = is_open.then_some(Extent { first: 1, last: 2 });
-                Producer { coordinator_epoch, from_zero, ..producer }
+                producer.transaction = is_open.then_some(TransactionRange { first: 1, last: 2 });
+                ProducerEntry { coordinator_epoch, from_zero, ..producer }
             },
         )
     }

@@ -24,14 +24,17 @@ const DAY: i64 = 86_400_000;
 
 #[test]
 fn duplicates_get_their_first_offset() {
-    let mut p = Producers::default();
+    let mut p = PartitionProducers::default();
     for i in 0..12 {
         let b = batch(0, i * 10, 10, 100 + i64::from(i) * 10);
-        assert_eq!(p.check(&b, 0, DAY), Ok(Verdict::Append));
+        assert_eq!(p.check(&b, 0, DAY), Ok(SequenceVerdict::Append));
         p.note(&b, 0);
     }
     let again = batch(0, 70, 10, 0);
-    assert_eq!(p.check(&again, 0, DAY), Ok(Verdict::Duplicate { base_offset: 170, last_offset: 179 }));
+    assert_eq!(
+        p.check(&again, 0, DAY),
+        Ok(SequenceVerdict::Duplicate { base_offset: 170, last_offset: 179 })
+    );
     assert!(matches!(
         p.check(&batch(0, 60, 10, 0), 0, DAY),
         Err(SequenceError::OutOfOrder { expected: 120, .. })
@@ -39,7 +42,7 @@ fn duplicates_get_their_first_offset() {
     // A leader that is new remembers further back.
     assert_eq!(
         p.sent_before(&batch(0, 60, 10, 0), 0),
-        Some(Ok(Verdict::Duplicate { base_offset: 160, last_offset: 169 }))
+        Some(Ok(SequenceVerdict::Duplicate { base_offset: 160, last_offset: 169 }))
     );
     assert_eq!(p.sent_before(&batch(0, 60, 5, 0), 0), None, "no batch that there was");
     assert!(matches!(p.check(&batch(0, 130, 1, 0), 0, DAY), Err(SequenceError::OutOfOrder { .. })));
@@ -47,7 +50,7 @@ fn duplicates_get_their_first_offset() {
 
 #[test]
 fn epochs_rise_and_begin_at_zero() {
-    let mut p = Producers::default();
+    let mut p = PartitionProducers::default();
     p.note(&batch(3, 5, 1, 0), 0);
     assert!(matches!(
         p.check(&batch(2, 6, 1, 1), 0, DAY),
@@ -57,43 +60,43 @@ fn epochs_rise_and_begin_at_zero() {
         p.check(&batch(4, 6, 1, 1), 0, DAY),
         Err(SequenceError::OutOfOrder { expected: 0, .. })
     ));
-    assert_eq!(p.check(&batch(4, 0, 1, 1), 0, DAY), Ok(Verdict::Append));
+    assert_eq!(p.check(&batch(4, 0, 1, 1), 0, DAY), Ok(SequenceVerdict::Append));
 }
 
 #[test]
 fn unknown_and_expired_producers_go_on() {
-    let mut p = Producers::default();
-    assert_eq!(p.check(&batch(0, 99, 1, 0), 0, DAY), Ok(Verdict::Append));
+    let mut p = PartitionProducers::default();
+    assert_eq!(p.check(&batch(0, 99, 1, 0), 0, DAY), Ok(SequenceVerdict::Append));
     p.note(&batch(0, 99, 1, 0), 0);
-    assert_eq!(p.check(&batch(0, 200, 1, 1), DAY + 1, DAY), Ok(Verdict::Append));
+    assert_eq!(p.check(&batch(0, 200, 1, 1), DAY + 1, DAY), Ok(SequenceVerdict::Append));
     p.expire(DAY + 1, DAY);
     assert!(p.infos().is_empty());
 }
 
 #[test]
 fn what_was_taken_back_can_be_sent_again() {
-    let mut p = Producers::default();
+    let mut p = PartitionProducers::default();
     p.note(&batch(0, 0, 5, 0), 0);
     p.note(&batch(0, 5, 5, 5), 0);
     let (snapshot, transactions) = p.as_of(5);
-    assert_eq!(Producers::restore(&snapshot, transactions).infos()[0].last_sequence, 4);
+    assert_eq!(PartitionProducers::restore(&snapshot, transactions).infos()[0].last_sequence, 4);
     p.truncate(5);
-    assert_eq!(p.check(&batch(0, 5, 5, 5), 0, DAY), Ok(Verdict::Append));
+    assert_eq!(p.check(&batch(0, 5, 5, 5), 0, DAY), Ok(SequenceVerdict::Append));
     assert_eq!(
         p.check(&batch(0, 0, 5, 0), 0, DAY),
-        Ok(Verdict::Duplicate { base_offset: 0, last_offset: 4 })
+        Ok(SequenceVerdict::Duplicate { base_offset: 0, last_offset: 4 })
     );
     assert!(p.check(&batch(0, 10, 5, 5), 0, DAY).is_err());
 }
 
 #[test]
 fn what_follows_a_refused_batch_has_its_fate_until_that_comes_again() {
-    let mut p = Producers::default();
+    let mut p = PartitionProducers::default();
     // Of a new producer, the first batch is refused: the second may not take its place.
     p.refuse(&batch(0, 0, 10, 0), ErrorCode::NotEnoughReplicas, 0);
     let second = p.check(&batch(0, 10, 10, 0), 5, DAY).unwrap_err();
     assert_eq!(second.error_code(), ErrorCode::NotEnoughReplicas);
-    assert_eq!(p.check(&batch(0, 0, 10, 0), 6, DAY), Ok(Verdict::Append));
+    assert_eq!(p.check(&batch(0, 0, 10, 0), 6, DAY), Ok(SequenceVerdict::Append));
     p.note(&batch(0, 0, 10, 0), 6);
     // It is over once the batch is there: a gap is a gap again.
     assert_eq!(
@@ -108,7 +111,7 @@ fn what_follows_a_refused_batch_has_its_fate_until_that_comes_again() {
         let error = p.check(&batch(0, early, 10, 10), 9, DAY).unwrap_err();
         assert_eq!(error.error_code(), ErrorCode::KafkaStorageError, "{error}");
     }
-    assert_eq!(p.check(&batch(0, 10, 10, 10), 10, DAY), Ok(Verdict::Append));
+    assert_eq!(p.check(&batch(0, 10, 10, 10), 10, DAY), Ok(SequenceVerdict::Append));
     // What was refused by a follower came to the log from the old leader after all; what followed it did
     // not.
     p.note(&batch(0, 10, 10, 10), 10);
@@ -116,10 +119,10 @@ fn what_follows_a_refused_batch_has_its_fate_until_that_comes_again() {
     p.refuse(&batch(0, 20, 10, 0), ErrorCode::NotLeaderOrFollower, 10);
     let third = p.check(&batch(0, 30, 10, 20), 10, DAY).unwrap_err();
     assert_eq!(third.error_code(), ErrorCode::NotLeaderOrFollower, "{third}");
-    assert!(matches!(p.check(&batch(0, 10, 10, 20), 10, DAY), Ok(Verdict::Duplicate { .. })));
-    assert_eq!(p.check(&batch(0, 20, 10, 20), 10, DAY), Ok(Verdict::Append));
+    assert!(matches!(p.check(&batch(0, 10, 10, 20), 10, DAY), Ok(SequenceVerdict::Duplicate { .. })));
+    assert_eq!(p.check(&batch(0, 20, 10, 20), 10, DAY), Ok(SequenceVerdict::Append));
     // A later epoch owes nothing to the refusal.
-    assert_eq!(p.check(&batch(1, 0, 1, 10), 10, DAY), Ok(Verdict::Append));
+    assert_eq!(p.check(&batch(1, 0, 1, 10), 10, DAY), Ok(SequenceVerdict::Append));
     // Nor does what comes when nothing of that time can be in flight any more.
     assert_eq!(
         p.check(&batch(0, 30, 10, 20), 10 + REFUSED_FOR_MS + 1, DAY).unwrap_err().error_code(),
@@ -129,7 +132,7 @@ fn what_follows_a_refused_batch_has_its_fate_until_that_comes_again() {
 
 #[test]
 fn a_new_leader_takes_a_producers_batches_from_the_first_one_on() {
-    let mut p = Producers::default();
+    let mut p = PartitionProducers::default();
     let second = batch(0, 10, 10, 0);
     let error = p.check_begin(&second, 1000, 1005).unwrap_err();
     assert_eq!(error.error_code(), ErrorCode::NotLeaderOrFollower, "{error}");
@@ -137,18 +140,18 @@ fn a_new_leader_takes_a_producers_batches_from_the_first_one_on() {
     p.note(&batch(0, 0, 10, 0), 1006);
     assert_eq!(p.check_begin(&second, 1000, 1007), Ok(()));
     // One whose records are gone by retention goes on, after a while.
-    assert_eq!(Producers::default().check_begin(&second, 1000, 1000 + REFUSED_FOR_MS), Ok(()));
+    assert_eq!(PartitionProducers::default().check_begin(&second, 1000, 1000 + REFUSED_FOR_MS), Ok(()));
     // The clock went back: that is no reason to wait for it.
-    assert_eq!(Producers::default().check_begin(&second, 10_000, 5_000), Ok(()));
+    assert_eq!(PartitionProducers::default().check_begin(&second, 10_000, 5_000), Ok(()));
     // The request read it just before this node began to lead.
-    assert!(Producers::default().check_begin(&second, 10_000, 9_999).is_err());
+    assert!(PartitionProducers::default().check_begin(&second, 10_000, 9_999).is_err());
 }
 
 #[test]
 fn a_new_leader_waits_for_what_lies_between() {
-    let mut p = Producers::default();
+    let mut p = PartitionProducers::default();
     p.note(&batch(3, 0, 10, 0), 0);
-    let says = |p: &Producers, header: &BatchHeader, led_from, now_ms| {
+    let says = |p: &PartitionProducers, header: &BatchHeader, led_from, now_ms| {
         p.sent_ahead(header, led_from, 1000, now_ms).map(SequenceError::error_code)
     };
     let (ahead, retried) = (batch(3, 20, 10, 0), Some(ErrorCode::NotLeaderOrFollower));
@@ -162,7 +165,7 @@ fn a_new_leader_waits_for_what_lies_between() {
 
 #[test]
 fn what_came_long_ago_is_known_as_far_as_the_run_is_unbroken() {
-    let mut p = Producers::default();
+    let mut p = PartitionProducers::default();
     // Nothing is known of what came before 100.
     for i in 10..40 {
         p.note(&batch(0, i * 10, 10, 1000 + i64::from(i) * 10), 0);
@@ -180,31 +183,34 @@ fn what_came_long_ago_is_known_as_far_as_the_run_is_unbroken() {
     p.truncate(0);
     p.note(&batch(1, 50, 10, 0), 0);
     assert_eq!(p.sent_before(&batch(1, 0, 10, 0), 2000), None);
-    assert!(Producers::is_young(10, 10 + YOUNG_FOR_MS - 1) && !Producers::is_young(10, 10 + YOUNG_FOR_MS));
+    assert!(
+        PartitionProducers::is_young(10, 10 + YOUNG_FOR_MS - 1)
+            && !PartitionProducers::is_young(10, 10 + YOUNG_FOR_MS)
+    );
 }
 
 #[test]
 fn sequences_wrap() {
-    let mut p = Producers::default();
+    let mut p = PartitionProducers::default();
     p.note(&batch(0, i32::MAX, 1, 0), 0);
-    assert_eq!(p.check(&batch(0, 0, 1, 1), 0, DAY), Ok(Verdict::Append));
+    assert_eq!(p.check(&batch(0, 0, 1, 1), 0, DAY), Ok(SequenceVerdict::Append));
 }
 
 #[test]
 fn a_producer_with_an_open_transaction_does_not_expire() {
     let transactional = |sequence| BatchHeader { attributes: Attributes(0x10), ..batch(0, sequence, 1, 0) };
-    let mut p = Producers::default();
+    let mut p = PartitionProducers::default();
     p.note(&transactional(0), 0);
     idle::forget_producers(&mut p, 2 * DAY, DAY);
     p.expire(2 * DAY, DAY);
     let gap = SequenceError::OutOfOrder { producer_id: 7, expected: 1, found: 5 };
     assert_eq!(p.check(&transactional(5), 2 * DAY, DAY), Err(gap));
-    assert_eq!(p.check(&transactional(1), 2 * DAY, DAY), Ok(Verdict::Append));
+    assert_eq!(p.check(&transactional(1), 2 * DAY, DAY), Ok(SequenceVerdict::Append));
 }
 
 #[test]
 fn a_refused_batch_of_a_higher_epoch_does_not_hide_a_refusal_of_the_real_producer() {
-    let mut p = Producers::default();
+    let mut p = PartitionProducers::default();
     p.refuse(&batch(9, 0, 1, 0), ErrorCode::NotLeaderOrFollower, 0);
     p.refuse(&batch(0, 0, 10, 0), ErrorCode::NotEnoughReplicas, 0);
     p.refuse(&batch(10, 0, 1, 0), ErrorCode::NotLeaderOrFollower, 0);

@@ -8,16 +8,16 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use chronik_base::{Capacity, ErrorCode};
 use chronik_records::{Batch, BatchHeader, EndTransaction, NO_PRODUCER_ID};
 
-use super::aborted::{Aborted, AbortedTransactions};
+use super::aborted::{Aborted, AbortedIndex};
 use super::guards::{Guards, VerificationGuard};
-use super::{Producer, Producers, SequenceError};
+use super::{PartitionProducers, ProducerEntry, SequenceError};
 
 /// So many transactions that ended are remembered of a log that was read from its segments. Those before them
 /// count as one.
 const REMEMBERED: Capacity = Capacity::new(4_096, 2);
 /// The log was cut back further than its transactions are remembered.
 const UNSURE: i64 = i64::MAX;
-/// See [`Extent::last`].
+/// See [`TransactionRange::last`].
 const UNKNOWN: i64 = i64::MAX;
 
 /// Why a batch or a marker does not fit the transactions of its producer.
@@ -72,7 +72,7 @@ impl TransactionError {
 
 /// Where the records of a transaction are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Extent {
+pub(crate) struct TransactionRange {
     /// Offset of its first record in the log.
     pub(crate) first: i64,
     /// Offset of its last record; [`UNKNOWN`] where a cut took that away, and nobody knows which one is left.
@@ -81,19 +81,19 @@ pub(crate) struct Extent {
 
 /// A transaction that ended. A cut may open it again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Ended {
+pub(crate) struct CompletedTransaction {
     /// [`NO_PRODUCER_ID`] where it stands for several.
     pub(crate) producer_id: i64,
     /// The producer's epoch before the marker.
     pub(crate) epoch: i16,
     /// Begins at the marker where none were left, and only the epoch changed.
-    pub(crate) records: Extent,
+    pub(crate) records: TransactionRange,
     pub(crate) marker: i64,
 }
 
 /// What a marker is to be checked against.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct MarkerOf {
+pub(crate) struct MarkerRequest {
     pub(crate) producer_id: i64,
     pub(crate) producer_epoch: i16,
     pub(crate) coordinator_epoch: i32,
@@ -110,25 +110,29 @@ pub(crate) struct Unstable {
     pub(crate) awaited: i64,
 }
 
-/// The transactions of one log. What belongs to a single producer is in [`Producer`].
+/// The transactions of one log. What belongs to a single producer is in [`ProducerEntry`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Transactions {
+pub(crate) struct PartitionTransactions {
     /// The producers of those that are open, by first offset.
     open: BTreeMap<i64, i64>,
     /// Those that ended last, by marker: all whose marker is not below the high watermark, or in no segment.
-    ended: VecDeque<Ended>,
+    ended: VecDeque<CompletedTransaction>,
     /// Marker and first offset of those in `ended` whose markers are not below the high watermark. Where a
     /// later one began earlier, an earlier one does not matter: so both columns rise.
     unsettled: VecDeque<(i64, i64)>,
     /// Markers below this offset are no longer in `ended`. [`UNSURE`] after a cut to below such a marker.
     forgotten_to: i64,
-    pub(crate) aborted: AbortedTransactions,
+    pub(crate) aborted: AbortedIndex,
     guards: Guards,
 }
 
-impl Transactions {
+impl PartitionTransactions {
     /// As a checkpoint has them. What is open follows from the producers.
-    pub(crate) fn restore(forgotten_to: i64, ended: Vec<Ended>, aborted: AbortedTransactions) -> Self {
+    pub(crate) fn restore(
+        forgotten_to: i64,
+        ended: Vec<CompletedTransaction>,
+        aborted: AbortedIndex,
+    ) -> Self {
         Self { forgotten_to, ended: ended.into(), aborted, ..Self::default() }
     }
 
@@ -136,7 +140,7 @@ impl Transactions {
         self.forgotten_to
     }
 
-    pub(crate) fn ended(&self) -> &VecDeque<Ended> {
+    pub(crate) fn ended(&self) -> &VecDeque<CompletedTransaction> {
         &self.ended
     }
 
@@ -167,20 +171,20 @@ impl Transactions {
     }
 
     /// Notes a batch of a transaction.
-    pub(super) fn begin(&mut self, producer: &mut Producer, batch: &BatchHeader) {
+    pub(super) fn begin(&mut self, producer: &mut ProducerEntry, batch: &BatchHeader) {
         self.guards.remove(batch.producer_id, batch.producer_epoch);
         let (first, last) = (batch.base_offset, batch.last_offset());
         match &mut producer.transaction {
             Some(open) => open.last = last,
             None => {
-                producer.transaction = Some(Extent { first, last });
+                producer.transaction = Some(TransactionRange { first, last });
                 self.open.insert(first, batch.producer_id);
             }
         }
     }
 
-    fn end(&mut self, ended: Ended, commit: bool) {
-        let Ended { producer_id, records: Extent { first, .. }, marker, .. } = ended;
+    fn end(&mut self, ended: CompletedTransaction, commit: bool) {
+        let CompletedTransaction { producer_id, records: TransactionRange { first, .. }, marker, .. } = ended;
         self.open.remove(&first);
         self.ended.push_back(ended);
         self.await_marker(marker, first);
@@ -222,12 +226,12 @@ impl Transactions {
         let Some(over) = self.ended.len().checked_sub(REMEMBERED.get()).filter(|over| *over > 0) else {
             return;
         };
-        let earlier: Vec<Ended> = self.ended.drain(..over).collect();
+        let earlier: Vec<CompletedTransaction> = self.ended.drain(..over).collect();
         let first = earlier.iter().map(|ended| ended.records.first).min();
         if let (Some(first), Some(last)) = (first, earlier.last()) {
             self.forgotten_to = self.forgotten_to.max(last.marker + 1);
-            let records = Extent { first, last: last.marker };
-            self.ended.push_front(Ended { producer_id: NO_PRODUCER_ID, records, ..*last });
+            let records = TransactionRange { first, last: last.marker };
+            self.ended.push_front(CompletedTransaction { producer_id: NO_PRODUCER_ID, records, ..*last });
         }
         self.await_ended();
     }
@@ -243,18 +247,18 @@ impl Transactions {
     }
 }
 
-impl Producer {
+impl ProducerEntry {
     /// What is left of a transaction in a log that ends at `end`. Its batches there are forgotten already.
-    fn cut_extent(&self, records: Extent, end: i64) -> Extent {
+    fn cut_extent(&self, records: TransactionRange, end: i64) -> TransactionRange {
         if records.last < end {
             return records;
         }
         let last = self.batches.last().map(|batch| batch.last_offset).filter(|last| *last >= records.first);
-        Extent { last: last.unwrap_or(UNKNOWN), ..records }
+        TransactionRange { last: last.unwrap_or(UNKNOWN), ..records }
     }
 }
 
-impl Producers {
+impl PartitionProducers {
     /// Notes a batch that is read from a log.
     pub(crate) fn note_batch(&mut self, batch: &Batch<'_>, now_ms: i64) {
         if batch.header().attributes.is_control() {
@@ -270,7 +274,8 @@ impl Producers {
             return;
         }
         let (producer_id, epoch) = (batch.producer_id, batch.producer_epoch);
-        let producer = self.by_id.get_or_insert(producer_id, || Producer::new(epoch, now_ms, Vec::new()));
+        let producer =
+            self.by_id.get_or_insert(producer_id, || ProducerEntry::new(epoch, now_ms, Vec::new()));
         let before = producer.epoch;
         if epoch > before {
             producer.epoch = epoch;
@@ -289,8 +294,8 @@ impl Producers {
         }
         let marker_offset = batch.base_offset;
         if records.is_some() || epoch > before {
-            let records = records.unwrap_or(Extent { first: marker_offset, last: marker_offset });
-            let ended = Ended { producer_id, epoch: before, records, marker: marker_offset };
+            let records = records.unwrap_or(TransactionRange { first: marker_offset, last: marker_offset });
+            let ended = CompletedTransaction { producer_id, epoch: before, records, marker: marker_offset };
             self.transactions.end(ended, marker.is_none_or(|marker| marker.commit));
         }
     }
@@ -344,7 +349,7 @@ impl Producers {
     ///
     /// It is written also where the log has nothing to end. A leader that was replaced and does not know it
     /// yet lacks what its successor has; that no in-sync replica takes the marker is what gives it away.
-    pub(crate) fn check_marker(&mut self, of: &MarkerOf) -> Result<bool, TransactionError> {
+    pub(crate) fn check_marker(&mut self, of: &MarkerRequest) -> Result<bool, TransactionError> {
         let (producer_id, found) = (of.producer_id, of.producer_epoch);
         // From version 2 on each transaction has an epoch of its own, and its marker the one after it.
         let has_own_epoch = of.transaction_version >= 2;
@@ -353,7 +358,7 @@ impl Producers {
         if has_own_epoch {
             // Where the log has nothing of the producer, it has to know that the marker's epoch is a new one.
             // Else the marker would take the guard of the next transaction with it.
-            self.by_id.get_or_insert(producer_id, || Producer::new(last_epoch, 0, Vec::new()));
+            self.by_id.get_or_insert(producer_id, || ProducerEntry::new(last_epoch, 0, Vec::new()));
         }
         let Some(known) = self.by_id.get_mut(producer_id) else { return Ok(true) };
         if found < known.epoch {
@@ -425,8 +430,9 @@ impl Producers {
             if !is_open && !self.by_id.contains(ended.producer_id) {
                 continue;
             }
-            let known =
-                self.by_id.get_or_insert(ended.producer_id, || Producer::new(ended.epoch, 0, Vec::new()));
+            let known = self
+                .by_id
+                .get_or_insert(ended.producer_id, || ProducerEntry::new(ended.epoch, 0, Vec::new()));
             if known.epoch != ended.epoch {
                 known.epoch = ended.epoch;
                 known.batches.clear();
@@ -457,7 +463,7 @@ impl Producers {
             self.by_id.get_or_insert(id, || from_log.into_owned());
         }
         let guards = std::mem::take(&mut self.transactions.guards);
-        self.transactions = Transactions { guards, ..learned.transactions };
+        self.transactions = PartitionTransactions { guards, ..learned.transactions };
     }
 
     /// After a restore: brings what is derived in line with the rest.

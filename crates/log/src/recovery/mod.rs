@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 
 use chronik_base::{Clock, Uuid};
 
-use crate::checkpoint::{CheckpointFile, Loaded};
-use crate::decision::{Decision, Extent, Flaw, decide};
+use crate::checkpoint::{CheckpointFile, LoadedCheckpoint};
+use crate::decision::{LogCoverage, RecoveryAction, RecoveryFinding, decide};
 use crate::disk::{self, Disk, OpenMode};
 use crate::error::LogError;
 use crate::housekeeping::Housekeeping;
@@ -121,7 +121,7 @@ fn recover(
         // of logs that end too early. The folder is flushed with the first file of this run.
         journal.remove_before(loaded.replay_from, true);
     }
-    let odd = OddSegment::find(&partitions);
+    let odd = MismatchedSegment::find(&partitions);
     let had_journal = !files.is_empty();
     let replayed = Replay::new(&house, partitions, lost, &mut summary).run(&files)?;
     partitions = replayed.partitions;
@@ -131,7 +131,7 @@ fn recover(
         );
         rebuild_all(&house, &mut partitions, &mut summary)?;
     }
-    odd.iter().try_for_each(OddSegment::settle)?;
+    odd.iter().try_for_each(MismatchedSegment::settle)?;
     for partition in house.partitions.changed() {
         partition.tidy()?;
     }
@@ -154,7 +154,7 @@ fn recover(
     // then. And where there is no checkpoint there is one from here on, also in a new directory: one that is
     // missing is lost.
     journal.note_torn(replayed.faults);
-    let is_short = odd.iter().any(|segment| segment.flaw == Flaw::LastSegment);
+    let is_short = odd.iter().any(|segment| segment.flaw == RecoveryFinding::LastSegment);
     if (replayed.faults || replayed.taken_back || lost || is_short)
         && let Err(e) = checkpoint_after_faults(&house, &replayed.damaged)
     {
@@ -178,22 +178,22 @@ fn recover(
 }
 
 /// A last segment whose file is longer or shorter than the checkpoint says.
-struct OddSegment {
+struct MismatchedSegment {
     log: Arc<PartitionLog>,
-    flaw: Flaw,
+    flaw: RecoveryFinding,
     /// The segment, and where the log ends by the checkpoint.
     segment: i64,
     end: i64,
 }
 
-impl OddSegment {
+impl MismatchedSegment {
     /// Looks for them, by the files' lengths only.
     fn find(partitions: &FoundLogs) -> Vec<Self> {
         let look_at = |log: &Arc<PartitionLog>| {
             let flaw = match log.compare_length() {
-                Ordering::Less => Flaw::LastSegment,
+                Ordering::Less => RecoveryFinding::LastSegment,
                 Ordering::Equal => return None,
-                Ordering::Greater => Flaw::MoreBytes,
+                Ordering::Greater => RecoveryFinding::MoreBytes,
             };
             let segment = log.lock().stored.segment;
             Some(Self { log: log.clone(), flaw, segment, end: log.log_end_offset() })
@@ -210,18 +210,18 @@ impl OddSegment {
         // log grew again.
         let was_cut = log.lock().files_cut;
         let is_outside = was_cut || log.log_start_offset() >= end || log.log_end_offset() < end;
-        let extent = if is_outside { Extent::Outside } else { Extent::Inside };
+        let extent = if is_outside { LogCoverage::Outside } else { LogCoverage::Inside };
         // A checkpoint speaks only of what was flushed before.
         match decide(self.flaw, extent, true) {
-            Decision::Keep => log.leave_segment(self.segment)?,
-            Decision::Cut => {
+            RecoveryAction::Keep => log.leave_segment(self.segment)?,
+            RecoveryAction::Cut => {
                 // A start that was stopped may have made the file again, with a hole where it had been.
                 if is_outside && log.begins_with_hole(self.segment)? {
                     log.leave_segment(self.segment)?;
                 }
                 log.tidy()?;
             }
-            Decision::Offline => log.take_offline(&format!(
+            RecoveryAction::Offline => log.take_offline(&format!(
                 "the last segment file is shorter than when it was fsynced up to offset {end}; restore \
                  it from a replica or a backup, or delete the topic"
             )),
@@ -232,7 +232,7 @@ impl OddSegment {
 
 /// Whether the checkpoint can't be built on: it is missing where there is something else, or what it says is
 /// not the last that was known when the journal before was removed.
-fn is_lost(loaded: &Loaded, files: &[u64]) -> bool {
+fn is_lost(loaded: &LoadedCheckpoint, files: &[u64]) -> bool {
     if !loaded.found {
         return true;
     }

@@ -10,7 +10,8 @@ use chronik_base::Capacity;
 
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::entry::{
-    Definition, ENTRY_HEADER, EntryHeader, FILE_HEADER, Found, JournalPosition, Kind, decode_header,
+    DecodedEntry, ENTRY_HEADER, EntryHeader, FILE_HEADER, JournalEntryKind, JournalPosition,
+    PartitionDefinition, decode_header,
 };
 use crate::ids::PartitionKey;
 
@@ -52,15 +53,15 @@ impl JournalReader {
         Ok(self.window.len() >= count)
     }
 
-    /// The entry at the front: [`Found::Nothing`] also if it is not all there.
-    pub(super) fn entry(&mut self, number: u64) -> io::Result<Found> {
+    /// The entry at the front: [`DecodedEntry::Nothing`] also if it is not all there.
+    pub(super) fn entry(&mut self, number: u64) -> io::Result<DecodedEntry> {
         let mut need = ENTRY_HEADER;
         loop {
             if !self.need(need)? {
-                return Ok(Found::Nothing);
+                return Ok(DecodedEntry::Nothing);
             }
             match decode_header(number, &self.window) {
-                Found::Need(more) => need = more,
+                DecodedEntry::Need(more) => need = more,
                 found => return Ok(found),
             }
         }
@@ -88,7 +89,7 @@ impl JournalReader {
             let found = (0..places).find(|at| {
                 let bytes = window.get(*at..).unwrap_or_default();
                 let bytes = bytes.get(..LOOK).unwrap_or(bytes);
-                matches!(decode_header(number, bytes), Found::Entry(_) | Found::Newer(_))
+                matches!(decode_header(number, bytes), DecodedEntry::Entry(_) | DecodedEntry::Newer(_))
             });
             let skipped = self.skip(found.unwrap_or(places));
             zeros &= skipped.iter().all(|b| *b == 0);
@@ -110,19 +111,23 @@ impl JournalReader {
         self.skip(FILE_HEADER);
         loop {
             let EntryHeader { kind, slot, length } = match self.entry(number)? {
-                Found::Entry(entry) => entry,
-                Found::Need(_) | Found::Nothing if self.find_entry(number)?.0 => continue,
+                DecodedEntry::Entry(entry) => entry,
+                DecodedEntry::Need(_) | DecodedEntry::Nothing if self.find_entry(number)?.0 => continue,
                 _ => return Ok(()),
             };
-            if kind == Kind::End || !self.need(ENTRY_HEADER + length)? {
+            if kind == JournalEntryKind::End || !self.need(ENTRY_HEADER + length)? {
                 return Ok(());
             }
             let at = JournalPosition { file: number, position: self.at };
             self.skip(ENTRY_HEADER);
             let payload = self.skip(length);
             match kind {
-                Kind::Define => slots.extend(Definition::decode(&payload).map(|d| (slot, d.key))),
-                Kind::Truncate | Kind::Reset => cuts.extend(slots.get(&slot).map(|key| (*key, at))),
+                JournalEntryKind::Define => {
+                    slots.extend(PartitionDefinition::decode(&payload).map(|d| (slot, d.key)))
+                }
+                JournalEntryKind::Truncate | JournalEntryKind::Reset => {
+                    cuts.extend(slots.get(&slot).map(|key| (*key, at)))
+                }
                 _ => {}
             }
         }

@@ -8,10 +8,10 @@ use bytes::Bytes;
 use chronik_records::{Batch, BatchHeader};
 
 use super::reader::JournalReader;
-use crate::decision::{Decision, Extent, Flaw, decide};
+use crate::decision::{LogCoverage, RecoveryAction, RecoveryFinding, decide};
 use crate::entry::{
-    Cut, Definition, ENTRY_HEADER, EntryHeader, FILE_HEADER, Found, JournalPosition, Kind, Opening,
-    file_opening,
+    DecodedEntry, ENTRY_HEADER, EntryHeader, FILE_HEADER, JournalEntryKind, JournalFileHeader,
+    JournalPosition, PartitionDefinition, TruncationPoint, file_opening,
 };
 use crate::error::LogError;
 use crate::housekeeping::Housekeeping;
@@ -24,8 +24,8 @@ use crate::summary::RecoverySummary;
 const PROGRESS: u64 = 256 << 20;
 
 /// Something that could not be read where an entry should be.
-struct Fault {
-    flaw: Flaw,
+struct ReplayFault {
+    flaw: RecoveryFinding,
     at: JournalPosition,
     /// The partition, if that is known; else whatever was there.
     partition: Option<Arc<PartitionLog>>,
@@ -36,7 +36,7 @@ struct Fault {
 }
 
 /// What a replay found.
-pub(crate) struct Replayed {
+pub(crate) struct JournalReplayOutcome {
     pub(crate) partitions: HashMap<PartitionKey, Arc<PartitionLog>>,
     /// Something could not be read.
     pub(crate) faults: bool,
@@ -47,10 +47,10 @@ pub(crate) struct Replayed {
 }
 
 /// A batch that ought to be in its segment and isn't: damage, unless it went for a reason that comes later.
-struct Suspect {
-    fault: Fault,
+struct MissingBatch {
+    fault: ReplayFault,
     /// Where the log ends without it, which is also its place.
-    truncation: Cut,
+    truncation: TruncationPoint,
     header: BatchHeader,
 }
 
@@ -68,8 +68,8 @@ pub(crate) struct Replay<'a> {
     abandoned: HashMap<PartitionKey, JournalPosition>,
     /// Something is missing between here and the entries before.
     gap: bool,
-    faults: Vec<Fault>,
-    suspects: HashMap<PartitionKey, Vec<Suspect>>,
+    faults: Vec<ReplayFault>,
+    suspects: HashMap<PartitionKey, Vec<MissingBatch>>,
     taken_back: bool,
     /// Logs that were cut and have got nothing since.
     shortened: HashSet<PartitionKey>,
@@ -108,7 +108,7 @@ impl<'a> Replay<'a> {
     }
 
     /// Reads these files, which are in order, and brings the logs up to date.
-    pub(crate) fn run(mut self, files: &[u64]) -> Result<Replayed, LogError> {
+    pub(crate) fn run(mut self, files: &[u64]) -> Result<JournalReplayOutcome, LogError> {
         // Else a checkpoint has followed each cut before anything took the place of what went.
         if self.is_lost {
             for file in files {
@@ -125,7 +125,7 @@ impl<'a> Replay<'a> {
         let faults = !self.faults.is_empty();
         let damaged = self.judge();
         let taken_back = self.taken_back || !self.shortened.is_empty();
-        Ok(Replayed { partitions: self.partitions, faults, damaged, taken_back })
+        Ok(JournalReplayOutcome { partitions: self.partitions, faults, damaged, taken_back })
     }
 
     fn file(&mut self, number: u64) -> Result<(), LogError> {
@@ -136,14 +136,14 @@ impl<'a> Replay<'a> {
         let mut slots: HashMap<u32, Arc<PartitionLog>> = HashMap::new();
         reader.need(FILE_HEADER).map_err(io)?;
         let found = file_opening(&reader.window);
-        if matches!(found, Opening::Number(former) if former < number) {
+        if matches!(found, JournalFileHeader::Number(former) if former < number) {
             // A file that was to be written over, and of which a power loss left what it was before.
             return Ok(());
         }
-        if found == Opening::Newer {
+        if found == JournalFileHeader::Newer {
             return Err(LogError::newer(&path, 0, "unsupported journal file format"));
         }
-        if found != Opening::Number(number) {
+        if found != JournalFileHeader::Number(number) {
             if length > 0 {
                 self.fault(number, 0, None, "unreadable file header");
                 self.gap = true;
@@ -156,17 +156,17 @@ impl<'a> Replay<'a> {
         reader.skip(FILE_HEADER);
         while !reader.exhausted() {
             let EntryHeader { kind, slot, length } = match reader.entry(number).map_err(io)? {
-                Found::Entry(entry) => entry,
+                DecodedEntry::Entry(entry) => entry,
                 // Whole, and not to be understood: to pass it over would lose what it says, and cut what
                 // follows.
-                Found::Newer(kind) => {
+                DecodedEntry::Newer(kind) => {
                     return Err(LogError::newer(
                         &path,
                         reader.at,
                         format!("unsupported journal entry kind {kind}"),
                     ));
                 }
-                Found::Need(_) | Found::Nothing => {
+                DecodedEntry::Need(_) | DecodedEntry::Nothing => {
                     let from = reader.at;
                     if !self.resync(&mut reader, number).map_err(io)? {
                         break;
@@ -182,7 +182,7 @@ impl<'a> Replay<'a> {
                 self.fault(number, reader.at, partition, "the file ends in the middle of an entry");
                 break;
             }
-            if kind == Kind::End {
+            if kind == JournalEntryKind::End {
                 break;
             }
             let at = JournalPosition { file: number, position: reader.at };
@@ -214,13 +214,19 @@ impl<'a> Replay<'a> {
 
     fn fault(&mut self, file: u64, position: u64, partition: Option<Arc<PartitionLog>>, what: &str) {
         let at = JournalPosition { file, position };
-        self.faults.push(Fault { flaw: Flaw::Entry, at, partition, since: None, what: what.to_owned() });
+        self.faults.push(ReplayFault {
+            flaw: RecoveryFinding::Entry,
+            at,
+            partition,
+            since: None,
+            what: what.to_owned(),
+        });
     }
 
     fn entry(
         &mut self,
         slots: &mut HashMap<u32, Arc<PartitionLog>>,
-        kind: Kind,
+        kind: JournalEntryKind,
         slot: u32,
         payload: Bytes,
         at: JournalPosition,
@@ -228,14 +234,14 @@ impl<'a> Replay<'a> {
     ) -> Result<(), LogError> {
         let number = || payload.first_chunk::<8>().map(|b| i64::from_le_bytes(*b));
         match kind {
-            Kind::Define => {
-                if let Some(definition) = Definition::decode(&payload) {
+            JournalEntryKind::Define => {
+                if let Some(definition) = PartitionDefinition::decode(&payload) {
                     let partition = self.define(&definition, at)?;
                     slots.insert(slot, partition);
                 }
                 return Ok(());
             }
-            Kind::Flushed => {
+            JournalEntryKind::Flushed => {
                 let position = number().map_or(0, |n| n.max(0) as u64);
                 let file = end.file.saturating_sub(u64::from(slot));
                 self.flushed = self.flushed.max(JournalPosition { file, position });
@@ -251,18 +257,18 @@ impl<'a> Replay<'a> {
         if end <= partition.lock().stored.applied {
             return Ok(());
         }
-        let truncation = Cut::decode(&payload).filter(|_| kind == Kind::Truncate);
+        let truncation = TruncationPoint::decode(&payload).filter(|_| kind == JournalEntryKind::Truncate);
         if let Some(truncation) = truncation {
             self.truncated(&partition, truncation.end);
         }
-        if matches!(kind, Kind::Reset | Kind::Delete) {
+        if matches!(kind, JournalEntryKind::Reset | JournalEntryKind::Delete) {
             self.thrown_away(&key);
         }
         if self.abandoned.contains_key(&key) {
             return Ok(());
         }
         match kind {
-            Kind::LogStart => {
+            JournalEntryKind::LogStart => {
                 if let Some(start) = number() {
                     let log_end = partition.log_end_offset();
                     partition.replay_log_start(start.min(log_end));
@@ -273,7 +279,7 @@ impl<'a> Replay<'a> {
                     }
                 }
             }
-            Kind::Truncate => {
+            JournalEntryKind::Truncate => {
                 if let Some(truncation) = truncation {
                     let log_end = partition.log_end_offset();
                     if truncation.end > log_end {
@@ -288,27 +294,27 @@ impl<'a> Replay<'a> {
                     self.shortened.insert(key);
                 }
             }
-            Kind::Reset => {
+            JournalEntryKind::Reset => {
                 if let Some(offset) = number() {
                     partition.wipe(offset.max(0));
                     self.taken_back = true;
                 }
             }
-            Kind::Delete => {
+            JournalEntryKind::Delete => {
                 partition.lock().deleted = true;
                 partition.count_producers(&mut partition.lock());
                 self.partitions.remove(&key);
                 self.house.partitions.note_deleted(key);
             }
-            Kind::Batch | Kind::BatchRoll => {
-                self.batch(&partition, kind == Kind::BatchRoll, payload, at, end)
+            JournalEntryKind::Batch | JournalEntryKind::BatchRoll => {
+                self.batch(&partition, kind == JournalEntryKind::BatchRoll, payload, at, end)
             }
-            Kind::Marker | Kind::MarkerRoll => {
-                self.marker(&partition, kind == Kind::MarkerRoll, &payload, at, end)?;
+            JournalEntryKind::Marker | JournalEntryKind::MarkerRoll => {
+                self.marker(&partition, kind == JournalEntryKind::MarkerRoll, &payload, at, end)?;
             }
-            Kind::Define | Kind::Flushed | Kind::End => {}
+            JournalEntryKind::Define | JournalEntryKind::Flushed | JournalEntryKind::End => {}
         }
-        if kind != Kind::Delete {
+        if kind != JournalEntryKind::Delete {
             let mut state = partition.lock();
             state.applied = end;
             partition.mark_dirty(&mut state);
@@ -317,9 +323,13 @@ impl<'a> Replay<'a> {
     }
 
     /// A partition gets its number. Gives its log, made if it is new.
-    fn define(&mut self, d: &Definition, at: JournalPosition) -> Result<Arc<PartitionLog>, LogError> {
+    fn define(
+        &mut self,
+        d: &PartitionDefinition,
+        at: JournalPosition,
+    ) -> Result<Arc<PartitionLog>, LogError> {
         // One that the checkpoint doesn't know began empty. If it has more here, entries before are missing.
-        let empty = Definition {
+        let empty = PartitionDefinition {
             log_start: 0,
             end_offset: 0,
             active_base: 0,
@@ -338,7 +348,7 @@ impl<'a> Replay<'a> {
         if d.end_offset < end {
             let (segment, position) = (d.active_base, d.active_position);
             self.truncated(&partition, d.end_offset);
-            partition.cut_at(Cut { end: d.end_offset, segment, position })?;
+            partition.cut_at(TruncationPoint { end: d.end_offset, segment, position })?;
             self.taken_back = true;
         }
         if d.end_offset > end {
@@ -427,11 +437,12 @@ impl<'a> Replay<'a> {
         }
         if let Some(what) = partition.check_direct(&header, payload, roll)? {
             let whose = Some(partition.clone());
-            let fault = Fault { flaw: Flaw::MarkedBatch, at, partition: whose, since: None, what };
+            let fault =
+                ReplayFault { flaw: RecoveryFinding::MarkedBatch, at, partition: whose, since: None, what };
             let (segment, position) = partition.replay_place(&header, roll);
-            let truncation = Cut { end: header.base_offset, segment, position };
+            let truncation = TruncationPoint { end: header.base_offset, segment, position };
             let suspects = self.suspects.entry(partition.key()).or_default();
-            suspects.push(Suspect { fault, truncation, header });
+            suspects.push(MissingBatch { fault, truncation, header });
         }
         self.goes_on(partition, roll);
         partition.replay_batch(&header, Bytes::new(), roll, end);
@@ -463,16 +474,16 @@ impl<'a> Replay<'a> {
         for (key, suspects) in std::mem::take(&mut self.suspects) {
             let Some(partition) = self.partitions.get(&key).cloned() else { continue };
             let log_start = partition.log_start_offset();
-            for Suspect { fault, truncation, header } in suspects {
+            for MissingBatch { fault, truncation, header } in suspects {
                 let is_below = header.last_offset() < log_start;
-                let extent = if is_below { Extent::Outside } else { Extent::Inside };
+                let extent = if is_below { LogCoverage::Outside } else { LogCoverage::Inside };
                 match decide(fault.flaw, extent, fault.at < self.flushed) {
-                    Decision::Keep => {
+                    RecoveryAction::Keep => {
                         partition.fill_place(truncation.segment, truncation.position, &header)?;
                         continue;
                     }
-                    Decision::Cut => drop(partition.cut_at(truncation)?),
-                    Decision::Offline => {}
+                    RecoveryAction::Cut => drop(partition.cut_at(truncation)?),
+                    RecoveryAction::Offline => {}
                 }
                 // Where the first one is missing, those behind it tell nothing new.
                 self.faults.push(fault);
@@ -526,8 +537,8 @@ impl<'a> Replay<'a> {
                 .and_then(|since| unclaimed.iter().find(|at| since <= **at && **at < fault.at).copied());
             let at = missing.unwrap_or(fault.at);
             let place = format!("{} at byte {}", self.house.journal.path(at.file).display(), at.position);
-            let decision = decide(fault.flaw, Extent::Inside, at < self.flushed);
-            let is_damage = decision == Decision::Offline;
+            let decision = decide(fault.flaw, LogCoverage::Inside, at < self.flushed);
+            let is_damage = decision == RecoveryAction::Offline;
             if is_damage && !damaged.contains(&at.file) {
                 damaged.push(at.file);
             }

@@ -4,7 +4,7 @@
 //! Logs are real, on simulated disks; who leads, who is in sync and who is away is decided here, in one
 //! thread. What every replica must show: nothing that was not appended; all that is not settled; of each key
 //! what came last, and none that was deleted; an end that a reader reaches; the last sequence of each
-//! producer. The mistakes of [`Mistake`] show that the checks bite.
+//! producer. The mistakes of [`Mutant`] show that the checks bite.
 //!
 //! `SEEDS=1..3000 cargo test -p chronik-log --test it -- --ignored compaction_of_many_seeds` explores;
 //! `SEEDS=17` repeats one.
@@ -28,7 +28,7 @@ const DELETE_RETENTION_MS: i64 = 1_000;
 
 /// What one who builds on the log could get wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Mistake {
+enum Mutant {
     /// Tombstones go while a replica copies what they delete.
     ForgetCopies,
     /// A replica that was away goes on where it was, whatever was deleted since.
@@ -186,7 +186,7 @@ struct History {
     keys: u64,
     /// Keys that the cleaner's key map holds.
     key_map: usize,
-    mistake: Option<Mistake>,
+    mistake: Option<Mutant>,
     replicas: Vec<Replica>,
     leader: usize,
     epoch: i32,
@@ -200,7 +200,7 @@ struct History {
 }
 
 impl History {
-    fn new(seed: u64, mistake: Option<Mistake>) -> Self {
+    fn new(seed: u64, mistake: Option<Mutant>) -> Self {
         let replica = |n| Replica::open(SimulatedDisk::new(seed * 31 + n), Standing::InSync);
         let mut new = Self {
             random: Random(seed),
@@ -293,7 +293,7 @@ impl History {
             assert!(plan.next_offset > next, "nothing is read at {next} of {leader:?}");
             let mut bytes =
                 Bytes::from(plan.chunks.iter().flat_map(|c| bytes_of(c).to_vec()).collect::<Vec<_>>());
-            if self.mistake == Some(Mistake::SkipEmptyBatches) {
+            if self.mistake == Some(Mutant::SkipEmptyBatches) {
                 bytes = with_records(&bytes);
             }
             if !bytes.is_empty() {
@@ -325,11 +325,11 @@ impl History {
         let copied_from = copying.map(|r| r.log.flushed_offset()).min().unwrap_or(i64::MAX);
         for (n, replica) in self.replicas.iter().enumerate() {
             let settled = match self.mistake {
-                Some(Mistake::SettleAll) => i64::MAX,
+                Some(Mutant::SettleAll) => i64::MAX,
                 _ => self.high_watermark.min(replica.log.log_end_offset()),
             };
             replica.log.set_high_watermark(settled);
-            let keeps = n == self.leader && self.mistake != Some(Mistake::ForgetCopies);
+            let keeps = n == self.leader && self.mistake != Some(Mutant::ForgetCopies);
             replica.copies.0.store(if keeps { copied_from } else { i64::MAX }, Ordering::SeqCst);
         }
     }
@@ -339,7 +339,7 @@ impl History {
         let leader = &self.replicas[self.leader].log;
         let (start, end) = (leader.first_offset().unwrap(), self.replicas[n].log.log_end_offset());
         let is_stale = end > start && end < leader.deletions_forgotten_to();
-        if end < start || is_stale && self.mistake != Some(Mistake::KeepStaleCopy) {
+        if end < start || is_stale && self.mistake != Some(Mutant::KeepStaleCopy) {
             self.replicas[n].log.reset_to(start).unwrap();
             self.say(format!("{n} begins anew at {start} instead of going on at {end}"));
         }
@@ -537,7 +537,7 @@ impl Drop for Told {
     }
 }
 
-fn run(seed: u64, mistake: Option<Mistake>) {
+fn run(seed: u64, mistake: Option<Mutant>) {
     let mut told = Told(seed, History::new(seed, mistake));
     let history = &mut told.1;
     for step in 0..400 {
@@ -595,7 +595,7 @@ fn compaction_keeps_what_it_must() {
 
 #[test]
 fn mistakes_of_those_who_build_on_it_are_found() {
-    let all = [Mistake::ForgetCopies, Mistake::KeepStaleCopy, Mistake::SkipEmptyBatches, Mistake::SettleAll];
+    let all = [Mutant::ForgetCopies, Mutant::KeepStaleCopy, Mutant::SkipEmptyBatches, Mutant::SettleAll];
     for mistake in all {
         let finds = |seed| std::panic::catch_unwind(|| run(seed, Some(mistake))).is_err();
         assert!((1..100).step_by(2).any(finds), "{mistake:?} goes unnoticed");

@@ -33,7 +33,7 @@ pub(super) fn compress(data: &[u8]) -> Result<Vec<u8>, CompressionError> {
 }
 
 /// Decodes block by block. No block may decompress to more than `limit` bytes.
-pub(super) struct Decoder<'a> {
+pub(super) struct SnappyDecoder<'a> {
     rest: &'a [u8],
     framed: bool,
     limit: usize,
@@ -41,7 +41,7 @@ pub(super) struct Decoder<'a> {
     position: usize,
 }
 
-impl<'a> Decoder<'a> {
+impl<'a> SnappyDecoder<'a> {
     pub(super) fn new(data: &'a [u8], limit: usize) -> Self {
         let (rest, framed) = match strip_header(data) {
             Some(blocks) => (blocks, true),
@@ -92,7 +92,7 @@ impl<'a> Decoder<'a> {
     }
 }
 
-impl Read for Decoder<'_> {
+impl Read for SnappyDecoder<'_> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         while self.position == self.block.len() {
             let Some(block) = self.next_block().map_err(io::Error::other)? else {

@@ -17,7 +17,7 @@ thread_local! {
 }
 
 /// Decodes frames that follow each other.
-pub(super) struct Decoder<'a> {
+pub(super) struct ZstdDecoder<'a> {
     /// There until the decoder is dropped.
     context: Option<DCtx<'static>>,
     input: InBuffer<'a>,
@@ -25,7 +25,7 @@ pub(super) struct Decoder<'a> {
     frame_done: bool,
 }
 
-impl<'a> Decoder<'a> {
+impl<'a> ZstdDecoder<'a> {
     pub(super) fn new(data: &'a [u8]) -> Result<Self, CompressionError> {
         let context = match SPARE.take() {
             Some(context) => context,
@@ -43,7 +43,7 @@ impl<'a> Decoder<'a> {
     }
 }
 
-impl Read for Decoder<'_> {
+impl Read for ZstdDecoder<'_> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         let Some(context) = &mut self.context else {
             return Ok(0);
@@ -72,7 +72,7 @@ impl Read for Decoder<'_> {
     }
 }
 
-impl Drop for Decoder<'_> {
+impl Drop for ZstdDecoder<'_> {
     fn drop(&mut self) {
         if let Some(mut context) = self.context.take()
             && context.sizeof() <= KEEP_MAX

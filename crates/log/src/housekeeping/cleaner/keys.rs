@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use chronik_records::{Batch, Record, RecordsError};
 
-use super::Throttle;
+use super::CleanerThrottle;
 use crate::disk::OpenMode;
 use crate::error::LogError;
-use crate::partition::{Dirt, PartitionLog};
+use crate::partition::{CleanableRange, PartitionLog};
 use crate::segment::Scanner;
 use crate::sync::Lock;
 
@@ -18,7 +18,7 @@ use crate::sync::Lock;
 const BYTES_PER_KEY: usize = 56;
 
 /// Where each key was last.
-pub(super) struct Keys {
+pub(super) struct OffsetMap {
     latest: HashMap<[u64; 2], i64>,
     hashers: [RandomState; 2],
     /// Keys that the map may hold.
@@ -27,7 +27,7 @@ pub(super) struct Keys {
     pub(super) end: i64,
 }
 
-impl Keys {
+impl OffsetMap {
     fn new(end: i64, capacity: usize) -> Self {
         Self { latest: HashMap::new(), hashers: [RandomState::new(), RandomState::new()], capacity, end }
     }
@@ -35,9 +35,9 @@ impl Keys {
     /// Reads the keys from offset `from` on, until the table is full. `None` if the log is being closed.
     pub(super) fn read(
         partition: &Arc<PartitionLog>,
-        dirt: &Dirt,
+        dirt: &CleanableRange,
         from: i64,
-        throttle: &mut Throttle<'_>,
+        throttle: &mut CleanerThrottle<'_>,
     ) -> Result<Option<Self>, LogError> {
         let capacity = (throttle.cleaner.signals.hold().options.dedupe_buffer_bytes / BYTES_PER_KEY).max(1);
         let most = partition.options().max_decompressed_bytes;

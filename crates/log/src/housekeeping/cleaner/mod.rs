@@ -19,14 +19,14 @@ use super::{Housekeeping, PartitionLogs};
 use crate::disk::OpenMode;
 use crate::error::LogError;
 use crate::listener::LogListener;
-use crate::partition::{Cleaned, Dirt, LogShared, PartitionLog, StoredSegment};
+use crate::partition::{CleanableRange, CleanerProgress, LogShared, PartitionLog, StoredSegment};
 use crate::segment::Scanner;
 use crate::storage::NodeStorage;
 use crate::sync::{Lock, wait_for};
-use keys::Keys;
-use output::{Output, neighbours};
+use keys::OffsetMap;
+use output::{CleanedSegment, neighbours};
 use round::Round;
-use transactions::Met;
+use transactions::OngoingTransactions;
 
 /// Options of the cleaner.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -76,13 +76,13 @@ pub(crate) struct Cleaner {
 }
 
 /// Keeps the cleaner's I/O below its limit.
-struct Throttle<'a> {
+struct CleanerThrottle<'a> {
     cleaner: &'a Cleaner,
     began: Instant,
     bytes: f64,
 }
 
-impl Throttle<'_> {
+impl CleanerThrottle<'_> {
     /// Takes note of bytes read or written; waits if they were too many. False if the log is being closed.
     fn spend(&mut self, bytes: usize) -> bool {
         self.bytes += bytes as f64;
@@ -154,13 +154,13 @@ impl Cleaner {
             return false;
         }
         let _one_at_a_time = self.cleaning.hold();
-        let mut best: Option<(Arc<PartitionLog>, Dirt)> = None;
+        let mut best: Option<(Arc<PartitionLog>, CleanableRange)> = None;
         let mut uncleanable = 0;
         for partition in self.partitions.all() {
             uncleanable += u64::from(now_ms < partition.lock().set_aside_until_ms);
             match partition.dirt(now_ms) {
                 Ok(Some(dirt)) => {
-                    let rank = |d: &Dirt| (d.due, d.ratio);
+                    let rank = |d: &CleanableRange| (d.due, d.ratio);
                     if best.as_ref().is_none_or(|(_, b)| rank(&dirt) > rank(b)) {
                         best = Some((partition, dirt));
                     }
@@ -179,19 +179,24 @@ impl Cleaner {
     }
 
     /// One pass over a log. False if the log is being closed or has changed meanwhile.
-    fn clean(&self, partition: &Arc<PartitionLog>, dirt: &Dirt, now_ms: i64) -> Result<bool, LogError> {
+    fn clean(
+        &self,
+        partition: &Arc<PartitionLog>,
+        dirt: &CleanableRange,
+        now_ms: i64,
+    ) -> Result<bool, LogError> {
         let segments = &dirt.segments;
-        let mut throttle = Throttle { cleaner: self, began: Instant::now(), bytes: 0.0 };
+        let mut throttle = CleanerThrottle { cleaner: self, began: Instant::now(), bytes: 0.0 };
         let end = segments.last().map_or(0, |s| s.end);
         let (cleaned_to, producers) = {
             let state = partition.lock();
             (state.cleaned.to, state.producers.last_words(end))
         };
-        let Some(keys) = Keys::read(partition, dirt, cleaned_to, &mut throttle)? else {
+        let Some(keys) = OffsetMap::read(partition, dirt, cleaned_to, &mut throttle)? else {
             return Ok(false);
         };
         let options = partition.options();
-        let mut cleaned = Cleaned { to: keys.end, horizon_ms: i64::MAX };
+        let mut cleaned = CleanerProgress { to: keys.end, horizon_ms: i64::MAX };
         let wanted: Vec<StoredSegment> = segments.iter().filter(|s| s.base < keys.end).copied().collect();
         let round = Round {
             keys,
@@ -204,9 +209,9 @@ impl Cleaner {
             max_decompressed_bytes: options.max_decompressed_bytes,
         };
         let before: u64 = segments.iter().map(|s| s.size).sum();
-        let (mut after, mut met) = (0, Met::default());
+        let (mut after, mut met) = (0, OngoingTransactions::default());
         for old in neighbours(&wanted, options.segment_bytes) {
-            let mut output = Output::new(&self.shared, partition, old, options.index_interval_bytes)?;
+            let mut output = CleanedSegment::new(&self.shared, partition, old, options.index_interval_bytes)?;
             let (mut last_deletion, mut lone_markers, mut lacks_markers) = (-1, Vec::new(), false);
             for segment in old {
                 let path = partition.segment_path(segment.base);

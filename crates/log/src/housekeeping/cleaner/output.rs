@@ -35,7 +35,7 @@ pub(super) fn neighbours(segments: &[StoredSegment], limit: u64) -> Vec<&[Stored
 }
 
 /// The segment that is being written.
-pub(super) struct Output {
+pub(super) struct CleanedSegment {
     shared: Arc<LogShared>,
     path: std::path::PathBuf,
     file: Arc<dyn DiskFile>,
@@ -50,7 +50,7 @@ pub(super) struct Output {
     is_unchanged: bool,
 }
 
-impl Output {
+impl CleanedSegment {
     pub(super) fn new(
         shared: &Arc<LogShared>,
         partition: &PartitionLog,

@@ -6,9 +6,9 @@ use chronik_records::{
     Record, empty_batch, filter_batch,
 };
 
-use super::keys::Keys;
-use super::transactions::Met;
-use crate::partition::{AbortedRanges, LastWord};
+use super::keys::OffsetMap;
+use super::transactions::OngoingTransactions;
+use crate::partition::{AbortedRanges, ProducerAnchor};
 
 /// Tombstones that a replica is still to get are looked at again after that time, in milliseconds.
 const HELD_BACK_MS: i64 = 30_000;
@@ -16,7 +16,7 @@ const HELD_BACK_MS: i64 = 30_000;
 /// What a round knows when it begins.
 pub(super) struct Round {
     /// Where each key was last.
-    pub(super) keys: Keys,
+    pub(super) keys: OffsetMap,
     /// Wall clock time, in milliseconds since the Unix epoch.
     pub(super) now_ms: i64,
     /// Tombstones that are met for the first time go after that time (`delete.retention.ms` from now).
@@ -28,13 +28,13 @@ pub(super) struct Round {
     /// Offset after the last one that may be cleaned.
     pub(super) end: i64,
     /// What tells of each idempotent producer how it goes on, below `end`: what is above may be taken back.
-    pub(super) producers: Vec<(i64, LastWord)>,
+    pub(super) producers: Vec<(i64, ProducerAnchor)>,
     /// What the records of a batch may decompress to, in bytes.
     pub(super) max_decompressed_bytes: usize,
 }
 
 /// What stays of a batch.
-pub(super) struct Kept {
+pub(super) struct CleanedBatch {
     pub(super) filtered: Filtered,
     /// When the tombstones that stay in it may go; `None` if there are none.
     pub(super) horizon_ms: Option<i64>,
@@ -45,7 +45,7 @@ pub(super) struct Kept {
     pub(super) lone_marker: Option<i64>,
 }
 
-impl Kept {
+impl CleanedBatch {
     /// Nothing.
     pub(super) fn removed() -> Self {
         Self { filtered: Filtered::Removed, horizon_ms: None, last_deletion: None, lone_marker: None }
@@ -58,13 +58,13 @@ impl Round {
         &self,
         batch: &Batch<'_>,
         aborted: &AbortedRanges,
-        met: &mut Met,
-    ) -> Result<Kept, FilterError> {
+        met: &mut OngoingTransactions,
+    ) -> Result<CleanedBatch, FilterError> {
         let header = batch.header();
         if header.base_offset >= self.keys.end {
             // The key map has not seen these records, so the values that their tombstones delete are still in
             // the log. A later pass cleans them.
-            return Ok(Kept { filtered: Filtered::Unchanged, ..Kept::removed() });
+            return Ok(CleanedBatch { filtered: Filtered::Unchanged, ..CleanedBatch::removed() });
         }
         if header.attributes.is_control() {
             return self.keep_marker(batch, met);
@@ -95,7 +95,7 @@ impl Round {
             horizon_ms = Some(if is_over { self.held_back_ms() } else { horizon.unwrap_or(self.horizon_ms) });
             true
         })?;
-        Ok(Kept { filtered, horizon_ms, last_deletion, lone_marker: None })
+        Ok(CleanedBatch { filtered, horizon_ms, last_deletion, lone_marker: None })
     }
 
     /// When to look again at what only stays because a replica is still to get it.
@@ -108,7 +108,7 @@ impl Round {
     /// whoever builds the log from its batches knows by it which sequence comes next. Where a marker began
     /// the producer's epoch, and nothing came since, it is the marker that tells of it.
     pub(super) fn is_needed_empty(&self, header: &BatchHeader) -> bool {
-        header.next_offset() == self.end || LastWord::is_in(&self.producers, header)
+        header.next_offset() == self.end || ProducerAnchor::is_in(&self.producers, header)
     }
 
     /// A batch without records from offset `from` to the round's end. It is missing where a build that kept

@@ -14,7 +14,7 @@ use crate::error::LogError;
 use crate::listener::LogListener;
 use crate::partition::{LogShared, PartitionLog, StoredSegment};
 use crate::sync::{Lock, wait_for};
-use scan::Scan;
+use scan::SegmentScan;
 
 /// Options of the scrubber. By default it is off.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -33,7 +33,7 @@ const READ_COST_MIN: u64 = 16 << 10;
 const SLEEP_MAX: Duration = Duration::from_secs(3_600);
 
 #[derive(Default)]
-struct Signals {
+struct ScrubberSignals {
     options: ScrubberOptions,
     stop: bool,
 }
@@ -43,7 +43,7 @@ pub(crate) struct Scrubber {
     shared: Arc<LogShared>,
     partitions: Arc<PartitionLogs>,
     listener: Arc<dyn LogListener>,
-    signals: Mutex<Signals>,
+    signals: Mutex<ScrubberSignals>,
     wake: Condvar,
 }
 
@@ -146,9 +146,9 @@ impl Scrubber {
         log: &PartitionLog,
         segment: StoredSegment,
         throttle: &dyn Fn(u64) -> bool,
-    ) -> Result<Option<Scan>, LogError> {
+    ) -> Result<Option<SegmentScan>, LogError> {
         let path = log.segment_path(segment.base);
-        let mut scan = Scan::new(path.clone(), segment, log.log_start_offset());
+        let mut scan = SegmentScan::new(path.clone(), segment, log.log_start_offset());
         while !scan.is_done() {
             // Opened for each step: an open file would keep the space of a deleted segment.
             let read = match self.shared.disk.open(&path, OpenMode::Read).and_then(|file| scan.step(&*file)) {

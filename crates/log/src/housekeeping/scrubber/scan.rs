@@ -15,7 +15,7 @@ use crate::segment::{ScanFault, Scanner};
 const STEP: Capacity<u64> = Capacity::new(256 << 10, 150);
 
 /// The progress through a segment.
-pub(super) struct Scan {
+pub(super) struct SegmentScan {
     path: PathBuf,
     segment: StoredSegment,
     /// Only headers are checked below this offset: recovery may have left nothing else there.
@@ -30,7 +30,7 @@ pub(super) struct Scan {
     pub(super) cause: Option<String>,
 }
 
-impl Scan {
+impl SegmentScan {
     pub(super) fn new(path: PathBuf, segment: StoredSegment, log_start: i64) -> Self {
         let (position, expected) = (0, segment.base);
         Self {

@@ -24,7 +24,7 @@ use chronik_simulated_disk::SimulatedDisk;
 
 /// What the listener heard of each partition.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Heard {
+pub struct Reported {
     pub written: i64,
     pub written_by: Option<ThreadId>,
     pub flushed: i64,
@@ -33,7 +33,7 @@ pub struct Heard {
 
 #[derive(Default)]
 pub struct Listener {
-    heard: Mutex<HashMap<PartitionKey, Heard>>,
+    heard: Mutex<HashMap<PartitionKey, Reported>>,
     news: Condvar,
     reliefs: AtomicU64,
 }
@@ -44,11 +44,11 @@ impl Listener {
         self.reliefs.load(Ordering::SeqCst)
     }
 
-    pub fn heard(&self, key: PartitionKey) -> Heard {
+    pub fn heard(&self, key: PartitionKey) -> Reported {
         self.heard.lock().unwrap().get(&key).copied().unwrap_or_default()
     }
 
-    pub fn wait(&self, key: PartitionKey, done: impl Fn(&Heard) -> bool) -> bool {
+    pub fn wait(&self, key: PartitionKey, done: impl Fn(&Reported) -> bool) -> bool {
         let mut heard = self.heard.lock().unwrap();
         for _ in 0..200 {
             if done(heard.entry(key).or_default()) {
@@ -59,7 +59,7 @@ impl Listener {
         false
     }
 
-    fn note(&self, progress: &[Progress], change: impl Fn(&mut Heard, i64)) {
+    fn note(&self, progress: &[Progress], change: impl Fn(&mut Reported, i64)) {
         let mut heard = self.heard.lock().unwrap();
         for (partition, offset) in progress {
             change(heard.entry(partition.key()).or_default(), *offset);

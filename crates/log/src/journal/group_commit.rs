@@ -33,7 +33,7 @@ const TRIAL_EVERY: u32 = 256;
 
 /// How long a flush waits, and for what.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Wait {
+pub(crate) struct CommitDelay {
     /// At most so long.
     pub(crate) at_most: Duration,
     /// No longer than until there are so many entries.
@@ -42,7 +42,7 @@ pub(crate) struct Wait {
 
 /// What flushes have shown so far.
 #[derive(Debug, Default)]
-pub(crate) struct Company {
+pub(crate) struct GroupCommit {
     /// What a flush takes: a moving average.
     flush: Duration,
     /// Entries that a flush may expect if it waits; up to 1 if it had better not.
@@ -56,21 +56,21 @@ pub(crate) struct Company {
     records: f64,
 }
 
-impl Company {
+impl GroupCommit {
     /// Whether a flush for `waiting` entries is to wait, when the last one began `since_last` ago.
-    pub(crate) fn wait(&self, waiting: u64, since_last: Duration) -> Option<Wait> {
+    pub(crate) fn wait(&self, waiting: u64, since_last: Duration) -> Option<CommitDelay> {
         if waiting >= ENOUGH {
             let many = self.records >= MANY_RECORDS;
             let distance = many.then(|| (self.flush * DISTANCE).min(DISTANCE_MAX))?;
             let at_most = distance.checked_sub(since_last)?;
-            return (!at_most.is_zero()).then_some(Wait { at_most, entries: u64::MAX });
+            return (!at_most.is_zero()).then_some(CommitDelay { at_most, entries: u64::MAX });
         }
         let entries = if self.window == 0 { ENOUGH } else { self.expected };
         if waiting >= entries {
             return None;
         }
         let at_most = (self.flush * SHARE).min(SPACING_MAX).checked_sub(since_last)?;
-        (!at_most.is_zero()).then_some(Wait { at_most, entries })
+        (!at_most.is_zero()).then_some(CommitDelay { at_most, entries })
     }
 
     /// A flush of so many entries, with so many records, begins.
@@ -132,7 +132,12 @@ mod tests {
 
     /// So many producers that send when they were answered, and entries that come by themselves, `per_second`
     /// at random moments.
-    fn load(machine: &Machine, mut company: Option<Company>, producers: usize, per_second: u64) -> Outcome {
+    fn load(
+        machine: &Machine,
+        mut company: Option<GroupCommit>,
+        producers: usize,
+        per_second: u64,
+    ) -> Outcome {
         let mut seed = 7_u64;
         let mut random = |below: u64| {
             seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -188,7 +193,7 @@ mod tests {
     fn producers_that_wait_for_their_answers_lose_nothing() {
         for producers in [1, 2, 3, 4, 16] {
             let alone = load(&IDLE, None, producers, 0).closed;
-            let company = load(&IDLE, Some(Company::default()), producers, 0).closed;
+            let company = load(&IDLE, Some(GroupCommit::default()), producers, 0).closed;
             assert!(company * 100 >= alone * 98, "{producers} producers: {company}, without waiting {alone}");
         }
     }
@@ -196,7 +201,7 @@ mod tests {
     #[test]
     fn flushes_of_many_records_keep_their_distance_and_lose_nothing() {
         let close = load(&BUSY, None, 500, 0);
-        let apart = load(&BUSY, Some(Company::default()), 500, 0);
+        let apart = load(&BUSY, Some(GroupCommit::default()), 500, 0);
         assert!(
             apart.closed * 100 >= close.closed * 98,
             "{}, without waiting {}",
@@ -211,7 +216,7 @@ mod tests {
     fn entries_that_come_by_themselves_share_flushes() {
         for per_second in [4_000, 8_000] {
             let alone = load(&IDLE, None, 0, per_second);
-            let company = load(&IDLE, Some(Company::default()), 0, per_second);
+            let company = load(&IDLE, Some(GroupCommit::default()), 0, per_second);
             assert_eq!((alone.open, company.open), (per_second, per_second));
             let (flushes, before) = (company.flushes, alone.flushes);
             assert!(
@@ -225,14 +230,14 @@ mod tests {
     #[test]
     fn entries_that_come_seldom_wait_for_nobody() {
         let alone = load(&IDLE, None, 0, 500);
-        let company = load(&IDLE, Some(Company::default()), 0, 500);
+        let company = load(&IDLE, Some(GroupCommit::default()), 0, 500);
         assert!(company.mean_latency <= alone.mean_latency + 10, "{} µs", company.mean_latency);
     }
 
     #[test]
     fn a_producer_does_not_wait_for_what_comes_now_and_then() {
         let alone = load(&IDLE, None, 1, 500).closed;
-        let company = load(&IDLE, Some(Company::default()), 1, 500).closed;
+        let company = load(&IDLE, Some(GroupCommit::default()), 1, 500).closed;
         assert!(company * 100 >= alone * 95, "{company}, without waiting {alone}");
     }
 }

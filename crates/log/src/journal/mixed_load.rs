@@ -15,11 +15,11 @@ const EXPECTED_MS: u64 = 10_000;
 
 /// Whether small batches have lately met large ones of another topic.
 #[derive(Default)]
-pub(crate) struct Neighbours {
+pub(crate) struct MixedLoad {
     until_ms: AtomicU64,
 }
 
-impl Neighbours {
+impl MixedLoad {
     /// This group is written at `now_ms`.
     pub(crate) fn note(&self, group: &AppendGroup<PartitionLog>, now_ms: u64) {
         if group.directs.is_empty() || group.parts.len() < 2 {
