@@ -205,10 +205,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let nothing = SearchRequest { q: "user.id:-1".to_owned(), ..everything.clone() };
     loop {
         tokio::time::sleep(Duration::from_secs(1)).await;
-        let answer = search.search("logs", nothing.clone()).await;
-        if answer.is_ok_and(|answer| {
-            answer.index.len() == partitions
-                && answer.index.iter().all(|index| index.indexed_to >= index.high_watermark)
+        let response = search.search("logs", nothing.clone()).await;
+        if response.is_ok_and(|response| {
+            response.index.len() == partitions
+                && response.index.iter().all(|index| index.indexed_to >= index.high_watermark)
         }) {
             break;
         }
@@ -246,9 +246,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
         for n in 0..101 {
             let request = SearchRequest { q: make(n), limit: Some(10), ..SearchRequest::default() };
             let began = Instant::now();
-            let answer = search.search("logs", request).await.map_err(|error| format!("{error:?}"))?;
+            let response = search.search("logs", request).await.map_err(|error| format!("{error:?}"))?;
             times.push(began.elapsed().as_secs_f64() * 1000.0);
-            found += answer.count;
+            found += response.count;
         }
         times.sort_by(f64::total_cmp);
         let at = |index: usize| times.get(index).copied().unwrap_or(0.0);

@@ -124,23 +124,23 @@ impl Search {
                 }
             },
         };
-        let mut answer = SearchResponse {
+        let mut response = SearchResponse {
             topic: topic.name,
             count: gathered.count,
             next: gathered.upto.map(|rank| rank_text(order, &rank)),
             partial: !gathered.problems.is_empty(),
             ..SearchResponse::default()
         };
-        fill_aggregations(&mut answer, &request, counted.as_ref());
-        answer.hits = gathered
+        fill_aggregations(&mut response, &request, counted.as_ref());
+        response.hits = gathered
             .hits
             .into_iter()
             .map(|hit| render::hit(hit, wanted.as_ref().map(|wanted| (wanted, &marks))))
             .collect();
-        answer.problems = gathered.problems;
-        answer.index = gathered.index;
-        answer.took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
-        Ok(answer)
+        response.problems = gathered.problems;
+        response.index = gathered.index;
+        response.took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+        Ok(response)
     }
 
     /// Rejects term counts on fields that contain only full text, which cannot be aggregated.
@@ -375,7 +375,7 @@ fn aggregations(request: &SearchRequest) -> Result<Option<Value>, ApiError> {
     Ok((!wanted.is_empty()).then_some(Value::Object(wanted)))
 }
 
-fn fill_aggregations(answer: &mut SearchResponse, request: &SearchRequest, found: Option<&Value>) {
+fn fill_aggregations(response: &mut SearchResponse, request: &SearchRequest, found: Option<&Value>) {
     let Some(found) = found else { return };
     let buckets = |name: &str| {
         let list = found.get(name).and_then(|one| one.get("buckets")).and_then(Value::as_array);
@@ -387,7 +387,7 @@ fn fill_aggregations(answer: &mut SearchResponse, request: &SearchRequest, found
             timestamp: bucket.get("key").and_then(Value::as_f64).map_or(0, |key| key as i64),
             count: count(bucket),
         };
-        answer.histogram = Some(buckets("histogram").iter().map(bucket).collect());
+        response.histogram = Some(buckets("histogram").iter().map(bucket).collect());
     }
     for (index, field) in request.terms.iter().enumerate() {
         let name = format!("terms{index}");
@@ -401,7 +401,7 @@ fn fill_aggregations(answer: &mut SearchResponse, request: &SearchRequest, found
         };
         let values = buckets(&name).iter().map(bucket).collect();
         let others = found.get(&name).and_then(|one| one.get("sum_other_doc_count")).and_then(Value::as_u64);
-        answer.terms.insert(field.clone(), Terms { values, others: others.unwrap_or(0) });
+        response.terms.insert(field.clone(), Terms { values, others: others.unwrap_or(0) });
     }
 }
 

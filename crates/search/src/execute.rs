@@ -50,22 +50,22 @@ impl Engine {
             .snapshot
             .ok_or_else(|| ShardError::NotReady("the topic's index is being opened".to_owned()))?;
         let deadline = QueryDeadline::new(began + Duration::from_millis(request.timeout_ms));
-        let mut answer = ShardResponse::default();
+        let mut response = ShardResponse::default();
         let query = self.query(&id, &snapshot, request)?;
         let limited = TimeLimitedQuery { query: Arc::from(query), deadline: deadline.clone() };
         // A panic in the index must not crash the node.
         let searched =
-            catch_unwind(AssertUnwindSafe(|| self.collect(&snapshot, &limited, request, &mut answer)));
+            catch_unwind(AssertUnwindSafe(|| self.collect(&snapshot, &limited, request, &mut response)));
         let found = searched.unwrap_or_else(|_| {
             Err(ShardError::Failed("the query failed inside the index; see the node's log".to_owned()))
         })?;
-        answer.count = found.count;
+        response.count = found.count;
         if deadline.has_timed_out() {
             self.shared.counters.timed_out.fetch_add(1, Ordering::Relaxed);
-            answer.problems.push(timed_out(request.timeout_ms));
+            response.problems.push(timed_out(request.timeout_ms));
         }
         if let Some(problem) = known.problem {
-            answer.problems.push(format!("indexing is stalled: {problem}"));
+            response.problems.push(format!("indexing is stalled: {problem}"));
         }
         for partition in &request.partitions {
             // Partitions that this node lacks are searched on another node.
@@ -73,9 +73,9 @@ impl Engine {
             let state = snapshot.state.partitions.get(partition).copied().unwrap_or_default();
             // Records that are no longer in the log do not count as lag.
             let (to, high_watermark) = (state.next.max(bounds.log_start), bounds.high_watermark);
-            answer.indexed.push(Indexed { partition: *partition, to, high_watermark });
+            response.indexed.push(Indexed { partition: *partition, to, high_watermark });
             if state.skipped > bounds.log_start {
-                answer.problems.push(format!(
+                response.problems.push(format!(
                     "partition {partition} has unreadable records below offset {}, which are not \
                      searched; see the node's log for the cause (max.decompressed.bytes limits the \
                      decompressed size of a batch)",
@@ -84,8 +84,8 @@ impl Engine {
             }
         }
         let until = (began + Duration::from_millis(request.timeout_ms)).max(Instant::now() + READING_MIN);
-        self.add_records(&id, request, found, until, &mut answer);
-        Ok(answer)
+        self.add_records(&id, request, found, until, &mut response);
+        Ok(response)
     }
 
     /// Builds the query with all its filters.
@@ -141,7 +141,7 @@ impl Engine {
         snapshot: &IndexSnapshot,
         query: &TimeLimitedQuery,
         request: &ShardRequest,
-        answer: &mut ShardResponse,
+        response: &mut ShardResponse,
     ) -> Result<CollectedHits, ShardError> {
         let first = || TopHitsCollector { order: request.order, limit: request.limit, after: request.after };
         let failed = |error: TantivyError| ShardError::Failed(error.to_string());
@@ -156,11 +156,11 @@ impl Engine {
             Ok((found, aggregations)) => {
                 let aggregations: IntermediateAggregationResults = aggregations;
                 let bytes = postcard::to_stdvec(&aggregations);
-                answer.aggregations = Some(bytes.map_err(|error| ShardError::Failed(error.to_string()))?);
+                response.aggregations = Some(bytes.map_err(|error| ShardError::Failed(error.to_string()))?);
                 Ok(found)
             }
             Err(error) => {
-                answer.problems.push(aggregation_problem(error)?);
+                response.problems.push(aggregation_problem(error)?);
                 self.shared.counters.timed_out.fetch_add(1, Ordering::Relaxed);
                 snapshot.searcher.search(query, &first()).map_err(failed)
             }
@@ -179,13 +179,13 @@ impl Engine {
         request: &ShardRequest,
         found: CollectedHits,
         until: Instant,
-        answer: &mut ShardResponse,
+        response: &mut ShardResponse,
     ) {
         let order = request.order;
         let mut reader = HitReader::new(&*self.host, id, self.max_decompressed, order, &found.hits);
         let mut bytes = 0;
         let is_full = request.limit > 0 && found.hits.len() >= request.limit;
-        answer.upto = found.hits.last().copied().filter(|_| is_full);
+        response.upto = found.hits.last().copied().filter(|_| is_full);
         for rank in found.hits {
             let (partition, offset) = (rank.partition, rank.offset_in(order));
             let record = if request.with_records {
@@ -197,18 +197,18 @@ impl Engine {
             bytes += record.bytes();
             let is_over = request.with_records && Instant::now() >= until;
             if (bytes > RESPONSE_BYTES_MAX || is_over)
-                && let Some(last) = answer.hits.last()
+                && let Some(last) = response.hits.last()
             {
-                answer.upto = Some(last.rank);
+                response.upto = Some(last.rank);
                 if is_over {
-                    answer.problems.push(timed_out(request.timeout_ms));
+                    response.problems.push(timed_out(request.timeout_ms));
                 }
                 break;
             }
             let score = (order == HitOrder::Score).then(|| score_of_rank(rank.by));
-            answer.hits.push(RawHit { rank, score, record });
+            response.hits.push(RawHit { rank, score, record });
         }
-        answer.problems.extend(reader.problems);
+        response.problems.extend(reader.problems);
     }
 }
 
@@ -223,7 +223,7 @@ pub(crate) fn read_records(
     let bounds = host
         .bounds(&id, partition)
         .ok_or_else(|| ShardError::NotReady(HostError::NotHosted(partition).to_string()))?;
-    let mut answer = ShardRecordsResponse {
+    let mut response = ShardRecordsResponse {
         next_offset: bounds.high_watermark,
         log_start: bounds.log_start,
         high_watermark: bounds.high_watermark,
@@ -241,13 +241,13 @@ pub(crate) fn read_records(
         ReadStart::Start => bounds.log_start,
         ReadStart::Time(time) => match host.offset_for_time(&id, partition, time).map_err(shard_error)? {
             Some(offset) => offset,
-            None => return Ok(answer),
+            None => return Ok(response),
         },
     };
     let mut at = start;
     let mut bytes = 0;
-    answer.next_offset = at;
-    'reads: while at < bounds.high_watermark && answer.records.len() < request.limit {
+    response.next_offset = at;
+    'reads: while at < bounds.high_watermark && response.records.len() < request.limit {
         let read = host.read(&id, partition, at, READ_BYTES).map_err(shard_error)?;
         for batch in Batches::new(&read.bytes).flatten() {
             if batch.header().attributes.is_control() {
@@ -261,23 +261,23 @@ pub(crate) fn read_records(
                 }
                 let record = raw(partition, &record);
                 bytes += record.bytes();
-                let enough = answer.records.len() >= request.limit
-                    || bytes > request.max_bytes && !answer.records.is_empty();
+                let enough = response.records.len() >= request.limit
+                    || bytes > request.max_bytes && !response.records.is_empty();
                 if enough {
-                    answer.next_offset = record.offset;
+                    response.next_offset = record.offset;
                     break 'reads;
                 }
-                answer.next_offset = record.offset + 1;
-                answer.records.push(record);
+                response.next_offset = record.offset + 1;
+                response.records.push(record);
             }
         }
         if read.next_offset <= at {
             break;
         }
         at = read.next_offset;
-        answer.next_offset = at;
+        response.next_offset = at;
     }
-    Ok(answer)
+    Ok(response)
 }
 
 fn shard_error(error: HostError) -> ShardError {

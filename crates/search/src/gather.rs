@@ -77,7 +77,7 @@ impl Search {
         };
         let search = self.clone();
         Box::pin(async move {
-            let answer = match request? {
+            let response = match request? {
                 SearchPeerRequest::Search(request) => {
                     SearchPeerResponse::Search(search.search_here(request).await)
                 }
@@ -86,7 +86,7 @@ impl Search {
                 }
                 SearchPeerRequest::Fields(topic) => SearchPeerResponse::Fields(search.fields_here(&topic)),
             };
-            encode(&answer)
+            encode(&response)
         })
     }
 
@@ -156,10 +156,10 @@ impl Search {
                 responses.spawn(async move { (node, search.query_node(node, part).await) });
             }
             let mut why: BTreeMap<NodeId, String> = BTreeMap::new();
-            while let Some(answer) = responses.join_next().await {
-                match answer {
-                    Ok((node, Ok(answer))) => {
-                        for indexed in &answer.indexed {
+            while let Some(response) = responses.join_next().await {
+                match response {
+                    Ok((node, Ok(response))) => {
+                        for indexed in &response.indexed {
                             left.remove(&indexed.partition);
                             if !topic.nodes_in_sync(indexed.partition).contains(&node) {
                                 gathered.add_problem(format!(
@@ -169,7 +169,7 @@ impl Search {
                                 ));
                             }
                         }
-                        gathered.merge(node, answer);
+                        gathered.merge(node, response);
                     }
                     Ok((_, Err(error @ ShardError::Query(_)))) => return Err(error),
                     Ok((node, Err(error))) => {
@@ -217,7 +217,7 @@ impl Search {
         }
         let timeout = Duration::from_millis(request.timeout_ms) + ROUND_TRIP_ALLOWANCE;
         match self.call(node, &SearchPeerRequest::Search(request), timeout).await? {
-            SearchPeerResponse::Search(answer) => answer,
+            SearchPeerResponse::Search(response) => response,
             _ => Err(ShardError::Failed("unexpected response type".to_owned())),
         }
     }
@@ -232,21 +232,21 @@ impl Search {
         let nodes = usize::try_from(request.partition).ok().and_then(|index| topic.replicas.get(index));
         let mut problem = ShardError::NotReady("no replica of the partition is reachable".to_owned());
         for node in nodes.into_iter().flatten() {
-            let answer = if *node == me {
+            let response = if *node == me {
                 self.read_here(request.clone()).await
             } else {
                 match self
                     .call(*node, &SearchPeerRequest::Records(request.clone()), ROUND_TRIP_ALLOWANCE)
                     .await
                 {
-                    Ok(SearchPeerResponse::Records(answer)) => answer,
+                    Ok(SearchPeerResponse::Records(response)) => response,
                     Ok(_) => continue,
                     Err(error) => Err(error),
                 }
             };
-            match answer {
+            match response {
                 Err(error @ (ShardError::NotReady(_) | ShardError::Failed(_))) => problem = error,
-                answer => return answer,
+                response => return response,
             }
         }
         Err(problem)
@@ -277,19 +277,19 @@ impl Search {
                 if queried.contains_key(node) {
                     continue;
                 }
-                let answer = if *node == self.host.node_id() {
+                let response = if *node == self.host.node_id() {
                     self.fields_here(&id)
                 } else {
                     match self.call(*node, &SearchPeerRequest::Fields(id.clone()), ROUND_TRIP_ALLOWANCE).await
                     {
-                        Ok(SearchPeerResponse::Fields(answer)) => answer,
+                        Ok(SearchPeerResponse::Fields(response)) => response,
                         Ok(_) => Err(ShardError::Failed("unexpected response type".to_owned())),
                         Err(error) => Err(error),
                     }
                 };
-                is_known = answer.is_ok();
+                is_known = response.is_ok();
                 queried.insert(*node, is_known);
-                match answer {
+                match response {
                     Ok(paths) => {
                         paths.into_iter().for_each(|(path, bits)| *all.entry(path).or_insert(0) |= bits)
                     }
@@ -314,8 +314,8 @@ impl Search {
         timeout: Duration,
     ) -> Result<SearchPeerResponse, ShardError> {
         let payload = encode(request).map_err(ShardError::Failed)?;
-        let answer = self.host.call(node, payload, timeout).await.map_err(ShardError::NotReady)?;
-        match answer.split_first() {
+        let response = self.host.call(node, payload, timeout).await.map_err(ShardError::NotReady)?;
+        match response.split_first() {
             Some((&VERSION, rest)) => {
                 postcard::from_bytes(rest).map_err(|error| ShardError::Failed(error.to_string()))
             }
@@ -337,20 +337,20 @@ impl Gathered {
     }
 
     /// Merges a node's results.
-    fn merge(&mut self, node: NodeId, answer: ShardResponse) {
-        self.count += answer.count;
-        self.hits.extend(answer.hits);
-        self.upto = self.upto.into_iter().chain(answer.upto).min();
+    fn merge(&mut self, node: NodeId, response: ShardResponse) {
+        self.count += response.count;
+        self.hits.extend(response.hits);
+        self.upto = self.upto.into_iter().chain(response.upto).min();
         // Several nodes together may return more than the limit.
         self.hold(usize::MAX, HELD_BYTES_MAX);
-        answer.problems.into_iter().for_each(|problem| self.add_problem(problem));
-        self.index.extend(answer.indexed.into_iter().map(|indexed| PartitionIndex {
+        response.problems.into_iter().for_each(|problem| self.add_problem(problem));
+        self.index.extend(response.indexed.into_iter().map(|indexed| PartitionIndex {
             partition: indexed.partition.unsigned_abs(),
             node,
             indexed_to: indexed.to,
             high_watermark: indexed.high_watermark,
         }));
-        let Some(bytes) = answer.aggregations else { return };
+        let Some(bytes) = response.aggregations else { return };
         let part = postcard::from_bytes(&bytes).map_err(|error| error.to_string());
         if let Err(problem) = part.and_then(|part| self.add_aggregations(part)) {
             self.add_problem(aggregations_omitted(&format!(

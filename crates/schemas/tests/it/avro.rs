@@ -190,7 +190,11 @@ fn apache_avro_answers_the_same() {
         (0..5000).map(|_| pairs().new_tree(&mut runner).expect("a pair of schemas").current()).collect();
 
     let mut java = Command::new("java");
-    java.args(["-cp", &format!("{jars}/*"), concat!(env!("CARGO_MANIFEST_DIR"), "/tests/avro/Answers.java")]);
+    java.args([
+        "-cp",
+        &format!("{jars}/*"),
+        concat!(env!("CARGO_MANIFEST_DIR"), "/tests/avro/Reference.java"),
+    ]);
     let mut java = java.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("java");
     let mut input = java.stdin.take().expect("a pipe");
     let lines: String = cases.iter().map(|(reader, writer)| format!("{reader}\t{writer}\n")).collect();

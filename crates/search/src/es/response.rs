@@ -158,17 +158,17 @@ impl Search {
         if let (Some(total), Some(entries)) = (total(body.total, &found, shape), hits.as_object_mut()) {
             entries.insert("total".to_owned(), total);
         }
-        let mut answer = json!({
+        let mut response = json!({
             "took": u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX),
             "timed_out": found.problems.iter().any(|problem| is_timeout(problem)),
             "_shards": shards(&found),
             "hits": hits,
         });
         let has_aggregations = body.aggregations != Aggregations::default();
-        if let Some(entries) = answer.as_object_mut().filter(|_| has_aggregations) {
+        if let Some(entries) = response.as_object_mut().filter(|_| has_aggregations) {
             entries.insert("aggregations".to_owned(), Value::Object(counted));
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// Handles `_count`.
@@ -302,19 +302,19 @@ impl Search {
             bucket.extend(self.counted(&filtered.level, found.aggregations, shape)?);
             buckets.push((name.clone(), Value::Object(bucket)));
         }
-        let mut answer = match filtered.shape {
+        let mut response = match filtered.shape {
             Buckets::One => buckets.pop().map_or(Value::Null, |(_, bucket)| bucket),
             Buckets::Named => json!({"buckets": Value::Object(buckets.into_iter().collect())}),
             Buckets::Listed => {
                 json!({"buckets": buckets.into_iter().map(|(_, bucket)| bucket).collect::<Vec<_>>()})
             }
         };
-        if let (Some(meta), Some(entries)) = (&filtered.meta, answer.as_object_mut()) {
+        if let (Some(meta), Some(entries)) = (&filtered.meta, response.as_object_mut()) {
             entries.insert("meta".to_owned(), meta.clone());
         }
         let kind = if filtered.shape == Buckets::One { "filter" } else { "filters" };
         let name = if shape.typed_keys { format!("{kind}#{}", filtered.name) } else { filtered.name.clone() };
-        Ok((name, answer))
+        Ok((name, response))
     }
 }
 

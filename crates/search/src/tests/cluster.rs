@@ -35,13 +35,13 @@ async fn every_node_finds_the_same() {
         let mut request = request.clone();
         let mut hits = Vec::new();
         loop {
-            let answer = node.ask(request.clone()).await;
-            assert_eq!((answer.count, answer.partial), (23, false), "{:?}", answer.problems);
-            hits.extend(answer.hits.clone());
-            match answer.next {
+            let response = node.ask(request.clone()).await;
+            assert_eq!((response.count, response.partial), (23, false), "{:?}", response.problems);
+            hits.extend(response.hits.clone());
+            match response.next {
                 Some(ref next) => request.cursor = Some(next.clone()),
                 None => {
-                    responses.push((hits, answer.terms, answer.histogram));
+                    responses.push((hits, response.terms, response.histogram));
                     break;
                 }
             }
@@ -62,11 +62,11 @@ async fn what_can_not_be_reached_is_said() {
     let (one, _two) = two_nodes();
     assert_eq!(one.ask(query("")).await.count, 30);
     one.fake.connect(2, None);
-    let answer = one.search.search("logs", query("")).await.unwrap();
-    assert_eq!((answer.count, answer.partial), (20, true));
-    assert!(answer.problems[0].contains("partition 1"), "{:?}", answer.problems);
+    let response = one.search.search("logs", query("")).await.unwrap();
+    assert_eq!((response.count, response.partial), (20, true));
+    assert!(response.problems[0].contains("partition 1"), "{:?}", response.problems);
     // The partition that both nodes have is found on the remaining one.
-    let searched: Vec<u32> = answer.index.iter().map(|index| index.partition).collect();
+    let searched: Vec<u32> = response.index.iter().map(|index| index.partition).collect();
     assert_eq!(searched, [0, 2]);
     assert_eq!(
         one.search.records("logs", 1, ReadStart::Start, 1, usize::MAX).await.unwrap_err().status().as_u16(),
@@ -90,10 +90,10 @@ async fn a_replica_that_is_still_copying_is_the_last_to_be_searched() {
     let (one, two) = (Node::start(&first), Node::start(&second));
     first.connect(2, Some(&two.search));
     assert_eq!(two.ask(query("a")).await.count, 10);
-    let answer = one.ask(query("a")).await;
-    assert_eq!((answer.count, answer.partial), (10, false), "{:?}", answer.problems);
+    let response = one.ask(query("a")).await;
+    assert_eq!((response.count, response.partial), (10, false), "{:?}", response.problems);
     first.connect(2, None);
-    let answer = one.until(&query("a"), |answer| answer.count == 3).await;
-    assert_eq!((answer.count, answer.partial), (3, true));
-    assert!(answer.problems[0].contains("not in sync"), "{:?}", answer.problems);
+    let response = one.until(&query("a"), |response| response.count == 3).await;
+    assert_eq!((response.count, response.partial), (3, true));
+    assert!(response.problems[0].contains("not in sync"), "{:?}", response.problems);
 }

@@ -90,7 +90,7 @@ async fn another_schema_makes_another_index() {
     assert_eq!(count(&node, "secret:x").await, 1);
     assert_eq!(count(&node, "id:>9").await, 0);
     fake.change(|topic| topic.schema = "id:long,name:keyword,secret:none".to_owned());
-    let found = node.until(&query("id:>9"), |answer| answer.count == 1).await;
+    let found = node.until(&query("id:>9"), |response| response.count == 1).await;
     assert_eq!(found.count, 1);
     assert_eq!(count(&node, "secret:x").await, 0);
     assert_eq!(count(&node, "name:ann").await, 0);
@@ -107,11 +107,13 @@ async fn what_the_log_lost_is_not_found() {
     fake.delete_before(0, 5);
     assert_eq!(count(&node, "").await, 35);
     fake.compact(1, &[0, 3, 4]);
-    let left = node.until(&SearchRequest { limit: Some(0), ..query("") }, |answer| answer.count == 32).await;
+    let left =
+        node.until(&SearchRequest { limit: Some(0), ..query("") }, |response| response.count == 32).await;
     assert_eq!(left.count, 32);
     // A log that was cut back and goes on with others.
     fake.truncate(1, 10);
-    let cut = node.until(&SearchRequest { limit: Some(0), ..query("") }, |answer| answer.count == 22).await;
+    let cut =
+        node.until(&SearchRequest { limit: Some(0), ..query("") }, |response| response.count == 22).await;
     assert_eq!(cut.count, 22);
     let offset = fake.add(1, None, Some("other"), 9);
     assert_eq!(offset, 10);
@@ -126,8 +128,8 @@ async fn an_index_does_not_lack_what_was_deleted_before_it_was_made() {
     }
     fake.delete_before(0, 5);
     let node = Node::start(&fake);
-    let answer = node.ask(query("")).await;
-    assert_eq!((answer.index[0].indexed_to, answer.index[0].high_watermark), (5, 5));
+    let response = node.ask(query("")).await;
+    assert_eq!((response.index[0].indexed_to, response.index[0].high_watermark), (5, 5));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -143,7 +145,8 @@ async fn a_log_that_was_compacted_for_years_is_compared_by_what_is_left() {
     let node = Node::start(&fake);
     assert_eq!(count(&node, "").await, 40);
     fake.compact(0, &[0, 3, years_later, years_later + 5]);
-    let left = node.until(&SearchRequest { limit: Some(0), ..query("") }, |answer| answer.count == 36).await;
+    let left =
+        node.until(&SearchRequest { limit: Some(0), ..query("") }, |response| response.count == 36).await;
     assert_eq!(left.count, 36);
     assert_eq!((count(&node, "old").await, count(&node, "new").await), (18, 18));
 }
@@ -163,7 +166,8 @@ async fn what_is_not_known_to_be_committed_yet_is_not_taken_for_compacted() {
     let node = Node::start_in(&fake, node.dir.clone());
     tokio::time::sleep(Duration::from_millis(500)).await;
     fake.know_committed(0, None);
-    let left = node.until(&SearchRequest { limit: Some(0), ..query("a") }, |answer| answer.count == 18).await;
+    let left =
+        node.until(&SearchRequest { limit: Some(0), ..query("a") }, |response| response.count == 18).await;
     assert_eq!(left.count, 18);
 }
 
@@ -180,7 +184,7 @@ async fn a_log_that_was_cut_and_has_grown_again_is_found_as_it_is() {
         fake.add(0, None, Some("new"), 2);
     }
     let new = SearchRequest { limit: Some(0), ..query("new") };
-    assert_eq!(node.until(&new, |answer| answer.count == 20).await.count, 20);
+    assert_eq!(node.until(&new, |response| response.count == 20).await.count, 20);
     assert_eq!(count(&node, "old").await, 10);
 }
 
@@ -219,7 +223,7 @@ async fn an_index_that_could_not_be_opened_is_opened_later() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     fs::remove_file(&obstacle).unwrap();
-    assert_eq!(node.until(&query("a"), |answer| answer.count == 1).await.count, 1);
+    assert_eq!(node.until(&query("a"), |response| response.count == 1).await.count, 1);
 }
 
 /// The thread's state without the thread.
@@ -304,7 +308,7 @@ async fn an_index_goes_with_its_topic() {
     assert!(!dir.exists());
     // And is built from the log when it is wanted again.
     fake.change(|topic| topic.enabled = true);
-    assert_eq!(node.until(&query("a"), |answer| answer.count == 1).await.count, 1);
+    assert_eq!(node.until(&query("a"), |response| response.count == 1).await.count, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

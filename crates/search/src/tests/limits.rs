@@ -11,18 +11,18 @@ fn large(number: i64, bytes: usize) -> String {
     json!({"n": number, "pad": pad}).to_string()
 }
 
-fn places(answer: &SearchResponse) -> Vec<(u32, i64)> {
-    answer.hits.iter().map(|hit| (hit.record.partition, hit.record.offset)).collect()
+fn places(response: &SearchResponse) -> Vec<(u32, i64)> {
+    response.hits.iter().map(|hit| (hit.record.partition, hit.record.offset)).collect()
 }
 
 /// Every page of a search, and what was said on the way.
 async fn pages(node: &Node, mut request: SearchRequest) -> (Vec<(u32, i64)>, Vec<String>) {
     let (mut all, mut problems) = (Vec::new(), Vec::new());
     loop {
-        let answer = node.search.search("logs", request.clone()).await.unwrap();
-        all.extend(places(&answer));
-        problems.extend(answer.problems);
-        match answer.next {
+        let response = node.search.search("logs", request.clone()).await.unwrap();
+        all.extend(places(&response));
+        problems.extend(response.problems);
+        match response.next {
             Some(next) => request.cursor = Some(next),
             None => return (all, problems),
         }
@@ -37,9 +37,9 @@ async fn the_newest_of_large_records_are_served() {
     }
     let node = Node::start(&fake);
     assert_eq!(node.ask(SearchRequest { limit: Some(0), ..query("") }).await.count, 25);
-    let answer = node.ask(query("")).await;
+    let response = node.ask(query("")).await;
     let newest: Vec<(u32, i64)> = (5..25).rev().map(|offset| (0, offset)).collect();
-    assert_eq!((places(&answer), answer.partial), (newest, false), "{:?}", answer.problems);
+    assert_eq!((places(&response), response.partial), (newest, false), "{:?}", response.problems);
     let (all, problems) = pages(&node, query("")).await;
     assert_eq!((all.len(), problems), (25, Vec::new()));
     let latest = node.search.latest("logs", "k").await.unwrap();
@@ -57,9 +57,9 @@ async fn an_answer_of_too_many_bytes_says_so() {
     node.ask(SearchRequest { limit: Some(0), ..query("") }).await;
     for sort in [Sort::Newest, Sort::Oldest, Sort::Score] {
         let request = SearchRequest { limit: Some(50), sort, ..query("") };
-        let answer = node.search.search("logs", request.clone()).await.unwrap();
-        assert_eq!((answer.count, answer.hits.len(), answer.partial), (60, 5, true), "{sort:?}");
-        assert!(answer.problems[0].contains("search.answer.max.bytes"), "{:?}", answer.problems);
+        let response = node.search.search("logs", request.clone()).await.unwrap();
+        assert_eq!((response.count, response.hits.len(), response.partial), (60, 5, true), "{sort:?}");
+        assert!(response.problems[0].contains("search.answer.max.bytes"), "{:?}", response.problems);
         let (mut all, _) = pages(&node, request).await;
         if sort != Sort::Score {
             let in_order: Vec<(u32, i64)> = (0..60).map(|index| ((index % 3) as u32, index / 3)).collect();
@@ -93,7 +93,7 @@ async fn several_nodes_lose_nothing_between_them() {
             fake.connect(other as i32 + 1, Some(&node.search));
         }
     }
-    nodes[0].until(&SearchRequest { limit: Some(0), ..query("") }, |answer| answer.count == 72).await;
+    nodes[0].until(&SearchRequest { limit: Some(0), ..query("") }, |response| response.count == 72).await;
     let (all, _) = pages(&nodes[0], SearchRequest { limit: Some(100), ..query("") }).await;
     let expected: Vec<(u32, i64)> = (0..72).rev().map(|index| ((index % 6) as u32, index / 6)).collect();
     assert_eq!(all, expected);
@@ -119,9 +119,9 @@ async fn one_large_batch_is_read_from_its_end() {
     let dir = Arc::new(tempfile::tempdir().unwrap());
     let node = Node::start_with(&fake, dir, |options| options.max_decompressed = 64 << 20);
     node.ask(SearchRequest { limit: Some(0), ..query("") }).await;
-    let answer = node.ask(SearchRequest { limit: Some(200), ..query("") }).await;
+    let response = node.ask(SearchRequest { limit: Some(200), ..query("") }).await;
     let newest: Vec<(u32, i64)> = (200..400).rev().map(|offset| (0, offset)).collect();
-    assert_eq!((places(&answer), answer.partial), (newest, false), "{:?}", answer.problems);
+    assert_eq!((places(&response), response.partial), (newest, false), "{:?}", response.problems);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -151,12 +151,12 @@ async fn reading_that_takes_too_long_is_said() {
     let node = Node::start_with(&fake, dir, |options| options.timeout_ms = 500);
     node.ask(SearchRequest { limit: Some(0), ..query("") }).await;
     fake.slow_ms.store(100, Ordering::SeqCst);
-    let answer = node.search.search("logs", SearchRequest { limit: Some(40), ..query("") }).await.unwrap();
-    assert!(answer.partial && answer.next.is_some(), "{} hits", answer.hits.len());
-    assert!(answer.problems[0].contains("search.timeout.ms"), "{:?}", answer.problems);
+    let response = node.search.search("logs", SearchRequest { limit: Some(40), ..query("") }).await.unwrap();
+    assert!(response.partial && response.next.is_some(), "{} hits", response.hits.len());
+    assert!(response.problems[0].contains("search.timeout.ms"), "{:?}", response.problems);
     // The answer has the beginning of the result.
-    let newest: Vec<(u32, i64)> = (0..40).rev().take(answer.hits.len()).map(|offset| (0, offset)).collect();
-    assert_eq!(places(&answer), newest);
+    let newest: Vec<(u32, i64)> = (0..40).rev().take(response.hits.len()).map(|offset| (0, offset)).collect();
+    assert_eq!(places(&response), newest);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -166,13 +166,13 @@ async fn what_can_not_be_decompressed_is_said() {
     fake.add_batch(0, None, &[large(1, 1_500_000), "hidden".to_owned()], 2);
     fake.add(0, None, Some("small"), 3);
     let node = Node::start(&fake);
-    let answer = node.ask(query("")).await;
-    assert_eq!((answer.count, answer.partial), (2, true));
-    assert!(answer.problems[0].contains("max.decompressed.bytes"), "{:?}", answer.problems);
+    let response = node.ask(query("")).await;
+    assert_eq!((response.count, response.partial), (2, true));
+    assert!(response.problems[0].contains("max.decompressed.bytes"), "{:?}", response.problems);
     // Once the log has it no more, nothing is missing.
     fake.delete_before(0, 3);
-    let answer = node.ask(query("")).await;
-    assert_eq!((answer.count, answer.partial), (1, false), "{:?}", answer.problems);
+    let response = node.ask(query("")).await;
+    assert_eq!((response.count, response.partial), (1, false), "{:?}", response.problems);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -204,12 +204,12 @@ async fn a_node_that_lost_its_replica_is_not_believed() {
     assert_eq!(two.ask(query("a")).await.count, 1);
     // Its replica is gone, and the news has not come everywhere.
     first.drop_replicas();
-    let answer = one.search.search("logs", query("a")).await.unwrap();
-    assert_eq!((answer.count, answer.partial), (1, false), "{:?}", answer.problems);
+    let response = one.search.search("logs", query("a")).await.unwrap();
+    assert_eq!((response.count, response.partial), (1, false), "{:?}", response.problems);
     first.connect(2, None);
-    let answer = one.search.search("logs", query("a")).await.unwrap();
-    assert_eq!((answer.count, answer.partial), (0, true));
-    assert!(answer.problems[0].contains("partition 0 was not searched"), "{:?}", answer.problems);
+    let response = one.search.search("logs", query("a")).await.unwrap();
+    assert_eq!((response.count, response.partial), (0, true));
+    assert!(response.problems[0].contains("partition 0 was not searched"), "{:?}", response.problems);
 }
 
 /// A node with eight records of this value, whose responses may have 64 KiB.
@@ -227,8 +227,8 @@ async fn with_small_responses(value: &Value) -> Node {
 #[tokio::test(flavor = "multi_thread")]
 async fn small_json_values_count_for_the_memory_that_they_take() {
     let node = with_small_responses(&json!({ "list": vec![0; 2_000] })).await;
-    let answer = node.search.search("logs", query("")).await.unwrap();
-    assert_eq!((answer.hits.len(), answer.partial), (4, true));
+    let response = node.search.search("logs", query("")).await.unwrap();
+    assert_eq!((response.hits.len(), response.partial), (4, true));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -67,9 +67,9 @@ impl Node {
     ) -> SearchResponse {
         let began = Instant::now();
         loop {
-            let answer = self.search.search("logs", request.clone()).await;
-            match answer {
-                Ok(answer) if is_good(&answer) || began.elapsed() > TIMEOUT => return answer,
+            let response = self.search.search("logs", request.clone()).await;
+            match response {
+                Ok(response) if is_good(&response) || began.elapsed() > TIMEOUT => return response,
                 Err(error) if began.elapsed() > TIMEOUT => panic!("{error:?}"),
                 _ => tokio::time::sleep(Duration::from_millis(20)).await,
             }
@@ -78,20 +78,20 @@ impl Node {
 
     /// Waits until everything is indexed, and answers then.
     pub(crate) async fn ask(&self, request: SearchRequest) -> SearchResponse {
-        self.until(&request, |answer| {
-            !answer.index.is_empty()
-                && answer.index.iter().all(|index| index.indexed_to >= index.high_watermark)
+        self.until(&request, |response| {
+            !response.index.is_empty()
+                && response.index.iter().all(|index| index.indexed_to >= index.high_watermark)
         })
         .await
     }
 
     /// Partitions and offsets of what a query finds, in order.
     pub(crate) async fn find(&self, q: &str) -> Vec<(u32, i64)> {
-        let answer = self.ask(SearchRequest { limit: Some(1000), ..query(q) }).await;
-        assert_eq!(answer.problems, Vec::<String>::new(), "{q}");
+        let response = self.ask(SearchRequest { limit: Some(1000), ..query(q) }).await;
+        assert_eq!(response.problems, Vec::<String>::new(), "{q}");
         let mut found: Vec<_> =
-            answer.hits.iter().map(|hit| (hit.record.partition, hit.record.offset)).collect();
-        assert_eq!(answer.count, found.len() as u64, "{q}");
+            response.hits.iter().map(|hit| (hit.record.partition, hit.record.offset)).collect();
+        assert_eq!(response.count, found.len() as u64, "{q}");
         found.sort_unstable();
         found
     }

@@ -512,15 +512,15 @@ async fn random_queries_find_what_a_model_finds() {
             let mut request = SearchRequest { limit: Some(1 + random.below(200) as u32), sort, ..query(&q) };
             let mut found = Vec::new();
             loop {
-                let answer = node.search.search("logs", request.clone()).await;
-                let answer = answer.unwrap_or_else(|error| panic!("seed {seed}: {q}: {error:?}"));
+                let response = node.search.search("logs", request.clone()).await;
+                let response = response.unwrap_or_else(|error| panic!("seed {seed}: {q}: {error:?}"));
                 assert_eq!(
-                    (answer.count, answer.partial),
+                    (response.count, response.partial),
                     (expected.len() as u64, false),
                     "seed {seed}: {q}"
                 );
-                found.extend(answer.hits.iter().map(|hit| (hit.record.partition, hit.record.offset)));
-                match answer.next {
+                found.extend(response.hits.iter().map(|hit| (hit.record.partition, hit.record.offset)));
+                match response.next {
                     Some(next) => request.cursor = Some(next),
                     None => break,
                 }

@@ -88,11 +88,11 @@ async fn pages_follow_each_other_in_every_order() {
         let mut times = Vec::new();
         let mut request = SearchRequest { limit: Some(10), sort, ..query("a:x") };
         loop {
-            let answer = node.ask(request.clone()).await;
-            assert_eq!(answer.count, 57);
-            seen.extend(answer.hits.iter().map(|hit| (hit.record.partition, hit.record.offset)));
-            times.extend(answer.hits.iter().map(|hit| hit.record.timestamp));
-            match answer.next {
+            let response = node.ask(request.clone()).await;
+            assert_eq!(response.count, 57);
+            seen.extend(response.hits.iter().map(|hit| (hit.record.partition, hit.record.offset)));
+            times.extend(response.hits.iter().map(|hit| hit.record.timestamp));
+            match response.next {
                 Some(next) => request.cursor = Some(next),
                 None => break,
             }
@@ -118,16 +118,16 @@ async fn counts_and_highlights_come_with_hits() {
         highlight: true,
         ..query("level:* AND (connection OR disk)")
     };
-    let answer = node.ask(request).await;
+    let response = node.ask(request).await;
     let histogram: Vec<(i64, u64)> =
-        answer.histogram.iter().flatten().map(|bucket| (bucket.timestamp, bucket.count)).collect();
+        response.histogram.iter().flatten().map(|bucket| (bucket.timestamp, bucket.count)).collect();
     assert_eq!(histogram, [(1_000_000, 2), (1_002_000, 1)]);
     let levels: Vec<(Value, u64)> =
-        answer.terms["level"].values.iter().map(|bucket| (bucket.value.clone(), bucket.count)).collect();
+        response.terms["level"].values.iter().map(|bucket| (bucket.value.clone(), bucket.count)).collect();
     assert_eq!(levels.iter().map(|level| level.1).sum::<u64>(), 3);
     assert!(levels.contains(&(json!("info"), 1)), "{levels:?}");
-    assert_eq!(answer.terms["user.id"].values.len(), 2);
-    let newest = &answer.hits[0];
+    assert_eq!(response.terms["user.id"].values.len(), 2);
+    let newest = &response.hits[0];
     assert_eq!(newest.highlights["msg"], ["<em>disk</em> full"]);
 }
 
@@ -174,9 +174,9 @@ async fn a_query_without_time_says_that_it_was_cut_off() {
         timeout_ms: 0,
         ..node.search.plain(&topic.id, crate::query::parse("a:x").unwrap())
     };
-    let answer = tokio::task::spawn_blocking(move || engine.search(&request)).await.unwrap().unwrap();
-    assert!(answer.problems[0].contains("cut off"), "{:?}", answer.problems);
-    assert!(answer.count < 5000);
+    let response = tokio::task::spawn_blocking(move || engine.search(&request)).await.unwrap().unwrap();
+    assert!(response.problems[0].contains("cut off"), "{:?}", response.problems);
+    assert!(response.count < 5000);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -77,10 +77,10 @@ async fn a_schema_that_comes_later_holds_nothing_up_and_loses_nothing() {
     let node = node.restart();
     register(&fake, 7, &avro);
     let oslo = SearchRequest { limit: Some(0), ..query("city:oslo") };
-    assert_eq!(node.until(&oslo, |answer| answer.count >= 25).await.count, 25);
+    assert_eq!(node.until(&oslo, |response| response.count >= 25).await.count, 25);
     assert_eq!(node.find("").await.len(), 100, "each record is there once");
     register(&fake, 8, &avro);
-    assert_eq!(node.until(&oslo, |answer| answer.count >= 50).await.count, 50);
+    assert_eq!(node.until(&oslo, |response| response.count >= 50).await.count, 50);
     assert_eq!(node.find("").await.len(), 100, "each record is there once");
     assert_eq!(node.find("city:oslo n:[10 TO 11]").await, [(0, 20), (0, 22)]);
     // Nothing is left to be read again.
@@ -107,7 +107,7 @@ async fn what_is_not_known_to_be_committed_yet_is_read_again_later() {
     tokio::time::sleep(Duration::from_millis(500)).await;
     fake.know_committed(0, None);
     let oslo = SearchRequest { limit: Some(0), ..query("city:oslo") };
-    assert_eq!(node.until(&oslo, |answer| answer.count == 20).await.count, 20);
+    assert_eq!(node.until(&oslo, |response| response.count == 20).await.count, 20);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -126,6 +126,6 @@ async fn a_schema_may_be_named_in_a_header() {
     // It waits for its schema, also over a restart.
     let node = node.restart();
     register_as(&fake, SchemaName::Guid([9; 16].into()), &protobuf);
-    assert_eq!(node.until(&query("city:oslo"), |answer| answer.count == 1).await.count, 1);
+    assert_eq!(node.until(&query("city:oslo"), |response| response.count == 1).await.count, 1);
     assert_eq!(node.ask(query("n:7")).await.hits[0].record.value.value, json!({"city": "Oslo", "n": 7}));
 }

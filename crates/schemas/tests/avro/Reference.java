@@ -16,33 +16,33 @@ import org.apache.avro.io.JsonEncoder;
 import org.apache.avro.util.RandomData;
 
 /**
- * Reads a reader's and a writer's schema from each line. Answers with the reader's schema as text, a value of it
+ * Reads a reader's and a writer's schema from each line. Prints the reader's schema as text, a value of it
  * at random in bytes and in JSON, and what keeps it from reading what the writer wrote, separated by tabs.
  */
-public final class Answers {
-    private Answers() {
+public final class Reference {
+    private Reference() {
     }
 
     public static void main(String[] arguments) throws Exception {
         BufferedReader in = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
         PrintStream out = new PrintStream(System.out, false, StandardCharsets.UTF_8);
         for (String line = in.readLine(); line != null; line = in.readLine()) {
-            StringJoiner answer = new StringJoiner("\t");
+            StringJoiner response = new StringJoiner("\t");
             try {
                 String[] texts = line.split("\t");
                 Schema reader = new Schema.Parser(NameValidator.STRICT_VALIDATOR).parse(texts[0]);
                 Schema writer = new Schema.Parser(NameValidator.STRICT_VALIDATOR).parse(texts[1]);
-                answer.add(reader.toString());
+                response.add(reader.toString());
                 for (Object value : new RandomData(reader, 1, 7)) {
-                    answer.add(bytes(reader, value)).add(json(reader, value));
+                    response.add(bytes(reader, value)).add(json(reader, value));
                 }
                 SchemaCompatibility.checkReaderWriterCompatibility(reader, writer).getResult().getIncompatibilities()
-                    .forEach(problem -> answer.add(
+                    .forEach(problem -> response.add(
                         String.join("|", problem.getType().name(), problem.getLocation(), problem.getMessage())));
             } catch (RuntimeException refused) {
-                answer.add("refused");
+                response.add("refused");
             }
-            out.println(answer);
+            out.println(response);
         }
         out.flush();
     }
@@ -55,7 +55,7 @@ public final class Answers {
         return HexFormat.of().formatHex(bytes.toByteArray());
     }
 
-    /** Confluent's classes write a whole record by its own type, not by the union that it is of. */
+    /** Confluent's classes write a top-level value as its own type, without the union wrapper. */
     private static String json(Schema schema, Object value) throws Exception {
         if (value == null) {
             return "null";
