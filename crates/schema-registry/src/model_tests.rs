@@ -141,24 +141,25 @@ impl Node {
             Request::Register { subject, schema } => {
                 let request = SchemaRequest { schema: Some(text(schema)), ..SchemaRequest::default() };
                 let decision = register(state, parser, &name(subject), &request, false, false);
-                decision.map(|RegistryDecision { answer, records }| {
-                    (Outcome::Registered(answer.id, answer.version), records)
+                decision.map(|RegistryDecision { response, records }| {
+                    (Outcome::Registered(response.id, response.version), records)
                 })
             }
             Request::DeleteVersion { subject, version, permanent } => {
                 let decision = delete_version(state, &name(subject), version, permanent);
-                decision.map(|RegistryDecision { answer, records }| (Outcome::Deleted(vec![answer]), records))
+                decision
+                    .map(|RegistryDecision { response, records }| (Outcome::Deleted(vec![response]), records))
             }
             Request::DeleteSubject { subject, permanent } => {
                 let decision = delete_subject(state, &name(subject), permanent);
-                decision.map(|RegistryDecision { answer, records }| (Outcome::Deleted(answer), records))
+                decision.map(|RegistryDecision { response, records }| (Outcome::Deleted(response), records))
             }
         };
-        let (answer, records) =
+        let (response, records) =
             decided.unwrap_or_else(|refusal: Refusal| (Outcome::Refused(refusal.code()), Vec::new()));
         let written =
             records.iter().map(|(key, value)| (key.write(), value.as_ref().map(|value| value.write())));
-        self.decided = Some((request, written.collect(), answer));
+        self.decided = Some((request, written.collect(), response));
         Ok(())
     }
 }
@@ -197,7 +198,7 @@ fn simulate(seed: u64, mutant: Mutant) -> Result<(), String> {
             }
             *node = Node { state, offset: log.len(), ..Node::default() };
         }
-        let Some((request, records, answer)) = node.decided.take() else {
+        let Some((request, records, response)) = node.decided.take() else {
             let (subject, permanent) = (random.below(3), random.below(2) == 0);
             let request = match random.below(8) {
                 0..=4 => Request::Register { subject, schema: random.below(6) },
@@ -213,11 +214,11 @@ fn simulate(seed: u64, mutant: Mutant) -> Result<(), String> {
             continue;
         }
         let expected = model.expected(request);
-        if answer != expected {
-            return Err(format!("step {step}: {request:?} gave {answer:?}, and {expected:?} is right"));
+        if response != expected {
+            return Err(format!("step {step}: {request:?} gave {response:?}, and {expected:?} is right"));
         }
         log.extend(records);
-        if let (Outcome::Registered(id, _), Request::Register { schema, .. }) = (&answer, request)
+        if let (Outcome::Registered(id, _), Request::Register { schema, .. }) = (&response, request)
             && *schema_of_id.entry(*id).or_insert(schema) != schema
         {
             return Err(format!("step {step}: the id {id} was given twice"));

@@ -132,7 +132,7 @@ impl Registry {
         new: NewSchema,
     ) -> Result<(SubjectSchema, bool), Refusal> {
         let decide = registration(asker, subject, new);
-        self.read(move |state, parser| Ok(decide(state, parser)?.answer)).await
+        self.read(move |state, parser| Ok(decide(state, parser)?.response)).await
     }
 }
 
@@ -155,10 +155,10 @@ fn registration(
     move |state, parser| {
         let name = aliased(state, subject.clone());
         rights.check_schema(Right::Write, &name, &request.references)?;
-        let RegistryDecision { answer, records } =
+        let RegistryDecision { response, records } =
             decide::register(state, parser, &name, &request, false, false)?;
-        let schema = parser.parse(state, &name, &answer.schema, ParseStrictness::Stored)?;
-        let found = SubjectSchema { version: answer.version, id: answer.id, schema, subject: name };
-        Ok(RegistryDecision { answer: (found, !records.is_empty()), records })
+        let schema = parser.parse(state, &name, &response.schema, ParseStrictness::Stored)?;
+        let found = SubjectSchema { version: response.version, id: response.id, schema, subject: name };
+        Ok(RegistryDecision { response: (found, !records.is_empty()), records })
     }
 }

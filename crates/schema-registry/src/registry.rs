@@ -210,7 +210,7 @@ impl Registry {
             let tried = self.try_write(decide.clone(), alone.is_some()).await;
             let has_time = Instant::now() < deadline;
             match tried {
-                Ok(Some(answer)) => return answer,
+                Ok(Some(response)) => return response,
                 Ok(None) if alone.is_none() => alone = Some(self.writing.lock().await),
                 Ok(None) | Err(LogError::Overtaken) if has_time => {}
                 Ok(None) | Err(LogError::Overtaken) => {
@@ -242,26 +242,26 @@ impl Registry {
         let (now_ms, bytes_max) = (self.log.now_ms(), self.bytes_max);
         let decided = self
             .look(move |loaded, parser| {
-                let RegistryDecision { answer, records } = decide(&loaded.state, parser)?;
+                let RegistryDecision { response, records } = decide(&loaded.state, parser)?;
                 check_size(&loaded.state, &records, bytes_max)?;
                 let batch =
                     if records.is_empty() { None } else { Some(batch(&loaded.state, &records, now_ms)?) };
-                Ok((answer, batch, loaded.progress.position))
+                Ok((response, batch, loaded.progress.position))
             })
             .await;
         match decided {
             Err(refusal) => Ok(Some(Err(refusal))),
-            Ok((answer, None, _)) => Ok(Some(Ok(answer))),
+            Ok((response, None, _)) => Ok(Some(Ok(response))),
             Ok(_) if !may_write => Ok(None),
             Ok((_, Some(_), None)) => {
                 self.log.create().await?;
                 Ok(None)
             }
-            Ok((answer, Some(batch), Some(position))) => {
+            Ok((response, Some(batch), Some(position))) => {
                 self.log.append(position, batch).await?;
                 // Make the write visible on this node at once. If this fails, the next request catches up.
                 let _ = self.catch_up().await;
-                Ok(Some(Ok(answer)))
+                Ok(Some(Ok(response)))
             }
         }
     }

@@ -73,7 +73,7 @@ impl Log for InMemory {
 
     fn append(&self, at: Position, batch: Bytes) -> BoxFuture<Result<(), LogError>> {
         let mut topic = self.topic.lock().unwrap();
-        let answer = match topic.errors.pop() {
+        let response = match topic.errors.pop() {
             Some(error) => Err(error),
             None if at == topic.position(topic.end()) => {
                 topic.append(&batch);
@@ -81,7 +81,7 @@ impl Log for InMemory {
             }
             None => Err(LogError::Overtaken),
         };
-        Box::pin(std::future::ready(answer))
+        Box::pin(std::future::ready(response))
     }
 
     fn create(&self) -> BoxFuture<Result<(), LogError>> {
@@ -99,8 +99,8 @@ async fn add(registry: &Registry, subject: &str, size: usize) -> Found<i32> {
     let request = SchemaRequest { schema: Some(text), ..SchemaRequest::default() };
     let subject = subject.to_owned();
     let done = registry.write(move |state, parser| {
-        let Decision { answer, records } = register(state, parser, &subject, &request, false, true)?;
-        Ok(Decision { answer: answer.id, records })
+        let Decision { response, records } = register(state, parser, &subject, &request, false, true)?;
+        Ok(Decision { response: response.id, records })
     });
     done.await
 }

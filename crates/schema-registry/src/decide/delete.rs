@@ -35,7 +35,7 @@ pub(crate) fn delete_version(
     if !permanent {
         let value = schema_value(subject, number, found.id, &found.schema, true);
         return Ok(RegistryDecision {
-            answer: number,
+            response: number,
             records: vec![(key, Some(RegistryValue::Schema(value)))],
         });
     }
@@ -43,7 +43,7 @@ pub(crate) fn delete_version(
     if state.versions(subject).len() == 1 {
         records.extend(settings_of(state, subject));
     }
-    Ok(RegistryDecision { answer: number, records })
+    Ok(RegistryDecision { response: number, records })
 }
 
 /// Deletes all versions of a subject and returns their numbers.
@@ -90,7 +90,7 @@ pub(crate) fn delete_subject(
             Some(RegistryValue::DeleteSubject(value)),
         )]
     };
-    Ok(RegistryDecision { answer: numbers, records })
+    Ok(RegistryDecision { response: numbers, records })
 }
 
 /// Returns the tombstones for the config and mode of a deleted subject.
@@ -111,5 +111,5 @@ pub(crate) fn delete_context(state: &RegistryState, context: &str) -> Result<Reg
         return Err(Refusal::context_is_used(context));
     }
     let key = RegistryKey::Context { context: context.to_owned() };
-    Ok(RegistryDecision { answer: (), records: vec![(key, None)] })
+    Ok(RegistryDecision { response: (), records: vec![(key, None)] })
 }

@@ -21,15 +21,15 @@ pub(crate) use settings::{delete_config, delete_mode, set_config, set_mode};
 /// The outcome of a request.
 #[derive(Debug)]
 pub(crate) struct RegistryDecision<T> {
-    pub(crate) answer: T,
+    pub(crate) response: T,
     /// The records to write, in order, before responding.
     pub(crate) records: Vec<(RegistryKey, Option<RegistryValue>)>,
 }
 
 impl<T> RegistryDecision<T> {
     /// Creates a decision that writes nothing.
-    fn known(answer: T) -> Self {
-        Self { answer, records: Vec::new() }
+    fn known(response: T) -> Self {
+        Self { response, records: Vec::new() }
     }
 }
 

@@ -98,7 +98,7 @@ pub(crate) fn register(
     let id = id_for(state, subject, &candidate.schema, requested)?;
     let registered = RegisteredVersion { id, version, schema: candidate.schema };
     let records = records(state, subject, &registered);
-    Ok(RegistryDecision { answer: registered, records })
+    Ok(RegistryDecision { response: registered, records })
 }
 
 /// Rejects requests that the mode does not allow. An id is required when importing, and forbidden otherwise.

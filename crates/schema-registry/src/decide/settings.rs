@@ -25,7 +25,7 @@ pub(crate) fn set_config(
     let config = state.own_config(name).cloned().unwrap_or_default().with(request)?;
     let value = ConfigValue { subject: name.to_owned(), config: config.clone() };
     let record = (RegistryKey::Config { subject: name.to_owned() }, Some(RegistryValue::Config(value)));
-    Ok(RegistryDecision { answer: config, records: vec![record] })
+    Ok(RegistryDecision { response: config, records: vec![record] })
 }
 
 /// Deletes a config so that the parent's applies, and returns the old one.
@@ -35,7 +35,7 @@ pub(crate) fn delete_config(state: &RegistryState, name: &str) -> Result<Registr
         return Err(read_only(name));
     }
     Ok(RegistryDecision {
-        answer: old,
+        response: old,
         records: vec![(RegistryKey::Config { subject: name.to_owned() }, None)],
     })
 }
@@ -73,7 +73,7 @@ pub(crate) fn set_mode(
     }
     let value = mode.map(|mode| RegistryValue::Mode(ModeValue { subject: name.to_owned(), mode }));
     records.push((RegistryKey::Mode { subject: name.to_owned() }, value));
-    Ok(RegistryDecision { answer: (), records })
+    Ok(RegistryDecision { response: (), records })
 }
 
 /// Deletes a mode so that the parent's applies, and returns the old one. `below` also deletes the modes of a context's
@@ -91,7 +91,7 @@ pub(crate) fn delete_mode(
     let others = if below && subject.is_empty() { state.modes_below(context) } else { Vec::new() };
     let names = [name.to_owned()].into_iter().chain(others);
     Ok(RegistryDecision {
-        answer: old,
+        response: old,
         records: names.map(|subject| (RegistryKey::Mode { subject }, None)).collect(),
     })
 }

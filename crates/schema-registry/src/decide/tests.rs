@@ -18,11 +18,11 @@ struct Registry {
 impl Registry {
     /// Writes what was decided.
     fn done<T>(&mut self, decided: Result<RegistryDecision<T>, Refusal>) -> Result<T, u32> {
-        let RegistryDecision { answer, records } = decided.map_err(|refusal| refusal.code())?;
+        let RegistryDecision { response, records } = decided.map_err(|refusal| refusal.code())?;
         for (key, value) in records {
             self.state.apply(&key.write(), value.map(|value| value.write()).as_deref(), 0).unwrap();
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// Gives the id and the version.

@@ -142,7 +142,7 @@ impl RegistryRequest {
     }
 
     fn respond(&self, found: Result<impl Serialize, Refusal>) -> Response {
-        match found.map(|answer| serde_json::to_vec(&answer)) {
+        match found.map(|body| serde_json::to_vec(&body)) {
             Ok(Ok(json)) => ([(header::CONTENT_TYPE, self.media_type)], json).into_response(),
             Ok(Err(error)) => refused(&Refusal::store(error)),
             Err(refusal) => refused(&refusal),
@@ -166,7 +166,7 @@ impl RegistryRequest {
             Ok((_, what)) => What::This(what.clone()),
             Err(refusal) => refusal.recorded(),
         };
-        let mut response = self.respond(found.map(|(answer, _)| answer));
+        let mut response = self.respond(found.map(|(body, _)| body));
         response.extensions_mut().insert(what);
         response
     }

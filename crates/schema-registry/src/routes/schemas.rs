@@ -179,9 +179,9 @@ pub(super) fn formatted(
 }
 
 /// Qualifies references with their contexts, if requested.
-fn qualify(answer: &mut SchemaResponse, subject: &str, format: &str) {
+fn qualify(response: &mut SchemaResponse, subject: &str, format: &str) {
     if format == "qualified" {
-        for reference in &mut answer.references {
+        for reference in &mut response.references {
             reference.subject = seen_from(subject, &reference.subject);
         }
     }
@@ -195,10 +195,10 @@ pub(super) fn shown(
     version: &SchemaVersion,
     options: &SubjectQuery,
 ) -> Result<SchemaResponse, Refusal> {
-    let mut answer = SchemaResponse::of_version(subject, version);
-    answer.schema = formatted(state, parser, subject, &version.schema, &options.format)?;
-    qualify(&mut answer, subject, &options.reference_format);
-    Ok(answer)
+    let mut response = SchemaResponse::of_version(subject, version);
+    response.schema = formatted(state, parser, subject, &version.schema, &options.format)?;
+    qualify(&mut response, subject, &options.reference_format);
+    Ok(response)
 }
 
 async fn list(
@@ -253,14 +253,14 @@ async fn get_by_id(
         let name = aliased(state, name.clone());
         let (subject, version) =
             rights.visible(state, state.by_id(id, &name).ok_or_else(Refusal::no_schema)?)?;
-        let mut answer = SchemaResponse::of_id(version);
-        answer.schema = formatted(state, parser, subject, &version.schema, &query.format)?;
+        let mut response = SchemaResponse::of_id(version);
+        response.schema = formatted(state, parser, subject, &version.schema, &query.format)?;
         if !query.subject.is_empty() {
-            (answer.subject, answer.version) = (Some(subject.to_owned()), Some(version.version));
+            (response.subject, response.version) = (Some(subject.to_owned()), Some(version.version));
         }
-        answer.max_id = query.fetch_max_id.then(|| state.last_id(split(subject).0));
-        qualify(&mut answer, subject, &query.reference_format);
-        Ok(answer)
+        response.max_id = query.fetch_max_id.then(|| state.last_id(split(subject).0));
+        qualify(&mut response, subject, &query.reference_format);
+        Ok(response)
     };
     incoming.respond(registry.read_immutable(look).await)
 }
@@ -347,9 +347,9 @@ async fn get_by_guid(
     let look = move |state: &RegistryState, parser: &CachingParser| {
         let found = seen_by_guid(state, &rights, &guid).reduce(Result::or);
         let (subject, version) = found.ok_or_else(Refusal::no_schema)??;
-        let mut answer = SchemaResponse::of_id(version);
-        answer.schema = formatted(state, parser, subject, &version.schema, &query.format)?;
-        Ok(answer)
+        let mut response = SchemaResponse::of_id(version);
+        response.schema = formatted(state, parser, subject, &version.schema, &query.format)?;
+        Ok(response)
     };
     incoming.respond(registry.read_immutable(look).await)
 }

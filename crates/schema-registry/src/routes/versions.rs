@@ -121,21 +121,21 @@ async fn register(
             // Skipping the compatibility check requires the same permission as disabling it.
             rights.check(Right::Alter, &name)?;
         }
-        let RegistryDecision { answer, records } =
+        let RegistryDecision { response, records } =
             decide::register(state, parser, &name, &request, options.normalize, options.force)?;
         let is_new = !records.is_empty();
-        let mut shown = SchemaResponse::of_registered(&answer);
-        shown.schema = formatted(state, parser, &name, &answer.schema, &options.format)?;
-        Ok(RegistryDecision { answer: (shown, is_new), records })
+        let mut shown = SchemaResponse::of_registered(&response);
+        shown.schema = formatted(state, parser, &name, &response.schema, &options.format)?;
+        Ok(RegistryDecision { response: (shown, is_new), records })
     });
-    incoming.changed(done.await.map(|(answer, is_new)| {
-        let (version, id) = (answer.version.unwrap_or_default(), answer.id.unwrap_or_default());
+    incoming.changed(done.await.map(|(response, is_new)| {
+        let (version, id) = (response.version.unwrap_or_default(), response.id.unwrap_or_default());
         let what = if is_new {
             format!("registered version {version} of {what} as schema {id}")
         } else {
             String::new()
         };
-        (answer, what)
+        (response, what)
     }))
 }
 

@@ -35,7 +35,7 @@ async fn every_node_finds_the_same() {
         let mut request = request.clone();
         let mut hits = Vec::new();
         loop {
-            let response = node.ask(request.clone()).await;
+            let response = node.run_search(request.clone()).await;
             assert_eq!((response.count, response.partial), (23, false), "{:?}", response.problems);
             hits.extend(response.hits.clone());
             match response.next {
@@ -60,7 +60,7 @@ async fn every_node_finds_the_same() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_can_not_be_reached_is_said() {
     let (one, _two) = two_nodes();
-    assert_eq!(one.ask(query("")).await.count, 30);
+    assert_eq!(one.run_search(query("")).await.count, 30);
     one.fake.connect(2, None);
     let response = one.search.search("logs", query("")).await.unwrap();
     assert_eq!((response.count, response.partial), (20, true));
@@ -89,8 +89,8 @@ async fn a_replica_that_is_still_copying_is_the_last_to_be_searched() {
     }
     let (one, two) = (Node::start(&first), Node::start(&second));
     first.connect(2, Some(&two.search));
-    assert_eq!(two.ask(query("a")).await.count, 10);
-    let response = one.ask(query("a")).await;
+    assert_eq!(two.run_search(query("a")).await.count, 10);
+    let response = one.run_search(query("a")).await;
     assert_eq!((response.count, response.partial), (10, false), "{:?}", response.problems);
     first.connect(2, None);
     let response = one.until(&query("a"), |response| response.count == 3).await;

@@ -4,7 +4,7 @@ use super::*;
 use crate::es::{EsRejection, parameters};
 
 /// Asks once everything is indexed.
-async fn ask(node: &Node, index: &str, body: Value, url: &str) -> Value {
+async fn run_search(node: &Node, index: &str, body: Value, url: &str) -> Value {
     match try_es_search(node, index, body.clone(), url).await {
         Ok(found) => found,
         Err(refusal) => panic!("{body} {url}: {}", refusal.reason),
@@ -17,7 +17,7 @@ async fn try_es_search(node: &Node, index: &str, body: Value, url: &str) -> Resu
 
 async fn ready(fake: &Arc<Fake>) -> Node {
     let node = Node::start(fake);
-    node.ask(query("")).await;
+    node.run_search(query("")).await;
     node
 }
 
@@ -40,7 +40,7 @@ async fn a_body_is_answered() {
         "aggs": {"per": {"date_histogram": {"field": "@timestamp", "fixed_interval": "1s", "min_doc_count": 1},
                          "aggs": {"levels": {"terms": {"field": "level"}}}}},
     });
-    let found = ask(&node, "logs", body, "").await;
+    let found = run_search(&node, "logs", body, "").await;
     assert_eq!((total(&found), ids(&found)), (2, vec!["0-2"]));
     assert_eq!(found["hits"]["hits"][0]["_source"]["msg"], "disk full");
     assert_eq!(found["hits"]["hits"][0]["_score"], Value::Null);
@@ -51,10 +51,10 @@ async fn a_body_is_answered() {
     assert_eq!(buckets[0]["levels"]["buckets"][0]["doc_count"], 1);
     let after = found["hits"]["hits"][0]["sort"].clone();
     let next = json!({"query": {"term": {"level": "error"}}, "sort": [{"@timestamp": "desc"}], "search_after": after});
-    assert_eq!(ids(&ask(&node, "logs", next, "").await), ["0-0"]);
+    assert_eq!(ids(&run_search(&node, "logs", next, "").await), ["0-0"]);
     // A time alone, as clients make it.
     let next = json!({"sort": [{"@timestamp": "asc"}], "search_after": [1_002_000]});
-    assert_eq!(ids(&ask(&node, "logs", next, "").await), ["1-0", "1-1"]);
+    assert_eq!(ids(&run_search(&node, "logs", next, "").await), ["1-0", "1-1"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -70,16 +70,17 @@ async fn parameters_of_the_url_count() {
         ("q=nothing", 0),
         ("q=", 0),
     ] {
-        assert_eq!(total(&ask(&node, "logs", json!({}), url).await), expected, "{url}");
+        assert_eq!(total(&run_search(&node, "logs", json!({}), url).await), expected, "{url}");
     }
     // The URL counts more than the body.
     let body = json!({"query": {"match_all": {}}, "size": 5, "sort": "@timestamp"});
-    let found = ask(&node, "logs", body, "q=level:error&size=1&sort=@timestamp:desc").await;
+    let found = run_search(&node, "logs", body, "q=level:error&size=1&sort=@timestamp:desc").await;
     assert_eq!((total(&found), ids(&found)), (2, vec!["0-2"]));
     let found =
-        ask(&node, "logs", json!({}), "sort=@timestamp:asc&from=3&size=1&_source=tags,city&pretty").await;
+        run_search(&node, "logs", json!({}), "sort=@timestamp:asc&from=3&size=1&_source=tags,city&pretty")
+            .await;
     assert_eq!(ids(&found), ["1-0"]);
-    let found = ask(&node, "logs", json!({}), "rest_total_hits_as_int=true&size=0").await;
+    let found = run_search(&node, "logs", json!({}), "rest_total_hits_as_int=true&size=0").await;
     assert_eq!(found["hits"]["total"], 5);
 }
 
@@ -156,12 +157,12 @@ async fn pages_go_on_to_the_end() {
         fake.add((index % 2) as i32, None, Some(&value), 1000 + index);
     }
     let node = Node::start(&fake);
-    node.ask(SearchRequest { limit: Some(0), ..query("") }).await;
+    node.run_search(SearchRequest { limit: Some(0), ..query("") }).await;
     // As many pages as `total` says, by either way.
     for is_after in [false, true] {
         let (mut seen, mut body) = (Vec::new(), json!({"size": 7, "sort": [{"@timestamp": "desc"}, "_doc"]}));
         loop {
-            let found = ask(&node, "logs", body.clone(), "").await;
+            let found = run_search(&node, "logs", body.clone(), "").await;
             assert_eq!(total(&found), 50);
             let hits = found["hits"]["hits"].as_array().unwrap().clone();
             seen.extend(hits.iter().map(|hit| hit["_source"]["n"].as_i64().unwrap()));
@@ -181,7 +182,7 @@ async fn pages_go_on_to_the_end() {
         "{}",
         refusal.reason
     );
-    let found = ask(&node, "logs", json!({"size": 50, "_source": false}), "").await;
+    let found = run_search(&node, "logs", json!({"size": 50, "_source": false}), "").await;
     assert_eq!(ids(&found).len(), 50);
 }
 
@@ -197,7 +198,7 @@ async fn days_are_whole() {
     }
     let node = ready(&fake).await;
     let count = async |field: &str, range: Value| {
-        total(&ask(&node, "logs", json!({"query": {"range": {field: range}}}), "").await)
+        total(&run_search(&node, "logs", json!({"query": {"range": {field: range}}}), "").await)
     };
     for field in ["@timestamp", "at"] {
         for (range, expected) in [
@@ -217,7 +218,7 @@ async fn days_are_whole() {
         }
         let text =
             json!({"query": {"query_string": {"query": format!("{field}:[2026-12-18 TO 2026-12-19]")}}});
-        assert_eq!(total(&ask(&node, "logs", text, "").await), 48, "{field}");
+        assert_eq!(total(&run_search(&node, "logs", text, "").await), 48, "{field}");
     }
     assert_eq!(node.find("at:[2026-12-18 TO 2026-12-19]").await.len(), 48);
     assert_eq!(node.find("at:>2026-12-18").await.len(), 48);
@@ -226,7 +227,7 @@ async fn days_are_whole() {
         let mut options = options;
         options["field"] = json!("@timestamp");
         let body = json!({"size": 0, "aggs": {"a": {"date_histogram": options}}});
-        let found = ask(&node, "logs", body, "").await;
+        let found = run_search(&node, "logs", body, "").await;
         let buckets = found["aggregations"]["a"]["buckets"].as_array().unwrap().clone();
         let bucket = |bucket: &Value| {
             (bucket["key_as_string"].as_str().unwrap().to_owned(), bucket["doc_count"].as_u64().unwrap())
@@ -249,7 +250,7 @@ async fn days_are_whole() {
     let bounds = json!({"min": "2026-12-01", "max": "2026-12-03"});
     let body = json!({"size": 0, "query": {"match_none": {}}, "aggs": {"a": {"date_histogram": {
         "field": "@timestamp", "fixed_interval": "1d", "min_doc_count": 0, "extended_bounds": bounds, "format": "epoch_millis"}}}});
-    let found = ask(&node, "logs", body, "").await;
+    let found = run_search(&node, "logs", body, "").await;
     let keys: Vec<&Value> = found["aggregations"]["a"]["buckets"]
         .as_array()
         .unwrap()
@@ -270,7 +271,7 @@ async fn more_empty_buckets_than_can_be_counted_are_refused() {
     let per = |step: f64| json!({"size": 0, "aggs": {"a": {"histogram": {"field": "n", "interval": step}}}});
     let refusal = try_es_search(&node, "logs", per(1.0), "").await.unwrap_err();
     assert!(refusal.status == 429 && refusal.reason.contains("search.memory"), "{}", refusal.reason);
-    let found = ask(&node, "logs", per(1e17), "").await;
+    let found = run_search(&node, "logs", per(1e17), "").await;
     let buckets = found["aggregations"]["a"]["buckets"].as_array().unwrap();
     let counts: Vec<&Value> = buckets.iter().map(|bucket| &bucket["doc_count"]).collect();
     assert_eq!(counts, [1_i64, 0, 0, 1]);
@@ -286,17 +287,17 @@ async fn the_best_come_first_where_no_order_is_said() {
         fake.add(0, None, Some(&text), 2 + index);
     }
     let node = ready(&fake).await;
-    let found = ask(&node, "logs", json!({"query": {"match": {"m": "disk"}}, "size": 1}), "").await;
+    let found = run_search(&node, "logs", json!({"query": {"match": {"m": "disk"}}, "size": 1}), "").await;
     assert_eq!(ids(&found), ["0-0"]);
     let best = &found["hits"]["hits"][0];
     assert!(best["_score"].as_f64().unwrap() > 0.0 && best.get("sort").is_none(), "{best}");
     assert_eq!(found["hits"]["max_score"], best["_score"]);
     // A filter adds nothing to the score, and a constant query adds the same for all.
     let filtered = json!({"query": {"bool": {"filter": {"match": {"m": "disk"}}, "should": {"match": {"m": "7"}}}}, "size": 1});
-    assert_eq!(ids(&ask(&node, "logs", filtered, "").await), ["0-8"]);
+    assert_eq!(ids(&run_search(&node, "logs", filtered, "").await), ["0-8"]);
     let constant =
         json!({"query": {"constant_score": {"filter": {"match": {"m": "disk"}}, "boost": 3}}, "size": 1});
-    assert_eq!(ask(&node, "logs", constant, "").await["hits"]["max_score"], 3.0);
+    assert_eq!(run_search(&node, "logs", constant, "").await["hits"]["max_score"], 3.0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -323,7 +324,7 @@ async fn several_topics_are_searched_as_one() {
     }
     assert_eq!(count("logs,nothing").await.unwrap_err().status, 404);
     let url = "ignore_unavailable=true";
-    assert_eq!(total(&ask(&node, "logs,nothing", json!({"size": 0}), url).await), 10);
+    assert_eq!(total(&run_search(&node, "logs,nothing", json!({"size": 0}), url).await), 10);
     assert_eq!(
         try_es_search(&node, "x*", json!({}), "allow_no_indices=false").await.unwrap_err().status,
         404
@@ -332,7 +333,7 @@ async fn several_topics_are_searched_as_one() {
     let (mut seen, mut after) = (Vec::new(), Value::Null);
     loop {
         let body = json!({"size": 3, "sort": "@timestamp", "search_after": after});
-        let found = ask(&node, "logs*", body, "").await;
+        let found = run_search(&node, "logs*", body, "").await;
         let Some(last) = found["hits"]["hits"].as_array().unwrap().last() else { break };
         after = last["sort"].clone();
         seen.extend(
@@ -348,7 +349,7 @@ async fn several_topics_are_searched_as_one() {
     seen.dedup();
     assert_eq!(seen.len(), 20);
     let body = json!({"size": 0, "aggs": {"n": {"terms": {"field": "n", "size": 3, "order": {"_key": "desc"}}}, "sum": {"sum": {"field": "n"}}}});
-    let found = ask(&node, "logs*", body, "").await;
+    let found = run_search(&node, "logs*", body, "").await;
     assert_eq!(found["aggregations"]["sum"]["value"], 90.0);
     assert_eq!(found["aggregations"]["n"]["buckets"][0], json!({"key": 9, "doc_count": 2}));
 }
@@ -357,7 +358,7 @@ async fn several_topics_are_searched_as_one() {
 async fn aggregations_have_the_shape_that_clients_know() {
     let node = ready(&with_sample()).await;
     let counted = async |aggs: Value, url: &str| {
-        ask(&node, "logs", json!({"size": 0, "aggs": aggs}), url).await["aggregations"].clone()
+        run_search(&node, "logs", json!({"size": 0, "aggs": aggs}), url).await["aggregations"].clone()
     };
     let found = counted(json!({"a": {"range": {"field": "ms", "ranges": [{"to": 50}, {"from": 50, "to": 400}, {"key": "slow", "from": 400}]}}}), "").await;
     assert_eq!(
@@ -462,7 +463,7 @@ async fn the_time_of_a_hit_is_the_records_whatever_the_value_calls_so() {
     let node = ready(&fake).await;
     for name in ["fields", "docvalue_fields"] {
         let body = json!({ name: [{"field": "@timestamp", "format": "epoch_millis"}] });
-        let found = ask(&node, "logs", body, "").await;
+        let found = run_search(&node, "logs", body, "").await;
         let hit = &found["hits"]["hits"][0];
         assert_eq!(hit["fields"]["@timestamp"], json!(["1000000"]), "{name}");
         assert_eq!(hit["_source"]["@timestamp"], "2001-01-01T00:00:00Z", "{name}");

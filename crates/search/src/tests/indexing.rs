@@ -26,7 +26,7 @@ fn files(node: &Node) -> Vec<PathBuf> {
 }
 
 async fn count(node: &Node, q: &str) -> u64 {
-    node.ask(SearchRequest { limit: Some(0), ..query(q) }).await.count
+    node.run_search(SearchRequest { limit: Some(0), ..query(q) }).await.count
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -128,7 +128,7 @@ async fn an_index_does_not_lack_what_was_deleted_before_it_was_made() {
     }
     fake.delete_before(0, 5);
     let node = Node::start(&fake);
-    let response = node.ask(query("")).await;
+    let response = node.run_search(query("")).await;
     assert_eq!((response.index[0].indexed_to, response.index[0].high_watermark), (5, 5));
 }
 

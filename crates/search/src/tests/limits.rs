@@ -36,8 +36,8 @@ async fn the_newest_of_large_records_are_served() {
         fake.add(0, Some("k"), Some(&large(index, 1_000_000)), 1000 + index);
     }
     let node = Node::start(&fake);
-    assert_eq!(node.ask(SearchRequest { limit: Some(0), ..query("") }).await.count, 25);
-    let response = node.ask(query("")).await;
+    assert_eq!(node.run_search(SearchRequest { limit: Some(0), ..query("") }).await.count, 25);
+    let response = node.run_search(query("")).await;
     let newest: Vec<(u32, i64)> = (5..25).rev().map(|offset| (0, offset)).collect();
     assert_eq!((places(&response), response.partial), (newest, false), "{:?}", response.problems);
     let (all, problems) = pages(&node, query("")).await;
@@ -54,7 +54,7 @@ async fn an_answer_of_too_many_bytes_says_so() {
     }
     let dir = Arc::new(tempfile::tempdir().unwrap());
     let node = Node::start_with(&fake, dir, |options| options.answer_bytes = 1 << 20);
-    node.ask(SearchRequest { limit: Some(0), ..query("") }).await;
+    node.run_search(SearchRequest { limit: Some(0), ..query("") }).await;
     for sort in [Sort::Newest, Sort::Oldest, Sort::Score] {
         let request = SearchRequest { limit: Some(50), sort, ..query("") };
         let response = node.search.search("logs", request.clone()).await.unwrap();
@@ -106,7 +106,7 @@ async fn of_very_many_headers_the_first_are_shown() {
     let headers: Vec<(&[u8], Option<&[u8]>)> = names.iter().map(|name| (name.as_bytes(), None)).collect();
     fake.add_with(0, None, Some("many"), 1, &headers);
     let node = Node::start(&fake);
-    let shown = node.ask(query("many")).await.hits.remove(0).record.headers;
+    let shown = node.run_search(query("many")).await.hits.remove(0).record.headers;
     assert_eq!(shown.len(), 10_000);
     assert_eq!(shown.keys().next_back().map(String::as_str), Some("09999"));
 }
@@ -118,8 +118,8 @@ async fn one_large_batch_is_read_from_its_end() {
     fake.add_batch(0, Some("k"), &values, 1000);
     let dir = Arc::new(tempfile::tempdir().unwrap());
     let node = Node::start_with(&fake, dir, |options| options.max_decompressed = 64 << 20);
-    node.ask(SearchRequest { limit: Some(0), ..query("") }).await;
-    let response = node.ask(SearchRequest { limit: Some(200), ..query("") }).await;
+    node.run_search(SearchRequest { limit: Some(0), ..query("") }).await;
+    let response = node.run_search(SearchRequest { limit: Some(200), ..query("") }).await;
     let newest: Vec<(u32, i64)> = (200..400).rev().map(|offset| (0, offset)).collect();
     assert_eq!((places(&response), response.partial), (newest, false), "{:?}", response.problems);
 }
@@ -133,7 +133,7 @@ async fn the_latest_of_a_key_is_the_latest_of_all_partitions() {
     // A newer record, at a lower offset than hundreds of others.
     fake.add(2, Some("k"), Some("newest"), 5000);
     let node = Node::start(&fake);
-    node.ask(SearchRequest { limit: Some(0), ..query("") }).await;
+    node.run_search(SearchRequest { limit: Some(0), ..query("") }).await;
     let latest = node.search.latest("logs", "k").await.unwrap();
     assert_eq!(
         (latest.record.partition, latest.record.value.value, latest.partial),
@@ -149,7 +149,7 @@ async fn reading_that_takes_too_long_is_said() {
     }
     let dir = Arc::new(tempfile::tempdir().unwrap());
     let node = Node::start_with(&fake, dir, |options| options.timeout_ms = 500);
-    node.ask(SearchRequest { limit: Some(0), ..query("") }).await;
+    node.run_search(SearchRequest { limit: Some(0), ..query("") }).await;
     fake.slow_ms.store(100, Ordering::SeqCst);
     let response = node.search.search("logs", SearchRequest { limit: Some(40), ..query("") }).await.unwrap();
     assert!(response.partial && response.next.is_some(), "{} hits", response.hits.len());
@@ -166,12 +166,12 @@ async fn what_can_not_be_decompressed_is_said() {
     fake.add_batch(0, None, &[large(1, 1_500_000), "hidden".to_owned()], 2);
     fake.add(0, None, Some("small"), 3);
     let node = Node::start(&fake);
-    let response = node.ask(query("")).await;
+    let response = node.run_search(query("")).await;
     assert_eq!((response.count, response.partial), (2, true));
     assert!(response.problems[0].contains("max.decompressed.bytes"), "{:?}", response.problems);
     // Once the log has it no more, nothing is missing.
     fake.delete_before(0, 3);
-    let response = node.ask(query("")).await;
+    let response = node.run_search(query("")).await;
     assert_eq!((response.count, response.partial), (1, false), "{:?}", response.problems);
 }
 
@@ -200,8 +200,8 @@ async fn a_node_that_lost_its_replica_is_not_believed() {
     }
     let (one, two) = (Node::start(&first), Node::start(&second));
     first.connect(2, Some(&two.search));
-    assert_eq!(one.ask(query("a")).await.count, 1);
-    assert_eq!(two.ask(query("a")).await.count, 1);
+    assert_eq!(one.run_search(query("a")).await.count, 1);
+    assert_eq!(two.run_search(query("a")).await.count, 1);
     // Its replica is gone, and the news has not come everywhere.
     first.drop_replicas();
     let response = one.search.search("logs", query("a")).await.unwrap();
@@ -220,7 +220,7 @@ async fn with_small_responses(value: &Value) -> Node {
     }
     let dir = Arc::new(tempfile::tempdir().unwrap());
     let node = Node::start_with(&fake, dir, |options| options.answer_bytes = 64 << 10);
-    node.ask(SearchRequest { limit: Some(0), ..query("") }).await;
+    node.run_search(SearchRequest { limit: Some(0), ..query("") }).await;
     node
 }
 

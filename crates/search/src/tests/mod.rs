@@ -77,7 +77,7 @@ impl Node {
     }
 
     /// Waits until everything is indexed, and answers then.
-    pub(crate) async fn ask(&self, request: SearchRequest) -> SearchResponse {
+    pub(crate) async fn run_search(&self, request: SearchRequest) -> SearchResponse {
         self.until(&request, |response| {
             !response.index.is_empty()
                 && response.index.iter().all(|index| index.indexed_to >= index.high_watermark)
@@ -87,7 +87,7 @@ impl Node {
 
     /// Partitions and offsets of what a query finds, in order.
     pub(crate) async fn find(&self, q: &str) -> Vec<(u32, i64)> {
-        let response = self.ask(SearchRequest { limit: Some(1000), ..query(q) }).await;
+        let response = self.run_search(SearchRequest { limit: Some(1000), ..query(q) }).await;
         assert_eq!(response.problems, Vec::<String>::new(), "{q}");
         let mut found: Vec<_> =
             response.hits.iter().map(|hit| (hit.record.partition, hit.record.offset)).collect();

@@ -490,7 +490,7 @@ async fn filled(seed: u64) -> (Random, Vec<Doc>, Node) {
         docs.push(doc);
     }
     let node = Node::start(&fake);
-    assert_eq!(node.ask(query("")).await.count, RECORDS as u64);
+    assert_eq!(node.run_search(query("")).await.count, RECORDS as u64);
     (random, docs, node)
 }
 

@@ -88,7 +88,7 @@ async fn pages_follow_each_other_in_every_order() {
         let mut times = Vec::new();
         let mut request = SearchRequest { limit: Some(10), sort, ..query("a:x") };
         loop {
-            let response = node.ask(request.clone()).await;
+            let response = node.run_search(request.clone()).await;
             assert_eq!(response.count, 57);
             seen.extend(response.hits.iter().map(|hit| (hit.record.partition, hit.record.offset)));
             times.extend(response.hits.iter().map(|hit| hit.record.timestamp));
@@ -118,7 +118,7 @@ async fn counts_and_highlights_come_with_hits() {
         highlight: true,
         ..query("level:* AND (connection OR disk)")
     };
-    let response = node.ask(request).await;
+    let response = node.run_search(request).await;
     let histogram: Vec<(i64, u64)> =
         response.histogram.iter().flatten().map(|bucket| (bucket.timestamp, bucket.count)).collect();
     assert_eq!(histogram, [(1_000_000, 2), (1_002_000, 1)]);
@@ -166,7 +166,7 @@ async fn a_query_without_time_says_that_it_was_cut_off() {
         fake.add(0, None, Some("{\"a\":\"x\"}"), index);
     }
     let node = Node::start(&fake);
-    node.ask(query("")).await;
+    node.run_search(query("")).await;
     let engine = node.search.engine.clone().unwrap();
     let topic = node.search.find_searched("logs").unwrap();
     let request = crate::shard::ShardRequest {
