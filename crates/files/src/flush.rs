@@ -52,9 +52,9 @@ mod tests {
     #[test]
     fn after_a_failed_flush_the_file_is_read_from_the_disk() {
         // Not so where temporary files are in memory anyway.
-        let can_tell = leaves_memory(|file| fadvise(file, 0, None, Advice::DontNeed).unwrap());
+        let is_observable = leaves_memory(|file| fadvise(file, 0, None, Advice::DontNeed).unwrap());
         let fails = |file: &File| assert!(forget_unless_flushed(file, Err(Errno::IO.into())).is_err());
-        assert_eq!(leaves_memory(fails), can_tell);
+        assert_eq!(leaves_memory(fails), is_observable);
         assert!(!leaves_memory(|file| flush_data(file).unwrap()));
     }
 }

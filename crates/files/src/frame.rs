@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_that_was_cut_short_is_a_torn_end() {
+    fn an_incomplete_write_is_a_torn_tail() {
         let one = frame(b"one");
         let log = [&one[..], &frame(b"two")].concat();
         for end in one.len() + 1..log.len() {

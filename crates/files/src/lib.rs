@@ -21,7 +21,7 @@ pub use flush::flush_data;
 pub use host::{Host, Scheduler, Worker};
 
 /// The end of a temporary file's name.
-const BESIDE: &str = ".new";
+const TEMP_SUFFIX: &str = ".new";
 
 /// What could not be done with a file.
 #[derive(Debug)]
@@ -157,7 +157,7 @@ fn error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> FileErr
 
 fn beside(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
-    name.push(BESIDE);
+    name.push(TEMP_SUFFIX);
     PathBuf::from(name)
 }
 
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn no_cut_leaves_anything_but_the_old_file_or_the_new_one() {
+    fn power_loss_leaves_either_the_old_file_or_the_new_one() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("file");
         // Before the rename the old file is there, whatever the temporary file holds. After the rename the

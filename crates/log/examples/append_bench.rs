@@ -31,7 +31,7 @@ struct Listener {
 }
 
 impl Listener {
-    fn tell(&self) {
+    fn notify(&self) {
         *self.rounds.lock().unwrap_or_else(|p| p.into_inner()) += 1;
         self.news.notify_all();
     }
@@ -40,13 +40,13 @@ impl Listener {
 impl LogListener for Listener {
     fn on_written(&self, _: &[Progress]) {
         if !self.flush {
-            self.tell();
+            self.notify();
         }
     }
 
     fn on_flushed(&self, _: &[Progress]) {
         if self.flush {
-            self.tell();
+            self.notify();
         }
     }
 

@@ -31,7 +31,7 @@ const BLOCK_BYTES: Capacity = Capacity::new(1 << 30, 1);
 /// What a record begins with: the partition was deleted, it stands so, or it stands so and has something to
 /// say of transactions.
 const DELETED: u8 = 0;
-const STANDS: u8 = 1;
+const PRESENT: u8 = 1;
 const HAS_TRANSACTIONS: u8 = 2;
 /// The file is written anew when it has grown by its size and so much more.
 const SLACK: Capacity<u64> = Capacity::new(1 << 20, 500);
@@ -90,7 +90,7 @@ fn put_record(out: &mut Vec<u8>, key: &PartitionKey, record: Option<&PartitionCh
     out.push(match record {
         None => DELETED,
         Some(r) if r.has_transactions() => HAS_TRANSACTIONS,
-        Some(_) => STANDS,
+        Some(_) => PRESENT,
     });
     out.extend_from_slice(&key.topic_id.0);
     out.extend_from_slice(&key.partition.to_le_bytes());
@@ -186,7 +186,7 @@ impl CheckpointDecoder<'_> {
         let key = PartitionKey { topic_id: Uuid(self.take()?), partition: self.i32()? };
         match kind {
             DELETED => return Some((key, None)),
-            STANDS | HAS_TRANSACTIONS => {}
+            PRESENT | HAS_TRANSACTIONS => {}
             _ => return None,
         }
         let (log_start, end, segment, created_ms) = (self.i64()?, self.i64()?, self.i64()?, self.i64()?);

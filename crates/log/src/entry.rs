@@ -14,7 +14,7 @@ const BATCH_PREFIX: usize = 21;
 /// Payload of [`JournalEntryKind::Define`].
 pub(crate) const DEFINE_SIZE: usize = 68;
 /// Payload of [`JournalEntryKind::Truncate`].
-pub(crate) const CUT_SIZE: usize = 24;
+pub(crate) const TRUNCATE_SIZE: usize = 24;
 
 /// What an entry says. A build that doesn't know a kind refuses the journal, so a new one takes a new
 /// [`DATA_FORMAT_VERSION`](chronik_base::DATA_FORMAT_VERSION); the CRC of all but the first two covers the
@@ -151,8 +151,8 @@ pub(crate) struct TruncationPoint {
 }
 
 impl TruncationPoint {
-    pub(crate) fn encode(&self) -> [u8; CUT_SIZE] {
-        let mut out = [0; CUT_SIZE];
+    pub(crate) fn encode(&self) -> [u8; TRUNCATE_SIZE] {
+        let mut out = [0; TRUNCATE_SIZE];
         out[..8].copy_from_slice(&self.end.to_le_bytes());
         out[8..16].copy_from_slice(&self.segment.to_le_bytes());
         out[16..].copy_from_slice(&self.position.to_le_bytes());
@@ -245,7 +245,7 @@ pub(crate) fn decode_header(file: u64, bytes: &[u8]) -> DecodedEntry {
         JournalEntryKind::Marker | JournalEntryKind::MarkerRoll => length == HEADER_SIZE,
         JournalEntryKind::Define => length == DEFINE_SIZE,
         JournalEntryKind::LogStart | JournalEntryKind::Flushed | JournalEntryKind::Reset => length == 8,
-        JournalEntryKind::Truncate => length == CUT_SIZE,
+        JournalEntryKind::Truncate => length == TRUNCATE_SIZE,
         JournalEntryKind::Delete | JournalEntryKind::End => length == 0,
     };
     if !fits {
@@ -292,7 +292,7 @@ pub(crate) enum JournalFileHeader {
 }
 
 /// Looks at the bytes that open a journal file.
-pub(crate) fn file_opening(bytes: &[u8]) -> JournalFileHeader {
+pub(crate) fn decode_file_header(bytes: &[u8]) -> JournalFileHeader {
     let Some(header) = bytes.first_chunk::<FILE_HEADER>() else { return JournalFileHeader::Nothing };
     let (Some(magic), Some(number)) = (header.first_chunk::<8>(), header[8..].first_chunk::<8>()) else {
         return JournalFileHeader::Nothing;
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_later_version_wrote_is_told_from_what_nobody_wrote() {
+    fn a_newer_format_is_distinguished_from_garbage() {
         let payload = [5; 40];
         let mut bytes = encode_header(3, JournalEntryKind::End, 9, payload.len(), &payload).to_vec();
         bytes.extend_from_slice(&payload);
@@ -356,12 +356,12 @@ mod tests {
         assert_eq!(decode_header(3, &[0; 64]), DecodedEntry::Nothing);
 
         let mut header = encode_file_header(7);
-        assert_eq!(file_opening(&header), JournalFileHeader::Number(7));
-        assert_eq!(file_opening(&header[..19]), JournalFileHeader::Nothing);
-        assert_eq!(file_opening(&file_header(*b"CHRJRNL2", 7)), JournalFileHeader::Newer);
-        assert_eq!(file_opening(&file_header(*b"OTHERS_1", 7)), JournalFileHeader::Nothing);
+        assert_eq!(decode_file_header(&header), JournalFileHeader::Number(7));
+        assert_eq!(decode_file_header(&header[..19]), JournalFileHeader::Nothing);
+        assert_eq!(decode_file_header(&file_header(*b"CHRJRNL2", 7)), JournalFileHeader::Newer);
+        assert_eq!(decode_file_header(&file_header(*b"OTHERS_1", 7)), JournalFileHeader::Nothing);
         header[9] ^= 1;
-        assert_eq!(file_opening(&header), JournalFileHeader::Nothing);
+        assert_eq!(decode_file_header(&header), JournalFileHeader::Nothing);
     }
 
     #[test]

@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_process_is_told_who_holds_the_directory() {
+    fn a_second_process_gets_the_pid_of_the_lock_holder() {
         let temporary = tempfile::tempdir().unwrap();
         let path = temporary.path().join("new/data");
         let held = DataDir::open(&path).unwrap();

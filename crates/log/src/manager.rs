@@ -35,7 +35,7 @@ struct Threads {
     writer: Option<JoinHandle<()>>,
     flushers: Vec<JoinHandle<()>>,
     /// The keeper, the cleaner and the scrubber.
-    keepers: Vec<JoinHandle<()>>,
+    background: Vec<JoinHandle<()>>,
 }
 
 impl LogManager {
@@ -65,8 +65,8 @@ impl LogManager {
                 start("log-flusher", &dir, journal, Journal::run_flusher)?,
                 start("log-bulk-flush", &dir, journal, Journal::run_bulk_flusher)?,
             ],
-            keepers: vec![
-                start("log-checkpoint", &dir, &house, Housekeeping::run_keeper)?,
+            background: vec![
+                start("log-checkpoint", &dir, &house, Housekeeping::run_checkpointer)?,
                 start("log-cleaner", &dir, &cleaner, Cleaner::run)?,
                 start("log-scrubber", &dir, &scrubber, Scrubber::run)?,
             ],
@@ -109,7 +109,7 @@ impl LogManager {
         let deleted = self.house.delete_partition(key)?;
         if deleted {
             self.house.shared.queue.kick();
-            self.house.shared.requests.ask_for_checkpoint();
+            self.house.shared.requests.request_checkpoint();
         }
         Ok(deleted)
     }
@@ -235,7 +235,7 @@ impl LogManager {
         let flushed = self.house.journal.flush_and_wait();
         // Nothing may follow the checkpoint that says that the log was closed: neither another one nor
         // cleaned segments.
-        self.end_keepers();
+        self.stop_background();
         if self.house.storage.is_full() {
             // The checkpoint must not use up what the next run needs to delete data.
             let _ = self.house.storage.claim_reserve();
@@ -251,12 +251,12 @@ impl LogManager {
         result
     }
 
-    fn end_keepers(&self) {
+    fn stop_background(&self) {
         self.house.shared.requests.stop();
         self.cleaner.stop();
         self.scrubber.stop();
-        let keepers = std::mem::take(&mut self.threads.hold().keepers);
-        for thread in keepers {
+        let background = std::mem::take(&mut self.threads.hold().background);
+        for thread in background {
             let _ = thread.join();
         }
     }
@@ -277,7 +277,7 @@ impl LogManager {
         for flusher in flushers {
             let _ = flusher.join();
         }
-        self.end_keepers();
+        self.stop_background();
     }
 }
 

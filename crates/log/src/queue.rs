@@ -131,7 +131,7 @@ pub(crate) enum WritePath {
 
 /// What is to be queued.
 pub(crate) enum QueueItem<'a> {
-    Batch { header: &'a BatchHeader, bytes: &'a Bytes, place: SegmentLocation, way: WritePath },
+    Batch { header: &'a BatchHeader, bytes: &'a Bytes, location: SegmentLocation, way: WritePath },
     LogStart(i64),
     Truncate(TruncationPoint),
     Reset(i64),
@@ -245,7 +245,7 @@ impl<P> JournalQueue<P> {
     ) -> Result<(), Arc<str>> {
         let mut collecting = self.collecting.hold();
         if collecting.refusing.is_some() {
-            collecting.admit_despite_refusal(item, uses_reserve())?;
+            collecting.admit_despite_rejection(item, uses_reserve())?;
         }
         if collecting.file_bytes >= collecting.file_limit {
             collecting.leave_file();
@@ -261,9 +261,9 @@ impl<P> JournalQueue<P> {
         let slot = mark.slot;
         let mut memory = ENTRY_HEADER;
         match item {
-            QueueItem::Batch { header, bytes, place, way } => {
+            QueueItem::Batch { header, bytes, location, way } => {
                 memory += bytes.len();
-                collecting.batch(part, slot, header, bytes, *place, *way);
+                collecting.batch(part, slot, header, bytes, *location, *way);
                 collecting.batch_bytes += bytes.len() as u64;
                 collecting.group.batch_bytes += bytes.len() as u64;
                 collecting.group.records += u64::from(header.record_count.unsigned_abs());
@@ -271,8 +271,8 @@ impl<P> JournalQueue<P> {
             QueueItem::LogStart(offset) => {
                 collecting.control(part, JournalEntryKind::LogStart, slot, &offset.to_le_bytes())
             }
-            QueueItem::Truncate(cut) => {
-                collecting.control(part, JournalEntryKind::Truncate, slot, &cut.encode())
+            QueueItem::Truncate(point) => {
+                collecting.control(part, JournalEntryKind::Truncate, slot, &point.encode())
             }
             QueueItem::Reset(offset) => {
                 collecting.control(part, JournalEntryKind::Reset, slot, &offset.to_le_bytes())
@@ -399,7 +399,7 @@ impl<P> JournalQueue<P> {
     /// True while entries are accepted within that budget.
     pub(crate) fn has_reserve(&self) -> bool {
         let collecting = self.collecting.hold();
-        let is_full = collecting.refusing.as_ref().is_some_and(|refusal| refusal.for_space);
+        let is_full = collecting.refusing.as_ref().is_some_and(|rejection| rejection.for_space);
         is_full && collecting.is_reserve_open && collecting.reserve_budget >= RESERVE_LOW
     }
 
@@ -417,18 +417,18 @@ impl<P> JournalQueue<P> {
 impl<P> QueueState<P> {
     /// Admits what a full disk still accepts, and charges it to the reserve.
     #[cold]
-    fn admit_despite_refusal(&mut self, item: &QueueItem<'_>, uses_reserve: bool) -> Result<(), Arc<str>> {
-        let Some(refusal) = &self.refusing else { return Ok(()) };
+    fn admit_despite_rejection(&mut self, item: &QueueItem<'_>, uses_reserve: bool) -> Result<(), Arc<str>> {
+        let Some(rejection) = &self.refusing else { return Ok(()) };
         let payload = match item {
-            QueueItem::LogStart(_) | QueueItem::Delete if refusal.for_space => return Ok(()),
+            QueueItem::LogStart(_) | QueueItem::Delete if rejection.for_space => return Ok(()),
             QueueItem::Batch { bytes, .. } if uses_reserve => Some(bytes.len() as u64),
             // The first consumer group creates the offsets topic.
             QueueItem::Create => Some(0),
             _ => None,
         };
-        let cost = payload.filter(|_| refusal.for_space && self.is_reserve_open);
+        let cost = payload.filter(|_| rejection.for_space && self.is_reserve_open);
         let left = cost.and_then(|cost| self.reserve_budget.checked_sub(cost + RESERVE_OVERHEAD));
-        self.reserve_budget = left.ok_or_else(|| refusal.reason.clone())?;
+        self.reserve_budget = left.ok_or_else(|| rejection.reason.clone())?;
         Ok(())
     }
 
@@ -540,12 +540,12 @@ impl<P> QueueState<P> {
         slot: u32,
         header: &BatchHeader,
         bytes: &Bytes,
-        place: SegmentLocation,
+        location: SegmentLocation,
         way: WritePath,
     ) {
         let head = header.encode();
         let direct = way != WritePath::Journal;
-        let (kind, payload) = match (direct, place.roll) {
+        let (kind, payload) = match (direct, location.roll) {
             (false, false) => (JournalEntryKind::Batch, bytes.len()),
             (false, true) => (JournalEntryKind::BatchRoll, bytes.len()),
             (true, false) => (JournalEntryKind::Marker, HEADER_SIZE),
@@ -557,7 +557,7 @@ impl<P> QueueState<P> {
         if direct {
             let mut prefix = [0; 16];
             prefix.copy_from_slice(&head[..16]);
-            let (segment, position) = (place.segment, place.position);
+            let (segment, position) = (location.segment, location.position);
             let (body, is_copied) = (bytes.clone(), way == WritePath::Copied);
             self.group.directs.push(DirectWrite { part, segment, position, prefix, body, is_copied });
         } else {
@@ -573,8 +573,8 @@ impl<P> QueueState<P> {
                 next: NONE,
                 base_offset: header.base_offset,
                 last_offset: header.last_offset(),
-                segment: place.segment,
-                position: place.position,
+                segment: location.segment,
+                position: location.position,
                 size: bytes.len() as u32,
                 max_timestamp: header.max_timestamp,
             },

@@ -18,37 +18,37 @@ pub(crate) struct CheckpointerWork {
 /// Where it is asked.
 #[derive(Default)]
 pub(crate) struct CheckpointerRequests {
-    asked: Mutex<CheckpointerWork>,
+    pending: Mutex<CheckpointerWork>,
     wake: Condvar,
 }
 
 impl CheckpointerRequests {
-    pub(crate) fn ask_for_spill(&self) {
-        self.ask(|asked| asked.spill = true);
+    pub(crate) fn request_spill(&self) {
+        self.update(|pending| pending.spill = true);
     }
 
-    pub(crate) fn ask_for_checkpoint(&self) {
-        self.ask(|asked| asked.checkpoint = true);
+    pub(crate) fn request_checkpoint(&self) {
+        self.update(|pending| pending.checkpoint = true);
     }
 
     pub(crate) fn stop(&self) {
-        self.ask(|asked| asked.stop = true);
+        self.update(|pending| pending.stop = true);
     }
 
-    fn ask(&self, ask: impl FnOnce(&mut CheckpointerWork)) {
-        let mut asked = self.asked.hold();
-        ask(&mut asked);
+    fn update(&self, update: impl FnOnce(&mut CheckpointerWork)) {
+        let mut pending = self.pending.hold();
+        update(&mut pending);
         self.wake.notify_all();
     }
 
     /// Waits until something is asked for, at most so long.
     pub(crate) fn wait(&self, timeout: Duration) -> CheckpointerWork {
-        let mut asked = self.asked.hold();
-        if !asked.spill && !asked.checkpoint && !asked.stop {
-            asked = wait_for(&self.wake, asked, timeout);
+        let mut pending = self.pending.hold();
+        if !pending.spill && !pending.checkpoint && !pending.stop {
+            pending = wait_for(&self.wake, pending, timeout);
         }
-        let taken = *asked;
-        *asked = CheckpointerWork { stop: taken.stop, ..CheckpointerWork::default() };
+        let taken = *pending;
+        *pending = CheckpointerWork { stop: taken.stop, ..CheckpointerWork::default() };
         taken
     }
 }

@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn swap_names_say_what_they_replace() {
+    fn swap_names_encode_the_replaced_range() {
         assert_eq!(parse_swap_name(&swap_name(7, 900)), Some((7, 900)));
         assert_eq!(parse_swap_name(&log_name(7)), None);
     }

@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn aborted_records_and_markers_are_left_out() {
+    fn aborted_records_and_markers_are_skipped() {
         let (write, plain) = (|id| (id, true, None), (9, false, None));
         let (commit, abort) = (|id| (id, true, Some(true)), |id| (id, true, Some(false)));
         let log =

@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn kept_records_keep_offsets_and_the_batch_its_place() {
+    fn retained_records_and_their_batch_keep_their_offsets() {
         for codec in Compression::ALL {
             let old = batch(codec, TimestampType::CreateTime);
             let new = rewritten(filter(&old, OPTIONS, &[b"a", b"c"]));

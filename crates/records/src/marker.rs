@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn other_control_records_say_nothing() {
+    fn other_control_records_are_ignored() {
         let control = |key: &[u8], value: &[u8]| {
             let options = BatchOptions { control: true, ..BatchOptions::default() };
             let mut builder = BatchBuilder::new(options);

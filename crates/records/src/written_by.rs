@@ -116,8 +116,8 @@ mod tests {
         let in_header = [&[1][..], &[7; 16]].concat();
         assert_eq!(written_by(b"ab", Some(&in_header)), by(guid, b"ab"));
         // Protobuf's serializer also says there which message of the file it is.
-        let with_place = [&in_header[..], &[2, 0]].concat();
-        assert_eq!(written_by(b"ab", Some(&with_place)), by(guid, b"\x02\0ab"));
+        let with_index = [&in_header[..], &[2, 0]].concat();
+        assert_eq!(written_by(b"ab", Some(&with_index)), by(guid, b"\x02\0ab"));
         assert_eq!(written_by(b"ab", Some(&in_header[..16])), None);
         assert_eq!(written_by(b"\0\0\0\0\x07", Some(b"\0\0\0\x01\x02")), by(id, b"\0\0\0\0\x07"));
         for other in [&b""[..], b"\0\0\0\x01", b"{\"a\":1}", &7_i64.to_be_bytes(), &(-7_i64).to_be_bytes()] {

@@ -13,17 +13,17 @@ const SPACE_CHECK_MS: u64 = 1_000;
 
 impl Housekeeping {
     /// Keeps house until stopped.
-    pub(crate) fn run_keeper(&self) {
+    pub(crate) fn run_checkpointer(&self) {
         self.remove_deleted();
         let mut last_checkpoint = self.shared.clock.monotonic_ms();
         let (mut last_retention, mut last_space_check) = (last_checkpoint, last_checkpoint);
         let mut full_disk = FullDisk::default();
         loop {
-            let asked = self.shared.requests.wait(TICK);
-            if asked.stop {
+            let work = self.shared.requests.wait(TICK);
+            if work.stop {
                 return;
             }
-            if !self.storage.is_full() && (asked.spill || self.holds_much()) {
+            if !self.storage.is_full() && (work.spill || self.holds_much()) {
                 self.spill_all();
             }
             let now = self.shared.clock.monotonic_ms();
@@ -32,12 +32,12 @@ impl Housekeeping {
                 self.journal.check_free_space();
             }
             let due = now.saturating_sub(last_checkpoint) >= self.shared.options.checkpoint_interval_ms;
-            let wants_checkpoint = asked.checkpoint || (due && self.partitions.has_news());
+            let wants_checkpoint = work.checkpoint || (due && self.partitions.has_changes());
             if wants_checkpoint {
                 last_checkpoint = now;
             }
             if self.storage.is_full() {
-                self.handle_full_disk(&mut full_disk, wants_checkpoint || asked.spill);
+                self.handle_full_disk(&mut full_disk, wants_checkpoint || work.spill);
             } else if wants_checkpoint
                 && let Err(e) = self.checkpoint(false)
                 && !e.is_full()

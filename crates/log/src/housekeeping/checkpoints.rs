@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::partitions::each_once;
-use super::spill::BETWEEN_LOOKS;
+use super::spill::BUSY_CHECK_INTERVAL;
 use super::{DELETED, Housekeeping};
 use crate::checkpoint::{Block, CheckpointFile, PartitionCheckpoint};
 use crate::counters::count;
@@ -168,7 +168,7 @@ impl Housekeeping {
             if let Some(record) = partition.store()? {
                 records.push((partition.key(), Some(record)));
             }
-            if done % BETWEEN_LOOKS == 0 {
+            if done % BUSY_CHECK_INTERVAL == 0 {
                 self.spill_busy();
             }
             self.journal.check_relief();
@@ -198,7 +198,7 @@ mod tests {
 
     /// As at a follower when the node ends that led them all.
     #[test]
-    fn logs_that_are_cut_at_the_same_time_share_a_block() {
+    fn concurrent_truncations_share_a_checkpoint_block() {
         let (folder, manager, first) = a_log();
         let log = |partition| {
             let key = PartitionKey { partition, ..first.key() };
@@ -235,7 +235,7 @@ mod tests {
 
     /// A checkpoint may take long, and producers wait for the follower.
     #[test]
-    fn what_no_segment_has_is_cut_while_a_checkpoint_is_made() {
+    fn unspilled_batches_can_be_truncated_during_a_checkpoint() {
         let (_folder, manager, log) = a_log();
         (0..3).for_each(|_| append(&log, 5));
         std::thread::scope(|scope| {

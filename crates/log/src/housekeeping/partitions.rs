@@ -32,10 +32,10 @@ impl PartitionLogs {
         all
     }
 
-    /// Those that `is_wanted` picks, in any order.
-    pub(super) fn those(&self, is_wanted: impl Fn(&PartitionLog) -> bool) -> Vec<Arc<PartitionLog>> {
+    /// Those that `is_selected` picks, in any order.
+    pub(super) fn those(&self, is_selected: impl Fn(&PartitionLog) -> bool) -> Vec<Arc<PartitionLog>> {
         let logs = self.logs.read().unwrap_or_else(PoisonError::into_inner);
-        logs.values().filter(|log| is_wanted(log)).cloned().collect()
+        logs.values().filter(|log| is_selected(log)).cloned().collect()
     }
 
     /// How many there are.
@@ -109,7 +109,7 @@ impl PartitionLogs {
     }
 
     /// True if a checkpoint would have something to say.
-    pub(super) fn has_news(&self) -> bool {
+    pub(super) fn has_changes(&self) -> bool {
         !self.changed.hold().is_empty() || !self.deleted.hold().is_empty()
     }
 }

@@ -31,7 +31,7 @@ impl Housekeeping {
         }
         // Also while others are removed, which takes long, there may be room again for what was refused. Then it is
         // written, and not flushed yet.
-        waiting.retain(|(partition, _)| !partition.lock().taken_back);
+        waiting.retain(|(partition, _)| !partition.lock().rolled_back);
         let mut has_removed = false;
         for (partition, start) in waiting {
             match partition.remove_old_segments(start) {

@@ -9,7 +9,7 @@ use crate::partition::PartitionLog;
 use crate::sync::Lock;
 
 /// A pass over many logs looks for busy ones after every so many.
-pub(super) const BETWEEN_LOOKS: usize = 32;
+pub(super) const BUSY_CHECK_INTERVAL: usize = 32;
 
 impl Housekeeping {
     /// True if so much is in memory that some of it has to go. What checkpoints have moved to the segments
@@ -37,7 +37,7 @@ impl Housekeeping {
             if may_go(&partition) && !self.spill_one(&partition) {
                 return;
             }
-            if done % BETWEEN_LOOKS == 0 {
+            if done % BUSY_CHECK_INTERVAL == 0 {
                 now_and_then();
             }
             // Who waits need not wait for the other partitions.
@@ -62,9 +62,9 @@ impl Housekeeping {
         let (counters, limit) = (&self.shared.counters, self.journal.memory_limit());
         let appended = self.shared.queue.appended_bytes();
         let unspilled = counters.unspilled.load(Ordering::Relaxed);
-        let has_news = appended.saturating_sub(*looked_at) >= limit / 8;
+        let has_changes = appended.saturating_sub(*looked_at) >= limit / 8;
         // Once a checkpoint is overdue the pass comes first, or the journal would grow without limit.
-        if unspilled <= limit / 2 || !has_news || self.journal.is_checkpoint_overdue() {
+        if unspilled <= limit / 2 || !has_changes || self.journal.is_checkpoint_overdue() {
             return;
         }
         *looked_at = appended;
@@ -115,7 +115,7 @@ mod tests {
             let log = manager.create_partition(PartitionKey { partition, ..first.key() }, Arc::default());
             log.inspect(|log| append(log, 100)).unwrap()
         };
-        let logs: Vec<_> = (1..=BETWEEN_LOOKS as i32 + 2).map(log).collect();
+        let logs: Vec<_> = (1..=BUSY_CHECK_INTERVAL as i32 + 2).map(log).collect();
         assert!(house.journal.write_and_wait());
         let [before @ .., quiet, busy] = logs.as_slice() else { panic!() };
         (0..house.journal.memory_limit() * 3 / 4 / 50_000).for_each(|_| append(busy, 50_000));

@@ -50,7 +50,7 @@ impl BulkFlushes {
     }
 
     /// These segments are to be flushed, in which replicas copied so many bytes. What is told of their partitions must
-    /// come by [`BulkFlushes::keep_back`].
+    /// come by [`BulkFlushes::defer`].
     pub(crate) fn add(&mut self, segments: Vec<DirtySegment>, copied: u64) {
         let flush = self.collecting();
         self.copied += copied;
@@ -63,7 +63,7 @@ impl BulkFlushes {
     }
 
     /// Keeps what must wait for segments, and leaves what can be told now, since the journal is flushed.
-    pub(crate) fn keep_back(&mut self, progress: &mut Vec<Progress>) {
+    pub(crate) fn defer(&mut self, progress: &mut Vec<Progress>) {
         if self.needs.is_empty() {
             return;
         }
@@ -127,7 +127,7 @@ impl Journal {
             self.count_flush(began.elapsed());
             // More may have come for this flush while it was told.
             while let Some(progress) = self.flush.end_bulk() {
-                self.tell_flushed(&progress);
+                self.notify_flushed(&progress);
             }
             self.check_relief();
         }

@@ -34,7 +34,7 @@ impl Journal {
             }
         }
         self.listener.on_failed(&failed, &reason);
-        self.storage.tell(|state| self.listener.on_state(state));
+        self.storage.notify(|state| self.listener.on_state(state));
     }
 
     /// The disk has no space for these groups (nor for what waits behind them): takes them back out of their
@@ -78,9 +78,9 @@ impl Journal {
         drop(refusing);
         self.drop_spares();
         if changed {
-            self.storage.tell(|state| self.listener.on_state(state));
+            self.storage.notify(|state| self.listener.on_state(state));
         }
-        self.shared.requests.ask_for_checkpoint();
+        self.shared.requests.request_checkpoint();
     }
 
     /// Space gets short: takes nothing new while what is there can still be written.
@@ -92,8 +92,8 @@ impl Journal {
             return;
         }
         self.drop_spares();
-        self.storage.tell(|state| self.listener.on_state(state));
-        self.shared.requests.ask_for_checkpoint();
+        self.storage.notify(|state| self.listener.on_state(state));
+        self.shared.requests.request_checkpoint();
     }
 
     /// Rejects further writes if too few bytes or inodes are free, even without the spare journal files.
@@ -110,7 +110,7 @@ impl Journal {
     /// Accepts the writes that may use the reserve of a full disk, until one of them fails.
     pub(crate) fn open_reserve(&self) {
         // As in `space_is_back`: a new append would reuse the offsets of one whose failure is still being reported.
-        let _all_are_told = self.refusing.hold();
+        let _notifications_done = self.refusing.hold();
         if !self.owes_checkpoint() {
             self.shared.queue.open_reserve();
         }
@@ -124,13 +124,13 @@ impl Journal {
     pub(crate) fn space_is_back(&self) {
         let accept = || self.shared.queue.accept();
         let is_back = {
-            let _all_are_told = self.refusing.hold();
+            let _notifications_done = self.refusing.hold();
             self.storage.is_full()
                 && self.storage.change(StorageState::Writable, accept).is_some_and(|(changed, ())| changed)
         };
         if !is_back {
             return;
         }
-        self.storage.tell(|state| self.listener.on_state(state));
+        self.storage.notify(|state| self.listener.on_state(state));
     }
 }

@@ -35,11 +35,11 @@ impl Journal {
     }
 
     /// Lets go of journal files that no start needs any more: removes them, or keeps some to be written over.
-    pub(crate) fn remove_before(&self, first: u64, for_good: bool) {
+    pub(crate) fn remove_before(&self, first: u64, delete_all: bool) {
         let names = self.shared.disk.list(&self.dir()).unwrap_or_default();
         for number in names.iter().filter_map(|n| parse_journal_name(n)).filter(|n| *n < first) {
             let path = self.path(number);
-            let gone = if for_good { self.shared.disk.remove(&path) } else { self.retire_journal(number) };
+            let gone = if delete_all { self.shared.disk.remove(&path) } else { self.retire_journal(number) };
             if let Err(e) = gone {
                 tracing::warn!(path = %path.display(), error = %e, "failed to remove journal file; retrying at the next checkpoint");
             }

@@ -20,10 +20,10 @@ use crate::sync::{Lock, wait, wait_for};
 
 /// Segments are flushed along with the journal while no more was written to them than so many times the size
 /// from which on an append goes there, and no neighbours would wait for them.
-const ALONG: u64 = 48;
+const INLINE_FLUSH_FACTOR: u64 = 48;
 /// So many times that size are flushed before anybody asks: a flush takes as long as there is to write, and
 /// others come behind it.
-const EARLY: u64 = 64;
+const EARLY_FLUSH_FACTOR: u64 = 64;
 
 /// A folder that can't be opened, because too many files are open, is tried again after that time.
 const OPEN_AGAIN: Duration = Duration::from_millis(20);
@@ -76,7 +76,7 @@ struct FlushState {
     waits: bool,
     /// The flush thread waits until so many entries are written and not flushed.
     enough: u64,
-    company: GroupCommit,
+    group_commit: GroupCommit,
     /// When the last flush began.
     began: Option<Instant>,
     /// Threads that wait for something to be written or flushed.
@@ -123,8 +123,8 @@ impl FlushCoordinator {
             requested: AtomicU64::new(0),
             synced: AtomicU64::new(0),
             copied_bytes: AtomicU64::new(0),
-            along: (direct_bytes as u64).saturating_mul(ALONG),
-            early: (direct_bytes as u64).saturating_mul(EARLY),
+            along: (direct_bytes as u64).saturating_mul(INLINE_FLUSH_FACTOR),
+            early: (direct_bytes as u64).saturating_mul(EARLY_FLUSH_FACTOR),
         }
     }
 
@@ -148,16 +148,16 @@ impl FlushCoordinator {
     /// Whether the flush thread waits and has something to do; it is to be woken then. Whoever does so has let
     /// go of the lock, or that thread would wake only to wait for it.
     fn is_due(&self, state: &mut FlushState) -> bool {
-        let wanted = self.requested.load(Ordering::SeqCst);
+        let requested = self.requested.load(Ordering::SeqCst);
         let synced = state.synced.0;
-        let enough = state.written.saturating_sub(synced) >= state.enough.max(1) && wanted > synced;
+        let enough = state.written.saturating_sub(synced) >= state.enough.max(1) && requested > synced;
         let is_due = state.waits && (enough || self.is_much(&state.unflushed));
         state.waits &= !is_due;
         is_due
     }
 
     /// Wakes those who wait for something to be written or flushed. Telling nobody would be a system call, too.
-    fn tell(&self, state: MutexGuard<'_, FlushState>) {
+    fn wake_waiters(&self, state: MutexGuard<'_, FlushState>) {
         let is_awaited = state.waiting > 0;
         drop(state);
         if is_awaited {
@@ -166,7 +166,7 @@ impl FlushCoordinator {
     }
 
     /// Waits until something was written or flushed.
-    fn wait_for_news<'a>(&self, mut state: MutexGuard<'a, FlushState>) -> MutexGuard<'a, FlushState> {
+    fn wait_for_progress<'a>(&self, mut state: MutexGuard<'a, FlushState>) -> MutexGuard<'a, FlushState> {
         state.waiting += 1;
         state = wait(&self.done, state);
         state.waiting -= 1;
@@ -222,7 +222,7 @@ impl FlushCoordinator {
         let state = &mut *held;
         let generation = state.generation;
         for (partition, offset) in progress {
-            let place = partition.flush_place(generation, state.unflushed.progress.len());
+            let place = partition.flush_slot(generation, state.unflushed.progress.len());
             match state.unflushed.progress.get_mut(place) {
                 Some(known) => known.1 = *offset,
                 None => state.unflushed.progress.push((partition.clone(), *offset)),
@@ -242,7 +242,7 @@ impl FlushCoordinator {
         state.written = state.written.max(sequence);
         state.waits &= !wakes;
         wakes |= self.is_due(state);
-        self.tell(held);
+        self.wake_waiters(held);
         if wakes {
             self.wake.notify_one();
         }
@@ -290,14 +290,14 @@ impl FlushCoordinator {
             state.sync_to((sequence, at));
             self.synced.store(state.synced.0, Ordering::SeqCst);
         }
-        self.tell(state);
+        self.wake_waiters(state);
     }
 
     /// Waits for a flush of the entries up to number `sequence`. False if there won't be one.
     pub(crate) fn wait_for(&self, sequence: u64) -> bool {
         let mut state = self.state.hold();
         while state.flushed.0 < sequence && !state.failed && !state.stop {
-            state = self.wait_for_news(state);
+            state = self.wait_for_progress(state);
         }
         state.flushed.0 >= sequence
     }
@@ -306,7 +306,7 @@ impl FlushCoordinator {
     pub(crate) fn wait_written(&self, sequence: u64) -> bool {
         let mut state = self.state.hold();
         while state.written < sequence && !state.failed && !state.stop {
-            state = self.wait_for_news(state);
+            state = self.wait_for_progress(state);
         }
         state.written >= sequence
     }
@@ -333,7 +333,7 @@ impl FlushCoordinator {
         flush_ms: u64,
         os: bool,
         now_ms: &dyn Fn() -> u64,
-        neighbours: &MixedLoad,
+        mixed_load: &MixedLoad,
     ) -> Option<PendingFlush> {
         let mut state = self.state.hold();
         loop {
@@ -341,27 +341,27 @@ impl FlushCoordinator {
                 return None;
             }
             let something = state.written > state.synced.0;
-            let wanted = self.requested.load(Ordering::SeqCst) > state.synced.0;
+            let requested = self.requested.load(Ordering::SeqCst) > state.synced.0;
             let now = now_ms();
             let age = state.unflushed.since_ms.map(|since| now.saturating_sub(since));
             let overdue = age.is_some_and(|age| age >= flush_ms);
-            if something && (wanted || overdue || self.is_much(&state.unflushed)) {
+            if something && (requested || overdue || self.is_much(&state.unflushed)) {
                 let entries = state.written - state.synced.0;
                 let since_last = state.began.map_or(Duration::MAX, |began| began.elapsed());
-                if let Some(company) = state.company.wait(entries, since_last) {
-                    (state.waits, state.enough) = (true, company.entries);
-                    state = wait_for(&self.wake, state, company.at_most);
+                if let Some(group_commit) = state.group_commit.wait(entries, since_last) {
+                    (state.waits, state.enough) = (true, group_commit.entries);
+                    state = wait_for(&self.wake, state, group_commit.at_most);
                     state.enough = 0;
                     continue;
                 }
                 let records = state.unflushed.records;
-                state.company.began(entries, records);
+                state.group_commit.began(entries, records);
                 state.began = Some(Instant::now());
                 state.generation += 1;
                 (state.waits, state.busy) = (false, true);
                 let mut unflushed = std::mem::take(&mut state.unflushed);
                 let copied = unflushed.copied_bytes;
-                let along = if neighbours.are_expected(now) { 0 } else { self.along };
+                let along = if mixed_load.is_active(now) { 0 } else { self.along };
                 if os {
                     uncount(&self.copied_bytes, copied);
                 } else if copied > 0 || unflushed.direct_bytes > along || !state.bulk.is_idle() {
@@ -382,9 +382,9 @@ impl FlushCoordinator {
 
     /// The journal is flushed: keeps back of `unflushed` what must wait for segments as well. False if the
     /// storage failed meanwhile; then nobody knows what these records lack.
-    fn keep_back(&self, unflushed: &mut PendingFlush) -> bool {
+    fn defer(&self, unflushed: &mut PendingFlush) -> bool {
         let mut state = self.state.hold();
-        state.bulk.keep_back(&mut unflushed.progress);
+        state.bulk.defer(&mut unflushed.progress);
         !state.failed
     }
 
@@ -396,12 +396,12 @@ impl FlushCoordinator {
         let sequence = flushed.sequence.max(std::mem::take(&mut state.skipped));
         let mut at = state.synced.1;
         if let Some(took) = took {
-            state.company.took(took);
+            state.group_commit.took(took);
             at = flushed.end;
         }
         state.sync_to((sequence, at));
         self.synced.store(state.synced.0, Ordering::SeqCst);
-        self.tell(state);
+        self.wake_waiters(state);
     }
 
     /// Waits for segments that were written to in bulk; `None` when stopped.
@@ -430,7 +430,7 @@ impl FlushCoordinator {
         let synced = state.synced;
         uncount(&self.copied_bytes, state.bulk.take_copied());
         state.flushed = state.bulk.end(synced).max(state.flushed);
-        self.tell(state);
+        self.wake_waiters(state);
         None
     }
 }
@@ -442,7 +442,7 @@ impl Journal {
         let now = move || clock.monotonic_ms();
         let os = self.shared.options.flush == FlushMode::Os;
         let flush_ms = self.shared.options.flush_ms.max(1);
-        while let Some(mut unflushed) = self.flush.take(flush_ms, os, &now, &self.neighbours) {
+        while let Some(mut unflushed) = self.flush.take(flush_ms, os, &now, &self.mixed_load) {
             if os {
                 self.flush.finish(&unflushed, None);
                 continue;
@@ -450,7 +450,7 @@ impl Journal {
             let began = Instant::now();
             let mut synced = self.sync(&unflushed);
             let took = began.elapsed();
-            if !self.flush.keep_back(&mut unflushed) {
+            if !self.flush.defer(&mut unflushed) {
                 synced = synced.and(Err(EARLIER.to_owned()));
             }
             if let Err(what) = synced {
@@ -462,13 +462,13 @@ impl Journal {
             self.count_flush(took);
             // The listener first: who waits for the flush in order to cut a log must not have it told of the
             // old end later.
-            self.tell_flushed(&unflushed.progress);
+            self.notify_flushed(&unflushed.progress);
             self.flush.finish(&unflushed, Some(took));
         }
     }
 
     /// Everything below these offsets is flushed.
-    pub(crate) fn tell_flushed(&self, progress: &[Progress]) {
+    pub(crate) fn notify_flushed(&self, progress: &[Progress]) {
         for (partition, end) in progress {
             partition.note_flushed(*end);
         }

@@ -134,7 +134,7 @@ mod tests {
     /// at random moments.
     fn load(
         machine: &Machine,
-        mut company: Option<GroupCommit>,
+        mut group_commit: Option<GroupCommit>,
         producers: usize,
         per_second: u64,
     ) -> Outcome {
@@ -162,21 +162,21 @@ mod tests {
                 now = next;
                 continue;
             }
-            if let Some(company) = &mut company {
+            if let Some(group_commit) = &mut group_commit {
                 let since_last = Duration::from_micros(now - last);
-                if let Some(wait) = company.wait(waiting.len() as u64, since_last) {
+                if let Some(wait) = group_commit.wait(waiting.len() as u64, since_last) {
                     now = next.min(now + u64::try_from(wait.at_most.as_micros()).unwrap().max(1));
                     continue;
                 }
-                company.began(waiting.len() as u64, waiting.len() as u64);
-                company.took(Duration::from_micros(machine.flush));
+                group_commit.began(waiting.len() as u64, waiting.len() as u64);
+                group_commit.took(Duration::from_micros(machine.flush));
             }
             last = now;
             now += machine.flush;
             outcome.flushes += 1;
-            for (at, answers) in waiting.drain(..) {
+            for (at, is_synchronous) in waiting.drain(..) {
                 latency += now - at;
-                if answers {
+                if is_synchronous {
                     outcome.closed += 1;
                     worked = now.max(worked) + machine.work;
                     coming.push(Reverse((worked + ROUND_TRIP, true)));
@@ -190,11 +190,14 @@ mod tests {
     }
 
     #[test]
-    fn producers_that_wait_for_their_answers_lose_nothing() {
+    fn synchronous_producers_are_not_slowed_down() {
         for producers in [1, 2, 3, 4, 16] {
             let alone = load(&IDLE, None, producers, 0).closed;
-            let company = load(&IDLE, Some(GroupCommit::default()), producers, 0).closed;
-            assert!(company * 100 >= alone * 98, "{producers} producers: {company}, without waiting {alone}");
+            let group_commit = load(&IDLE, Some(GroupCommit::default()), producers, 0).closed;
+            assert!(
+                group_commit * 100 >= alone * 98,
+                "{producers} producers: {group_commit}, without waiting {alone}"
+            );
         }
     }
 
@@ -216,28 +219,28 @@ mod tests {
     fn entries_that_come_by_themselves_share_flushes() {
         for per_second in [4_000, 8_000] {
             let alone = load(&IDLE, None, 0, per_second);
-            let company = load(&IDLE, Some(GroupCommit::default()), 0, per_second);
-            assert_eq!((alone.open, company.open), (per_second, per_second));
-            let (flushes, before) = (company.flushes, alone.flushes);
+            let group_commit = load(&IDLE, Some(GroupCommit::default()), 0, per_second);
+            assert_eq!((alone.open, group_commit.open), (per_second, per_second));
+            let (flushes, before) = (group_commit.flushes, alone.flushes);
             assert!(
                 flushes * 10 < before * 7,
                 "{per_second} entries: {flushes} flushes, without waiting {before}"
             );
-            assert!(company.mean_latency < alone.mean_latency + 250, "{} µs", company.mean_latency);
+            assert!(group_commit.mean_latency < alone.mean_latency + 250, "{} µs", group_commit.mean_latency);
         }
     }
 
     #[test]
-    fn entries_that_come_seldom_wait_for_nobody() {
+    fn infrequent_entries_are_not_delayed() {
         let alone = load(&IDLE, None, 0, 500);
-        let company = load(&IDLE, Some(GroupCommit::default()), 0, 500);
-        assert!(company.mean_latency <= alone.mean_latency + 10, "{} µs", company.mean_latency);
+        let group_commit = load(&IDLE, Some(GroupCommit::default()), 0, 500);
+        assert!(group_commit.mean_latency <= alone.mean_latency + 10, "{} µs", group_commit.mean_latency);
     }
 
     #[test]
     fn a_producer_does_not_wait_for_what_comes_now_and_then() {
         let alone = load(&IDLE, None, 1, 500).closed;
-        let company = load(&IDLE, Some(GroupCommit::default()), 1, 500).closed;
-        assert!(company * 100 >= alone * 95, "{company}, without waiting {alone}");
+        let group_commit = load(&IDLE, Some(GroupCommit::default()), 1, 500).closed;
+        assert!(group_commit * 100 >= alone * 95, "{group_commit}, without waiting {alone}");
     }
 }

@@ -34,7 +34,7 @@ impl MixedLoad {
     }
 
     /// Whether large batches are to give way at `now_ms`.
-    pub(crate) fn are_expected(&self, now_ms: u64) -> bool {
+    pub(crate) fn is_active(&self, now_ms: u64) -> bool {
         now_ms < self.until_ms.load(Ordering::Relaxed)
     }
 }

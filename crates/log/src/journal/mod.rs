@@ -34,7 +34,7 @@ pub(crate) struct Journal {
     file: Mutex<JournalFile>,
     flush: FlushCoordinator,
     spares: Spares,
-    neighbours: MixedLoad,
+    mixed_load: MixedLoad,
     /// Groups whose batches are in memory, for the readers of tails and until they are in their segments: how
     /// far they brought each log. The oldest first.
     tails: Mutex<VecDeque<Vec<Progress>>>,
@@ -72,7 +72,7 @@ impl Journal {
             listener,
             file: Mutex::default(),
             spares: Spares::default(),
-            neighbours: MixedLoad::default(),
+            mixed_load: MixedLoad::default(),
             tails: Mutex::default(),
             replay_since_checkpoint: AtomicU64::new(0),
             torn_behind: AtomicBool::new(false),
@@ -138,15 +138,15 @@ impl Journal {
         replay_from
     }
 
-    /// The checkpoint is made: lets go of the files before `replay_from`. With `for_good`, none is kept to be
+    /// The checkpoint is made: lets go of the files before `replay_from`. With `delete_all`, none is kept to be
     /// written over.
-    pub(crate) fn end_checkpoint(&self, replay_from: u64, for_good: bool) {
+    pub(crate) fn end_checkpoint(&self, replay_from: u64, delete_all: bool) {
         self.torn_behind.store(false, Ordering::Relaxed);
         self.owes_checkpoint.store(false, Ordering::Relaxed);
-        if for_good {
+        if delete_all {
             self.drop_spares();
         }
-        self.remove_before(replay_from, for_good);
+        self.remove_before(replay_from, delete_all);
     }
 
     /// After a replay of files of so many bytes, at a start.

@@ -19,7 +19,7 @@ impl Journal {
         let pressed = self.waiting() > self.memory_limit() && self.takes_writes();
         if pressed {
             self.pressed.store(true, Ordering::SeqCst);
-            self.shared.requests.ask_for_spill();
+            self.shared.requests.request_spill();
         }
         pressed
     }
@@ -40,7 +40,7 @@ impl Journal {
     /// True while much is queued and neighbours are expected. Bulk then waits for the next write.
     pub(crate) fn has_backlog(&self) -> bool {
         let is_behind = || self.shared.queue.bytes() > BACKLOG_BYTES && self.takes_writes();
-        if !is_behind() || !self.neighbours.are_expected(self.shared.clock.monotonic_ms()) {
+        if !is_behind() || !self.mixed_load.is_active(self.shared.clock.monotonic_ms()) {
             return false;
         }
         self.backlog_pressed.store(true, Ordering::SeqCst);

@@ -126,7 +126,7 @@ impl Journal {
         };
         count(&self.shared.counters.groups, 1);
         let now = self.shared.clock.monotonic_ms();
-        self.neighbours.note(&group, now);
+        self.mixed_load.note(&group, now);
         let tail_bytes = self.keep_tails(&group, start);
         self.shared.queue.release(&group);
         let progress: Vec<Progress> = group.parts.drain(..).map(|p| (p.partition, p.end)).collect();
@@ -183,9 +183,9 @@ impl Journal {
         let limit = self.memory_limit();
         let replay = self.replay_since_checkpoint.load(Ordering::Relaxed);
         if replay >= self.checkpoint_bytes() {
-            self.shared.requests.ask_for_checkpoint();
+            self.shared.requests.request_checkpoint();
         } else if unspilled > limit / 2 {
-            self.shared.requests.ask_for_spill();
+            self.shared.requests.request_spill();
         }
         if self.storage.wrote(written).is_some() {
             self.check_free_space();

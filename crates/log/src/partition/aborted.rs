@@ -112,11 +112,11 @@ impl PartitionLog {
                     all.extend(recent);
                     return Ok(all);
                 }
-                Err(error) if attempts == ATTEMPTS || is_of_the_system(&error) => {
+                Err(error) if attempts == ATTEMPTS || is_system_error(&error) => {
                     return Err(LogError::io("read the aborted transaction index in", self.dir())(error));
                 }
                 // Retention or compaction took a file meanwhile, or it is damaged.
-                Err(_) => self.mend_aborted(&files)?,
+                Err(_) => self.rebuild_aborted(&files)?,
             }
             attempts += 1;
         }
@@ -138,7 +138,7 @@ impl PartitionLog {
     }
 
     /// Makes files again that belong to the log and can't be read.
-    fn mend_aborted(&self, files: &[AbortedFile]) -> Result<(), LogError> {
+    fn rebuild_aborted(&self, files: &[AbortedFile]) -> Result<(), LogError> {
         let _io = self.lock_io();
         let known = self.lock().producers.transactions.aborted.files.clone();
         let is_bad = |file: &&AbortedFile| known.contains(file) && self.read_aborted(file).is_err();
@@ -158,7 +158,7 @@ impl PartitionLog {
     }
 
     /// Moves aborted transactions to a file where too many are in memory. The caller holds the I/O lock.
-    pub(crate) fn shelve_aborted(&self) -> Result<(), LogError> {
+    pub(crate) fn spill_aborted(&self) -> Result<(), LogError> {
         let most = self.shared.options.aborted_in_memory;
         let over = {
             let state = self.lock();
@@ -188,7 +188,7 @@ impl PartitionLog {
             let mut aborted = match self.read_aborted(file) {
                 Ok(aborted) => aborted,
                 // It may be fine, and would go on telling of them.
-                Err(error) if is_of_the_system(&error) => {
+                Err(error) if is_system_error(&error) => {
                     return Err(LogError::io("read", self.aborted_path(file))(error));
                 }
                 // It is made again when somebody asks, without what is gone.
@@ -230,7 +230,7 @@ impl PartitionLog {
 }
 
 /// True if the system has no file to give, or the disk fails: then the file itself may be fine.
-fn is_of_the_system(error: &io::Error) -> bool {
+fn is_system_error(error: &io::Error) -> bool {
     !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidData)
 }
 

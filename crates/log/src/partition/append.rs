@@ -193,7 +193,7 @@ impl PartitionLog {
             }));
         }
         if before > log_start {
-            state.not_cutting()?;
+            state.check_not_truncating()?;
             self.queue(&mut state, &QueueItem::LogStart(before))?;
             self.log_start.store(before, Ordering::Release);
             state.advance_start(before);
@@ -215,7 +215,7 @@ impl PartitionLog {
                 if unwritten.is_empty() || !housekeeper.write_and_wait() {
                     break;
                 }
-                unwritten.retain(|log| log.lock().taken_back);
+                unwritten.retain(|log| log.lock().rolled_back);
             }
             housekeeper.flush_and_wait().then_some(unwritten)
         };
@@ -225,8 +225,8 @@ impl PartitionLog {
     /// Queues the log start offset again if the journal had no room for this log's last entries.
     fn requeue_log_start(self: &Arc<Self>) {
         let mut state = self.lock();
-        if state.taken_back && state.usable().is_ok() && state.not_cutting().is_ok() {
-            // If it is refused, `taken_back` stays set.
+        if state.rolled_back && state.usable().is_ok() && state.check_not_truncating().is_ok() {
+            // If it is refused, `rolled_back` stays set.
             let _ = self.queue(&mut state, &QueueItem::LogStart(self.log_start_offset()));
         }
     }
@@ -258,12 +258,12 @@ impl PartitionLog {
         now_ms: i64,
         is_history: bool,
     ) -> Result<(), AppendError> {
-        state.not_cutting()?;
+        state.check_not_truncating()?;
         let size = bytes.len() as u64;
         if size != header.total_size() as u64 {
             return Err(AppendError::Length { stated: header.total_size(), found: bytes.len() });
         }
-        let place = state.place(header, size, now_ms);
+        let location = state.location(header, size, now_ms);
         // A start learns from the journal what a control batch says.
         let way = if is_history && !header.attributes.is_control() {
             WritePath::Copied
@@ -272,8 +272,8 @@ impl PartitionLog {
         } else {
             WritePath::Journal
         };
-        self.queue(state, &QueueItem::Batch { header, bytes, place, way })?;
-        state.advance(header, place, size, now_ms);
+        self.queue(state, &QueueItem::Batch { header, bytes, location, way })?;
+        state.advance(header, location, size, now_ms);
         if header.attributes.is_transactional() || header.attributes.is_control() {
             state.note_marker(header, bytes, now_ms);
             self.publish_unstable(state);
@@ -288,15 +288,15 @@ impl PartitionLog {
 
 impl LogState {
     /// Fails while the log's end is being cut back: what is queued then would tell of an end that is gone.
-    fn not_cutting(&self) -> Result<(), AppendError> {
-        if self.cutting.is_some() {
+    fn check_not_truncating(&self) -> Result<(), AppendError> {
+        if self.truncating.is_some() {
             return Err(AppendError::Storage("the log is being truncated; retry".to_owned()));
         }
         Ok(())
     }
 
     /// Where a batch goes: to the active segment, unless that is full or old.
-    fn place(&self, header: &BatchHeader, size: u64, now_ms: i64) -> SegmentLocation {
+    fn location(&self, header: &BatchHeader, size: u64, now_ms: i64) -> SegmentLocation {
         let active = self.active;
         let roll = active.position > 0
             && (self.leaves_segment
@@ -327,15 +327,21 @@ impl LogState {
     }
 
     /// Takes note of a batch that was appended. For a control batch, [`LogState::note_marker`] follows.
-    pub(crate) fn advance(&mut self, header: &BatchHeader, place: SegmentLocation, size: u64, now_ms: i64) {
-        if place.position == 0 {
+    pub(crate) fn advance(
+        &mut self,
+        header: &BatchHeader,
+        location: SegmentLocation,
+        size: u64,
+        now_ms: i64,
+    ) {
+        if location.position == 0 {
             self.active.created_ms = now_ms;
             self.leaves_segment = false;
             // Also where the file is there: a run that was killed may have made it, and never flushed its name.
-            self.new_segments.push(place.segment);
+            self.new_segments.push(location.segment);
         }
-        self.active.segment = place.segment;
-        self.active.position = place.position + size;
+        self.active.segment = location.segment;
+        self.active.position = location.position + size;
         // Where compaction left a gap before it, the epoch may have begun anywhere in there. Taken for later
         // than it was, it would leave a follower with records that no other log has.
         self.epochs.note(header.partition_leader_epoch, self.end);

@@ -33,7 +33,7 @@ pub(crate) struct CleanableRange {
     /// The files were so when that was looked up.
     pub(crate) version: u64,
     /// The log's end had been cut back so often by then.
-    pub(crate) cuts: u64,
+    pub(crate) truncations: u64,
     /// The log ends with the last of them: what follows is an empty segment.
     pub(crate) to_the_end: bool,
     /// Dirty bytes by all bytes.
@@ -44,15 +44,15 @@ pub(crate) struct CleanableRange {
 
 impl PartitionLog {
     /// What there is to clean; `None` if it can wait.
-    pub(crate) fn dirt(self: &Arc<Self>, now_ms: i64) -> Result<Option<CleanableRange>, LogError> {
-        let (options, cleaned, settled_segment, cuts, in_memory_since) = {
+    pub(crate) fn cleanable_range(self: &Arc<Self>, now_ms: i64) -> Result<Option<CleanableRange>, LogError> {
+        let (options, cleaned, settled_segment, truncations, in_memory_since) = {
             let state = self.lock();
             let is_left_alone = state.deleted || state.offline.is_some() || now_ms < state.set_aside_until_ms;
             if !state.options.cleanup.compact || is_left_alone {
                 return Ok(None);
             }
             let in_memory_since = state.tail.get(state.spilled).map(|first| first.max_timestamp);
-            (state.options.clone(), state.cleaned, state.settled_segment, state.cuts, in_memory_since)
+            (state.options.clone(), state.cleaned, state.settled_segment, state.truncations, in_memory_since)
         };
         let late = |first: i64| {
             options.max_compaction_lag_ms < i64::MAX
@@ -61,7 +61,7 @@ impl PartitionLog {
         };
         if in_memory_since.is_some_and(late) {
             // What is not in a segment yet can't be cleaned.
-            self.shared.requests.ask_for_checkpoint();
+            self.shared.requests.request_checkpoint();
         }
         let lacks_its_end = self.lacks_its_end()?;
         let (mut segments, mut version) = self.stored_segments()?;
@@ -90,7 +90,7 @@ impl PartitionLog {
             }
             if segment.base >= settled_segment {
                 // The journal still has it, and a start would write it again, over what cleaning made of it.
-                self.shared.requests.ask_for_checkpoint();
+                self.shared.requests.request_checkpoint();
                 break;
             }
             let young = options.min_compaction_lag_ms > 0
@@ -115,8 +115,15 @@ impl PartitionLog {
         // A round that stops before the end would change nothing about it, again and again.
         due |= lacks_its_end && to_the_end;
         let ratio = dirty as f64 / (all.max(1)) as f64;
-        let is_wanted = due || dirty > 0 && ratio >= options.min_cleanable_dirty_ratio;
-        Ok(is_wanted.then_some(CleanableRange { segments: cleanable, version, cuts, to_the_end, ratio, due }))
+        let is_selected = due || dirty > 0 && ratio >= options.min_cleanable_dirty_ratio;
+        Ok(is_selected.then_some(CleanableRange {
+            segments: cleanable,
+            version,
+            truncations,
+            to_the_end,
+            ratio,
+            due,
+        }))
     }
 
     /// Timestamp of a segment's first batch that has records; -1 if it has none.
@@ -199,10 +206,10 @@ impl PartitionLog {
                 }
             }
             let max_timestamp = Some(index.max_timestamp);
-            let place = state.sealed.iter().position(|s| s.base == base).unwrap_or(0);
+            let location = state.sealed.iter().position(|s| s.base == base).unwrap_or(0);
             state.sealed.retain(|s| !old.iter().any(|o| o.base == s.base));
             if size > 0 {
-                state.sealed.insert(place, Sealed { base, size, max_timestamp });
+                state.sealed.insert(location, Sealed { base, size, max_timestamp });
             }
             let gone: u64 = old.iter().map(|s| s.size).sum();
             state.stored.sealed_bytes = state.stored.sealed_bytes.saturating_sub(gone) + size;

@@ -127,7 +127,7 @@ impl PartitionLog {
         let _io = self.lock_io();
         let mut state = self.lock();
         let is_there = state.stored_from(segment).is_some_and(|stored| stored.base == segment);
-        if !is_there || state.deleted || state.cutting.is_some() || state.damage.generation != generation {
+        if !is_there || state.deleted || state.truncating.is_some() || state.damage.generation != generation {
             return false;
         }
         let ranges = &mut state.damage.ranges;

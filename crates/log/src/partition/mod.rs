@@ -71,7 +71,7 @@ pub struct PartitionLog {
     /// The partition's place in the list of what is to be flushed; under that list's lock.
     flush_mark: AtomicU64,
     /// Held while the log's end is cut back, or the log is thrown away. Taken before `io`.
-    cuts: Mutex<()>,
+    truncations: Mutex<()>,
     /// Held while the partition's files are written to or exchanged. Taken before `state`.
     io: Mutex<()>,
     state: Mutex<LogState>,
@@ -107,7 +107,7 @@ impl PartitionLog {
             first_unstable: AtomicI64::new(i64::MAX),
             awaited_marker: AtomicI64::new(i64::MAX),
             flush_mark: AtomicU64::new(0),
-            cuts: Mutex::new(()),
+            truncations: Mutex::new(()),
             io: Mutex::new(()),
             state: Mutex::new(state),
         }
@@ -312,7 +312,7 @@ impl PartitionLog {
     }
 
     /// The partition's place in the list number `generation`; `next` if it is not in it yet.
-    pub(crate) fn flush_place(&self, generation: u64, next: usize) -> usize {
+    pub(crate) fn flush_slot(&self, generation: u64, next: usize) -> usize {
         let tag = (generation + 1) << 32;
         let mark = self.flush_mark.load(Ordering::Relaxed);
         if mark & !u64::from(u32::MAX) == tag {

@@ -275,9 +275,9 @@ impl PartitionLog {
         &self,
         segment: &StoredSegment,
         file: &dyn DiskFile,
-        ask: impl Fn(&SegmentIndex<'_>) -> Result<Option<IndexEntry>, IndexFault>,
+        lookup: impl Fn(&SegmentIndex<'_>) -> Result<Option<IndexEntry>, IndexFault>,
     ) -> Result<u64, LogError> {
-        self.with_index(segment, |index| match ask(index)? {
+        self.with_index(segment, |index| match lookup(index)? {
             Some(entry) if entry.position < segment.size => {
                 index::confirm(file, &entry)?;
                 Ok(entry.position)
@@ -341,7 +341,7 @@ impl PartitionLog {
                 let file = self
                     .segment_file(batch.segment, OpenMode::Read)
                     .map_err(|e| LogError::io("open", path())(e))?;
-                self.check_in_place(&batch, &*file)?;
+                self.verify_direct(&batch, &*file)?;
                 direct = match direct {
                     Some((segment, from, to)) if segment == batch.segment && to == batch.position => {
                         Some((segment, from, batch.end_position()))

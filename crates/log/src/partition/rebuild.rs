@@ -54,10 +54,10 @@ impl PartitionLog {
             }
             (state.active.segment, state.active.position)
         };
-        self.remove_thrown_away().map_err(LogError::io("remove old segments in", self.dir()))?;
+        self.remove_reset_segments().map_err(LogError::io("remove old segments in", self.dir()))?;
         let path = self.segment_path(segment);
         if self.shared.disk.file_len(&path).is_ok_and(|length| length > position) {
-            self.cut_segment(segment, position).map_err(LogError::io("truncate", path))?;
+            self.truncate_segment(segment, position).map_err(LogError::io("truncate", path))?;
             self.lock().note_unsettled(segment);
         }
         self.remove_stale(segment, i64::MAX).map_err(LogError::io("remove old segments in", self.dir()))
@@ -72,7 +72,7 @@ impl PartitionLog {
         let _io = self.lock_io();
         let dir = self.dir();
         crate::swap::finish_swaps(&*self.shared.disk, &dir).map_err(LogError::io("list", &dir))?;
-        self.remove_thrown_away().map_err(LogError::io("remove old segments in", &dir))?;
+        self.remove_reset_segments().map_err(LogError::io("remove old segments in", &dir))?;
         self.remove_aborted_files().map_err(LogError::io("remove files in", &dir))?;
         let before = self.lock().stored;
         let names = self.shared.disk.list(&dir).map_err(LogError::io("list", &dir))?;
@@ -107,7 +107,7 @@ impl PartitionLog {
         let mut sealed = Vec::new();
         // Offset after the last batch.
         let mut reached = first;
-        let mut cut = None;
+        let mut truncation = None;
         for base in bases {
             if stored.position > 0 {
                 let max_timestamp = Some(stored.index.max_timestamp);
@@ -121,8 +121,8 @@ impl PartitionLog {
             let path = self.segment_path(base);
             let file = self.segment_file(base, OpenMode::Read).map_err(LogError::io("open", &path))?;
             let length = file.len().map_err(LogError::io("stat", &path))?;
-            let told = journalled && base == before.segment;
-            let length = if told { before.position } else { length };
+            let is_end_known = journalled && base == before.segment;
+            let length = if is_end_known { before.position } else { length };
             let mut entries = Vec::new();
             let mut scanner = Scanner::new(&*file, 0, length);
             let fault = loop {
@@ -151,20 +151,20 @@ impl PartitionLog {
             };
             let flaw =
                 if base == last { RecoveryFinding::LastSegment } else { RecoveryFinding::EarlierSegment };
-            let extent = if told { LogCoverage::Inside } else { LogCoverage::Unknown };
+            let extent = if is_end_known { LogCoverage::Inside } else { LogCoverage::Unknown };
             match fault {
                 Some(ScanFault::Bad { position, what })
                     if decide(flaw, extent, false) == RecoveryAction::Cut =>
                 {
                     let left = length - position;
-                    cut = Some(format!(
+                    truncation = Some(format!(
                         "partition {} was truncated at offset {}: dropped {left} bytes of {} from byte \
                          {position}: {what}",
                         self.key(),
                         stored.end,
                         path.display()
                     ));
-                    self.cut_segment(base, position).map_err(LogError::io("truncate", &path))?;
+                    self.truncate_segment(base, position).map_err(LogError::io("truncate", &path))?;
                 }
                 Some(fault) => return Err(fault.into_error(&path)),
                 None => {}
@@ -212,7 +212,7 @@ impl PartitionLog {
         }
         self.publish_unstable(&mut state);
         self.recount(&state);
-        Ok(cut)
+        Ok(truncation)
     }
 
     /// The journal says that nothing is left of the log. Retention may have removed its `last` segment as well, so

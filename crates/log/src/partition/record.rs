@@ -67,7 +67,7 @@ impl PartitionLog {
         {
             return Err(e);
         }
-        self.shelve_aborted()?;
+        self.spill_aborted()?;
         let (record, segments) = {
             let mut state = self.lock();
             if state.deleted {

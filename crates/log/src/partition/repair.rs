@@ -211,7 +211,7 @@ impl PartitionLog {
             let is_sealed = {
                 let state = self.lock();
                 state.usable()?;
-                if state.cutting.is_some() || !state.damage.contains(range) {
+                if state.truncating.is_some() || !state.damage.contains(range) {
                     return Err(refused("the segment changed during the repair"));
                 }
                 range.segment < state.stored.segment

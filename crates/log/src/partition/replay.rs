@@ -19,7 +19,7 @@ use crate::options::PartitionOptions;
 use crate::queue::SegmentLocation;
 
 impl LogState {
-    fn replay_place(&self, header: &BatchHeader, roll: bool) -> SegmentLocation {
+    fn replay_location(&self, header: &BatchHeader, roll: bool) -> SegmentLocation {
         if roll {
             SegmentLocation { segment: header.base_offset, position: 0, roll }
         } else {
@@ -60,9 +60,9 @@ impl PartitionLog {
     }
 
     /// The segment and position of a batch that comes next in a replay.
-    pub(crate) fn replay_place(&self, header: &BatchHeader, roll: bool) -> (i64, u64) {
-        let place = self.lock().replay_place(header, roll);
-        (place.segment, place.position)
+    pub(crate) fn replay_location(&self, header: &BatchHeader, roll: bool) -> (i64, u64) {
+        let location = self.lock().replay_location(header, roll);
+        (location.segment, location.position)
     }
 
     /// Takes a batch over from the journal; `bytes` is empty for one that is in its segment.
@@ -76,22 +76,22 @@ impl PartitionLog {
         let now_ms = self.shared.clock.wall_ms();
         let size = header.total_size() as u64;
         let mut state = self.lock();
-        let place = state.replay_place(header, roll);
+        let location = state.replay_location(header, roll);
         if bytes.is_empty() {
-            state.note_unsettled(place.segment);
+            state.note_unsettled(location.segment);
         }
         let batch = TailBatch {
             base_offset: header.base_offset,
             last_offset: header.last_offset(),
-            segment: place.segment,
-            position: place.position,
+            segment: location.segment,
+            position: location.position,
             max_timestamp: header.max_timestamp,
             size: size as u32,
             bytes: bytes.clone(),
         };
         let memory = batch.memory();
         state.tail.push_back(batch);
-        state.advance(header, place, size, now_ms);
+        state.advance(header, location, size, now_ms);
         if header.attributes.is_transactional() || header.attributes.is_control() {
             state.note_marker(header, &bytes, now_ms);
             self.publish_unstable(&mut state);
@@ -117,15 +117,15 @@ impl PartitionLog {
         head: &Bytes,
         roll: bool,
     ) -> Result<Option<String>, LogError> {
-        let place = self.lock().replay_place(header, roll);
-        let path = self.segment_path(place.segment);
+        let location = self.lock().replay_location(header, roll);
+        let path = self.segment_path(location.segment);
         let fault = |e: &dyn std::fmt::Display| {
-            format!("missing batch in {} at byte {}: {e}", path.display(), place.position)
+            format!("missing batch in {} at byte {}: {e}", path.display(), location.position)
         };
         let read = || {
-            let file = self.segment_file(place.segment, OpenMode::Read)?;
+            let file = self.segment_file(location.segment, OpenMode::Read)?;
             let mut bytes = vec![0; header.total_size()];
-            let read = file.read_at(&mut bytes, place.position)?;
+            let read = file.read_at(&mut bytes, location.position)?;
             bytes.truncate(read);
             Ok::<_, io::Error>(bytes)
         };
@@ -143,7 +143,7 @@ impl PartitionLog {
 
     /// Puts the header of a batch that was lost below the log's start where the batch was: nobody reads it,
     /// but who walks through the segment has to come over it.
-    pub(crate) fn fill_place(
+    pub(crate) fn write_placeholder(
         &self,
         segment: i64,
         position: u64,

@@ -27,18 +27,18 @@ impl PartitionLog {
             let (log_start, log_end) = (self.log_start_offset(), self.log_end_offset());
             return Err(AppendError::OutOfRange(OffsetOutOfRange { offset, log_start, log_end }));
         }
-        let _one_at_a_time = self.cuts.hold();
+        let _one_at_a_time = self.truncations.hold();
         {
             let mut state = self.lock();
             if state.deleted {
                 return Err(LogError::Deleted.into());
             }
             let is_first =
-                matches!(state.cutting, None | Some(PendingTruncation::Anew { is_first: true, .. }));
-            state.cutting = Some(PendingTruncation::Anew { offset, is_first });
+                matches!(state.truncating, None | Some(PendingTruncation::Reset { is_first: true, .. }));
+            state.truncating = Some(PendingTruncation::Reset { offset, is_first });
         }
-        self.begin_anew(offset)?;
-        self.lock().cutting = None;
+        self.reset_log(offset)?;
+        self.lock().truncating = None;
         Ok(())
     }
 
@@ -47,16 +47,16 @@ impl PartitionLog {
     /// [`PartitionLog::truncate_to`] has to end it first. Not to be called during a cut.
     pub fn prepare_to_lead(&self) -> bool {
         let mut state = self.lock();
-        let is_anew = matches!(state.cutting, Some(PendingTruncation::Anew { is_first: true, .. }));
+        let is_reset = matches!(state.truncating, Some(PendingTruncation::Reset { is_first: true, .. }));
         // Once the journal has the reset, the records are gone, or the storage takes no more writes.
-        if is_anew && self.log_start_offset() < state.end {
+        if is_reset && self.log_start_offset() < state.end {
             tracing::warn!(partition = %self.key, "cancelling the pending log reset because this node is now the leader");
-            state.cutting = None;
+            state.truncating = None;
         }
-        state.cutting.is_none()
+        state.truncating.is_none()
     }
 
-    pub(super) fn begin_anew(self: &Arc<Self>, offset: i64) -> Result<(), AppendError> {
+    pub(super) fn reset_log(self: &Arc<Self>, offset: i64) -> Result<(), AppendError> {
         let failed = || AppendError::Storage("failed to write pending appends".to_owned());
         let housekeeper = self.shared.housekeeper()?;
         if !housekeeper.write_and_wait() {
@@ -66,7 +66,7 @@ impl PartitionLog {
         self.queue(&mut self.lock(), &QueueItem::Reset(offset))?;
         // Files go only once the journal says so for good: else a power loss could leave a log that misses
         // them.
-        if !housekeeper.flush_and_wait() || self.lock().taken_back {
+        if !housekeeper.flush_and_wait() || self.lock().rolled_back {
             return Err(failed());
         }
         self.wipe(offset);
@@ -94,19 +94,19 @@ impl PartitionLog {
         state.epochs = LeaderEpochCache::default();
         state.producers = PartitionProducers::default();
         state.cleaned = Default::default();
-        state.cuts += 1;
+        state.truncations += 1;
         state.deletions_forgotten_to = i64::MIN;
         state.whole_to = offset;
         state.dirty_segments.clear();
         state.new_segments.clear();
-        state.files_cut = true;
+        state.files_truncated = true;
         state.settled_segment = i64::MIN;
-        state.began_anew = Some(offset);
+        state.reset_offset = Some(offset);
         state.offline = None;
         state.damage.on_rewrite(|_| true);
         state.forget_hints();
-        for place in [&self.log_start, &self.log_end, &self.written, &self.flushed] {
-            place.store(offset, Ordering::Release);
+        for location in [&self.log_start, &self.log_end, &self.written, &self.flushed] {
+            location.store(offset, Ordering::Release);
         }
         self.publish_unstable(&mut state);
         self.recount(&state);
@@ -125,14 +125,14 @@ impl PartitionLog {
             self.shared.files.forget_partition(self.serial);
             disk.sync_dir(&dir)?;
         }
-        self.lock().began_anew = None;
+        self.lock().reset_offset = None;
         Ok(())
     }
 
     /// At a start: removes the segments that were thrown away before the last run ended, if it did not come
     /// to it.
-    pub(crate) fn remove_thrown_away(&self) -> std::io::Result<()> {
-        let Some(offset) = self.lock().began_anew else { return Ok(()) };
+    pub(crate) fn remove_reset_segments(&self) -> std::io::Result<()> {
+        let Some(offset) = self.lock().reset_offset else { return Ok(()) };
         let (disk, dir) = (&*self.shared.disk, self.dir());
         if disk.exists(&dir)? {
             crate::swap::finish_swaps(disk, &dir)?;
@@ -144,7 +144,7 @@ impl PartitionLog {
             }
             disk.sync_dir(&dir)?;
         }
-        self.lock().began_anew = None;
+        self.lock().reset_offset = None;
         Ok(())
     }
 }

@@ -92,10 +92,10 @@ impl PartitionLog {
         let log_start = self.log_start_offset();
         // While the log is cut, the journal must not get to hear how it was before.
         let has_old_segments = !state.sealed.is_empty() && first_end <= log_start;
-        if state.cutting.is_some() || !(has_old_segments || state.is_emptied(log_start)) {
+        if state.truncating.is_some() || !(has_old_segments || state.is_emptied(log_start)) {
             return Ok(false);
         }
-        Ok(!state.taken_back || self.queue(&mut state, &QueueItem::LogStart(log_start)).is_ok())
+        Ok(!state.rolled_back || self.queue(&mut state, &QueueItem::LogStart(log_start)).is_ok())
     }
 
     /// Whether a segment's newest record is older than `retention_ms`. Where none has a timestamp, it counts
@@ -125,7 +125,7 @@ impl PartitionLog {
         let gone = {
             let mut state = self.lock();
             state.usable()?;
-            if state.taken_back {
+            if state.rolled_back {
                 return Ok(0);
             }
             if state.is_emptied(log_start) {
@@ -209,6 +209,6 @@ impl LogState {
     /// True if the last segment, or the memory, holds batches, and all of them are below `log_start`.
     fn is_emptied(&self, log_start: i64) -> bool {
         let has_batches = self.stored.position > 0 || self.spilled < self.tail.len();
-        has_batches && self.end <= log_start && self.written().0 == self.end && self.cutting.is_none()
+        has_batches && self.end <= log_start && self.written().0 == self.end && self.truncating.is_none()
     }
 }

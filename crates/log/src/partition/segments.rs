@@ -88,7 +88,7 @@ impl PartitionLog {
 
     /// Cuts what lies behind the end of a segment that gets no more batches: left there by something that was
     /// taken back.
-    pub(crate) fn cut_segment(&self, segment: i64, size: u64) -> io::Result<()> {
+    pub(crate) fn truncate_segment(&self, segment: i64, size: u64) -> io::Result<()> {
         let file = self.segment_file(segment, OpenMode::Create)?;
         if file.len()? > size {
             file.set_len(size)?;
@@ -185,12 +185,12 @@ impl PartitionLog {
     pub(crate) fn with_index<T>(
         &self,
         segment: &StoredSegment,
-        ask: impl Fn(&SegmentIndex<'_>) -> Result<T, IndexFault>,
+        lookup: impl Fn(&SegmentIndex<'_>) -> Result<T, IndexFault>,
     ) -> Result<T, LogError> {
         let path = self.dir().join(index_name(segment.base));
         for _ in 0..ATTEMPTS {
-            match self.try_index(segment, &ask) {
-                Ok(answer) => return Ok(answer),
+            match self.try_index(segment, &lookup) {
+                Ok(result) => return Ok(result),
                 Err(IndexFault::Io(e)) if e.kind() != io::ErrorKind::NotFound => {
                     return Err(LogError::io("read", &path)(e));
                 }
@@ -205,7 +205,7 @@ impl PartitionLog {
     pub(super) fn try_index<T>(
         &self,
         segment: &StoredSegment,
-        ask: impl Fn(&SegmentIndex<'_>) -> Result<T, IndexFault>,
+        lookup: impl Fn(&SegmentIndex<'_>) -> Result<T, IndexFault>,
     ) -> Result<T, IndexFault> {
         // The index may have been made again, or the segment sealed, since the caller looked.
         let (active, sealed) = {
@@ -214,11 +214,11 @@ impl PartitionLog {
             (active, state.sealed.iter().find(|s| s.base == segment.base).map(|s| s.size))
         };
         if active == Some(0) {
-            return ask(&SegmentIndex::new(&crate::disk::NoFile, segment.base, 0));
+            return lookup(&SegmentIndex::new(&crate::disk::NoFile, segment.base, 0));
         }
         let file = self.index_file(segment.base, OpenMode::Read).map_err(IndexFault::Io)?;
         if let Some(count) = active {
-            return ask(&SegmentIndex::new(&*file, segment.base, count));
+            return lookup(&SegmentIndex::new(&*file, segment.base, count));
         }
         let count = file.len().map_err(IndexFault::Io)? / ENTRY_SIZE;
         let index = SegmentIndex::new(&*file, segment.base, count);
@@ -226,7 +226,7 @@ impl PartitionLog {
         if index.last()?.map(|e| e.position) != sealed {
             return Err(IndexFault::Bad);
         }
-        ask(&index)
+        lookup(&index)
     }
 
     /// Makes a segment's index again from the segment, if it is still a part of the log.

@@ -86,7 +86,7 @@ pub(crate) enum PendingTruncation {
     BackTo(i64),
     /// Everything is thrown away, and it begins anew at `offset`. With `is_first`, no cut back was unfinished
     /// before.
-    Anew { offset: i64, is_first: bool },
+    Reset { offset: i64, is_first: bool },
 }
 
 /// See the module's description.
@@ -98,18 +98,18 @@ pub(crate) struct LogState {
     pub(crate) uses_reserve: bool,
     pub(crate) deleted: bool,
     /// A cut that was begun: appends have to wait for the end of it.
-    pub(crate) cutting: Option<PendingTruncation>,
+    pub(crate) truncating: Option<PendingTruncation>,
     /// The log's files were cut since the node started, in a replay or later: what a checkpoint said of their
     /// lengths before no longer holds.
-    pub(crate) files_cut: bool,
+    pub(crate) files_truncated: bool,
     /// The next batch begins a segment. What was cut off behind the last one is in the journal still, and a start may
     /// write it there again, over a large batch that no journal holds.
     pub(crate) leaves_segment: bool,
     /// The disk had no room for what the journal was last to get of the log, which may have been where it
     /// begins, or is cut.
-    pub(crate) taken_back: bool,
+    pub(crate) rolled_back: bool,
     /// The log was thrown away and began anew at this offset, and its folder still holds what was before.
-    pub(crate) began_anew: Option<i64>,
+    pub(crate) reset_offset: Option<i64>,
     /// Offset that the next record gets.
     pub(crate) end: i64,
     pub(crate) active: ActiveSegment,
@@ -158,7 +158,7 @@ pub(crate) struct LogState {
     /// clock.
     pub(crate) set_aside_until_ms: i64,
     /// How often the log's end was cut back, or the log thrown away.
-    pub(crate) cuts: u64,
+    pub(crate) truncations: u64,
     /// See [`PartitionLog::deletions_forgotten_to`](super::PartitionLog::deletions_forgotten_to).
     pub(crate) deletions_forgotten_to: i64,
     /// The last batch was seen to reach to the log's end when that was here.
@@ -174,11 +174,11 @@ impl LogState {
             damage: KnownDamage::default(),
             uses_reserve: false,
             deleted: false,
-            cutting: None,
-            files_cut: false,
+            truncating: None,
+            files_truncated: false,
             leaves_segment: false,
-            taken_back: false,
-            began_anew: None,
+            rolled_back: false,
+            reset_offset: None,
             end: start,
             active: ActiveSegment { segment: start, position: 0, created_ms: 0 },
             producers: PartitionProducers::default(),
@@ -204,7 +204,7 @@ impl LogState {
             hints: Vec::new(),
             cleaned: super::compact::CleanerProgress::default(),
             set_aside_until_ms: i64::MIN,
-            cuts: 0,
+            truncations: 0,
             deletions_forgotten_to: i64::MIN,
             whole_to: start,
         }

@@ -74,7 +74,7 @@ impl PartitionLog {
             state.tail.push_back(batch);
         }
         // After something was taken back, each log's next entry says how it stands.
-        state.taken_back = false;
+        state.rolled_back = false;
         if let Some(end) = ends.get(part.last as usize) {
             state.applied = JournalPosition { file: group.file, position: *end };
         }
@@ -157,7 +157,7 @@ impl PartitionLog {
                 if stored.position > 0 {
                     stored.index.seal(stored.segment, stored.end, stored.position, &mut index);
                     self.end_index(stored.segment, index_from, &mut index)?;
-                    self.cut_segment(stored.segment, stored.position)?;
+                    self.truncate_segment(stored.segment, stored.position)?;
                     // The cut has to be flushed, too: the segment's length is its end from now on.
                     touched.push(stored.segment);
                     let mut max_timestamp = Some(stored.index.max_timestamp);
@@ -324,7 +324,7 @@ impl PartitionLog {
         }
         // The partition's number for this journal file may have been in what was lost.
         state.mark = Default::default();
-        state.taken_back = true;
+        state.rolled_back = true;
         // So may the log's start. If nothing follows, the next checkpoint has to say it.
         self.mark_dirty(&mut state);
         end

@@ -28,21 +28,24 @@ impl PartitionLog {
     /// # Errors
     /// The disk can't be read, or a batch can't be decompressed.
     pub fn offset_for_timestamp(&self, timestamp: i64) -> Result<Option<TimestampAndOffset>, LogError> {
-        self.undisturbed(|segments| self.search(segments, timestamp))
+        self.retry_on_swap(|segments| self.search(segments, timestamp))
     }
 
     /// Asks the stored segments; again, if they were exchanged meanwhile.
-    fn undisturbed<T>(&self, ask: impl Fn(&[StoredSegment]) -> Result<T, LogError>) -> Result<T, LogError> {
+    fn retry_on_swap<T>(
+        &self,
+        lookup: impl Fn(&[StoredSegment]) -> Result<T, LogError>,
+    ) -> Result<T, LogError> {
         let mut attempts = 0;
         loop {
             let (segments, version) = self.stored_segments()?;
-            let answer = ask(&segments);
+            let result = lookup(&segments);
             attempts += 1;
-            let suspicious = answer.is_err() || self.lock().version != version;
+            let suspicious = result.is_err() || self.lock().version != version;
             if attempts < ATTEMPTS && suspicious && self.changed_since(version) {
                 continue;
             }
-            return answer.map_err(|e| self.damage_since(version, e));
+            return result.map_err(|e| self.damage_since(version, e));
         }
     }
 
@@ -113,7 +116,7 @@ impl PartitionLog {
             let late = state.tail.iter().skip(state.spilled).filter(|b| b.last_offset >= log_start);
             late.map(|b| b.max_timestamp).fold(-1, i64::max)
         };
-        let largest = self.undisturbed(|segments| {
+        let largest = self.retry_on_swap(|segments| {
             let above = segments.iter().filter(|s| s.end > log_start);
             above.map(|s| self.max_timestamp_of(s)).try_fold(in_memory, |largest, t| Ok(t?.max(largest)))
         })?;

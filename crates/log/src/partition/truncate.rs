@@ -25,7 +25,7 @@ impl PartitionLog {
     /// The storage takes no writes, or the log can't be read. Appends are refused until a later cut succeeds:
     /// see [`PartitionLog::is_cut_unfinished`].
     pub fn truncate_to(self: &Arc<Self>, end: i64) -> Result<(), AppendError> {
-        self.cut_back(end, false)
+        self.truncate_end(end, false)
     }
 
     /// The same for a log that producers wait for. Where the segments have nothing of what goes, this waits for one
@@ -34,16 +34,16 @@ impl PartitionLog {
     /// # Errors
     /// As [`PartitionLog::truncate_to`].
     pub fn truncate_quickly(self: &Arc<Self>, end: i64) -> Result<(), AppendError> {
-        self.cut_back(end, true)
+        self.truncate_end(end, true)
     }
 
-    fn cut_back(self: &Arc<Self>, end: i64, is_urgent: bool) -> Result<(), AppendError> {
-        let _one_at_a_time = self.cuts.hold();
-        let (cutting, is_begun) = {
+    fn truncate_end(self: &Arc<Self>, end: i64, is_urgent: bool) -> Result<(), AppendError> {
+        let _one_at_a_time = self.truncations.hold();
+        let (truncating, is_begun) = {
             let mut state = self.lock();
             state.usable()?;
-            let is_begun = state.cutting.is_some();
-            let cutting = match state.cutting {
+            let is_begun = state.truncating.is_some();
+            let truncating = match state.truncating {
                 None if state.end <= end => {
                     // An epoch that this node led without appending anything.
                     state.epochs.truncate(end);
@@ -51,23 +51,23 @@ impl PartitionLog {
                 }
                 None => PendingTruncation::BackTo(end),
                 Some(PendingTruncation::BackTo(begun)) => PendingTruncation::BackTo(begun.min(end)),
-                Some(anew @ PendingTruncation::Anew { .. }) => anew,
+                Some(anew @ PendingTruncation::Reset { .. }) => anew,
             };
-            state.cutting = Some(cutting);
-            (cutting, is_begun)
+            state.truncating = Some(truncating);
+            (truncating, is_begun)
         };
-        match cutting {
+        match truncating {
             PendingTruncation::BackTo(end) => self.truncate(end, is_urgent && !is_begun)?,
-            PendingTruncation::Anew { offset, .. } => self.begin_anew(offset)?,
+            PendingTruncation::Reset { offset, .. } => self.reset_log(offset)?,
         }
-        self.lock().cutting = None;
+        self.lock().truncating = None;
         Ok(())
     }
 
     /// Whether a cut is under way, or failed on the way. The next one ends it as well, even if it would change
     /// nothing by itself; until then nothing is appended.
     pub fn is_cut_unfinished(&self) -> bool {
-        self.lock().cutting.is_some()
+        self.lock().truncating.is_some()
     }
 
     /// With `may_leave_segment`, the next batch begins another segment where that saves a checkpoint.
@@ -80,25 +80,25 @@ impl PartitionLog {
         let io = self.lock_io();
         if self.leaves_no_segment(end)? {
             drop(io);
-            return self.begin_anew(end);
+            return self.reset_log(end);
         }
-        let cut = self.find_cut(end)?;
+        let point = self.find_truncation_point(end)?;
         let leaves_segment = {
             let mut state = self.lock();
-            self.queue(&mut state, &QueueItem::Truncate(cut))?;
-            may_leave_segment && state.is_in_memory_alone(cut)
+            self.queue(&mut state, &QueueItem::Truncate(point))?;
+            may_leave_segment && state.is_in_memory_alone(point)
         };
         // Files go only once the journal says so for good: else a power loss could leave a log that misses
         // them.
-        if !housekeeper.flush_and_wait() || self.lock().taken_back {
+        if !housekeeper.flush_and_wait() || self.lock().rolled_back {
             return Err(failed());
         }
-        for segment in self.cut_at(cut)? {
+        for segment in self.apply_truncation(point)? {
             self.remove_segment(segment).map_err(LogError::io("remove", self.segment_path(segment)))?;
         }
-        let path = self.segment_path(cut.segment);
+        let path = self.segment_path(point.segment);
         if self.shared.disk.exists(&path).map_err(LogError::io("stat", &path))? {
-            self.cut_segment(cut.segment, cut.position).map_err(LogError::io("truncate", path))?;
+            self.truncate_segment(point.segment, point.position).map_err(LogError::io("truncate", path))?;
         }
         self.lock().leaves_segment |= leaves_segment;
         drop(io);
@@ -120,11 +120,11 @@ impl PartitionLog {
         let state = self.lock();
         let first = state.sealed.first().map_or(state.stored.segment, |s| s.base);
         // Or such a cut failed while it removed the files.
-        Ok(end < first.min(self.log_start_offset()) || (state.began_anew.is_some() && state.end == end))
+        Ok(end < first.min(self.log_start_offset()) || (state.reset_offset.is_some() && state.end == end))
     }
 
     /// Where the log has to be cut so that nothing at `end` or above is left. All of it is written.
-    fn find_cut(&self, end: i64) -> Result<TruncationPoint, LogError> {
+    fn find_truncation_point(&self, end: i64) -> Result<TruncationPoint, LogError> {
         self.ensure_listed_locked()?;
         let segments = {
             let state = self.lock();
@@ -172,19 +172,19 @@ impl PartitionLog {
     /// The caller holds the I/O lock, or is the only one there, and calls [`PartitionLog::reindex`]
     /// afterwards: in a replay the segment may not be what it was at the time of the cut before the replay is
     /// through.
-    pub(crate) fn cut_at(&self, cut: TruncationPoint) -> Result<Vec<i64>, LogError> {
+    pub(crate) fn apply_truncation(&self, point: TruncationPoint) -> Result<Vec<i64>, LogError> {
         let freed = {
             let mut state = self.lock();
-            let freed = state.cut_tail(cut.end);
-            state.active.segment = cut.segment;
-            state.active.position = cut.position;
-            self.settle(&mut state, cut.end);
+            let freed = state.truncate_tail(point.end);
+            state.active.segment = point.segment;
+            state.active.position = point.position;
+            self.settle(&mut state, point.end);
             freed
         };
         uncount(&self.shared.counters.tail_bytes, freed.memory);
         uncount(&self.shared.counters.unspilled, freed.unspilled);
         let mut gone = freed.segments;
-        gone.retain(|base| *base > cut.segment);
+        gone.retain(|base| *base > point.segment);
         if !freed.in_files {
             return Ok(gone);
         }
@@ -193,26 +193,26 @@ impl PartitionLog {
             let state = self.lock();
             (state.stored, state.sealed.clone())
         };
-        gone.extend(sealed.iter().map(|s| s.base).filter(|base| *base > cut.segment));
-        if stored.segment > cut.segment && !gone.contains(&stored.segment) {
+        gone.extend(sealed.iter().map(|s| s.base).filter(|base| *base > point.segment));
+        if stored.segment > point.segment && !gone.contains(&stored.segment) {
             gone.push(stored.segment);
         }
-        sealed.retain(|s| s.base < cut.segment);
+        sealed.retain(|s| s.base < point.segment);
         let sealed_bytes = sealed.iter().map(|s| s.size).sum();
         let mut state = self.lock();
         state.dirty_segments.retain(|s| !gone.contains(s));
-        state.note_dirty_segment(cut.segment);
-        state.files_cut = true;
-        state.settled_segment = state.settled_segment.min(cut.segment);
+        state.note_dirty_segment(point.segment);
+        state.files_truncated = true;
+        state.settled_segment = state.settled_segment.min(point.segment);
         state.sealed = sealed;
         state.stored = StoredEnd {
-            end: cut.end,
-            segment: cut.segment,
-            position: cut.position,
+            end: point.end,
+            segment: point.segment,
+            position: point.position,
             index: IndexCursor::default(),
             sealed_bytes,
             applied: stored.applied,
-            reindex: cut.position > 0,
+            reindex: point.position > 0,
         };
         self.recount(&state);
         Ok(gone)
@@ -225,7 +225,7 @@ impl PartitionLog {
         state.producers.truncate(end);
         state.producers.advance_start(self.log_start_offset());
         state.cleaned.to = state.cleaned.to.min(end);
-        state.cuts += 1;
+        state.truncations += 1;
         state.whole_to = -1;
         state.damage.on_rewrite(|range| range.next_offset > end);
         state.forget_hints();
@@ -258,16 +258,16 @@ struct Freed {
 impl LogState {
     /// Whether only memory and the journal have what goes with a cut, and nothing of that began a segment, whose name
     /// the next one could get.
-    fn is_in_memory_alone(&self, cut: TruncationPoint) -> bool {
-        let mut gone = self.tail.iter().rev().take_while(|batch| batch.base_offset >= cut.end);
+    fn is_in_memory_alone(&self, point: TruncationPoint) -> bool {
+        let mut gone = self.tail.iter().rev().take_while(|batch| batch.base_offset >= point.end);
         // A batch that went straight to its segment has no bytes here.
-        cut.position > 0
-            && self.stored.end <= cut.end
-            && gone.all(|batch| batch.segment == cut.segment && !batch.bytes.is_empty())
+        point.position > 0
+            && self.stored.end <= point.end
+            && gone.all(|batch| batch.segment == point.segment && !batch.bytes.is_empty())
     }
 
     /// Takes batches at `end` and above out of memory.
-    fn cut_tail(&mut self, end: i64) -> Freed {
+    fn truncate_tail(&mut self, end: i64) -> Freed {
         let (mut memory, mut unspilled, mut segments) = (0, 0, Vec::new());
         while let Some(last) = self.tail.back().filter(|b| b.base_offset >= end) {
             memory += last.memory();
@@ -300,7 +300,7 @@ mod tests {
 
     /// As where the disk was full when the cut was to be noted in a checkpoint.
     #[test]
-    fn a_cut_that_is_ended_later_loses_nothing_of_what_is_in_memory_alone() {
+    fn a_resumed_truncation_keeps_unspilled_batches() {
         let (_folder, manager, log) = a_log();
         let append = || {
             let mut batch = BatchBuilder::new(BatchOptions::default());
@@ -311,7 +311,7 @@ mod tests {
         manager.checkpoint().unwrap();
         (0..5).for_each(|_| append());
         assert!(log.shared.housekeeper().unwrap().write_and_wait());
-        log.lock().cutting = Some(PendingTruncation::BackTo(8));
+        log.lock().truncating = Some(PendingTruncation::BackTo(8));
         log.truncate_to(8).unwrap();
         append();
         manager.checkpoint().unwrap();

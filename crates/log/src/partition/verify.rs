@@ -72,7 +72,7 @@ impl PartitionLog {
     }
 
     /// Checks that a batch that went straight to its segment is where it was written.
-    pub(crate) fn check_in_place(&self, batch: &TailBatch, file: &dyn DiskFile) -> Result<(), LogError> {
+    pub(crate) fn verify_direct(&self, batch: &TailBatch, file: &dyn DiskFile) -> Result<(), LogError> {
         let path = || self.segment_path(batch.segment);
         let damaged = |what: String| LogError::Damaged { path: path(), position: batch.position, what };
         let mut head = [0; HEADER_SIZE];

@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn questions_that_nobody_came_back_with_are_forgotten() {
+    fn abandoned_verifications_expire() {
         let mut guards = Guards::default();
         for id in 0..10_000 {
             guards.begin(id, 0, 0, id * 1_000);

@@ -527,7 +527,7 @@ impl PartitionProducers {
     }
 
     /// What below `end` tells of each producer how it goes on, ordered by producer id.
-    pub(crate) fn last_words(&self, end: i64) -> Vec<(i64, ProducerAnchor)> {
+    pub(crate) fn anchors(&self, end: i64) -> Vec<(i64, ProducerAnchor)> {
         let last = |p: &ProducerEntry| match p.batches.iter().rev().find(|b| b.last_offset < end) {
             Some(last) => Some(ProducerAnchor::Batch(last.last_offset)),
             None => p.from_zero.then_some(ProducerAnchor::Marker(p.epoch)),

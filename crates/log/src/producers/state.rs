@@ -113,7 +113,7 @@ impl ProducerState {
     /// Whether compaction that goes up to `end` keeps a batch of which no record is left: it is the one that
     /// tells how its producer goes on.
     pub fn kept_empty(&self, end: i64) -> impl Fn(&BatchHeader) -> bool + use<> {
-        let words = self.0.last_words(end);
+        let words = self.0.anchors(end);
         move |header| ProducerAnchor::is_in(&words, header)
     }
 

@@ -151,16 +151,20 @@ fn a_new_leader_takes_a_producers_batches_from_the_first_one_on() {
 fn a_new_leader_waits_for_what_lies_between() {
     let mut p = PartitionProducers::default();
     p.note(&batch(3, 0, 10, 0), 0);
-    let says = |p: &PartitionProducers, header: &BatchHeader, led_from, now_ms| {
+    let verdict = |p: &PartitionProducers, header: &BatchHeader, led_from, now_ms| {
         p.sent_ahead(header, led_from, 1000, now_ms).map(SequenceError::error_code)
     };
     let (ahead, retried) = (batch(3, 20, 10, 0), Some(ErrorCode::NotLeaderOrFollower));
-    assert_eq!(says(&p, &ahead, 10, 1005), retried);
-    assert_eq!(says(&p, &batch(4, 10, 10, 0), 10, 1005), retried, "the first one of that epoch is missing");
-    assert_eq!(says(&p, &batch(3, 5, 2, 0), 10, 1005), None, "it lies behind");
-    assert_eq!(says(&p, &ahead, 10, 1000 + REFUSED_FOR_MS), None, "by now it had come");
+    assert_eq!(verdict(&p, &ahead, 10, 1005), retried);
+    assert_eq!(
+        verdict(&p, &batch(4, 10, 10, 0), 10, 1005),
+        retried,
+        "the first one of that epoch is missing"
+    );
+    assert_eq!(verdict(&p, &batch(3, 5, 2, 0), 10, 1005), None, "it lies behind");
+    assert_eq!(verdict(&p, &ahead, 10, 1000 + REFUSED_FOR_MS), None, "by now it had come");
     p.note(&batch(3, 10, 10, 10), 1006);
-    assert_eq!(says(&p, &batch(3, 30, 10, 0), 10, 1007), None, "they come here by now");
+    assert_eq!(verdict(&p, &batch(3, 30, 10, 0), 10, 1007), None, "they come here by now");
 }
 
 #[test]
@@ -209,7 +213,7 @@ fn a_producer_with_an_open_transaction_does_not_expire() {
 }
 
 #[test]
-fn a_refused_batch_of_a_higher_epoch_does_not_hide_a_refusal_of_the_real_producer() {
+fn a_rejection_in_a_higher_epoch_does_not_hide_one_of_the_real_producer() {
     let mut p = PartitionProducers::default();
     p.refuse(&batch(9, 0, 1, 0), ErrorCode::NotLeaderOrFollower, 0);
     p.refuse(&batch(0, 0, 10, 0), ErrorCode::NotEnoughReplicas, 0);

@@ -249,7 +249,7 @@ impl PartitionTransactions {
 
 impl ProducerEntry {
     /// What is left of a transaction in a log that ends at `end`. Its batches there are forgotten already.
-    fn cut_extent(&self, records: TransactionRange, end: i64) -> TransactionRange {
+    fn truncate_range(&self, records: TransactionRange, end: i64) -> TransactionRange {
         if records.last < end {
             return records;
         }
@@ -413,7 +413,7 @@ impl PartitionProducers {
         }
         for producer_id in transactions.open.values() {
             if let Some(producer) = self.by_id.get_mut(*producer_id) {
-                producer.transaction = producer.transaction.map(|open| producer.cut_extent(open, end));
+                producer.transaction = producer.transaction.map(|open| producer.truncate_range(open, end));
             }
         }
         if end < transactions.forgotten_to {
@@ -439,7 +439,7 @@ impl PartitionProducers {
                 known.from_zero = false;
             }
             if is_open {
-                known.transaction = Some(known.cut_extent(ended.records, end));
+                known.transaction = Some(known.truncate_range(ended.records, end));
                 transactions.open.insert(first, ended.producer_id);
             }
         }

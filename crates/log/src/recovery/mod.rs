@@ -30,7 +30,7 @@ use replay::Replay;
 /// Threads that flush segments at a start.
 const FLUSHERS: usize = 8;
 /// What takes longer is told.
-const TELL_AFTER: Duration = Duration::from_secs(1);
+const LOG_AFTER: Duration = Duration::from_secs(1);
 
 type FoundLogs = HashMap<PartitionKey, Arc<PartitionLog>>;
 
@@ -155,7 +155,7 @@ fn recover(
     // missing is lost.
     journal.note_torn(replayed.faults);
     let is_short = odd.iter().any(|segment| segment.flaw == RecoveryFinding::LastSegment);
-    if (replayed.faults || replayed.taken_back || lost || is_short)
+    if (replayed.faults || replayed.rolled_back || lost || is_short)
         && let Err(e) = checkpoint_after_faults(&house, &replayed.damaged)
     {
         // Where the disk has no room for it, nothing is appended until it has.
@@ -168,7 +168,7 @@ fn recover(
     }
     if had_journal {
         // The next start shall not have to read the same again.
-        house.shared.requests.ask_for_checkpoint();
+        house.shared.requests.request_checkpoint();
     }
     summary.elapsed_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
     for cut in &summary.cut {
@@ -208,8 +208,8 @@ impl MismatchedSegment {
         let (log, end) = (&self.log, self.end);
         // Retention may have removed the segment since, or a cut made it shorter on purpose, also where the
         // log grew again.
-        let was_cut = log.lock().files_cut;
-        let is_outside = was_cut || log.log_start_offset() >= end || log.log_end_offset() < end;
+        let was_truncated = log.lock().files_truncated;
+        let is_outside = was_truncated || log.log_start_offset() >= end || log.log_end_offset() < end;
         let extent = if is_outside { LogCoverage::Outside } else { LogCoverage::Inside };
         // A checkpoint speaks only of what was flushed before.
         match decide(self.flaw, extent, true) {
@@ -291,7 +291,7 @@ fn settle_all(partitions: &[Arc<PartitionLog>]) -> Result<(), LogError> {
     };
     let began = Instant::now();
     in_shares(partitions, FLUSHERS, |some| some.iter().try_for_each(one))?;
-    if began.elapsed() > TELL_AFTER {
+    if began.elapsed() > LOG_AFTER {
         tracing::info!(
             partitions = partitions.len(),
             elapsed_ms = began.elapsed().as_millis(),

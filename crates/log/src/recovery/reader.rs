@@ -85,13 +85,13 @@ impl JournalReader {
             let window = &self.window;
             // Where enough follows to tell whether it is an entry; at the file's end there is no more to
             // come.
-            let places = if whole { window.len() - LOOK + 1 } else { window.len() };
-            let found = (0..places).find(|at| {
+            let positions = if whole { window.len() - LOOK + 1 } else { window.len() };
+            let found = (0..positions).find(|at| {
                 let bytes = window.get(*at..).unwrap_or_default();
                 let bytes = bytes.get(..LOOK).unwrap_or(bytes);
                 matches!(decode_header(number, bytes), DecodedEntry::Entry(_) | DecodedEntry::Newer(_))
             });
-            let skipped = self.skip(found.unwrap_or(places));
+            let skipped = self.skip(found.unwrap_or(positions));
             zeros &= skipped.iter().all(|b| *b == 0);
             if found.is_some() {
                 return Ok((true, zeros));
@@ -101,10 +101,10 @@ impl JournalReader {
     }
 
     /// Notes for each partition where the last entry begins that cuts its log or throws it away.
-    pub(super) fn find_cuts(
+    pub(super) fn find_truncations(
         mut self,
         number: u64,
-        cuts: &mut HashMap<PartitionKey, JournalPosition>,
+        truncations: &mut HashMap<PartitionKey, JournalPosition>,
     ) -> io::Result<()> {
         let mut slots = HashMap::new();
         self.need(FILE_HEADER)?;
@@ -126,7 +126,7 @@ impl JournalReader {
                     slots.extend(PartitionDefinition::decode(&payload).map(|d| (slot, d.key)))
                 }
                 JournalEntryKind::Truncate | JournalEntryKind::Reset => {
-                    cuts.extend(slots.get(&slot).map(|key| (*key, at)))
+                    truncations.extend(slots.get(&slot).map(|key| (*key, at)))
                 }
                 _ => {}
             }

@@ -11,7 +11,7 @@ use super::reader::JournalReader;
 use crate::decision::{LogCoverage, RecoveryAction, RecoveryFinding, decide};
 use crate::entry::{
     DecodedEntry, ENTRY_HEADER, EntryHeader, FILE_HEADER, JournalEntryKind, JournalFileHeader,
-    JournalPosition, PartitionDefinition, TruncationPoint, file_opening,
+    JournalPosition, PartitionDefinition, TruncationPoint, decode_file_header,
 };
 use crate::error::LogError;
 use crate::housekeeping::Housekeeping;
@@ -43,7 +43,7 @@ pub(crate) struct JournalReplayOutcome {
     /// Journal files with damage where they had been flushed.
     pub(crate) damaged: Vec<u64>,
     /// The end of a log was taken back: what is appended next may lie where the journal has other batches.
-    pub(crate) taken_back: bool,
+    pub(crate) rolled_back: bool,
 }
 
 /// A batch that ought to be in its segment and isn't: damage, unless it went for a reason that comes later.
@@ -63,14 +63,14 @@ pub(crate) struct Replay<'a> {
     is_lost: bool,
     /// Then: where the journal cuts each log for the last time. What it has before must not go to the segments until
     /// the cut is read, because other batches may be there by now.
-    last_cuts: HashMap<PartitionKey, JournalPosition>,
+    last_truncations: HashMap<PartitionKey, JournalPosition>,
     /// Partitions that gave up an entry: what follows in this file is not theirs.
     abandoned: HashMap<PartitionKey, JournalPosition>,
     /// Something is missing between here and the entries before.
     gap: bool,
     faults: Vec<ReplayFault>,
     suspects: HashMap<PartitionKey, Vec<MissingBatch>>,
-    taken_back: bool,
+    rolled_back: bool,
     /// Logs that were cut and have got nothing since.
     shortened: HashSet<PartitionKey>,
     /// The journal had been flushed up to here.
@@ -93,12 +93,12 @@ impl<'a> Replay<'a> {
             options: Arc::default(),
             partitions,
             is_lost,
-            last_cuts: HashMap::new(),
+            last_truncations: HashMap::new(),
             abandoned: HashMap::new(),
             gap: false,
             faults: Vec::new(),
             suspects: HashMap::new(),
-            taken_back: false,
+            rolled_back: false,
             shortened: HashSet::new(),
             flushed: JournalPosition::default(),
             summary,
@@ -114,7 +114,7 @@ impl<'a> Replay<'a> {
             for file in files {
                 let path = self.house.journal.path(*file);
                 JournalReader::open(&*self.house.shared.disk, &path)
-                    .and_then(|reader| reader.find_cuts(*file, &mut self.last_cuts))
+                    .and_then(|reader| reader.find_truncations(*file, &mut self.last_truncations))
                     .map_err(LogError::io("read", &path))?;
             }
         }
@@ -124,8 +124,8 @@ impl<'a> Replay<'a> {
         self.judge_suspects()?;
         let faults = !self.faults.is_empty();
         let damaged = self.judge();
-        let taken_back = self.taken_back || !self.shortened.is_empty();
-        Ok(JournalReplayOutcome { partitions: self.partitions, faults, damaged, taken_back })
+        let rolled_back = self.rolled_back || !self.shortened.is_empty();
+        Ok(JournalReplayOutcome { partitions: self.partitions, faults, damaged, rolled_back })
     }
 
     fn file(&mut self, number: u64) -> Result<(), LogError> {
@@ -135,7 +135,7 @@ impl<'a> Replay<'a> {
         let length = reader.length;
         let mut slots: HashMap<u32, Arc<PartitionLog>> = HashMap::new();
         reader.need(FILE_HEADER).map_err(io)?;
-        let found = file_opening(&reader.window);
+        let found = decode_file_header(&reader.window);
         if matches!(found, JournalFileHeader::Number(former) if former < number) {
             // A file that was to be written over, and of which a power loss left what it was before.
             return Ok(());
@@ -262,7 +262,7 @@ impl<'a> Replay<'a> {
             self.truncated(&partition, truncation.end);
         }
         if matches!(kind, JournalEntryKind::Reset | JournalEntryKind::Delete) {
-            self.thrown_away(&key);
+            self.on_reset(&key);
         }
         if self.abandoned.contains_key(&key) {
             return Ok(());
@@ -290,14 +290,14 @@ impl<'a> Replay<'a> {
                         self.misses(&partition, at, &what);
                         return Ok(());
                     }
-                    partition.cut_at(truncation)?;
+                    partition.apply_truncation(truncation)?;
                     self.shortened.insert(key);
                 }
             }
             JournalEntryKind::Reset => {
                 if let Some(offset) = number() {
                     partition.wipe(offset.max(0));
-                    self.taken_back = true;
+                    self.rolled_back = true;
                 }
             }
             JournalEntryKind::Delete => {
@@ -348,8 +348,8 @@ impl<'a> Replay<'a> {
         if d.end_offset < end {
             let (segment, position) = (d.active_base, d.active_position);
             self.truncated(&partition, d.end_offset);
-            partition.cut_at(TruncationPoint { end: d.end_offset, segment, position })?;
-            self.taken_back = true;
+            partition.apply_truncation(TruncationPoint { end: d.end_offset, segment, position })?;
+            self.rolled_back = true;
         }
         if d.end_offset > end {
             let what = format!("the log continues at offset {} but ended at {end}", d.end_offset);
@@ -392,7 +392,7 @@ impl<'a> Replay<'a> {
     /// The log gets a batch. If that begins a segment after a cut, nothing comes to lie where the journal has what
     /// was cut off.
     fn goes_on(&mut self, partition: &PartitionLog, roll: bool) {
-        self.taken_back |= self.shortened.remove(&partition.key()) && !roll;
+        self.rolled_back |= self.shortened.remove(&partition.key()) && !roll;
     }
 
     fn batch(
@@ -439,7 +439,7 @@ impl<'a> Replay<'a> {
             let whose = Some(partition.clone());
             let fault =
                 ReplayFault { flaw: RecoveryFinding::MarkedBatch, at, partition: whose, since: None, what };
-            let (segment, position) = partition.replay_place(&header, roll);
+            let (segment, position) = partition.replay_location(&header, roll);
             let truncation = TruncationPoint { end: header.base_offset, segment, position };
             let suspects = self.suspects.entry(partition.key()).or_default();
             suspects.push(MissingBatch { fault, truncation, header });
@@ -463,7 +463,7 @@ impl<'a> Replay<'a> {
     }
 
     /// The log was thrown away: nothing that could not be read of it matters any more.
-    fn thrown_away(&mut self, key: &PartitionKey) {
+    fn on_reset(&mut self, key: &PartitionKey) {
         self.suspects.remove(key);
         self.abandoned.remove(key);
         self.faults.retain(|f| f.partition.as_ref().is_none_or(|p| p.key() != *key));
@@ -479,10 +479,10 @@ impl<'a> Replay<'a> {
                 let extent = if is_below { LogCoverage::Outside } else { LogCoverage::Inside };
                 match decide(fault.flaw, extent, fault.at < self.flushed) {
                     RecoveryAction::Keep => {
-                        partition.fill_place(truncation.segment, truncation.position, &header)?;
+                        partition.write_placeholder(truncation.segment, truncation.position, &header)?;
                         continue;
                     }
-                    RecoveryAction::Cut => drop(partition.cut_at(truncation)?),
+                    RecoveryAction::Cut => drop(partition.apply_truncation(truncation)?),
                     RecoveryAction::Offline => {}
                 }
                 // Where the first one is missing, those behind it tell nothing new.
@@ -499,7 +499,9 @@ impl<'a> Replay<'a> {
         let house = self.house;
         let unspilled = || house.shared.counters.unspilled.load(Relaxed);
         if unspilled() > self.relieve_at.max(house.journal.memory_limit() / 2) {
-            house.spill_those(|log| self.last_cuts.get(&log.key()).is_none_or(|cut| *truncation < read_to));
+            house.spill_those(|log| {
+                self.last_truncations.get(&log.key()).is_none_or(|cut| *truncation < read_to)
+            });
             // Nobody reads yet: no cache is kept.
             for partition in house.partitions.changed() {
                 partition.evict(i64::MAX);
@@ -536,7 +538,7 @@ impl<'a> Replay<'a> {
                 .since
                 .and_then(|since| unclaimed.iter().find(|at| since <= **at && **at < fault.at).copied());
             let at = missing.unwrap_or(fault.at);
-            let place = format!("{} at byte {}", self.house.journal.path(at.file).display(), at.position);
+            let location = format!("{} at byte {}", self.house.journal.path(at.file).display(), at.position);
             let decision = decide(fault.flaw, LogCoverage::Inside, at < self.flushed);
             let is_damage = decision == RecoveryAction::Offline;
             if is_damage && !damaged.contains(&at.file) {
@@ -545,7 +547,7 @@ impl<'a> Replay<'a> {
             match fault.partition {
                 Some(partition) if is_damage => {
                     let why = format!(
-                        "the journal is corrupt in {place}, which had been fsynced: {}; the partition \
+                        "the journal is corrupt in {location}, which had been fsynced: {}; the partition \
                          ends at offset {} until it is restored from a replica or a backup, or the \
                          topic is deleted",
                         fault.what,
@@ -554,7 +556,7 @@ impl<'a> Replay<'a> {
                     partition.take_offline(&why);
                 }
                 Some(partition) => self.summary.cut.push(format!(
-                    "partition {} was truncated at offset {}: {place}: {}",
+                    "partition {} was truncated at offset {}: {location}: {}",
                     partition.key(),
                     partition.log_end_offset(),
                     fault.what
@@ -562,10 +564,10 @@ impl<'a> Replay<'a> {
                 None if is_damage => {
                     self.summary
                         .cut
-                        .push(format!("corruption in {place}, which had been fsynced: {}", fault.what));
+                        .push(format!("corruption in {location}, which had been fsynced: {}", fault.what));
                 }
                 None => {
-                    self.summary.cut.push(format!("the journal was truncated in {place}: {}", fault.what))
+                    self.summary.cut.push(format!("the journal was truncated in {location}: {}", fault.what))
                 }
             }
         }

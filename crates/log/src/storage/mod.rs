@@ -102,7 +102,7 @@ pub(crate) struct NodeStorage {
     /// The same, to be read without a lock.
     code: AtomicU8,
     /// Held while somebody is told of it.
-    telling: Mutex<()>,
+    notifying: Mutex<()>,
 }
 
 impl NodeStorage {
@@ -118,7 +118,7 @@ impl NodeStorage {
             shortage: Mutex::default(),
             code: AtomicU8::new(state.code()),
             state: Mutex::new(state),
-            telling: Mutex::default(),
+            notifying: Mutex::default(),
         }
     }
 
@@ -148,10 +148,10 @@ impl NodeStorage {
         Some((changed, follow()))
     }
 
-    /// Has `tell` say how the storage stands. Whoever comes last tells what is true then.
-    pub(crate) fn tell(&self, tell: impl FnOnce(&StorageState)) {
-        let _one_at_a_time = self.telling.hold();
-        tell(&self.state());
+    /// Has `notify` say how the storage stands. Whoever comes last tells what is true then.
+    pub(crate) fn notify(&self, notify: impl FnOnce(&StorageState)) {
+        let _one_at_a_time = self.notifying.hold();
+        notify(&self.state());
     }
 
     /// Bytes that are kept free.

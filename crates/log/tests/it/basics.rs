@@ -81,7 +81,7 @@ fn times_are_found_that_no_index_has_room_for() {
             }
             manager.request_flush();
             manager.kick();
-            assert!(listener.wait(key(0), |heard| heard.flushed == 100));
+            assert!(listener.wait(key(0), |reported| reported.flushed == 100));
             manager.checkpoint().unwrap();
         }
         for offset in [0, 1, 50, 99] {
@@ -94,7 +94,7 @@ fn times_are_found_that_no_index_has_room_for() {
 }
 
 #[test]
-fn what_nobody_waits_for_is_flushed_all_the_same() {
+fn appends_are_flushed_without_a_request() {
     let dir = tempfile::tempdir().unwrap();
     let options = LogOptions { flush_ms: 20, ..small_options() };
     let (manager, _, listener) = open_on(Arc::new(OsDisk), dir.path(), options);
@@ -104,7 +104,7 @@ fn what_nobody_waits_for_is_flushed_all_the_same() {
         log.append_leader(batch(3, 100, i), 0, 0).unwrap();
         manager.kick();
         let end = log.log_end_offset();
-        assert!(listener.wait(key(0), |heard| heard.flushed == end), "round {i}");
+        assert!(listener.wait(key(0), |reported| reported.flushed == end), "round {i}");
     }
     manager.close().unwrap();
 }

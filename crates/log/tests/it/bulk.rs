@@ -99,7 +99,7 @@ fn a_few_records_do_not_wait_for_the_bulk_of_others() {
 }
 
 #[test]
-fn nobody_waits_for_what_a_replica_copies() {
+fn appends_do_not_wait_for_copied_history() {
     let disk = SimulatedDisk::new(13);
     let (manager, _, listener) = open_on(Arc::new(disk.clone()), Path::new("/data"), options());
     let [bulk, small] =

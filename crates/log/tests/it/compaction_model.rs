@@ -186,7 +186,7 @@ struct History {
     keys: u64,
     /// Keys that the cleaner's key map holds.
     key_map: usize,
-    mistake: Option<Mutant>,
+    mutant: Option<Mutant>,
     replicas: Vec<Replica>,
     leader: usize,
     epoch: i32,
@@ -200,14 +200,14 @@ struct History {
 }
 
 impl History {
-    fn new(seed: u64, mistake: Option<Mutant>) -> Self {
+    fn new(seed: u64, mutant: Option<Mutant>) -> Self {
         let replica = |n| Replica::open(SimulatedDisk::new(seed * 31 + n), Standing::InSync);
         let mut new = Self {
             random: Random(seed),
             steps: if seed.is_multiple_of(2) { MIXED } else { COPIES },
             keys: if seed.is_multiple_of(2) { 6 } else { 40 },
             key_map: [1_000, 1, 3][seed as usize % 3],
-            mistake,
+            mutant,
             replicas: (0..REPLICAS as u64).map(replica).collect(),
             leader: 0,
             epoch: 0,
@@ -222,7 +222,7 @@ impl History {
         new
     }
 
-    fn say(&mut self, what: String) {
+    fn trace(&mut self, what: String) {
         self.story.push(what);
     }
 
@@ -262,7 +262,10 @@ impl History {
         let appended = appended.unwrap_or_else(|e| panic!("producer {producer} at sequence {first}: {e}"));
         assert!(!appended.duplicate, "sequence {first} of producer {producer} is new");
         let by = if is_idempotent { format!("producer {producer} at {first}") } else { "others".to_owned() };
-        self.say(format!("append {}..={} of {by}: {entries:?}", appended.base_offset, appended.last_offset));
+        self.trace(format!(
+            "append {}..={} of {by}: {entries:?}",
+            appended.base_offset, appended.last_offset
+        ));
         for (offset, entry) in (appended.base_offset..).zip(entries) {
             self.entries.insert(offset, entry);
         }
@@ -293,7 +296,7 @@ impl History {
             assert!(plan.next_offset > next, "nothing is read at {next} of {leader:?}");
             let mut bytes =
                 Bytes::from(plan.chunks.iter().flat_map(|c| bytes_of(c).to_vec()).collect::<Vec<_>>());
-            if self.mistake == Some(Mutant::SkipEmptyBatches) {
+            if self.mutant == Some(Mutant::SkipEmptyBatches) {
                 bytes = with_records(&bytes);
             }
             if !bytes.is_empty() {
@@ -312,7 +315,7 @@ impl History {
         if is_whole {
             self.replicas[to].standing = Standing::InSync;
         }
-        self.say(format!("{to} copies up to {next}, {:?}", self.replicas[to].standing));
+        self.trace(format!("{to} copies up to {next}, {:?}", self.replicas[to].standing));
         self.settle();
     }
 
@@ -324,12 +327,12 @@ impl History {
         let copying = self.replicas.iter().filter(|r| r.standing == Standing::Copying);
         let copied_from = copying.map(|r| r.log.flushed_offset()).min().unwrap_or(i64::MAX);
         for (n, replica) in self.replicas.iter().enumerate() {
-            let settled = match self.mistake {
+            let settled = match self.mutant {
                 Some(Mutant::SettleAll) => i64::MAX,
                 _ => self.high_watermark.min(replica.log.log_end_offset()),
             };
             replica.log.set_high_watermark(settled);
-            let keeps = n == self.leader && self.mistake != Some(Mutant::ForgetCopies);
+            let keeps = n == self.leader && self.mutant != Some(Mutant::ForgetCopies);
             replica.copies.0.store(if keeps { copied_from } else { i64::MAX }, Ordering::SeqCst);
         }
     }
@@ -339,9 +342,9 @@ impl History {
         let leader = &self.replicas[self.leader].log;
         let (start, end) = (leader.first_offset().unwrap(), self.replicas[n].log.log_end_offset());
         let is_stale = end > start && end < leader.deletions_forgotten_to();
-        if end < start || is_stale && self.mistake != Some(Mutant::KeepStaleCopy) {
+        if end < start || is_stale && self.mutant != Some(Mutant::KeepStaleCopy) {
             self.replicas[n].log.reset_to(start).unwrap();
-            self.say(format!("{n} begins anew at {start} instead of going on at {end}"));
+            self.trace(format!("{n} begins anew at {start} instead of going on at {end}"));
         }
         self.replicas[n].standing = Standing::Copying;
     }
@@ -358,7 +361,7 @@ impl History {
         assert!(end >= self.high_watermark, "{end} of {}", self.high_watermark);
         self.entries.split_off(&end);
         self.sequences.split_off(&end);
-        self.say(format!("{} leads in epoch {} from {end} on", self.leader, self.epoch));
+        self.trace(format!("{} leads in epoch {} from {end} on", self.leader, self.epoch));
         let leader = self.leader;
         for n in (0..REPLICAS).filter(|n| *n != leader) {
             self.replicas[n].log.truncate_to(self.high_watermark).unwrap();
@@ -380,7 +383,10 @@ impl History {
         let disk = old.disk.clone();
         drop(old);
         self.replicas.insert(n, Replica::open(disk.crash(how), standing));
-        self.say(format!("{n} starts again after {how:?}, closed: {is_closed}; {:?}", self.replicas[n].log));
+        self.trace(format!(
+            "{n} starts again after {how:?}, closed: {is_closed}; {:?}",
+            self.replicas[n].log
+        ));
         if n == self.leader || standing == Standing::InSync {
             self.elect();
         } else if standing == Standing::Copying {
@@ -419,7 +425,7 @@ impl History {
                     assert!(rounds < 50, "{n} cleans for ever: {log:?} {:?}", log.cleaned());
                 }
                 let cleaned = log.cleaned();
-                self.say(format!("{n} cleans {rounds} times at {}: {cleaned:?}", self.now_ms));
+                self.trace(format!("{n} cleans {rounds} times at {}: {cleaned:?}", self.now_ms));
             }
             Step::Wait => self.now_ms += self.random.below(3 * DELETE_RETENTION_MS as u64) as i64,
             Step::Restart => self.restart(n),
@@ -429,7 +435,7 @@ impl History {
                 // Somebody else holds what is committed.
                 if leader.log.flushed_offset() >= self.high_watermark {
                     self.replicas[n].standing = Standing::Away;
-                    self.say(format!("{n} is away"));
+                    self.trace(format!("{n} is away"));
                     self.settle();
                 }
             }
@@ -444,7 +450,7 @@ impl History {
                 let to =
                     start + self.random.below((self.high_watermark - start).max(0) as u64 / 2 + 1) as i64;
                 log.delete_records(to).unwrap();
-                self.say(format!("delete below {to}"));
+                self.trace(format!("delete below {to}"));
             }
             Step::Leave | Step::Return => {}
         }
@@ -537,8 +543,8 @@ impl Drop for Told {
     }
 }
 
-fn run(seed: u64, mistake: Option<Mutant>) {
-    let mut told = Told(seed, History::new(seed, mistake));
+fn run(seed: u64, mutant: Option<Mutant>) {
+    let mut told = Told(seed, History::new(seed, mutant));
     let history = &mut told.1;
     for step in 0..400 {
         history.step();
@@ -594,11 +600,11 @@ fn compaction_keeps_what_it_must() {
 }
 
 #[test]
-fn mistakes_of_those_who_build_on_it_are_found() {
+fn mutants_in_callers_are_detected() {
     let all = [Mutant::ForgetCopies, Mutant::KeepStaleCopy, Mutant::SkipEmptyBatches, Mutant::SettleAll];
-    for mistake in all {
-        let finds = |seed| std::panic::catch_unwind(|| run(seed, Some(mistake))).is_err();
-        assert!((1..100).step_by(2).any(finds), "{mistake:?} goes unnoticed");
+    for mutant in all {
+        let finds = |seed| std::panic::catch_unwind(|| run(seed, Some(mutant))).is_err();
+        assert!((1..100).step_by(2).any(finds), "{mutant:?} goes unnoticed");
     }
 }
 

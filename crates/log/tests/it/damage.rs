@@ -169,7 +169,7 @@ fn an_altered_offset_is_damage() {
 }
 
 #[test]
-fn a_batch_in_another_ones_place_is_damage() {
+fn a_misplaced_batch_is_corruption() {
     let (disk, sent) = closed();
     let (path, _) = segments(&disk).remove(0);
     let sizes: Vec<usize> = sent.iter().map(Bytes::len).collect();

@@ -78,7 +78,7 @@ fn append(manager: &LogManager, listener: &Listener, log: &Arc<PartitionLog>, si
     let tag = TAGS + log.log_end_offset() as u64;
     let end = log.append_leader(batch(1, size, tag), 1, 0).unwrap().last_offset + 1;
     manager.kick();
-    assert!(listener.wait(key(0), |heard| heard.written == end));
+    assert!(listener.wait(key(0), |reported| reported.written == end));
 }
 
 fn closed() -> SimulatedDisk {
@@ -117,7 +117,7 @@ fn killed(start: i64) -> SimulatedDisk {
 fn flush(manager: &LogManager, listener: &Listener, log: &PartitionLog) {
     manager.request_flush();
     manager.kick();
-    assert!(listener.wait(key(0), |heard| heard.flushed == log.log_end_offset()));
+    assert!(listener.wait(key(0), |reported| reported.flushed == log.log_end_offset()));
 }
 
 fn segments(disk: &SimulatedDisk) -> Vec<(std::path::PathBuf, usize)> {
@@ -165,7 +165,7 @@ fn outcome(disk: &SimulatedDisk) -> &'static str {
 }
 
 #[test]
-fn a_start_does_what_each_row_of_the_table_says() {
+fn recovery_follows_each_row_of_the_table() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/internals/storage-format.md");
     let text = std::fs::read_to_string(path).unwrap();
     let table = text.lines().skip_while(|line| !line.starts_with("| found |"));

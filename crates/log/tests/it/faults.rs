@@ -168,7 +168,7 @@ fn a_full_disk_refuses_writes_serves_reads_and_recovers_by_itself() {
     // What was not written is failed, and no longer in the log.
     until("settled", || log.written_offset() == log.log_end_offset());
     let end = log.log_end_offset();
-    assert!(listener.heard(key(0)).failed_from.is_none_or(|from| from == end));
+    assert!(listener.reported(key(0)).failed_from.is_none_or(|from| from == end));
     let kept = read_all(&log, 100_000).len();
     assert_eq!(kept as i64, end);
     // The node starts on a full disk.
@@ -231,7 +231,7 @@ fn retention_makes_room_on_a_full_disk() {
 
 /// There is not even room for the journal to begin.
 #[test]
-fn nothing_is_removed_before_the_journal_has_room_to_say_so() {
+fn nothing_is_removed_before_the_journal_records_it() {
     let disk = SimulatedDisk::new(16);
     filled(&disk, 100, true);
     let (manager, _, _) = open(&disk);
@@ -264,7 +264,7 @@ fn nothing_is_removed_before_the_journal_has_room_to_say_so() {
 
 /// What the journal got of the log behind the cut would say where it ended and began before.
 #[test]
-fn retention_waits_for_the_end_of_a_cut() {
+fn retention_waits_for_a_pending_truncation() {
     let disk = SimulatedDisk::new(17);
     filled(&disk, 100, true);
     let (manager, _, _) = open(&disk);
@@ -304,12 +304,12 @@ fn nothing_is_appended_behind_what_a_full_disk_is_about_to_refuse() {
     flush(&manager, &log);
     // Journal files to be written over, which are removed when there is no space: then there is some.
     assert!(disk.files().iter().any(|f| f.0.extension().is_some_and(|e| e == "spare")));
-    let (freed, another, (tell, told)) = (disk.clone(), log.clone(), std::sync::mpsc::channel());
+    let (freed, another, (sender, receiver)) = (disk.clone(), log.clone(), std::sync::mpsc::channel());
     disk.meanwhile(".spare", move || {
         freed.set_capacity(None);
         for _ in 0..1_000 {
             if let Ok(appended) = another.append_leader(batch(1, 900, 1), 0, 0) {
-                return tell.send(appended.base_offset).unwrap();
+                return sender.send(appended.base_offset).unwrap();
             }
             std::thread::sleep(Duration::from_millis(10));
         }
@@ -319,7 +319,7 @@ fn nothing_is_appended_behind_what_a_full_disk_is_about_to_refuse() {
     // Large enough to go straight to its segment.
     log.append_leader(batch(1, 4_000, 1), 0, 0).unwrap();
     manager.kick();
-    assert_eq!(told.recv_timeout(Duration::from_secs(20)), Ok(end));
+    assert_eq!(receiver.recv_timeout(Duration::from_secs(20)), Ok(end));
     flush(&manager, &log);
     assert_eq!(read_all(&log, 100_000).len() as i64, end + 1);
 }
@@ -360,7 +360,7 @@ fn what_a_full_disk_refused_is_not_taken_back_into_a_segment_that_has_ended() {
 /// Frees the disk while it is told that it was full, for so long that the log notices.
 struct Freeing {
     disk: SimulatedDisk,
-    told: Mutex<Option<StorageState>>,
+    receiver: Mutex<Option<StorageState>>,
     is_refusing: AtomicBool,
 }
 
@@ -376,15 +376,18 @@ impl LogListener for Freeing {
     }
 
     fn on_state(&self, state: &StorageState) {
-        *self.told.lock().unwrap() = Some(state.clone());
+        *self.receiver.lock().unwrap() = Some(state.clone());
     }
 }
 
 #[test]
-fn a_disk_that_is_free_again_at_once_is_not_told_to_be_full() {
+fn a_disk_that_recovers_at_once_is_not_reported_as_full() {
     let disk = SimulatedDisk::new(5);
-    let listener =
-        Arc::new(Freeing { disk: disk.clone(), told: Mutex::default(), is_refusing: AtomicBool::default() });
+    let listener = Arc::new(Freeing {
+        disk: disk.clone(),
+        receiver: Mutex::default(),
+        is_refusing: AtomicBool::default(),
+    });
     let dir = DataDir::unlocked(Path::new("/data"));
     let (manager, _) =
         LogManager::open(dir, Arc::new(disk.clone()), Arc::new(RealClock), options(), listener.clone())
@@ -394,20 +397,20 @@ fn a_disk_that_is_free_again_at_once_is_not_told_to_be_full() {
     until("full", || {
         let _ = log.append_leader(batch(1, 900, 1), 0, 0);
         manager.kick();
-        listener.told.lock().unwrap().is_some()
+        listener.receiver.lock().unwrap().is_some()
     });
     until("writable", || manager.state() == StorageState::Writable);
     assert!(!listener.is_refusing.load(Ordering::SeqCst), "what is taken now would be told to be refused");
     // Until whoever found it full has told all that it had to tell.
     std::thread::sleep(Duration::from_secs(1));
-    assert_eq!(*listener.told.lock().unwrap(), Some(StorageState::Writable));
+    assert_eq!(*listener.receiver.lock().unwrap(), Some(StorageState::Writable));
     log.append_leader(batch(1, 900, 1), 0, 0).unwrap();
     flush(&manager, &log);
 }
 
 /// The disk has less and less room for what a cut has to write, so it fails in one place after the other.
 #[test]
-fn a_cut_that_failed_on_a_full_disk_is_ended_by_the_next_one() {
+fn a_truncation_that_failed_on_a_full_disk_is_completed_by_the_next() {
     let mut failed = 0;
     for room in (0..24).map(|step| step * 700) {
         for anew in [false, true] {
@@ -619,7 +622,7 @@ fn damage_in_the_flushed_journal_takes_a_partition_offline_and_keeps_the_file() 
 }
 
 #[test]
-fn a_torn_end_of_the_journal_is_cut_and_reported() {
+fn a_torn_journal_tail_is_truncated_and_reported() {
     let disk = SimulatedDisk::new(8);
     {
         let (manager, _, _) = open(&disk);

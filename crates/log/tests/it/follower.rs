@@ -36,7 +36,7 @@ fn bytes(log: &PartitionLog) -> Bytes {
 }
 
 #[test]
-fn a_follower_has_the_leaders_bytes_and_is_cut_where_they_part() {
+fn a_follower_stores_the_leaders_bytes_and_truncates_at_the_divergence() {
     let disk = SimulatedDisk::new(1);
     let (manager, _, _) = open_on(Arc::new(disk.clone()), Path::new("/data"), small_options());
     let leader = manager.create_partition(key(0), Arc::default()).unwrap();
@@ -136,7 +136,7 @@ fn history_is_written_once_and_survives() {
 /// Copies are in their segments before a checkpoint knows of these. Without a checkpoint, what a cut left of them would
 /// pass for damage.
 #[test]
-fn a_cut_takes_the_segments_of_copies_with_it() {
+fn truncation_removes_directly_copied_segments() {
     let disk = SimulatedDisk::new(5);
     let (manager, _, _) = open_on(Arc::new(disk.clone()), Path::new("/data"), small_options());
     let log = manager.create_partition(key(0), partition_options()).unwrap();
@@ -170,7 +170,7 @@ impl LogListener for Relief {
 }
 
 #[test]
-fn the_end_of_pressure_is_told() {
+fn pressure_relief_is_reported() {
     let (relief, disk) = (Arc::new(Relief::default()), SimulatedDisk::new(1));
     let options = LogOptions { journal_memory_bytes: 128 << 10, ..small_options() };
     let (manager, _) = LogManager::open(
@@ -201,7 +201,7 @@ fn the_end_of_pressure_is_told() {
 }
 
 #[test]
-fn the_end_of_pressure_is_told_before_all_logs_are_in_their_segments() {
+fn pressure_relief_is_reported_before_all_logs_are_spilled() {
     let (relief, disk) = (Arc::new(Relief::default()), SimulatedDisk::new(4));
     let options =
         LogOptions { journal_memory_bytes: 512 << 10, journal_segment_bytes: 16 << 20, ..small_options() };
@@ -223,19 +223,19 @@ fn the_end_of_pressure_is_told_before_all_logs_are_in_their_segments() {
         }
     }
     assert!(manager.pressure());
-    let (tell, told) = std::sync::mpsc::channel();
-    let heard = relief.clone();
+    let (sender, receiver) = std::sync::mpsc::channel();
+    let reported = relief.clone();
     // With the first of them there is room enough, and the second one waits for its turn at the disk.
     disk.meanwhile("-1/", move || {
-        let is_told = (0..5_000).any(|_| {
+        let is_notified = (0..5_000).any(|_| {
             std::thread::sleep(std::time::Duration::from_millis(1));
-            heard.0.load(Ordering::SeqCst) > 0
+            reported.0.load(Ordering::SeqCst) > 0
         });
-        tell.send(is_told).unwrap();
+        sender.send(is_notified).unwrap();
     });
     drop(held);
     manager.kick();
-    assert!(told.recv().unwrap(), "connections wait for more than they need");
+    assert!(receiver.recv().unwrap(), "connections wait for more than they need");
 }
 
 #[test]

@@ -98,7 +98,7 @@ fn the_last_stable_offset_is_never_ahead_of_what_is_known_of_transactions() {
     let log = &opened.1;
     log.append_leader(batch(3, 10, 0), 0, 0).unwrap();
     let first = begin(log, 1, 0);
-    let is_held_back = |opened: &(_, Arc<PartitionLog>)| {
+    let is_unstable = |opened: &(_, Arc<PartitionLog>)| {
         let log = &opened.1;
         log.set_high_watermark(log.log_end_offset());
         assert_eq!((log.high_watermark(), log.last_stable_offset()), (first + 2, first));
@@ -106,13 +106,13 @@ fn the_last_stable_offset_is_never_ahead_of_what_is_known_of_transactions() {
         assert_eq!(read_committed(log, 0, 100_000).into_keys().max(), Some(first - 1));
     };
     // On the leader at once, on a follower with the batch that tells it, and on a log that was just opened.
-    is_held_back(&opened);
+    is_unstable(&opened);
     let follower = open(&SimulatedDisk::new(2));
     for bytes in read_all(log, 2_000) {
         follower.1.append_follower(bytes).unwrap();
     }
-    is_held_back(&follower);
-    is_held_back(&reopen(disk, opened));
+    is_unstable(&follower);
+    is_unstable(&reopen(disk, opened));
 }
 
 /// librdkafka aborts with a batch whose answer it never got, and gives its sequence to the next transaction.

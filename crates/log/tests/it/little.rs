@@ -15,27 +15,29 @@ fn little_is_written_before_the_call_returns() {
     // The first file of the journal is made by the writer.
     log.append_leader(batch(1, 100, 0), 0, 0).unwrap();
     manager.kick();
-    assert!(listener.wait(key(0), |heard| heard.written == 1));
+    assert!(listener.wait(key(0), |reported| reported.written == 1));
     // The writer may still hold the journal for a moment; and after a write that took long, others are left to
     // it for a while.
     let until = Instant::now() + Duration::from_secs(30);
     for tag in 1.. {
         log.append_leader(batch(1, 100, tag), 0, 0).unwrap();
         manager.write_little();
-        let heard = listener.heard(key(0));
-        if heard.written == log.log_end_offset() && heard.written_by == Some(std::thread::current().id()) {
+        let reported = listener.reported(key(0));
+        if reported.written == log.log_end_offset()
+            && reported.written_by == Some(std::thread::current().id())
+        {
             break;
         }
         assert!(Instant::now() < until, "never at once");
         std::thread::sleep(Duration::from_millis(1));
     }
     let end = log.log_end_offset();
-    assert!(listener.wait(key(0), |heard| heard.written == end));
+    assert!(listener.wait(key(0), |reported| reported.written == end));
     manager.close().unwrap();
 }
 
 #[test]
-fn nobody_waits_for_a_write_that_another_one_overlooked() {
+fn concurrent_inline_writes_leave_no_append_unwritten() {
     let dir = tempfile::tempdir().unwrap();
     let (manager, _, listener) = open_on(Arc::new(OsDisk), dir.path(), LogOptions::default());
     let options = topic(PartitionOptions::default());
@@ -49,7 +51,7 @@ fn nobody_waits_for_a_write_that_another_one_overlooked() {
                     manager.write_little();
                     let end = log.log_end_offset();
                     assert!(
-                        listener.wait(key(p), |heard| heard.written >= end),
+                        listener.wait(key(p), |reported| reported.written >= end),
                         "partition {p}, record {tag}"
                     );
                 }

@@ -35,7 +35,7 @@ impl Met {
         }
         drop(held);
         manager.kick();
-        assert!(listener.wait(small.key(), |heard| heard.written == 2));
+        assert!(listener.wait(small.key(), |reported| reported.written == 2));
         Self { disk, manager, listener, bulk, small }
     }
 
@@ -46,7 +46,7 @@ impl Met {
         let has_backlog = self.manager.has_backlog();
         drop(held);
         self.manager.kick();
-        assert!(self.listener.wait(key(0), |heard| heard.written == 3));
+        assert!(self.listener.wait(key(0), |reported| reported.written == 3));
         has_backlog
     }
 }
@@ -59,7 +59,7 @@ impl Drop for Met {
 }
 
 #[test]
-fn bulk_waits_for_the_next_write_where_it_has_neighbours() {
+fn bulk_waits_for_the_next_write_under_mixed_load() {
     let met = Met::new(OTHER);
     assert!(!met.manager.has_backlog(), "nothing is queued");
     assert!(met.has_backlog());
@@ -68,18 +68,18 @@ fn bulk_waits_for_the_next_write_where_it_has_neighbours() {
 }
 
 #[test]
-fn a_producer_is_not_its_own_neighbour() {
+fn a_single_producer_is_not_a_mixed_load() {
     assert!(!Met::new(key(1)).has_backlog());
 }
 
 #[test]
-fn neighbours_wait_for_no_segment_however_little_it_got() {
+fn small_appends_never_wait_for_a_segment_flush_under_mixed_load() {
     let met = Met::new(OTHER);
     met.disk.stall_flushes(Some(50_000));
     met.manager.request_flush();
     met.manager.kick();
-    assert!(met.listener.wait(OTHER, |heard| heard.flushed == 2));
+    assert!(met.listener.wait(OTHER, |reported| reported.flushed == 2));
     assert_eq!((met.bulk.flushed_offset(), met.small.flushed_offset()), (0, 2));
     met.disk.stall_flushes(None);
-    assert!(met.listener.wait(key(0), |heard| heard.flushed == 2));
+    assert!(met.listener.wait(key(0), |reported| reported.flushed == 2));
 }

@@ -52,7 +52,7 @@ fn an_entry_of_an_unknown_kind_is_no_torn_end() {
             log.append_leader(batch(1, 300, tag), 0, 0).unwrap();
         }
         manager.kick();
-        assert!(listener.wait(key(0), |heard| heard.written == 10));
+        assert!(listener.wait(key(0), |reported| reported.written == 10));
         // Killed.
     }
     let path = journal(dir.path());

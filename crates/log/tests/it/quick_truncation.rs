@@ -37,7 +37,7 @@ fn batches(log: &PartitionLog) -> Vec<Bytes> {
 }
 
 #[test]
-fn what_was_cut_off_is_not_written_over_what_came_after() {
+fn truncated_batches_do_not_overwrite_later_ones() {
     let disk = SimulatedDisk::new(3);
     let (manager, _) = open(&disk, options());
     let log = manager.create_partition(key(0), Arc::default()).unwrap();
@@ -63,7 +63,7 @@ fn what_was_cut_off_is_not_written_over_what_came_after() {
 
 /// As where the leader moves to and fro, and nodes are killed in between.
 #[test]
-fn every_start_finds_what_many_cuts_have_left() {
+fn recovery_finds_the_result_of_repeated_truncations() {
     let some =
         topic(PartitionOptions { segment_bytes: 64 << 10, retention_ms: -1, ..PartitionOptions::default() });
     for seed in 0..12 {
@@ -111,7 +111,7 @@ fn every_start_finds_what_many_cuts_have_left() {
 
 /// A checkpoint takes long where many partitions have changed since the last one.
 #[test]
-fn a_start_waits_for_no_checkpoint_where_a_log_went_on_after_its_cut() {
+fn recovery_needs_no_checkpoint_if_the_log_rolled_after_truncation() {
     let disk = SimulatedDisk::new(4);
     let (manager, _) = open(&disk, options());
     let log = manager.create_partition(key(0), Arc::default()).unwrap();
@@ -141,7 +141,7 @@ fn a_start_waits_for_no_checkpoint_where_a_log_went_on_after_its_cut() {
 
 /// What is appended next would lie where the journal has what was cut off.
 #[test]
-fn a_start_that_can_not_note_a_cut_takes_no_writes() {
+fn recovery_that_cannot_checkpoint_a_truncation_rejects_writes() {
     let disk = SimulatedDisk::new(5);
     let (manager, _) = open(&disk, options());
     let log = manager.create_partition(key(0), Arc::default()).unwrap();
@@ -155,8 +155,8 @@ fn a_start_that_can_not_note_a_cut_takes_no_writes() {
     let failing = disk.clone();
     disk.before_opening("checkpoint.new", move || {
         failing.fail_writes(true);
-        let mended = failing.clone();
-        failing.before_opening("checkpoint.new", move || mended.fail_writes(false));
+        let repaired = failing.clone();
+        failing.before_opening("checkpoint.new", move || repaired.fail_writes(false));
     });
     let (manager, _) = open(&disk, options());
     let state = manager.state();

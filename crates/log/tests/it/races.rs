@@ -28,9 +28,9 @@ fn a_look_up_by_time_misses_nothing_that_is_stored_meanwhile() {
     manager.checkpoint().unwrap();
     log.append_leader(batch(1, 10, 2_000), 0, 0).unwrap();
     manager.kick();
-    assert!(listener.wait(key(0), |heard| heard.written == 3));
-    let keeper = manager.clone();
-    disk.meanwhile(".log", move || keeper.checkpoint().unwrap());
+    assert!(listener.wait(key(0), |reported| reported.written == 3));
+    let checkpointer = manager.clone();
+    disk.meanwhile(".log", move || checkpointer.checkpoint().unwrap());
     let found = log.offset_for_timestamp(2_500).unwrap().unwrap();
     assert_eq!((found.offset, found.timestamp), (2, 3_000));
 }
@@ -47,7 +47,7 @@ fn aborted_records_are_not_read_as_committed_while_they_are_deleted() {
     log.append_marker(7, 1, false, 0, 2, 0, 0).unwrap().unwrap();
     log.append_leader(batch(1, 10, 0), 0, 0).unwrap();
     manager.kick();
-    assert!(listener.wait(key(0), |heard| heard.written == 502));
+    assert!(listener.wait(key(0), |reported| reported.written == 502));
     let (_, aborted) = log.read_committed(0, 100_000, 502, true).unwrap();
     assert_eq!(aborted.len(), 1);
     let later = log.clone();
@@ -58,7 +58,7 @@ fn aborted_records_are_not_read_as_committed_while_they_are_deleted() {
 
 /// A flush fails just before a write finds the disk full.
 #[test]
-fn whoever_meets_a_full_disk_when_the_storage_has_failed_is_told() {
+fn appends_that_hit_a_full_disk_after_a_storage_failure_are_failed() {
     let disk = SimulatedDisk::new(1);
     let (manager, listener) = open(&disk);
     let logs = [0, 1].map(|p| manager.create_partition(key(p), topic(PartitionOptions::default())).unwrap());
@@ -67,10 +67,10 @@ fn whoever_meets_a_full_disk_when_the_storage_has_failed_is_told() {
     }
     manager.request_flush();
     manager.kick();
-    assert!([0, 1].iter().all(|p| listener.wait(key(*p), |heard| heard.flushed == 1)));
+    assert!([0, 1].iter().all(|p| listener.wait(key(*p), |reported| reported.flushed == 1)));
     logs[1].append_leader(batch(1, 10, 1), 0, 0).unwrap();
     manager.kick();
-    assert!(listener.wait(key(1), |heard| heard.written == 2));
+    assert!(listener.wait(key(1), |reported| reported.written == 2));
     let (failing, storage) = (disk.clone(), manager.clone());
     disk.meanwhile("-0/", move || {
         failing.fail_flushes(true);
@@ -84,7 +84,7 @@ fn whoever_meets_a_full_disk_when_the_storage_has_failed_is_told() {
     // Large enough to go straight to its segment.
     logs[0].append_leader(batch(1, 9_000, 1), 0, 0).unwrap();
     manager.kick();
-    assert!(listener.wait(key(0), |heard| heard.failed_from == Some(1)));
+    assert!(listener.wait(key(0), |reported| reported.failed_from == Some(1)));
 }
 
 /// Nothing was appended since the checkpoint before, so there is no journal that would follow it.
@@ -152,7 +152,7 @@ fn a_checkpoint_needs_no_further_open_files() {
         log.append_leader(batch(1, 10, 0), 0, 0).unwrap();
         manager.request_flush();
         manager.kick();
-        assert!(listener.wait(key(0), |heard| heard.flushed == end));
+        assert!(listener.wait(key(0), |reported| reported.flushed == end));
     };
     append(1);
     manager.checkpoint().unwrap();
@@ -208,7 +208,7 @@ fn a_write_to_a_partition_that_is_being_deleted_is_no_failure_of_the_disk() {
     copy.append_sent(copies(3, 100), i32::MAX, true).unwrap();
     other.append_leader(batch(1, 10, 0), 0, 0).unwrap();
     manager.kick();
-    assert!(listener.wait(key(1), |heard| heard.written == 1), "{:?}", manager.state());
+    assert!(listener.wait(key(1), |reported| reported.written == 1), "{:?}", manager.state());
     assert!(manager.partition(&key(0)).is_none());
     assert_eq!(manager.state(), StorageState::Writable);
 }

@@ -249,7 +249,7 @@ fn a_damaged_replica_begins_anew() {
 }
 
 #[test]
-fn an_epoch_begins_with_its_leader_and_goes_with_a_cut() {
+fn an_epoch_begins_with_its_leader_and_is_removed_by_truncation() {
     let manager = open(&SimulatedDisk::new(1));
     let log = manager.create_partition(key(0), partition_options()).unwrap();
     assert_eq!(log.end_offset_for_epoch(0), None);
@@ -308,22 +308,22 @@ struct Bounded {
 }
 
 impl Bounded {
-    fn hear(&self, heard: &AtomicI64, progress: &[Progress]) {
+    fn record(&self, reported: &AtomicI64, progress: &[Progress]) {
         for (_, end) in progress {
             let bound = self.bound.load(Ordering::SeqCst);
             assert!(*end <= bound, "news of {end}, which is above {bound}");
-            heard.store(*end, Ordering::SeqCst);
+            reported.store(*end, Ordering::SeqCst);
         }
     }
 }
 
 impl LogListener for Bounded {
     fn on_written(&self, progress: &[Progress]) {
-        self.hear(&self.written, progress);
+        self.record(&self.written, progress);
     }
 
     fn on_flushed(&self, progress: &[Progress]) {
-        self.hear(&self.flushed, progress);
+        self.record(&self.flushed, progress);
     }
 
     fn on_failed(&self, _: &[Progress], error: &str) {
@@ -332,7 +332,7 @@ impl LogListener for Bounded {
 }
 
 #[test]
-fn news_of_a_followers_appends_never_tell_of_what_was_cut() {
+fn follower_progress_never_reports_truncated_offsets() {
     let listener = Arc::new(Bounded {
         bound: AtomicI64::new(i64::MAX),
         written: AtomicI64::new(0),

@@ -23,7 +23,7 @@ fn store(manager: &LogManager, listener: &Listener, log: &Arc<PartitionLog>, bat
     let end = log.append_leader(batch, 0, 0).unwrap().last_offset + 1;
     manager.request_flush();
     manager.kick();
-    assert!(listener.wait(log.key(), |heard| heard.flushed == end));
+    assert!(listener.wait(log.key(), |reported| reported.flushed == end));
     manager.checkpoint().unwrap();
 }
 

@@ -67,7 +67,7 @@ fn a_start_that_can_not_open_a_segment_takes_no_batch_for_lost() {
 
 /// The process is killed before a checkpoint says that a log was cut, and the next start has no room for one.
 #[test]
-fn what_a_start_took_back_is_noted_before_anything_takes_its_place() {
+fn a_recovery_truncation_is_checkpointed_before_new_appends() {
     let disk = SimulatedDisk::new(2);
     let (manager, _) = open(&disk);
     let log = manager.create_partition(key(0), Arc::default()).unwrap();
@@ -75,12 +75,12 @@ fn what_a_start_took_back_is_noted_before_anything_takes_its_place() {
         log.append_leader(batch(1, 900, tag), 0, 0).unwrap();
     }
     flush(&manager, &log);
-    let (killed, (tell, told)) = (disk.clone(), std::sync::mpsc::channel());
-    disk.meanwhile("checkpoint", move || tell.send(killed.crash(Crash::Kill)).unwrap());
+    let (killed, (sender, receiver)) = (disk.clone(), std::sync::mpsc::channel());
+    disk.meanwhile("checkpoint", move || sender.send(killed.crash(Crash::Kill)).unwrap());
     assert!(log.truncate_to(10).is_err());
     drop((manager, log));
 
-    let disk = told.recv().unwrap();
+    let disk = receiver.recv().unwrap();
     disk.set_capacity(Some(disk.files().iter().map(|f| f.1).sum()));
     let (manager, _) = open(&disk);
     assert_eq!(manager.state(), StorageState::Full);

@@ -90,7 +90,7 @@ impl History {
         number
     }
 
-    fn say(&mut self, what: String) {
+    fn trace(&mut self, what: String) {
         self.story.push(what);
     }
 
@@ -117,7 +117,7 @@ impl History {
         (self.is_faulty, self.is_held) = (false, true);
         self.arm(fault);
         let started = Node::start(&self.disk);
-        self.say(format!("starts under {fault:?}: {:?}", started.as_ref().map(|(_, summary)| summary)));
+        self.trace(format!("starts under {fault:?}: {:?}", started.as_ref().map(|(_, summary)| summary)));
         assert!(started.is_ok() || self.is_faulty);
         let (mut node, summary) = started.ok()?;
         assert!(summary.offline.is_empty(), "offline: {:?}", summary.offline);
@@ -136,7 +136,7 @@ impl History {
 
     /// Checks a log that a start has found. What it has is promised from now on.
     fn check(&mut self, n: usize, log: Option<&PartitionLog>) {
-        self.say(format!("{n} is {log:?}"));
+        self.trace(format!("{n} is {log:?}"));
         let Promised { log: expected, written, flushed } = &mut self.promised[n];
         let Some(log) = log else {
             assert_eq!(*written, 0, "{n} is gone");
@@ -144,7 +144,7 @@ impl History {
             return;
         };
         let (start, end) = (log.log_start_offset(), log.log_end_offset());
-        if let Some(cut) = expected.if_cut(log) {
+        if let Some(cut) = expected.if_truncated(log) {
             *expected = cut;
         } else {
             assert!(end >= *written, "{n}: ends at {end}, and {written} was safe");
@@ -183,7 +183,7 @@ impl History {
         let is_history = self.below(10) == 0;
         let appended = node.logs[n].append_sent(bytes.clone(), 0, is_history).map(drop);
         let next = base + i64::from(count);
-        self.say(format!("{n} gets {base}..{next} of {size} bytes, history: {is_history}: {appended:?}"));
+        self.trace(format!("{n} gets {base}..{next} of {size} bytes, history: {is_history}: {appended:?}"));
         assert!(appended.is_ok() || self.is_faulty);
         if appended.is_ok() {
             let expected = &mut self.promised[n].log;
@@ -209,11 +209,11 @@ impl History {
         let to = expected.batches.iter().rev().nth(back).map_or(beyond, |batch| batch.base);
         let at = if far { expected.end + 7 } else { to };
         let (cut, done) = match kind {
-            0 => (Unfinished::Anew(at), log.reset_to(at)),
+            0 => (Unfinished::Reset(at), log.reset_to(at)),
             1 | 2 => (Unfinished::BackTo(to), log.truncate_to(to)),
             _ => (Unfinished::BackTo(to), log.truncate_quickly(to)),
         };
-        self.say(format!("{n} is cut {cut:?}, quickly: {}: {done:?}", kind > 2));
+        self.trace(format!("{n} is cut {cut:?}, quickly: {}: {done:?}", kind > 2));
         assert!(done.is_ok() || self.is_faulty);
         match done {
             Ok(()) => self.promised[n].log.apply(cut),
@@ -233,7 +233,7 @@ impl History {
         if removes {
             node.manager.maintain(0);
         }
-        self.say(format!("{n} begins at {to}, retention: {removes}: {deleted:?}"));
+        self.trace(format!("{n} begins at {to}, retention: {removes}: {deleted:?}"));
         assert!(deleted.is_ok() || self.is_faulty);
         if deleted.is_ok() {
             self.promised[n].log.start = to;
@@ -246,21 +246,21 @@ impl History {
         }
         node.expire(n);
         let log = &node.logs[n];
-        self.say(format!("{n} expires: {log:?}"));
+        self.trace(format!("{n} expires: {log:?}"));
         self.promised[n].log.start = log.log_start_offset();
     }
 
     fn checkpoint(&mut self, node: &Node) {
         let done = node.manager.checkpoint();
-        self.say(format!("checkpoint: {done:?}"));
+        self.trace(format!("checkpoint: {done:?}"));
         assert!(done.is_ok() || self.is_faulty);
         for Promised { log, .. } in self.promised.iter_mut().filter(|_| done.is_ok()) {
             log.safe_start = log.start;
         }
     }
 
-    fn let_keeper_run(&mut self) {
-        self.say("the keeper runs".to_owned());
+    fn let_checkpointer_run(&mut self) {
+        self.trace("the keeper runs".to_owned());
         self.disk.hold_thread(None);
         self.is_held = false;
     }
@@ -274,16 +274,16 @@ impl History {
             20..26 => self.cut(node, n),
             26..32 => {
                 node.flush();
-                self.say("flushed".to_owned());
+                self.trace("flushed".to_owned());
             }
             32..34 => self.checkpoint(node),
             34..37 => self.delete(node, n),
             37 => self.expire(node, n),
-            38 => self.let_keeper_run(),
+            38 => self.let_checkpointer_run(),
             _ if node.manager.state() == StorageState::Full => {
-                self.say("there is room again".to_owned());
+                self.trace("there is room again".to_owned());
                 self.disk.set_capacity(None);
-                self.let_keeper_run();
+                self.let_checkpointer_run();
                 until("writable", || node.manager.state() != StorageState::Full || node.has_failed());
             }
             _ => {}
@@ -295,7 +295,7 @@ impl History {
         let node = self.start(fault);
         let mut loses_checkpoint = false;
         if let Some(node) = &node {
-            self.say(format!("goes on under {later:?}"));
+            self.trace(format!("goes on under {later:?}"));
             self.arm(later);
             for _ in 0..steps {
                 if !node.has_failed() {
@@ -316,9 +316,9 @@ impl History {
             } else if self.below(3) == 0 {
                 node.flush();
             } else if self.below(6) == 0 {
-                self.let_keeper_run();
+                self.let_checkpointer_run();
                 let closed = node.manager.close();
-                self.say(format!("is closed: {closed:?}"));
+                self.trace(format!("is closed: {closed:?}"));
                 assert!(closed.is_ok() || self.is_faulty);
             }
             for (promised, log) in self.promised.iter_mut().zip(&node.logs) {
@@ -337,7 +337,7 @@ impl History {
             self.disk.sync_dir(Path::new("/data")).unwrap();
         }
         let safe: Vec<i64> = self.promised.iter().map(|promised| promised.written).collect();
-        self.say(format!("{how:?}, checkpoint lost: {loses_checkpoint}; {safe:?} are safe\n"));
+        self.trace(format!("{how:?}, checkpoint lost: {loses_checkpoint}; {safe:?} are safe\n"));
     }
 
     /// The same history, to go on in another way. The disk is not in use.

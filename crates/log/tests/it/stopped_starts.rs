@@ -56,7 +56,7 @@ fn outlives_power_losses(disk: &SimulatedDisk, node: &Node) {
 }
 
 #[test]
-fn no_segment_is_cut_for_an_entry_that_a_power_loss_may_take() {
+fn no_segment_is_truncated_for_an_unflushed_entry() {
     for (cut_ends, start_ends) in (3..6).flat_map(|cut| (1..6).map(move |start| (cut, start))) {
         let disk = new_disk();
         let node = start(&disk);
@@ -160,7 +160,7 @@ fn a_large_batch_that_a_start_shows_keeps_its_folder() {
 }
 
 #[test]
-fn a_segment_that_was_cut_off_does_not_come_back_behind_one_that_the_cleaner_ends() {
+fn a_truncated_segment_does_not_reappear_after_the_cleaner_rolls() {
     let disk = new_disk();
     let node = start(&disk);
     node.logs[0].set_options(topic(PartitionOptions {
@@ -273,7 +273,7 @@ fn without_checkpoint(disk: &SimulatedDisk) -> SimulatedDisk {
 }
 
 #[test]
-fn without_a_checkpoint_what_was_cut_off_is_not_written_over_what_came_after() {
+fn without_a_checkpoint_truncated_batches_do_not_overwrite_later_ones() {
     for anew in [false, true] {
         let disk = new_disk();
         let node = start(&disk);
@@ -322,7 +322,7 @@ fn without_a_checkpoint_a_batch_that_was_lost_below_the_logs_start_is_no_damage(
 }
 
 #[test]
-fn a_cut_to_before_the_first_segment_names_no_place_in_one_that_is_gone() {
+fn truncation_before_the_first_segment_refers_to_no_removed_segment() {
     let disk = new_disk();
     let node = start(&disk);
     append(&node, 4, 100);
@@ -340,13 +340,13 @@ fn a_cut_to_before_the_first_segment_names_no_place_in_one_that_is_gone() {
 
 #[test]
 fn no_log_goes_on_in_a_segment_that_retention_removed_and_a_start_made_again() {
-    for is_cut in [false, true] {
+    for is_truncated in [false, true] {
         let disk = new_disk();
         let node = start(&disk);
         append(&node, 2, 100);
         node.manager.checkpoint().unwrap();
         append(&node, 9, SMALL);
-        if is_cut {
+        if is_truncated {
             node.logs[0].truncate_quickly(4).unwrap();
         }
         node.expire(0);

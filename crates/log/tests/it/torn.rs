@@ -94,7 +94,7 @@ fn two_files(flush_mode: FlushMode) -> SimulatedDisk {
 }
 
 /// The log ends at `end`, nothing is damaged, and it stays so through another kill.
-fn is_cut_at(disk: &SimulatedDisk, end: u64) {
+fn is_truncated_at(disk: &SimulatedDisk, end: u64) {
     let (manager, summary) = open(disk);
     assert!(summary.offline.is_empty(), "{summary:?}");
     assert!(summary.cut.iter().all(|c| !c.contains("corrupt")) && !summary.cut.is_empty(), "{summary:?}");
@@ -113,24 +113,24 @@ fn is_cut_at(disk: &SimulatedDisk, end: u64) {
 }
 
 #[test]
-fn an_end_that_was_not_flushed_is_cut_though_a_later_file_is_there() {
+fn an_unflushed_tail_is_truncated_although_a_later_file_exists() {
     for torn in [FLUSHED, FLUSHED + 1, FLUSHED + 20] {
         let disk = two_files(FlushMode::Disk);
         let first = journals(&disk).remove(0);
         assert!(disk.flip(&first.0, place(&disk, &first, torn), 0));
-        is_cut_at(&disk, torn);
+        is_truncated_at(&disk, torn);
     }
 }
 
 #[test]
-fn an_end_of_which_nothing_arrived_is_cut_though_a_later_file_is_there() {
+fn a_missing_tail_is_truncated_although_a_later_file_exists() {
     let disk = two_files(FlushMode::Disk);
     let (path, length) = journals(&disk).remove(0);
     let from = place(&disk, &(path.clone(), length), FLUSHED) - BEFORE_KEY;
     let zeros = vec![0; length - from];
     let file = disk.open(&path, OpenMode::Write).unwrap();
     file.write_at(&mut [IoSlice::new(&zeros)], from as u64).unwrap();
-    is_cut_at(&disk, FLUSHED);
+    is_truncated_at(&disk, FLUSHED);
 }
 
 #[test]
@@ -138,11 +138,11 @@ fn nothing_is_damage_where_nothing_is_flushed() {
     let disk = two_files(FlushMode::Os);
     let first = journals(&disk).remove(0);
     assert!(disk.flip(&first.0, place(&disk, &first, 5), 0));
-    is_cut_at(&disk, 5);
+    is_truncated_at(&disk, 5);
 }
 
 #[test]
-fn damage_in_the_flushed_part_is_told_by_the_same_file() {
+fn corruption_in_the_flushed_part_is_detected_from_the_same_file() {
     let disk = two_files(FlushMode::Disk);
     let first = journals(&disk).remove(0);
     assert!(disk.flip(&first.0, place(&disk, &first, FLUSHED - 1), 0));
@@ -151,7 +151,7 @@ fn damage_in_the_flushed_part_is_told_by_the_same_file() {
 }
 
 #[test]
-fn who_misses_a_flushed_batch_goes_offline_also_where_it_shows_later() {
+fn a_log_missing_a_flushed_batch_goes_offline_even_if_detected_later() {
     let disk = two_files(FlushMode::Disk);
     let first = journals(&disk).remove(0);
     // The entry itself can't be read, so that nothing says whose it was.
@@ -162,7 +162,7 @@ fn who_misses_a_flushed_batch_goes_offline_also_where_it_shows_later() {
 }
 
 #[test]
-fn damage_in_the_flushed_end_is_told_by_the_next_file() {
+fn corruption_in_the_flushed_tail_is_detected_from_the_next_file() {
     for before_key in [0, BEFORE_KEY] {
         let disk = two_files(FlushMode::Disk);
         let last = {
@@ -215,11 +215,11 @@ fn lost_below(lost: u64, last: impl FnOnce(&Arc<PartitionLog>)) -> SimulatedDisk
 }
 
 #[test]
-fn a_cut_that_outlives_what_it_left_brings_no_end_that_the_log_does_not_have() {
+fn a_truncation_entry_never_extends_a_log_that_lost_batches() {
     // Only the last batch before the cut is lost, or several.
     for lost in [FLUSHED + 2, FLUSHED + 6] {
         let disk = lost_below(lost, |log| assert!(log.truncate_to(FLUSHED as i64 + 7).is_err()));
-        is_cut_at(&disk, lost);
+        is_truncated_at(&disk, lost);
     }
 }
 
@@ -241,7 +241,7 @@ fn a_start_that_outlives_what_it_left_leaves_an_empty_log() {
 }
 
 #[test]
-fn a_batch_that_was_lost_below_the_logs_start_is_in_nobodys_way() {
+fn a_batch_lost_below_the_log_start_does_not_block_reads() {
     for compact in [false, true] {
         let disk = SimulatedDisk::new(1);
         let (manager, _) = open(&disk);

@@ -416,10 +416,10 @@ impl History {
         // Replicas have whole batches.
         let ends = self.sent.iter().map(|sent| sent.last + 1).filter(|end| *end <= most);
         self.high_watermark = self.high_watermark.max(ends.max().unwrap_or(0));
-        self.tell();
+        self.publish();
     }
 
-    fn tell(&self) {
+    fn publish(&self) {
         for replica in &self.replicas {
             replica.log.set_high_watermark(self.high_watermark.min(replica.log.log_end_offset()));
         }
@@ -478,7 +478,7 @@ impl History {
         if n == 0 {
             self.ends_at(self.leader().log_end_offset());
         }
-        self.tell();
+        self.publish();
     }
 
     fn step(&mut self, step: Step) {
@@ -507,7 +507,7 @@ impl History {
                 let end = self.leader().log_end_offset();
                 self.ends_at(end);
                 self.high_watermark = self.high_watermark.min(end);
-                self.tell();
+                self.publish();
             }
             Step::Restart { follower, stop, lose_checkpoint } => {
                 self.restart(usize::from(follower), stop, lose_checkpoint);
@@ -591,8 +591,8 @@ impl History {
                     "{n}: what each key is at last, from {from}"
                 );
             }
-            let told = log.producers().into_iter().filter(|info| info.current_txn_start_offset >= 0);
-            assert_eq!(told.map(|info| info.producer_id).collect::<BTreeSet<_>>(), view.open(start), "{n}");
+            let listed = log.producers().into_iter().filter(|info| info.current_txn_start_offset >= 0);
+            assert_eq!(listed.map(|info| info.producer_id).collect::<BTreeSet<_>>(), view.open(start), "{n}");
         }
     }
 }
@@ -650,7 +650,7 @@ fn run(seed: u64) {
     let history = (any::<bool>(), prop::collection::vec(step(), 1..120));
     let result = TestRunner::new(config).run(&history, |(compact, steps)| {
         let mut history = History::new(compact);
-        history.tell();
+        history.publish();
         for step in steps {
             history.step(step);
             history.check();
@@ -661,7 +661,7 @@ fn run(seed: u64) {
 }
 
 #[test]
-fn transactions_are_what_the_model_says() {
+fn transactions_match_the_model() {
     (1..=12).for_each(run);
 }
 

@@ -121,7 +121,7 @@ fn a_transaction_begins_only_with_a_guard_that_no_marker_has_passed() {
 }
 
 #[test]
-fn the_next_transaction_may_ask_before_the_last_one_has_its_marker() {
+fn verification_may_begin_before_the_previous_marker() {
     with_log(|log| {
         verified(log, 1, 0, 0).unwrap();
         let next = log.begin_verification(1, 1, 0, 2);
@@ -135,7 +135,7 @@ fn the_next_transaction_may_ask_before_the_last_one_has_its_marker() {
 
 /// As where too few replicas were in sync when the producer's first batch came.
 #[test]
-fn the_next_transaction_may_ask_before_one_that_wrote_nothing_has_its_marker() {
+fn verification_may_begin_before_the_marker_of_an_empty_transaction() {
     with_log(|log| {
         let next = log.begin_verification(1, 1, 0, 2);
         assert_eq!(end(log, 1, 1, false).unwrap(), Some(0));
@@ -145,7 +145,7 @@ fn the_next_transaction_may_ask_before_one_that_wrote_nothing_has_its_marker() {
 }
 
 #[test]
-fn a_rejected_batch_of_a_higher_epoch_locks_nobody_out() {
+fn a_rejected_batch_of_a_higher_epoch_does_not_fence_the_producer() {
     with_log(|log| {
         let real = log.begin_verification(1, 0, 0, 2);
         // One is rejected, the other still waits for the coordinator.
@@ -188,14 +188,14 @@ fn a_later_batch_does_not_begin_a_transaction() {
 fn a_batch_that_comes_again_does_not_stop_the_next_transaction() {
     with_log(|log| {
         // Before version 2 the epoch stays the same.
-        let ask = |sequence| log.begin_verification(1, 0, sequence, 0);
+        let verify = |sequence| log.begin_verification(1, 0, sequence, 0);
         let send = |sequence, guard| {
             log.append_transactional(transactional(1, 0, sequence, 1), 0, 1_000, guard).unwrap()
         };
-        send(0, ask(0));
+        send(0, verify(0));
         log.append_marker(1, 0, true, 0, 0, 0, 1_000).unwrap();
-        let guard = ask(1);
-        assert_eq!(ask(0), guard);
+        let guard = verify(1);
+        assert_eq!(verify(0), guard);
         assert!(send(0, guard).duplicate);
         assert_eq!(send(1, guard).base_offset, 2);
     });
@@ -298,17 +298,17 @@ fn a_marker_stays_with_its_transaction_and_then_for_a_while() {
     verified(&log, 1, 1, 0).unwrap();
     end(&log, 1, 2, true).unwrap();
     let aborted = vec![AbortedTransaction { producer_id: 1, first_offset: 0 }];
-    let told = |log: &PartitionLog| log.aborted_transactions(0, 4).unwrap();
+    let listed = |log: &PartitionLog| log.aborted_transactions(0, 4).unwrap();
     let sees = |log: &PartitionLog| read_committed(log, 0, 100_000).contains_key(&2);
     let has_aborted = |log: &PartitionLog| read_all(log, 2_000)[0][..8] == [0; 8];
     flush(&manager, &log);
-    assert!(told(&log) == aborted && sees(&log) && has_aborted(&log));
+    assert!(listed(&log) == aborted && sees(&log) && has_aborted(&log));
     clean(&manager, &log, 10_000);
-    assert!(told(&log) == aborted && sees(&log) && !has_aborted(&log));
+    assert!(listed(&log) == aborted && sees(&log) && !has_aborted(&log));
     assert_eq!(markers(&log), [1, 3], "somebody may have read some of what was aborted");
     // Nothing is left of it: from here on its time runs.
     clean(&manager, &log, 20_000);
-    assert!(told(&log).is_empty() && sees(&log));
+    assert!(listed(&log).is_empty() && sees(&log));
     assert!(!manager.clean(20_999));
     assert_eq!(markers(&log), [1, 3]);
     assert!(manager.clean(21_000));
@@ -317,5 +317,5 @@ fn a_marker_stays_with_its_transaction_and_then_for_a_while() {
     // The last checkpoint but that of the compaction knows of what was aborted.
     drop((manager, log));
     let (_manager, log) = compacted(&disk.crash(Crash::Kill));
-    assert!(told(&log).is_empty() && sees(&log), "{:?}", told(&log));
+    assert!(listed(&log).is_empty() && sees(&log), "{:?}", listed(&log));
 }

@@ -5,7 +5,7 @@
 //! before outlives a kill, what was flushed a power loss. A restart may forget where a log begins until a
 //! checkpoint has it, but then nothing of it may be gone. The lies of [`Lie`] show that the checks bite.
 //!
-//! `SEEDS=1..3000 cargo test -p chronik-log --test it -- --ignored cuts_of_many_seeds` explores; `SEEDS=17`
+//! `SEEDS=1..3000 cargo test -p chronik-log --test it -- --ignored truncations_of_many_seeds` explores; `SEEDS=17`
 //! repeats one.
 
 use std::path::Path;
@@ -54,7 +54,7 @@ enum Fault {
     /// The disk is full after so many operations.
     Full(u64),
     /// After so many more files, so many can't be opened. Not none at all: a flush would wait for ever.
-    Openings(u64, u64),
+    OpenFailures(u64, u64),
     /// The node ends at this operation.
     Stop(u64),
 }
@@ -131,7 +131,7 @@ impl History {
         new
     }
 
-    fn say(&mut self, what: String) {
+    fn trace(&mut self, what: String) {
         self.story.push(what);
     }
 
@@ -151,7 +151,7 @@ impl History {
         let operations = self.random.below(14);
         match self.random.below(10) {
             0..3 => Fault::Full(operations),
-            3 => Fault::Openings(operations / 2, 1 + self.random.below(4)),
+            3 => Fault::OpenFailures(operations / 2, 1 + self.random.below(4)),
             4 => Fault::Stop(operations + 1),
             _ => Fault::None,
         }
@@ -162,7 +162,7 @@ impl History {
         match fault {
             Fault::None => {}
             Fault::Full(after) => self.disk.fill_after(after),
-            Fault::Openings(before, count) => self.disk.refuse_openings(before, count),
+            Fault::OpenFailures(before, count) => self.disk.refuse_openings(before, count),
             Fault::Stop(after) => self.disk.stop_after(after),
         }
         let done = what(self);
@@ -220,7 +220,7 @@ impl History {
             appended
         });
         let what = if is_history { "copies" } else { "gets" };
-        self.say(format!("{n} {what} {base}..{next} under {fault:?}: {appended:?}"));
+        self.trace(format!("{n} {what} {base}..{next} under {fault:?}: {appended:?}"));
         assert!(!is_unfinished || appended.is_err(), "{n}: appended while its end is being cut");
         if appended.is_ok() {
             self.expected[n].push(Stored { base, next, epoch, sequence, time, bytes });
@@ -250,7 +250,7 @@ impl History {
         };
         // One that was begun is ended by this one.
         let cut = match unfinished {
-            _ if anew => Unfinished::Anew(to),
+            _ if anew => Unfinished::Reset(to),
             Some(Unfinished::BackTo(begun)) => Unfinished::BackTo(begun.min(to)),
             Some(begun) => begun,
             None => Unfinished::BackTo(to),
@@ -266,7 +266,7 @@ impl History {
         });
         self.disk.lose_changes(None);
         let what = if anew { "begins anew at" } else { "is cut to" };
-        self.say(format!("{n} {what} {to} under {fault:?}: {done:?}"));
+        self.trace(format!("{n} {what} {to} under {fault:?}: {done:?}"));
         if done.is_ok() {
             self.expected[n].apply(cut);
             self.expected[n].unfinished = None;
@@ -295,7 +295,7 @@ impl History {
             this.manager().maintain(0);
             deleted
         });
-        self.say(format!("{SHORTENED} begins at {to} under {fault:?}: {deleted:?}"));
+        self.trace(format!("{SHORTENED} begins at {to} under {fault:?}: {deleted:?}"));
         assert!(deleted.is_ok() || fault != Fault::None || unfinished.is_some(), "{deleted:?}");
         if deleted.is_ok() {
             self.expected[SHORTENED].start = to;
@@ -315,13 +315,13 @@ impl History {
         self.manager().kick();
         let all = self.logs.clone();
         until("flushed", || all.iter().all(|log| log.flushed_offset() == log.log_end_offset()));
-        self.say("flushed".to_owned());
+        self.trace("flushed".to_owned());
     }
 
     fn checkpoint(&mut self) {
         let fault = self.fault();
         let (done, runs) = self.under(fault, |this| this.manager().checkpoint());
-        self.say(format!("checkpoint under {fault:?}: {done:?}"));
+        self.trace(format!("checkpoint under {fault:?}: {done:?}"));
         assert!(done.is_ok() || fault != Fault::None, "{done:?}");
         if done.is_ok() {
             self.keep_starts();
@@ -353,7 +353,7 @@ impl History {
                 Crash::KillUnflushed | Crash::PowerLoss => log.flushed_offset(),
             })
             .collect();
-        self.say(format!("{how:?}, closed: {is_closed}; at least {least:?} are there"));
+        self.trace(format!("{how:?}, closed: {is_closed}; at least {least:?} are there"));
         loop {
             self.logs.clear();
             self.manager = None;
@@ -364,14 +364,14 @@ impl History {
             let stop = 1 + self.random.below(40);
             self.disk.stop_after(stop);
             let started = try_open_on(Arc::new(self.disk.clone()), Path::new("/data"), options());
-            self.say(format!("starts, and ends at {stop}: {:?}", started.map(|(_, summary, _)| summary)));
+            self.trace(format!("starts, and ends at {stop}: {:?}", started.map(|(_, summary, _)| summary)));
             how = self.crash();
         }
         self.start();
         for (n, least) in least.into_iter().enumerate() {
             let (log, expected) = (&self.logs[n], &mut self.expected[n]);
             let (start, end) = (log.log_start_offset(), log.log_end_offset());
-            if let Some(cut) = expected.if_cut(log) {
+            if let Some(cut) = expected.if_truncated(log) {
                 *expected = cut;
             } else {
                 assert!(end >= least, "{n}: ends at {end}, and {least} was safe");
@@ -392,7 +392,7 @@ impl History {
             let (log, expected) = (&self.logs[n], &mut self.expected[n]);
             until("written", || log.written_offset() == log.log_end_offset());
             // What a cut has done before it failed, it has done for good. The next one may fail earlier.
-            if let Some(cut) = expected.if_cut(log) {
+            if let Some(cut) = expected.if_truncated(log) {
                 *expected = cut;
             }
             assert_eq!((log.log_start_offset(), log.log_end_offset()), (expected.start, expected.end), "{n}");
@@ -469,18 +469,18 @@ fn run_all(seeds: std::ops::Range<u64>, is_urgent: bool) -> u64 {
 }
 
 #[test]
-fn a_cut_happens_or_not_whatever_the_disk_does() {
+fn truncation_is_atomic_under_disk_faults() {
     let failed = run_all(1..33, false);
     assert!(failed > 50, "only {failed} cuts failed");
 }
 
 #[test]
-fn the_same_holds_for_cuts_that_producers_wait_for() {
+fn quick_truncation_is_atomic_under_disk_faults() {
     run_all(1..33, true);
 }
 
 #[test]
-fn a_step_that_is_left_out_is_found() {
+fn an_omitted_step_is_detected() {
     for lie in [Lie::Journal, Lie::Checkpoint, Lie::Segments] {
         let finds = |seed| std::panic::catch_unwind(|| run(seed, false, Some(lie))).is_err();
         assert!((1..50).any(finds), "{lie:?} goes unnoticed");
@@ -489,7 +489,7 @@ fn a_step_that_is_left_out_is_found() {
 
 #[test]
 #[ignore = "for exploring: SEEDS=from..to, or SEEDS=n"]
-fn cuts_of_many_seeds() {
+fn truncations_of_many_seeds() {
     for is_urgent in [false, true] {
         println!("{} cuts failed on the way", run_all(seeds(), is_urgent));
     }

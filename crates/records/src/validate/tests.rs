@@ -36,16 +36,16 @@ fn validate(records: Bytes) -> Result<ProduceBatch, RecordError> {
 }
 
 #[track_caller]
-fn refused(records: Bytes, rules: &ProduceRules, code: ErrorCode, says: &str) -> RecordError {
+fn refused(records: Bytes, rules: &ProduceRules, code: ErrorCode, expected: &str) -> RecordError {
     let error = validate_produce(records, rules, NOW).unwrap_err();
     assert_eq!(error.code, code, "{error}");
-    assert!(error.message.contains(says), "{error}");
+    assert!(error.message.contains(expected), "{error}");
     error
 }
 
 #[track_caller]
-fn altered(change: impl FnOnce(&mut BatchHeader), code: ErrorCode, says: &str) {
-    refused(alter(&simple(), change), &ProduceRules::default(), code, says);
+fn altered(change: impl FnOnce(&mut BatchHeader), code: ErrorCode, expected: &str) {
+    refused(alter(&simple(), change), &ProduceRules::default(), code, expected);
 }
 
 #[test]

@@ -55,7 +55,7 @@ fn read_all(bytes: &Bytes) {
 }
 
 /// Makes the CRC right again, so that the checks behind it are reached.
-fn mend_crc(bytes: &mut [u8]) {
+fn recompute_crc(bytes: &mut [u8]) {
     if let Ok(header) = BatchHeader::parse(bytes) {
         let crc = header.compute_crc(&bytes[HEADER_SIZE..]);
         bytes[17..21].copy_from_slice(&crc.to_be_bytes());
@@ -74,15 +74,15 @@ proptest! {
         codec in codec(),
         changes in proptest::collection::vec((any::<proptest::sample::Index>(), any::<u8>()), 1..6),
         cut in any::<proptest::sample::Index>(),
-        mend in any::<bool>(),
+        fix_crc in any::<bool>(),
     ) {
         let mut bytes = batch(codec).to_vec();
         for (at, value) in changes {
             let at = at.index(bytes.len());
             bytes[at] = value;
         }
-        if mend {
-            mend_crc(&mut bytes);
+        if fix_crc {
+            recompute_crc(&mut bytes);
         }
         read_all(&bytes.clone().into());
         bytes.truncate(cut.index(bytes.len()));
@@ -106,7 +106,7 @@ proptest! {
         bytes[23..27].copy_from_slice(&(count - 1).to_be_bytes());
         bytes[57..61].copy_from_slice(&count.to_be_bytes());
         bytes.extend(records);
-        mend_crc(&mut bytes);
+        recompute_crc(&mut bytes);
         read_all(&bytes.into());
     }
 }
@@ -126,7 +126,7 @@ fn every_changed_byte_under_the_crc_is_seen() {
 }
 
 #[test]
-fn a_torn_tail_is_told_from_damage() {
+fn a_torn_tail_is_distinguished_from_corruption() {
     let good = batch(Compression::None);
     let two = [&good[..], &good[..]].concat();
     for cut in good.len() + 1..two.len() {

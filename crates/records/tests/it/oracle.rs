@@ -165,7 +165,7 @@ proptest! {
     }
 
     #[test]
-    fn runs_of_batches_are_walked_and_cut(runs in proptest::collection::vec((records(), codec()), 1..5), cut in any::<proptest::sample::Index>()) {
+    fn iteration_handles_whole_and_truncated_batches(runs in proptest::collection::vec((records(), codec()), 1..5), cut in any::<proptest::sample::Index>()) {
         let mut bytes = Vec::new();
         let mut ends = vec![0];
         for (records, codec) in &runs {

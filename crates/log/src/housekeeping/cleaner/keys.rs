@@ -35,14 +35,14 @@ impl OffsetMap {
     /// Reads the keys from offset `from` on, until the table is full. `None` if the log is being closed.
     pub(super) fn read(
         partition: &Arc<PartitionLog>,
-        dirt: &CleanableRange,
+        cleanable_range: &CleanableRange,
         from: i64,
         throttle: &mut CleanerThrottle<'_>,
     ) -> Result<Option<Self>, LogError> {
         let capacity = (throttle.cleaner.signals.hold().options.dedupe_buffer_bytes / BYTES_PER_KEY).max(1);
         let most = partition.options().max_decompressed_bytes;
         let mut keys = Self::new(from, capacity);
-        for segment in dirt.segments.iter().filter(|s| s.end > from) {
+        for segment in cleanable_range.segments.iter().filter(|s| s.end > from) {
             let path = partition.segment_path(segment.base);
             let file =
                 partition.segment_file(segment.base, OpenMode::Read).map_err(LogError::io("open", &path))?;
@@ -51,7 +51,7 @@ impl OffsetMap {
             let aborted = partition.aborted_ranges(segment.base, segment.end)?;
             while let Some((_, batch)) = scanner
                 .next_batch_from(log_start)
-                .map_err(|f| partition.damage_since(dirt.version, f.into_error(&path)))?
+                .map_err(|f| partition.damage_since(cleanable_range.version, f.into_error(&path)))?
             {
                 let header = *batch.header();
                 if !throttle.spend(header.total_size()) {

@@ -24,7 +24,7 @@ use crate::segment::Scanner;
 use crate::storage::NodeStorage;
 use crate::sync::{Lock, wait_for};
 use keys::OffsetMap;
-use output::{CleanedSegment, neighbours};
+use output::{CleanedSegment, group_segments};
 use round::Round;
 use transactions::OngoingTransactions;
 
@@ -158,11 +158,11 @@ impl Cleaner {
         let mut uncleanable = 0;
         for partition in self.partitions.all() {
             uncleanable += u64::from(now_ms < partition.lock().set_aside_until_ms);
-            match partition.dirt(now_ms) {
-                Ok(Some(dirt)) => {
+            match partition.cleanable_range(now_ms) {
+                Ok(Some(cleanable_range)) => {
                     let rank = |d: &CleanableRange| (d.due, d.ratio);
-                    if best.as_ref().is_none_or(|(_, b)| rank(&dirt) > rank(b)) {
-                        best = Some((partition, dirt));
+                    if best.as_ref().is_none_or(|(_, b)| rank(&cleanable_range) > rank(b)) {
+                        best = Some((partition, cleanable_range));
                     }
                 }
                 Ok(None) => {}
@@ -170,8 +170,8 @@ impl Cleaner {
             }
         }
         self.shared.counters.uncleanable.store(uncleanable, Ordering::Relaxed);
-        let Some((partition, dirt)) = best else { return false };
-        self.clean(&partition, &dirt, now_ms).unwrap_or_else(|error| {
+        let Some((partition, cleanable_range)) = best else { return false };
+        self.clean(&partition, &cleanable_range, now_ms).unwrap_or_else(|error| {
             set_aside(&partition, now_ms, &error);
             // The next one may do better.
             true
@@ -182,22 +182,22 @@ impl Cleaner {
     fn clean(
         &self,
         partition: &Arc<PartitionLog>,
-        dirt: &CleanableRange,
+        cleanable_range: &CleanableRange,
         now_ms: i64,
     ) -> Result<bool, LogError> {
-        let segments = &dirt.segments;
+        let segments = &cleanable_range.segments;
         let mut throttle = CleanerThrottle { cleaner: self, began: Instant::now(), bytes: 0.0 };
         let end = segments.last().map_or(0, |s| s.end);
         let (cleaned_to, producers) = {
             let state = partition.lock();
-            (state.cleaned.to, state.producers.last_words(end))
+            (state.cleaned.to, state.producers.anchors(end))
         };
-        let Some(keys) = OffsetMap::read(partition, dirt, cleaned_to, &mut throttle)? else {
+        let Some(keys) = OffsetMap::read(partition, cleanable_range, cleaned_to, &mut throttle)? else {
             return Ok(false);
         };
         let options = partition.options();
         let mut cleaned = CleanerProgress { to: keys.end, horizon_ms: i64::MAX };
-        let wanted: Vec<StoredSegment> = segments.iter().filter(|s| s.base < keys.end).copied().collect();
+        let cleanable: Vec<StoredSegment> = segments.iter().filter(|s| s.base < keys.end).copied().collect();
         let round = Round {
             keys,
             now_ms,
@@ -210,7 +210,7 @@ impl Cleaner {
         };
         let before: u64 = segments.iter().map(|s| s.size).sum();
         let (mut after, mut met) = (0, OngoingTransactions::default());
-        for old in neighbours(&wanted, options.segment_bytes) {
+        for old in group_segments(&cleanable, options.segment_bytes) {
             let mut output = CleanedSegment::new(&self.shared, partition, old, options.index_interval_bytes)?;
             let (mut last_deletion, mut lone_markers, mut lacks_markers) = (-1, Vec::new(), false);
             for segment in old {
@@ -222,7 +222,7 @@ impl Cleaner {
                 let mut scanner = Scanner::new(&*file, 0, segment.size);
                 while let Some((_, batch)) = scanner
                     .next_batch_from(round.log_start)
-                    .map_err(|f| partition.damage_since(dirt.version, f.into_error(&path)))?
+                    .map_err(|f| partition.damage_since(cleanable_range.version, f.into_error(&path)))?
                 {
                     if !throttle.spend(batch.header().total_size()) {
                         output.abandon();
@@ -250,7 +250,7 @@ impl Cleaner {
                     }
                 }
             }
-            if dirt.to_the_end && old.last().is_some_and(|last| last.end == round.end) {
+            if cleanable_range.to_the_end && old.last().is_some_and(|last| last.end == round.end) {
                 let epoch = partition.lock().epochs.latest().unwrap_or(-1);
                 if let Some(last) = round.last_batch(output.next_offset(), epoch) {
                     output.batch(&last, false)?;
@@ -272,13 +272,13 @@ impl Cleaner {
             if lacks_markers {
                 partition.checkpoint()?;
             }
-            if !output.take_place(partition, old)? {
+            if !output.swap_in(partition, old)? {
                 return Ok(false);
             }
         }
         {
             let mut state = partition.lock();
-            if state.cuts != dirt.cuts {
+            if state.truncations != cleanable_range.truncations {
                 return Ok(false);
             }
             state.cleaned = cleaned;

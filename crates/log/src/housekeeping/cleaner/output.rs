@@ -18,20 +18,20 @@ use crate::swap::{cleaned_name, swap_name};
 const BUFFER: Capacity = Capacity::new(1 << 20, 200);
 
 /// Neighbouring segments that may become one.
-pub(super) fn neighbours(segments: &[StoredSegment], limit: u64) -> Vec<&[StoredSegment]> {
-    let mut neighbours = Vec::new();
+pub(super) fn group_segments(segments: &[StoredSegment], limit: u64) -> Vec<&[StoredSegment]> {
+    let mut group_segments = Vec::new();
     let (mut from, mut size) = (0, 0);
     for (i, segment) in segments.iter().enumerate() {
         let base = segments.get(from).map_or(segment.base, |first| first.base);
         let far = segment.end - base >= i64::from(i32::MAX);
         if i > from && (size + segment.size > limit || far) {
-            neighbours.extend(segments.get(from..i));
+            group_segments.extend(segments.get(from..i));
             (from, size) = (i, 0);
         }
         size += segment.size;
     }
-    neighbours.extend(segments.get(from..).filter(|rest| !rest.is_empty()));
-    neighbours
+    group_segments.extend(segments.get(from..).filter(|rest| !rest.is_empty()));
+    group_segments
 }
 
 /// The segment that is being written.
@@ -115,7 +115,7 @@ impl CleanedSegment {
     }
 
     /// Puts the new segment in the place of the old ones. False if they changed meanwhile.
-    pub(super) fn take_place(
+    pub(super) fn swap_in(
         mut self,
         partition: &Arc<PartitionLog>,
         old: &[StoredSegment],
@@ -162,10 +162,10 @@ mod tests {
     }
 
     #[test]
-    fn small_neighbours_become_one() {
+    fn small_adjacent_segments_are_merged() {
         let all = [segment(0, 40), segment(10, 40), segment(20, 40), segment(30, 500), segment(40, 1)];
-        let sizes: Vec<usize> = neighbours(&all, 100).iter().map(|g| g.len()).collect();
+        let sizes: Vec<usize> = group_segments(&all, 100).iter().map(|g| g.len()).collect();
         assert_eq!(sizes, [2, 1, 1, 1]);
-        assert!(neighbours(&[], 100).is_empty());
+        assert!(group_segments(&[], 100).is_empty());
     }
 }

@@ -11,7 +11,7 @@ use super::transactions::OngoingTransactions;
 use crate::partition::{AbortedRanges, ProducerAnchor};
 
 /// Tombstones that a replica is still to get are looked at again after that time, in milliseconds.
-const HELD_BACK_MS: i64 = 30_000;
+const RECHECK_MS: i64 = 30_000;
 
 /// What a round knows when it begins.
 pub(super) struct Round {
@@ -92,15 +92,15 @@ impl Round {
                 last_deletion = Some(record.offset);
                 return false;
             }
-            horizon_ms = Some(if is_over { self.held_back_ms() } else { horizon.unwrap_or(self.horizon_ms) });
+            horizon_ms = Some(if is_over { self.recheck_ms() } else { horizon.unwrap_or(self.horizon_ms) });
             true
         })?;
         Ok(CleanedBatch { filtered, horizon_ms, last_deletion, lone_marker: None })
     }
 
     /// When to look again at what only stays because a replica is still to get it.
-    pub(super) fn held_back_ms(&self) -> i64 {
-        self.now_ms.saturating_add(HELD_BACK_MS)
+    pub(super) fn recheck_ms(&self) -> i64 {
+        self.now_ms.saturating_add(RECHECK_MS)
     }
 
     /// Whether a batch stays even if none of its records does. The round's last one does, so that the log's

@@ -51,7 +51,7 @@ impl Round {
                 CleanedBatch { filtered, horizon_ms: Some(self.horizon_ms), ..CleanedBatch::removed() }
             }
             Some(horizon) if horizon > self.now_ms => as_it_is(Some(horizon)),
-            Some(_) if offset >= self.copied_from => as_it_is(Some(self.held_back_ms())),
+            Some(_) if offset >= self.copied_from => as_it_is(Some(self.recheck_ms())),
             Some(_) => {
                 let filtered = if self.is_needed_empty(header) {
                     let emptied = empty_batch(header);

@@ -10,7 +10,7 @@ const REMEMBERED: usize = 5;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unfinished {
     BackTo(i64),
-    Anew(i64),
+    Reset(i64),
 }
 
 #[derive(Clone)]
@@ -65,7 +65,7 @@ impl Expected {
     pub fn apply(&mut self, cut: Unfinished) {
         match cut {
             Unfinished::BackTo(to) => self.cut(to),
-            Unfinished::Anew(at) => {
+            Unfinished::Reset(at) => {
                 let unfinished = self.unfinished;
                 *self = Self { start: at, safe_start: at, end: at, unfinished, ..Self::default() };
             }
@@ -73,12 +73,12 @@ impl Expected {
     }
 
     /// What the log has to have if it shows that the cut that failed has happened.
-    pub fn if_cut(&self, log: &PartitionLog) -> Option<Self> {
+    pub fn if_truncated(&self, log: &PartitionLog) -> Option<Self> {
         let cut = self.unfinished?;
         let mut after = self.clone();
         after.apply(cut);
         // A log that is empty for another reason may remember producers.
-        let is_anew = matches!(cut, Unfinished::Anew(_));
+        let is_anew = matches!(cut, Unfinished::Reset(_));
         (after.fits(log) && (!is_anew || log.producers().is_empty())).then_some(after)
     }
 

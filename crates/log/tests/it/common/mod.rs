@@ -33,7 +33,7 @@ pub struct Reported {
 
 #[derive(Default)]
 pub struct Listener {
-    heard: Mutex<HashMap<PartitionKey, Reported>>,
+    reported: Mutex<HashMap<PartitionKey, Reported>>,
     news: Condvar,
     reliefs: AtomicU64,
 }
@@ -44,25 +44,25 @@ impl Listener {
         self.reliefs.load(Ordering::SeqCst)
     }
 
-    pub fn heard(&self, key: PartitionKey) -> Reported {
-        self.heard.lock().unwrap().get(&key).copied().unwrap_or_default()
+    pub fn reported(&self, key: PartitionKey) -> Reported {
+        self.reported.lock().unwrap().get(&key).copied().unwrap_or_default()
     }
 
     pub fn wait(&self, key: PartitionKey, done: impl Fn(&Reported) -> bool) -> bool {
-        let mut heard = self.heard.lock().unwrap();
+        let mut reported = self.reported.lock().unwrap();
         for _ in 0..200 {
-            if done(heard.entry(key).or_default()) {
+            if done(reported.entry(key).or_default()) {
                 return true;
             }
-            heard = self.news.wait_timeout(heard, Duration::from_millis(50)).unwrap().0;
+            reported = self.news.wait_timeout(reported, Duration::from_millis(50)).unwrap().0;
         }
         false
     }
 
     fn note(&self, progress: &[Progress], change: impl Fn(&mut Reported, i64)) {
-        let mut heard = self.heard.lock().unwrap();
+        let mut reported = self.reported.lock().unwrap();
         for (partition, offset) in progress {
-            change(heard.entry(partition.key()).or_default(), *offset);
+            change(reported.entry(partition.key()).or_default(), *offset);
         }
         self.news.notify_all();
     }
