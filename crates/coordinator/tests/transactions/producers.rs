@@ -28,8 +28,8 @@ fn invalid_requests_are_rejected() {
         ("x", 900_001, ErrorCode::InvalidTransactionTimeout),
     ] {
         let request = InitRequest { transactional_id: id.into(), timeout_ms, current: None };
-        let answer = h.call(TransactionRequest::Init(request));
-        assert_eq!(answer, TransactionResponse::Init(Err(error)), "{id:?} {timeout_ms}");
+        let response = h.call(TransactionRequest::Init(request));
+        assert_eq!(response, TransactionResponse::Init(Err(error)), "{id:?} {timeout_ms}");
     }
     let unknown_member = ProducerIdAndEpoch { id: 7, epoch: 0 };
     assert_eq!(h.add(unknown_member, &[0]), Err(ErrorCode::InvalidProducerIdMapping));
