@@ -1,4 +1,4 @@
-//! From a frame to its handler: through the one table of what is served, and past the one gate.
+//! Dispatches a frame to its handler, through the API table and access control.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -25,17 +25,17 @@ pub(crate) fn dispatch(parts: &Parts, connection: &Arc<ConnectionContext>, frame
     let mut reader = Reader::new(frame);
     let header = match RequestHeader::decode(&mut reader) {
         Ok(header) => header,
-        Err(error) => return close("unreadable request header", error.to_string()),
+        Err(error) => return close("malformed request header", error.to_string()),
     };
     let entry = header.key().and_then(|key| Some((key, api::find(key)?)));
     let Some((key, served)) = entry else {
-        return close("unknown API", format!("api key {} is not served", header.api_key));
+        return close("unknown API", format!("API key {} is not supported", header.api_key));
     };
     let responder = Responder { key, version: header.api_version, correlation_id: header.correlation_id };
     if !served.versions.contains(&header.api_version) {
         if key == ApiKey::ApiVersions {
-            // ApiVersions is the only API that answers any version. It uses version 0, so that the client can
-            // find a version that both understand (KIP-511).
+            // Only ApiVersions responds to an unsupported version. It uses version 0, so that the client can negotiate
+            // a common version (KIP-511).
             let body = ApiVersionsResponse {
                 error_code: ErrorCode::UnsupportedVersion.code(),
                 api_keys: api::served_versions(),
@@ -46,7 +46,7 @@ pub(crate) fn dispatch(parts: &Parts, connection: &Arc<ConnectionContext>, frame
         return close(
             "unsupported version",
             format!(
-                "{} version {}; versions {} to {} are served",
+                "{} version {}; versions {} to {} are supported",
                 key.name(),
                 header.api_version,
                 served.versions.start(),
@@ -78,12 +78,12 @@ pub(crate) fn dispatch(parts: &Parts, connection: &Arc<ConnectionContext>, frame
             if call.is_limited { parts.quotas.hold_back(&call, request_bytes, outcome) } else { outcome }
         }
         Err(error) => {
-            close("unreadable request", format!("{} version {}: {error}", key.name(), header.api_version))
+            close("malformed request", format!("{} version {}: {error}", key.name(), header.api_version))
         }
     }
 }
 
-/// Counts how long the request takes.
+/// Records the request's latency.
 fn timed(parts: &Parts, call: &Call<'_>, outcome: Outcome) -> Outcome {
     let (responder, began) = (call.responder, call.began);
     match outcome {
@@ -111,7 +111,7 @@ fn timed(parts: &Parts, call: &Call<'_>, outcome: Outcome) -> Outcome {
             parts.requests.answered(responder, began, call.asker.connection());
             outcome
         }
-        // Produce requests that wait count their own time. A request that ends its connection has no answer.
+        // Waiting produce requests record their own latency. A request that closes its connection has no response.
         Outcome::Pending(_) | Outcome::Later(_) | Outcome::Close(_) => outcome,
     }
 }

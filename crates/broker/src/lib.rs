@@ -1,9 +1,11 @@
-//! The broker: takes requests of Kafka's protocol and runs the state machines that decide on them.
+//! The broker: handles Kafka protocol requests and drives the state machines behind them.
 //!
-//! A request comes in through [`Broker::handle`], is looked up in the one table of what is served (`api/`),
-//! and handled by the file there that has its key. Handlers fix the order before they return, or hold
-//! the connection up until they can; what has to wait is a future. `parts.rs` lists the parts that they use: each has its own folder, its own state, and
-//! one type that is its door.
+//! A request enters through [`Broker::handle`], is looked up in the API table (`api/`), and goes to the handler file
+//! with its key. Handlers fix the request order before they return, or block the connection until they can. Any further
+//! waiting is a future.
+//!
+//! `parts.rs` lists the components that handlers use. Each has its own module, its own state, and one type as its
+//! interface.
 
 mod access;
 mod administration;

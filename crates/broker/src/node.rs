@@ -1,4 +1,4 @@
-//! This node, as all of its parts know it.
+//! The node-level state that all components share.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -8,14 +8,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use chronik_base::{Clock, NodeId, Timestamp, Uuid};
 use tokio::sync::Notify;
 
-/// The node's name and place, its clock, and whether it is ending.
+/// The node's identity, address, clock and shutdown signal.
 pub(crate) struct Node {
     pub(crate) id: NodeId,
-    /// Made new at each start of the process: what the metadata know this process by.
+    /// Identifies this process in the metadata. Generated at each start.
     pub(crate) incarnation: Uuid,
-    /// Where it listens.
+    /// The listen address.
     pub(crate) address: SocketAddr,
-    /// Its data directory.
+    /// The data directory.
     pub(crate) data_path: PathBuf,
     clock: Arc<dyn Clock>,
     is_closing: AtomicBool,
@@ -34,28 +34,28 @@ impl Node {
         Self { id, incarnation, address, data_path, clock, is_closing, closed }
     }
 
-    /// The monotonic clock, for waits. It begins with the node.
+    /// Returns the monotonic time since the node started, for timeouts.
     pub(crate) fn now_ms(&self) -> u64 {
         self.clock.monotonic_ms()
     }
 
-    /// The wall clock, for records.
+    /// Returns the wall-clock time, for record timestamps.
     pub(crate) fn wall_ms(&self) -> Timestamp {
         self.clock.wall_ms()
     }
 
-    /// Ends the waits of [`Node::closing`].
+    /// Signals shutdown, which completes [`Node::closing`].
     pub(crate) fn close(&self) {
         self.is_closing.store(true, Ordering::Release);
         self.closed.notify_waiters();
     }
 
-    /// True once the node is shutting down.
+    /// Returns whether the node is shutting down.
     pub(crate) fn is_closing(&self) -> bool {
         self.is_closing.load(Ordering::Acquire)
     }
 
-    /// Ends when the node is shutting down.
+    /// Completes when the node starts shutting down.
     pub(crate) async fn closing(&self) {
         let closed = self.closed.notified();
         if !self.is_closing() {

@@ -1,10 +1,10 @@
-//! Errors that came with a later version of an API. A client that asks in an earlier one does not know them,
-//! and takes them for final: it gets the one that makes it do the right thing, as Kafka's protocol has it.
+//! Maps error codes for older API versions. A client treats an unknown code as fatal, so it gets the older code that
+//! triggers the right behaviour, as Kafka's protocol specifies.
 
 use chronik_base::ErrorCode;
 use chronik_protocol::ApiKey;
 
-/// An error that an API has from a version on, and what it is called before.
+/// An error code that an API gained in some version, and its equivalent before that.
 struct Since {
     key: ApiKey,
     version: i16,
@@ -36,7 +36,7 @@ static TABLE: [Since; 12] = [
     since(ApiKey::DeleteTopics, 3, ErrorCode::TopicDeletionDisabled, ErrorCode::InvalidRequest),
 ];
 
-/// The code of an error as clients know it that ask in this version.
+/// Returns the code that clients of this version know for an error.
 pub(crate) fn code_in(key: ApiKey, version: i16, code: i16) -> i16 {
     let newer = |row: &&Since| row.key == key && version < row.version && row.error.code() == code;
     TABLE.iter().find(newer).map_or(code, |row| row.before.code())

@@ -1,6 +1,7 @@
-//! Requests of Kafka's protocol for somebody who has no connection of that protocol: HTTP routes ask so, in
-//! the name of whoever sent the request. They pass the same handlers, access control lists and quotas as all
-//! others. Another node is asked by a call, which carries the name.
+//! Executes Kafka requests on behalf of a client without a Kafka connection.
+//!
+//! HTTP routes use this with the principal of their request. Such requests pass through the same handlers, ACLs and
+//! quotas as all others. A request for another node is forwarded in a call that carries the principal.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::fd::AsFd;
@@ -19,10 +20,10 @@ use crate::node_calls::ASK_ON_BEHALF;
 use crate::outcome::{Outcome, Response};
 use crate::parts::Parts;
 
-/// The length that comes before an answer in Kafka's protocol.
+/// The size of a Kafka response's length prefix.
 const LENGTH_BYTES: usize = 4;
 
-/// Somebody whose request came over HTTP: what they may do, and what they may ask of the cluster.
+/// Authorizes and executes requests on behalf of an HTTP client.
 #[derive(Clone)]
 pub struct OnBehalf {
     parts: Arc<Parts>,
@@ -36,14 +37,14 @@ impl OnBehalf {
         Self { parts, admitted, connection }
     }
 
-    /// Whether they may do `operation` with a resource that they did not name, such as one of a list.
+    /// Authorizes `operation` on a resource that the client did not name, such as an entry of a listing.
     pub fn sees(&self, operation: Operation, kind: ResourceKind, name: &str) -> bool {
-        // The key is only for the record of changes, which this never writes to.
+        // The key is only used for the audit log, which this check never writes to.
         let asker = self.parts.access.admit(&self.connection, ApiKey::Metadata);
         asker.is_ok_and(|asker| asker.sees(operation, kind, name))
     }
 
-    /// The same for one that they named. A refusal is recorded.
+    /// Authorizes `operation` on a resource that the client named. A denial is audited.
     pub fn may(&self, operation: Operation, kind: ResourceKind, name: &str) -> bool {
         let may = self.sees(operation, kind, name);
         if !may {
@@ -58,7 +59,7 @@ impl OnBehalf {
         self.parts.quotas.charge_read(&self.admitted.principal, client_id, bytes)
     }
 
-    /// The most bytes that `consumer_byte_rate` allows in one response.
+    /// Returns the most bytes that `consumer_byte_rate` allows in one response.
     pub fn read_bytes_max(&self, client_id: &str) -> usize {
         self.parts.quotas.read_bytes_max(&self.admitted.principal, client_id)
     }
@@ -70,7 +71,7 @@ impl KafkaApi for OnBehalf {
         let Some(node) = node else {
             let answer = answer(self.parts.clone(), self.connection.clone(), request);
             return Box::pin(async move {
-                let late = |_| format!("no answer within {} ms", limit.as_millis());
+                let late = |_| format!("no response within {} ms", limit.as_millis());
                 tokio::time::timeout(limit, answer).await.map_err(late)?
             });
         };
@@ -81,11 +82,11 @@ impl KafkaApi for OnBehalf {
     }
 }
 
-/// Answers another node's [`ASK_ON_BEHALF`].
+/// Handles another node's [`ASK_ON_BEHALF`] call.
 pub(crate) fn answer_node(parts: &Arc<Parts>, payload: Bytes) -> BoxFuture<Result<Bytes, String>> {
     match decode(payload) {
         Some((connection, request)) => Box::pin(answer(parts.clone(), Arc::new(connection), request)),
-        None => Box::pin(std::future::ready(Err("the call can't be read".to_owned()))),
+        None => Box::pin(std::future::ready(Err("malformed call payload".to_owned()))),
     }
 }
 
@@ -99,8 +100,7 @@ fn context(principal: &Principal, peer: IpAddr, is_checked: bool) -> ConnectionC
     if *principal == Principal::anonymous() { context } else { context.of(principal.clone()) }
 }
 
-/// Whether access control lists hold, the address and the name of who asks (both after their lengths), and
-/// the request.
+/// Encodes whether ACLs apply, the client's length-prefixed address and principal, and the request.
 fn encode(principal: &Principal, peer: IpAddr, is_checked: bool, request: &[u8]) -> Bytes {
     let (peer, principal) = (peer.to_string(), principal.to_string());
     let mut payload = BytesMut::with_capacity(16 + peer.len() + principal.len() + request.len());
@@ -124,7 +124,7 @@ fn decode(mut payload: Bytes) -> Option<(ConnectionContext, Bytes)> {
     Some((context(&principal, peer, is_checked), payload))
 }
 
-/// Has this node answer a request. It goes on if nobody waits any more.
+/// Executes a request on this node. The request continues even if the caller stops waiting.
 async fn answer(
     parts: Arc<Parts>,
     connection: Arc<ConnectionContext>,
@@ -134,7 +134,7 @@ async fn answer(
         parts.replicas.pressure_relieved().await;
     }
     let mut outcome = dispatch(&parts, &connection, request);
-    // What was appended so far is written first: its answer may be what is waited for.
+    // Write the pending appends first, since the wait may be for their response.
     parts.replicas.write();
     while let Outcome::Later(work) = outcome {
         outcome = work.await;
@@ -153,7 +153,7 @@ async fn answer(
     Ok(if bytes.len() < LENGTH_BYTES { Bytes::new() } else { bytes.split_off(LENGTH_BYTES) })
 }
 
-/// An answer in memory, also those parts of it that are in files.
+/// Reads a response into memory, including its file-backed chunks.
 async fn whole(response: Response) -> Result<Bytes, String> {
     if let [Chunk::Bytes(bytes)] = &response.chunks[..] {
         return Ok(bytes.clone());
@@ -172,13 +172,13 @@ async fn whole(response: Response) -> Result<Bytes, String> {
                     let mut position = range.position;
                     while !target.is_empty() {
                         match rustix::io::pread(range.file.as_fd(), &mut *target, position) {
-                            Ok(0) => return Err("a file of the log ends too early".to_owned()),
+                            Ok(0) => return Err("unexpected end of a log file".to_owned()),
                             Ok(count) => {
                                 position += count as u64;
                                 target = target.get_mut(count..).unwrap_or_default();
                             }
                             Err(rustix::io::Errno::INTR) => {}
-                            Err(error) => return Err(format!("the log can't be read: {error}")),
+                            Err(error) => return Err(format!("failed to read the log: {error}")),
                         }
                     }
                 }

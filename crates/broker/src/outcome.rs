@@ -6,52 +6,51 @@ use std::pin::Pin;
 
 use chronik_base::Chunk;
 
-/// What [`crate::Broker::handle`] made of a frame.
+/// The result of [`crate::Broker::handle`] for one frame.
 pub enum Outcome {
-    /// The answer is there.
+    /// The response is ready.
     Ready(Response),
-    /// The answer will be there when the future ends. The connection polls only its oldest unanswered
-    /// request, so the future merely waits: whatever it waits for goes on without being polled.
+    /// The future yields the response. The connection polls only its oldest pending request, so the future must only
+    /// wait: the work must progress without it being polled.
     Pending(Pin<Box<dyn Future<Output = Response> + Send>>),
-    /// The request's place in the order is not fixed yet: no other request of the connection is taken before
-    /// the future ends. What it gives is the outcome.
+    /// The request is not ordered yet. The connection processes no other request until the future yields the outcome.
     Later(Pin<Box<dyn Future<Output = Outcome> + Send>>),
-    /// There is no answer to this request (`acks=0`).
+    /// The request has no response (`acks=0`).
     NoAnswer,
-    /// The frame can't be understood, or its answer can't be given in any other way: close the connection
-    /// once everything before it is answered.
+    /// The frame is malformed, or there is no other way to signal an error. Close the connection after sending all
+    /// earlier responses.
     Close(CloseReason),
 }
 
-/// A whole answer frame: length, header and body.
+/// A complete response frame: length, header and body.
 #[derive(Debug, Default)]
 pub struct Response {
-    /// The frame's pieces, in order.
+    /// The frame's chunks, in order.
     pub chunks: Vec<Chunk>,
-    /// Close the connection after this answer was sent.
+    /// Whether to close the connection after sending this response.
     pub close: bool,
-    /// For how long no further request of the connection is read, because of a quota, in milliseconds.
+    /// The quota throttle time in milliseconds, during which the connection reads no further request.
     pub hold_back_ms: u32,
 }
 
 impl Response {
-    /// Bytes of the frame, its length prefix included.
+    /// Returns the size of the frame, including its length prefix.
     pub fn len(&self) -> usize {
         self.chunks.iter().map(Chunk::len).sum()
     }
 
-    /// True for an answer that is not to be sent.
+    /// Returns whether there is nothing to send.
     pub fn is_empty(&self) -> bool {
         self.chunks.iter().all(Chunk::is_empty)
     }
 }
 
-/// Why a connection is closed: the words of its log line.
+/// The reason for closing a connection, for its log line.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CloseReason {
-    /// A few fixed words to count and limit the log lines by.
+    /// A short constant text by which log lines are counted and rate-limited.
     pub kind: &'static str,
-    /// What was wrong, with the values seen.
+    /// The details, with the observed values.
     pub detail: String,
 }
 

@@ -1,4 +1,4 @@
-//! The parts of the broker, each with a door of its own. Handlers are given those that they use, and no more.
+//! The components of the broker, each with its own interface. A handler receives only those that it uses.
 
 use std::sync::Arc;
 
@@ -23,31 +23,31 @@ use crate::status::Status;
 use crate::tokens::Tokens;
 use crate::transactions::Transactions;
 
-/// See the module's documentation.
+/// The components of the broker.
 pub(crate) struct Parts {
-    /// This node: its name, its clock, whether it is ending.
+    /// This node's identity, clock and shutdown signal.
     pub(crate) node: Arc<Node>,
-    /// Its settings as they are now.
+    /// The current settings.
     pub(crate) settings: Arc<NodeSettings>,
     /// Connections to other nodes.
     pub(crate) peers: Peers,
-    /// Who is asking, and what they may do.
+    /// Authentication and authorization.
     pub(crate) access: Arc<Access>,
-    /// Who changed what.
+    /// The audit log.
     pub(crate) audit: Arc<Audit>,
-    /// Who is held back, and for how long.
+    /// Quotas and throttling.
     pub(crate) quotas: Arc<Quotas>,
-    /// What is counted and told of requests.
+    /// Request metrics and logging.
     pub(crate) requests: Arc<Requests>,
-    /// What the quorum has decided, and how it is asked for more.
+    /// The committed metadata, and the way to change it.
     pub(crate) metadata: Arc<Metadata>,
-    /// The nodes of the cluster, as clients are told of them.
+    /// The cluster's nodes as presented to clients.
     pub(crate) cluster: Arc<Cluster>,
     /// Partitions: appending, replicating, reading.
     pub(crate) replicas: Arc<Replicas>,
-    /// Which schemas records may have.
+    /// Schema validation.
     pub(crate) schemas: Arc<SchemaChecks>,
-    /// Fetches of consumers.
+    /// Consumer fetches.
     pub(crate) fetches: Arc<Fetches>,
     /// Consumer groups.
     pub(crate) groups: Arc<Groups>,
@@ -55,12 +55,12 @@ pub(crate) struct Parts {
     pub(crate) transactions: Arc<Transactions>,
     /// Producer ids.
     pub(crate) producers: Arc<Producers>,
-    /// Topics, settings, reassignments: what administrators ask for.
+    /// Administration of topics, configs and reassignments.
     pub(crate) administration: Arc<Administration>,
     /// Background balancing and re-replication.
     pub(crate) balancer: Arc<Balancer>,
     /// Delegation tokens.
     pub(crate) tokens: Arc<Tokens>,
-    /// What the node tells of itself and of its cluster.
+    /// Node and cluster status.
     pub(crate) status: Status,
 }

@@ -1,4 +1,4 @@
-//! Where calls and messages of other nodes come in, and news of the connections to them.
+//! Routes calls, messages and connection events from other nodes to the broker's components.
 
 use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll};
@@ -18,25 +18,23 @@ use crate::parts::Parts;
 use crate::replicas;
 use crate::shared_topic;
 
-/// The broker's ear at the connections to other nodes. It is made before the broker, which is set once there
-/// is one.
+/// The broker's handler for peer connections. It is created first, and bound to the broker once that exists.
 #[derive(Default)]
 pub struct PeerEar {
     parts: OnceLock<Weak<Parts>>,
     beside: OnceLock<PeerAnswers>,
 }
 
-/// Answers calls of other nodes that are not for the broker. It is called on the connection's task, and must
-/// not block.
+/// Handles calls from other nodes that are not for the broker. It runs on the connection's task, and must not block.
 pub type PeerAnswers = Box<dyn Fn(Bytes) -> BoxFuture<Result<Bytes, String>> + Send + Sync>;
 
 impl PeerEar {
-    /// Calls and messages go to `parts` from now on.
+    /// Routes subsequent calls and messages to `parts`.
     pub(crate) fn set(&self, parts: &Arc<Parts>) {
         let _ = self.parts.set(Arc::downgrade(parts));
     }
 
-    /// Calls of [`BESIDE_BROKER`] go to `answers` from now on.
+    /// Sets the handler for [`BESIDE_BROKER`] calls.
     pub fn set_beside(&self, answers: PeerAnswers) {
         let _ = self.beside.set(answers);
     }

@@ -1,4 +1,4 @@
-//! Producer ids: taken from the metadata in blocks, so that most of them cost nothing.
+//! Allocates producer ids from the metadata in blocks, so that most allocations are local.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -9,10 +9,10 @@ use tokio::sync::Mutex;
 
 use crate::metadata::Metadata;
 
-/// Ids in a block. What is left of one when the node ends is never used.
+/// The number of ids per block. Ids that remain at shutdown are never used.
 const BLOCK: u32 = 1000;
 
-/// What the node knows of producers beyond single partitions.
+/// The node's producer id allocator.
 pub(crate) struct Producers {
     metadata: Arc<Metadata>,
     /// The block in use.
@@ -24,9 +24,9 @@ impl Producers {
         Self { metadata, block: Mutex::default() }
     }
 
-    /// A producer id that nobody had before.
+    /// Allocates an unused producer id.
     pub(crate) async fn next_id(&self) -> Result<i64, ErrorCode> {
-        // Requests that come while a block is being taken wait for it.
+        // Requests that arrive during a block allocation wait for it.
         let mut block = self.block.lock().await;
         if let Some(id) = block.next() {
             return Ok(id);
@@ -38,7 +38,7 @@ impl Producers {
                 block.next().ok_or(ErrorCode::UnknownServerError)
             }
             Some(Err(error)) => {
-                tracing::warn!("no producer ids: {error}");
+                tracing::warn!(%error, "failed to allocate a block of producer ids");
                 Err(error.code())
             }
             _ => Err(ErrorCode::UnknownServerError),

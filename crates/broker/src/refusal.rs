@@ -1,10 +1,10 @@
-//! Why a part of an administrator's request is refused: a code, and a message for the reader of the error.
+//! The rejection of one item of an administrative request.
 
 use chronik_base::ErrorCode;
 use chronik_meta::MetaError;
 use chronik_protocol::Str;
 
-/// See the module's documentation.
+/// An error code with a human-readable message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Refusal {
     pub(crate) code: ErrorCode,
@@ -16,12 +16,12 @@ impl Refusal {
         Self { code, message: message.into() }
     }
 
-    /// The message as answers carry it.
+    /// Returns the message in wire form.
     pub(crate) fn text(&self) -> Option<Str> {
         Some(Str::from(self.message.as_str()))
     }
 
-    /// There is no topic of that name.
+    /// Creates the error for an unknown topic.
     pub(crate) fn unknown_topic() -> Self {
         Self::new(ErrorCode::UnknownTopicOrPartition, "This server does not host this topic-partition.")
     }
@@ -33,7 +33,7 @@ impl From<MetaError> for Refusal {
     }
 }
 
-/// The code and the message of an outcome, as answers carry them.
+/// Returns an outcome's error code and message in wire form.
 pub(crate) fn outcome_of<T>(result: &Result<T, Refusal>) -> (i16, Option<Str>) {
     match result {
         Ok(_) => (ErrorCode::None.code(), None),

@@ -53,7 +53,7 @@ fn refused(error: ErrorCode, message: &str) -> SaslAuthenticateResponse {
 pub(crate) fn bare_message(parts: &Parts, connection: &Arc<ConnectionContext>, message: Bytes) -> Outcome {
     let Some(exchange) = connection.take_exchange() else {
         let detail = "SASL message without a preceding SaslHandshake".to_owned();
-        return Outcome::Close(CloseReason { kind: "unreadable request", detail });
+        return Outcome::Close(CloseReason { kind: "malformed request", detail });
     };
     let (access, connection) = (parts.access.clone(), connection.clone());
     Outcome::Later(Box::pin(async move {

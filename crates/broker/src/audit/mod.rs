@@ -178,7 +178,7 @@ impl Audit {
         }
         match change.outcome() {
             "done" => line!("changed"),
-            "denied" => line!("{operation} of a {kind} is denied to a request of {api}"),
+            "denied" => line!("authorization denied"),
             _ => line!("not changed"),
         }
     }

@@ -1,4 +1,4 @@
-//! What tells one kind of coordinator from another: its state machine, and the topic that it lives in.
+//! The parts that differ between coordinator types: the state machine and the internal topic.
 
 use std::sync::Arc;
 
@@ -12,36 +12,37 @@ use chronik_protocol::DecodeError;
 use super::{Coordinators, Shard};
 use crate::settings::NodeSettings;
 
-/// How the topic that a kind of coordinator lives in is created.
+/// The creation parameters of a coordinator's internal topic.
 pub(crate) struct InternalTopic {
     pub(crate) partitions: i32,
     pub(crate) replicas: usize,
-    /// Its settings beside those of every such topic.
+    /// Topic configs in addition to those common to all internal topics.
     pub(crate) configs: Vec<(&'static str, String)>,
 }
 
-/// Something to do for a coordinator.
+/// An action to execute for a coordinator.
 pub(crate) enum Todo<K: Kind> {
     Reply(RequestId, K::Response),
-    /// `is_awaited` where somebody waits for the records to be safe; `transaction` where they belong to one.
+    /// Writes records. `is_awaited` is set if a request waits for their durability, and `transaction` if they belong to
+    /// one.
     Persist {
         token: WriteToken,
         records: Vec<K::Record>,
         is_awaited: bool,
         transaction: Option<InTransaction>,
     },
-    /// What only this kind does.
+    /// An action specific to this coordinator type.
     Other(K::Other),
 }
 
-/// Who wrote a record: nobody in particular, or a producer within a transaction.
+/// The author of a record: the coordinator itself, or a producer within a transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Writer {
     Plain,
     Transaction(ProducerIdAndEpoch),
 }
 
-/// A kind of coordinator.
+/// A type of coordinator.
 pub(crate) trait Kind: Send + Sync + Sized + 'static {
     /// The state machine of one partition.
     type Machine: Send;
@@ -52,16 +53,16 @@ pub(crate) trait Kind: Send + Sync + Sized + 'static {
     type Record: Send;
     type Other;
 
-    /// The topic that it lives in.
+    /// The internal topic.
     const TOPIC: &'static str;
-    /// What it keeps there, for the log.
+    /// A description of the stored state, for log lines.
     const KEEPS: &'static str;
 
-    /// The topic as it is to be created with so many nodes.
+    /// Returns the topic's parameters for a cluster of `nodes` nodes.
     fn topic(settings: &NodeSettings, nodes: usize) -> InternalTopic;
-    /// A coordinator that waits to be loaded.
+    /// Creates a state machine that is waiting to be loaded.
     fn machine(&self) -> Self::Machine;
-    /// Takes over the settings that can change while the node runs. Called before requests are handled.
+    /// Applies the dynamic settings. Called before requests are handled.
     fn apply_settings(&self, config: &NodeConfig);
 
     fn requested(id: RequestId, request: Self::Request) -> Self::Event;
@@ -69,14 +70,14 @@ pub(crate) trait Kind: Send + Sync + Sized + 'static {
     fn tick() -> Self::Event;
     fn handle(machine: &mut Self::Machine, now: Now, event: Self::Event) -> Vec<Self::Action>;
     fn todo(action: Self::Action) -> Todo<Self>;
-    /// Whether these are written only to learn whether this is still the coordinator.
+    /// Returns whether these records are written only as a coordinator epoch check.
     fn is_proof_of_office(_records: &[Self::Record]) -> bool {
         false
     }
 
-    /// Takes a record of the log while loading.
+    /// Replays one record of the log during loading.
     fn load(machine: &mut Self::Machine, writer: Writer, record: Self::Record);
-    /// A transaction that wrote here has ended, while loading.
+    /// Replays a transaction marker during loading.
     fn load_end(_machine: &mut Self::Machine, _producer_id: i64, _is_committed: bool) {}
     fn loaded(machine: &mut Self::Machine, now: Now) -> Vec<Self::Action>;
     fn resign(machine: &mut Self::Machine) -> Vec<Self::Action>;
@@ -85,22 +86,22 @@ pub(crate) trait Kind: Send + Sync + Sized + 'static {
     fn next_deadline(machine: &Self::Machine) -> Option<u64>;
 
     fn refusal(error: ErrorCode, request: &Self::Request) -> Self::Response;
-    /// Whether the request only reads, so that a coordinator that may have been replaced still serves it.
+    /// Returns whether the request is read-only, so that a coordinator that may have been replaced still serves it.
     fn is_query(request: &Self::Request) -> bool;
-    /// Whether a coordinator that is still loading may be asked this.
+    /// Returns whether a coordinator that is still loading handles this request.
     fn is_for_loading(_request: &Self::Request) -> bool {
         false
     }
 
     fn encode(record: &Self::Record) -> (Bytes, Option<Bytes>);
-    /// `None` for a key of a kind that is not known here.
+    /// Decodes a record. Returns `None` for an unknown key type.
     fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<Self::Record>, DecodeError>;
 
-    /// Does what only this kind does. Called with the shard's state locked: events that follow from it have
-    /// to come later.
+    /// Executes an action specific to this coordinator type. Called with the shard's state locked, so resulting events
+    /// must be deferred.
     fn carry_out(coordinators: &Arc<Coordinators<Self>>, shard: &Arc<Shard<Self>>, other: Self::Other);
-    /// A shard has loaded.
+    /// Called after a shard has loaded.
     fn on_loaded(_coordinators: &Arc<Coordinators<Self>>, _shard: &Arc<Shard<Self>>) {}
-    /// A topic was deleted.
+    /// Called after a topic was deleted.
     fn on_topic_deleted(_coordinators: &Arc<Coordinators<Self>>, _topic: &str) {}
 }

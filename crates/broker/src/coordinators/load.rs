@@ -1,4 +1,4 @@
-//! Reads a partition of an internal topic into its coordinator.
+//! Loads a partition of an internal topic into its coordinator.
 
 use std::fs::File;
 use std::io;
@@ -14,20 +14,20 @@ use chronik_records::{BatchScanError, Batches, EndTransaction, RecordsError};
 
 use super::{Coordinators, Kind, Shard, Writer};
 
-/// Bytes read at a time.
+/// The size of one read.
 const READ_BYTES: Capacity = Capacity::new(1 << 20, 100);
-/// After a failure it is tried again, first after this long, then after twice as long each time.
+/// The initial backoff after a failure. It doubles with each retry.
 const RETRY_FIRST: Duration = Duration::from_secs(1);
 const RETRY_MOST: Duration = Duration::from_secs(60);
 /// While followers have not confirmed the log, how often to check that this node still leads the partition.
 const COMMIT_WAIT: Duration = Duration::from_millis(500);
 
-/// Why a partition can't be loaded.
+/// A failure to load a partition.
 #[derive(Debug, thiserror::Error)]
 enum LoadError {
     #[error(transparent)]
     Log(#[from] ReadError),
-    #[error("its file can't be read: {0}")]
+    #[error("failed to read a segment file: {0}")]
     File(#[from] io::Error),
     #[error(transparent)]
     Batch(#[from] BatchScanError),
@@ -35,7 +35,7 @@ enum LoadError {
     Records(#[from] RecordsError),
 }
 
-/// Starts to load a shard. A partition without records is loaded when this returns.
+/// Starts loading a shard. An empty partition is loaded by the time this returns.
 pub(super) fn start<K: Kind>(shard: &Arc<Shard<K>>, coordinators: &Arc<Coordinators<K>>) {
     let log = &shard.partition.log;
     if log.log_start_offset() == log.log_end_offset() && shard.partition.latest().is_ok() {
@@ -46,8 +46,8 @@ pub(super) fn start<K: Kind>(shard: &Arc<Shard<K>>, coordinators: &Arc<Coordinat
 }
 
 async fn load<K: Kind>(shard: Arc<Shard<K>>, coordinators: Weak<Coordinators<K>>) {
-    // Records that the last leader had not committed may still be cut off. What it had committed is known
-    // when the high watermark reaches the end that the log had when this node became the leader.
+    // Records that the previous leader had not committed may still be truncated. The committed prefix is known once the
+    // high watermark reaches the log end offset from when this node became leader.
     while let Some(strong) = coordinators.upgrade()
         && shard.partition.latest().is_err()
     {
@@ -66,8 +66,8 @@ async fn load<K: Kind>(shard: Arc<Shard<K>>, coordinators: Weak<Coordinators<K>>
     }
 }
 
-/// Reads the partition into its coordinator, again and again until that works. False if it is of no use any more:
-/// `is_wanted` says so, or this node does not lead the partition in the coordinator's epoch.
+/// Loads the partition into its coordinator, retrying until it succeeds. Returns false if the load became obsolete:
+/// `is_wanted` returns false, or this node no longer leads the partition in the coordinator's epoch.
 async fn read_patiently<K: Kind>(
     shard: &Arc<Shard<K>>,
     max_decompressed: usize,
@@ -77,33 +77,22 @@ async fn read_patiently<K: Kind>(
     while is_wanted() {
         let reader = shard.clone();
         let read = tokio::task::spawn_blocking(move || read(&reader, max_decompressed)).await;
-        // A partition that has moved away can't be read here, however often that is tried.
+        // Retrying cannot help if the partition has moved to another node.
         if shard.partition.led_epoch() != Some(shard.epoch) {
             return false;
         }
         match read {
             Ok(Ok(damaged)) => {
                 if damaged > 0 {
-                    tracing::warn!(
-                        partition = shard.partition.index,
-                        damaged,
-                        "records of {} can't be understood and were passed over",
-                        shard.partition.topic
-                    );
+                    tracing::warn!(topic = %shard.partition.topic, partition = shard.partition.index, damaged, "skipped corrupt records while loading coordinator state");
                 }
                 return true;
             }
             Ok(Err(error)) => {
-                tracing::error!(
-                    partition = shard.partition.index,
-                    "{} can't be loaded from {}, trying again in {} s: {error}",
-                    K::KEEPS,
-                    shard.partition.topic,
-                    retry.as_secs()
-                );
+                tracing::error!(topic = %shard.partition.topic, partition = shard.partition.index, state = K::KEEPS, retry_s = retry.as_secs(), %error, "failed to load coordinator state; retrying");
             }
             Err(error) => {
-                tracing::error!(partition = shard.partition.index, "loading {} ended: {error}", K::KEEPS);
+                tracing::error!(partition = shard.partition.index, state = K::KEEPS, %error, "coordinator load task failed");
             }
         }
         shard.restart_loading();
@@ -113,7 +102,7 @@ async fn read_patiently<K: Kind>(
     false
 }
 
-/// Gives every record to the coordinator. Returns how many could not be read.
+/// Replays every record into the coordinator. Returns the number of unreadable records.
 fn read<K: Kind>(shard: &Shard<K>, max_decompressed: usize) -> Result<usize, LoadError> {
     let log = &shard.partition.log;
     let end = log.written_offset();
@@ -150,7 +139,7 @@ fn read<K: Kind>(shard: &Shard<K>, max_decompressed: usize) -> Result<usize, Loa
             shard.load_records(writer, records);
         }
         if plan.next_offset <= offset {
-            // Nothing is left below the end: compaction took it.
+            // Compaction removed everything between here and the end.
             break;
         }
         offset = plan.next_offset;
@@ -158,7 +147,7 @@ fn read<K: Kind>(shard: &Shard<K>, max_decompressed: usize) -> Result<usize, Loa
     Ok(damaged)
 }
 
-/// The record, if it is one that the coordinator knows; `None` if it can't be read.
+/// Decodes a record. The outer `None` means that it is corrupt, and the inner one that its type is unknown.
 fn decode<K: Kind>(key: Option<&[u8]>, value: Option<&[u8]>) -> Option<Option<K::Record>> {
     K::decode(Bytes::copy_from_slice(key?), value.map(Bytes::copy_from_slice)).ok()
 }

@@ -1,12 +1,13 @@
-//! Coordinators: the shell around the pure state machines of `chronik_coordinator`.
+//! The runtime around the pure state machines of `chronik_coordinator`.
 //!
-//! What a coordinator knows lives in a topic of its own, an ordinary compacted one that is created when
-//! somebody first asks for a coordinator. Each of its partitions has a [`Shard`]: a state machine behind a
-//! lock, which writes its records into that partition with `acks=all` and goes on when they are acknowledged.
-//! A name (a group, a transactional id) belongs to the partition that Kafka would choose, so its records can
-//! be read by Kafka's own tools. One task serves the timers of all shards.
+//! - A coordinator's state lives in an ordinary compacted topic, created on the first coordinator lookup.
+//! - Each partition has a [`Shard`]: a state machine behind a lock, which writes its records to that partition with
+//!   `acks=all` and proceeds once they are acknowledged.
+//! - A key (a group id or transactional id) maps to the same partition as in Kafka, so Kafka's tools can read its
+//!   records.
+//! - One task runs the timers of all shards.
 //!
-//! What is special to one kind of coordinator is in its [`Kind`].
+//! The parts that differ between coordinator types are in [`Kind`].
 
 mod ask;
 mod kind;
@@ -36,11 +37,10 @@ use crate::util::random;
 use crate::util::sync::Share;
 use timers::Timers;
 
-/// How long after its start a node of a new cluster waits for the other voters, before it makes the topic without
-/// them.
+/// How long after startup a node of a new cluster waits for the other voters before creating the topic without them.
 const VOTERS_WAIT_MS: u64 = 30_000;
 
-/// All coordinators of one kind on this node.
+/// All coordinators of one type on this node.
 pub(crate) struct Coordinators<K: Kind> {
     pub(crate) kind: K,
     pub(crate) node: Arc<Node>,
@@ -48,16 +48,15 @@ pub(crate) struct Coordinators<K: Kind> {
     pub(crate) settings: Arc<NodeSettings>,
     pub(crate) metadata: Arc<Metadata>,
     pub(crate) replicas: Arc<Replicas>,
-    /// Starts tasks. Events also come from threads of the log and the metadata, which are outside of the
-    /// runtime.
+    /// Spawns tasks. Events also come from log and metadata threads, which are outside the runtime.
     pub(crate) runtime: tokio::runtime::Handle,
     shards: RwLock<Shards<K>>,
-    /// One request at a time creates the topic.
+    /// Serializes the creation of the topic.
     creating: tokio::sync::Mutex<()>,
     timers: Timers,
 }
 
-/// The shards of the topic, by partition; `None` where another node leads it.
+/// The shards by partition, or `None` for partitions that another node leads.
 struct Shards<K: Kind> {
     topic: TopicId,
     by_partition: Arc<[Option<Arc<Shard<K>>>]>,
@@ -70,7 +69,7 @@ impl<K: Kind> Default for Shards<K> {
 }
 
 impl<K: Kind> Coordinators<K> {
-    /// No coordinator yet. Must be called within a tokio runtime.
+    /// Creates an empty set of coordinators. Must be called within a tokio runtime.
     pub(crate) fn new(
         kind: K,
         node: Arc<Node>,
@@ -93,7 +92,7 @@ impl<K: Kind> Coordinators<K> {
         })
     }
 
-    /// Loads what the last run left, in the background, and serves timers from now on.
+    /// Starts loading the persisted state in the background, and starts the timers.
     pub(crate) fn start(self: &Arc<Self>) {
         let watcher: Arc<dyn TopicWatcher> = self.clone();
         self.replicas.add_watcher(Arc::downgrade(&watcher));
@@ -101,31 +100,31 @@ impl<K: Kind> Coordinators<K> {
         self.runtime.spawn(timers::run(Arc::downgrade(self)));
     }
 
-    /// Answers all waiting requests, so that connections can be closed. What is being written is answered
-    /// when it is.
+    /// Completes all waiting requests, so that connections can be closed. Requests with a write in flight complete when
+    /// it does.
     pub(crate) fn close(&self) {
         self.shards.shared().by_partition.iter().flatten().for_each(|shard| shard.close());
         self.timers.wake();
     }
 
-    /// Whether no other node can take over what this one coordinates.
+    /// Returns whether no other node can take over this node's coordinators.
     fn is_only_node(&self) -> bool {
         let is_standalone = self.settings.now().settings.mode() == chronik_config::Mode::Standalone;
         is_standalone && self.metadata.image().brokers().count() == 1
     }
 
-    /// Whether there is the topic, without which nothing has a coordinator.
+    /// Returns whether the internal topic exists. Without it there are no coordinators.
     pub(crate) fn has_topic(&self) -> bool {
         self.replicas.topics.by_name(K::TOPIC).is_some()
     }
 
-    /// The partition that a name belongs to, as Kafka chooses it; `None` while there is no topic.
+    /// Returns the partition for a key, as Kafka computes it, or `None` if the topic does not exist.
     pub(crate) fn partition_of(&self, name: &str) -> Option<i32> {
         let count = self.replicas.topics.by_name(K::TOPIC)?.partition_count();
         i32::try_from(partition_for(name, count)?).ok()
     }
 
-    /// Creates the topic if there is none.
+    /// Creates the topic if it does not exist.
     pub(crate) async fn create_topic(&self) -> Result<(), ErrorCode> {
         let _one_at_a_time = self.creating.lock().await;
         if self.has_topic() {
@@ -134,20 +133,21 @@ impl<K: Kind> Coordinators<K> {
         let image = self.metadata.image();
         let nodes = image.brokers().count();
         if nodes == 0 {
-            // This node has yet to hear of the cluster; the topic may be there.
+            // This node does not have the cluster's metadata yet, so the topic may exist.
             return Err(ErrorCode::CoordinatorNotAvailable);
         }
         let topic = K::topic(&self.settings, nodes);
         let voters = self.settings.fixed.peers.len();
         if nodes < topic.replicas.min(voters) && self.node.now_ms() < VOTERS_WAIT_MS {
-            // Clients are often there before the last node. They ask again, and the topic keeps its replicas.
+            // Clients often connect before the last node has joined. Letting them retry gives the topic its full
+            // replication factor.
             return Err(ErrorCode::CoordinatorNotAvailable);
         }
-        // With fewer nodes in the cluster it has fewer replicas, and is there.
+        // In a smaller cluster, create the topic with fewer replicas rather than fail.
         let replicas = topic.replicas.min(nodes).max(1);
         let count = usize::try_from(topic.partitions).unwrap_or(1);
         let assignments = automatic(&image, 0, count, replicas).map_err(|refusal| {
-            tracing::error!("{} can't be created: {}", K::TOPIC, refusal.message);
+            tracing::error!(topic = K::TOPIC, error = %refusal.message, "failed to create internal topic");
             ErrorCode::CoordinatorNotAvailable
         })?;
         let configs = topic.configs.into_iter().chain([("cleanup.policy", "compact".to_owned())]);
@@ -164,19 +164,19 @@ impl<K: Kind> Coordinators<K> {
             let made = Change::new(Operation::Create, ResourceKind::Topic, K::TOPIC, 0, what);
             self.audit.record(&self.audit.by_node(), [made]);
         }
-        // Another node may have been faster, which is as good.
+        // Another node may have created it first.
         if self.has_topic() {
             return Ok(());
         }
         for error in results.into_iter().filter_map(Result::err) {
-            tracing::error!("{} can't be created, so there is no coordinator: {error}", K::TOPIC);
+            tracing::error!(topic = K::TOPIC, %error, "failed to create internal topic; no coordinator is available");
         }
         Err(ErrorCode::CoordinatorNotAvailable)
     }
 
-    /// Follows the leadership of the topic's partitions. A coordinator starts where this node becomes the
-    /// leader and ends where it stops leading. In a new epoch it starts anew, because records that it had in
-    /// memory may have been cut off the log.
+    /// Reconciles the shards with partition leadership. A coordinator starts when this node becomes leader and stops
+    /// when it resigns. It reloads in each new epoch, because records behind its in-memory state may have been
+    /// truncated.
     fn refresh(self: &Arc<Self>) {
         let topic = self.replicas.topics.by_name(K::TOPIC);
         let mut begun = Vec::new();
@@ -217,28 +217,28 @@ impl<K: Kind> Coordinators<K> {
         self.timers.wake();
     }
 
-    /// The coordinators of this node.
+    /// Returns this node's coordinators.
     pub(crate) fn shards(&self) -> Vec<Arc<Shard<K>>> {
         self.shards.shared().by_partition.iter().flatten().cloned().collect()
     }
 
-    /// The coordinator of one partition of the topic, if it is here.
+    /// Returns the coordinator of one partition, if it is on this node.
     pub(crate) fn shard_at(&self, partition: i32) -> Option<Arc<Shard<K>>> {
         self.shards.shared().by_partition.get(usize::try_from(partition).ok()?)?.clone()
     }
 
-    /// Whether another node may coordinate this name by now, and this one has not heard of it.
+    /// Returns whether this node has reason to suspect that another node now coordinates this key.
     pub(crate) fn may_be_elsewhere(&self, name: &str) -> bool {
         self.is_cut_off()
             && self.shard_of(name).is_ok_and(|shard| shard.partition.is_stalled(self.node.now_ms()))
     }
 
-    /// Whether this node has lost contact with the metadata quorum.
+    /// Returns whether this node has lost contact with the metadata quorum.
     pub(crate) fn is_cut_off(&self) -> bool {
         self.metadata.quorum().is_cut_off(self.node.now_ms())
     }
 
-    /// Whether this node coordinates these names by the latest metadata.
+    /// Returns whether this node coordinates these keys according to the latest metadata.
     pub(crate) async fn still_coordinates(&self, names: &[Str]) -> bool {
         if !self.metadata.is_up_to_date(|| self.node.now_ms()).await {
             return false;
@@ -250,12 +250,12 @@ impl<K: Kind> Coordinators<K> {
         })
     }
 
-    /// Whether another node could coordinate this name without this one knowing.
+    /// Returns whether another node could take over this key without this node noticing.
     pub(crate) fn could_be_elsewhere(&self, name: &str) -> bool {
         !self.is_only_node() && self.shard_of(name).is_ok()
     }
 
-    /// The shard of a name, if this node coordinates it.
+    /// Returns the shard for a key, if this node coordinates it.
     fn shard_of(&self, name: &str) -> Result<Arc<Shard<K>>, ErrorCode> {
         let known = self.shards.shared();
         let index =
@@ -263,7 +263,7 @@ impl<K: Kind> Coordinators<K> {
         known.by_partition.get(index).and_then(Clone::clone).ok_or(ErrorCode::NotCoordinator)
     }
 
-    /// The shard of a name. Creates the topic, if need be.
+    /// Returns the shard for a key, creating the topic if necessary.
     async fn shard(&self, name: &str) -> Result<Arc<Shard<K>>, ErrorCode> {
         self.create_topic().await?;
         self.shard_of(name)
@@ -280,11 +280,11 @@ impl<K: Kind> TopicWatcher for Coordinators<K> {
     }
 }
 
-/// Kafka's choice: the absolute value of Java's hash code of the name, modulo the number of partitions.
+/// Kafka's partitioner: the absolute value of the key's Java hash code, modulo the partition count.
 fn partition_for(name: &str, partitions: usize) -> Option<usize> {
     let hash =
         name.encode_utf16().fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
-    // Java has no absolute value of the smallest number; Kafka takes 0 for it.
+    // `i32::MIN` has no absolute value, so Kafka uses 0.
     let absolute = hash.checked_abs().unwrap_or(0);
     usize::try_from(absolute).ok()?.checked_rem(partitions)
 }

@@ -1,5 +1,4 @@
-//! One coordinator and what it needs of the world: its partition to write to, and those who wait for its
-//! answers.
+//! One coordinator with its I/O: the partition that it writes to, and the requests that await its responses.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -17,25 +16,25 @@ use crate::replicas::{Acks, Partition, ProduceWait, Settled};
 use crate::util::rate_limit::RateLimit;
 use crate::util::sync::Hold;
 
-/// How long a request waits for its coordinator to be loaded. After that it is answered
-/// `COORDINATOR_LOAD_IN_PROGRESS`, and the client asks again.
+/// How long a request waits for its coordinator to load. It then gets `COORDINATOR_LOAD_IN_PROGRESS`, and the client
+/// retries.
 const LOAD_WAIT: Duration = Duration::from_secs(3);
-/// A write is given up after so long, as `offsets.commit.timeout.ms` has it in Kafka.
+/// The write timeout, like `offsets.commit.timeout.ms` in Kafka.
 const WRITE_TIMEOUT_MS: i32 = 5_000;
-/// Records of one write are divided into batches of about this size.
+/// The records of one write are split into batches of about this size.
 const BATCH_BYTES: Capacity = Capacity::new(512 << 10, 200);
-/// The largest record: 16 MiB. Members of a group bring as much metadata as they like, and with a batch that is
-/// too large for one frame a follower could be sent nothing any more. In Kafka, `max.message.bytes` is the limit.
+/// The maximum record size: 16 MiB. Group members supply arbitrary metadata, and a batch that exceeds one frame would
+/// block replication. Kafka uses `max.message.bytes` as the limit.
 const RECORD_BYTES_MAX: usize = 16 << 20;
-/// What a record takes in its batch beside key and value, at most.
+/// The maximum size of a record in its batch, excluding key and value.
 const RECORD_OVERHEAD: usize = 64;
-/// There is no deadline.
+/// No deadline.
 pub(super) const NEVER: u64 = u64::MAX;
 
 /// The coordinator of one partition of its topic.
 pub(crate) struct Shard<K: Kind> {
     pub(crate) partition: Arc<Partition>,
-    /// The epoch in which this node leads the partition. In any other the coordinator must not write.
+    /// The leader epoch of the partition. The coordinator must not write in any other epoch.
     pub(crate) epoch: i32,
     state: Mutex<State<K>>,
     /// When the next tick is due, on the monotonic clock.
@@ -48,14 +47,14 @@ struct State<K: Kind> {
     machine: K::Machine,
     waiting: HashMap<RequestId, oneshot::Sender<K::Response>>,
     next_request: u64,
-    /// Requests that wait until the coordinator is loaded, in their order.
+    /// Requests that wait for the coordinator to load, in arrival order.
     early: VecDeque<(RequestId, K::Request)>,
-    /// The coordinator is to resign as soon as no write is under way.
+    /// Whether the coordinator must resign once no write is in flight.
     closing: bool,
 }
 
 impl<K: Kind> State<K> {
-    /// A name for the next request, and where its answer will come.
+    /// Allocates the next request id and the channel for its response.
     fn expect_answer(&mut self) -> (RequestId, oneshot::Receiver<K::Response>) {
         let (answer, answered) = oneshot::channel();
         let id = RequestId(self.next_request);
@@ -65,20 +64,20 @@ impl<K: Kind> State<K> {
     }
 }
 
-/// Why records can't be written.
+/// A reason why records cannot be written.
 #[derive(Debug, thiserror::Error)]
 enum UnfitRecords {
-    #[error("a record of {size} bytes is over the limit of {RECORD_BYTES_MAX}")]
+    #[error("a record of {size} bytes exceeds the limit of {RECORD_BYTES_MAX}")]
     TooLarge { size: usize },
     #[error(transparent)]
     Batch(#[from] BuildError),
 }
 
-/// How a write begins.
+/// The result of starting a write.
 enum Begun {
-    /// It has ended already.
+    /// The write has already completed.
     Ended(Result<(), ErrorCode>),
-    /// It ends later, and is reported then.
+    /// The write is in flight, and its completion is reported later.
     UnderWay,
 }
 
@@ -100,7 +99,7 @@ impl<K: Kind> Shard<K> {
         })
     }
 
-    /// Asks the coordinator as it is, even if it is still loading. The answer comes when it has one.
+    /// Submits a request immediately, even if the coordinator is still loading.
     pub(super) fn submit(
         self: &Arc<Self>,
         coordinators: &Arc<Coordinators<K>>,
@@ -112,7 +111,7 @@ impl<K: Kind> Shard<K> {
         answered
     }
 
-    /// Asks the coordinator once it is loaded. The order of calls is the order in which it acts.
+    /// Submits a request once the coordinator has loaded. Requests are processed in call order.
     pub(super) fn submit_in_turn(
         self: &Arc<Self>,
         coordinators: &Arc<Coordinators<K>>,
@@ -136,7 +135,8 @@ impl<K: Kind> Shard<K> {
         answered
     }
 
-    /// If the request still waits for the coordinator to be loaded, that answers it as it is.
+    /// Ends a request's wait for loading, if it is still waiting, and lets the coordinator respond in its current
+    /// state.
     fn end_wait(self: &Arc<Self>, coordinators: &Arc<Coordinators<K>>, id: RequestId) {
         let mut state = self.state.hold();
         let place = state.early.iter().position(|(early, _)| *early == id);
@@ -145,25 +145,24 @@ impl<K: Kind> Shard<K> {
         }
     }
 
-    /// Something happened. Don't call it from [`Kind::carry_out`].
+    /// Delivers an event. Must not be called from [`Kind::carry_out`].
     pub(crate) fn tell(self: &Arc<Self>, coordinators: &Arc<Coordinators<K>>, event: K::Event) {
         self.event(coordinators, &mut self.state.hold(), event);
     }
 
-    /// Does what is due at `now_ms`, if anything is.
+    /// Runs the timers that are due at `now_ms`.
     pub(super) fn tick(self: &Arc<Self>, coordinators: &Arc<Coordinators<K>>, now_ms: u64) {
         if self.deadline() <= now_ms {
             self.tell(coordinators, K::tick());
         }
     }
 
-    /// When the next tick is due, on the monotonic clock; [`NEVER`] if nothing is to come.
+    /// Returns when the next tick is due on the monotonic clock, or [`NEVER`].
     pub(super) fn deadline(&self) -> u64 {
         self.deadline.load(Ordering::SeqCst)
     }
 
-    /// Answers all waiting requests, and serves no more. Commits that are being written are answered when
-    /// they are.
+    /// Completes all waiting requests and stops serving. Commits with a write in flight complete when it does.
     pub(super) fn close(&self) {
         let mut state = self.state.hold();
         state.closing = true;
@@ -173,7 +172,7 @@ impl<K: Kind> Shard<K> {
         self.resign_if_idle(&mut state);
     }
 
-    /// Looks at the coordinator; nothing else happens meanwhile.
+    /// Runs `look` on the state machine under its lock.
     pub(crate) fn inspect<T>(&self, look: impl FnOnce(&K::Machine) -> T) -> T {
         look(&self.state.hold().machine)
     }
@@ -193,7 +192,7 @@ impl<K: Kind> Shard<K> {
         K::load_end(&mut self.state.hold().machine, producer_id, is_committed);
     }
 
-    /// Forgets what was loaded, to begin anew.
+    /// Discards the loaded state, to load again.
     pub(super) fn restart_loading(&self) {
         let mut state = self.state.hold();
         let answers = K::resign(&mut state.machine);
@@ -203,7 +202,7 @@ impl<K: Kind> Shard<K> {
         }
     }
 
-    /// Everything is loaded: requests are served from now on.
+    /// Finishes loading and starts serving requests.
     pub(super) fn finish_loading(self: &Arc<Self>, coordinators: &Arc<Coordinators<K>>) {
         let mut state = self.state.hold();
         let actions = K::loaded(&mut state.machine, now(coordinators));
@@ -217,7 +216,7 @@ impl<K: Kind> Shard<K> {
         }
     }
 
-    // Acting.
+    // Executing actions.
 
     fn event(self: &Arc<Self>, coordinators: &Arc<Coordinators<K>>, state: &mut State<K>, event: K::Event) {
         let actions = K::handle(&mut state.machine, now(coordinators), event);
@@ -277,8 +276,7 @@ impl<K: Kind> Shard<K> {
 
     // Writing.
 
-    /// Appends records. Called with the state locked, so that the log has the writes in the order of their
-    /// tokens.
+    /// Appends records. Called with the state locked, so that writes reach the log in token order.
     fn write(
         self: &Arc<Self>,
         coordinators: &Arc<Coordinators<K>>,
@@ -327,13 +325,7 @@ impl<K: Kind> Shard<K> {
 
     fn complain(&self, coordinators: &Coordinators<K>, error: &dyn std::error::Error) {
         if let Some(suppressed) = self.log_line.allow(coordinators.node.now_ms()) {
-            tracing::warn!(
-                suppressed,
-                partition = self.partition.index,
-                "{} were not written to {}: {error}",
-                K::KEEPS,
-                self.partition.topic
-            );
+            tracing::warn!(suppressed, topic = %self.partition.topic, partition = self.partition.index, state = K::KEEPS, %error, "failed to write coordinator records");
         }
     }
 }
@@ -344,12 +336,12 @@ fn now<K: Kind>(coordinators: &Coordinators<K>) -> Now {
 
 fn answer<K: Kind>(state: &mut State<K>, request: RequestId, response: K::Response) {
     if let Some(waiting) = state.waiting.remove(&request) {
-        // Who asked may be gone.
+        // The requester may have disconnected.
         let _ = waiting.send(response);
     }
 }
 
-/// Delivers the answers of a coordinator that has resigned.
+/// Delivers the responses of a coordinator that has resigned.
 fn deliver<K: Kind>(state: &mut State<K>, actions: Vec<K::Action>) {
     for action in actions {
         if let Todo::Reply(request, response) = K::todo(action) {
@@ -358,7 +350,7 @@ fn deliver<K: Kind>(state: &mut State<K>, actions: Vec<K::Action>) {
     }
 }
 
-/// How the appends of one write ended, all in all.
+/// Returns the combined result of one write's appends.
 fn outcome(wait: &ProduceWait, count: usize) -> Result<(), ErrorCode> {
     match (0..count).map(|slot| wait.error(slot)).find(|error| !error.is_ok()) {
         Some(error) => Err(error),
@@ -366,7 +358,7 @@ fn outcome(wait: &ProduceWait, count: usize) -> Result<(), ErrorCode> {
     }
 }
 
-/// The records as batches, each with the number of its records.
+/// Encodes the records as batches, each with its record count.
 fn batches<K: Kind>(
     records: &[K::Record],
     transaction: Option<InTransaction>,

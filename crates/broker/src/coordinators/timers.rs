@@ -1,4 +1,4 @@
-//! The timers of all coordinators: one task that sleeps until the earliest.
+//! The timers of all coordinators: one task that sleeps until the earliest deadline.
 
 use std::sync::Weak;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,9 +9,9 @@ use tokio::sync::Notify;
 use super::shard::NEVER;
 use super::{Coordinators, Kind};
 
-/// Tells the task that something is due earlier than it knows.
+/// Wakes the timer task when a deadline is earlier than the one it sleeps for.
 pub(super) struct Timers {
-    /// When the task will look again, on the monotonic clock.
+    /// When the task will next wake, on the monotonic clock.
     armed: AtomicU64,
     changed: Notify,
 }
@@ -23,7 +23,7 @@ impl Default for Timers {
 }
 
 impl Timers {
-    /// Something is due at `deadline`.
+    /// Ensures that the task wakes by `deadline`.
     pub(super) fn wake_before(&self, deadline: u64) {
         if deadline < self.armed.load(Ordering::SeqCst) {
             self.wake();
@@ -35,13 +35,13 @@ impl Timers {
     }
 }
 
-/// Gives every coordinator its ticks; runs for as long as the broker does.
+/// Ticks every coordinator. Runs for the lifetime of the broker.
 pub(super) async fn run<K: Kind>(coordinators: Weak<Coordinators<K>>) {
     loop {
         let Some(strong) = coordinators.upgrade() else { return };
         let shards = strong.shards();
         let now = strong.node.now_ms();
-        // From here on, every new deadline wakes this task, because it seems to sleep for ever.
+        // From here on, every new deadline wakes this task, because it appears to sleep forever.
         strong.timers.armed.store(NEVER, Ordering::SeqCst);
         shards.iter().for_each(|shard| shard.tick(&strong, now));
         let earliest = shards.iter().map(|shard| shard.deadline()).min().unwrap_or(NEVER);

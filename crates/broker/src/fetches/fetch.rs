@@ -1,4 +1,4 @@
-//! One fetch: reads its partitions in turn until the answer is full.
+//! One fetch: reads its partitions in order until the response is full.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -24,33 +24,33 @@ use crate::old_errors::code_in;
 use crate::replicas::{FetchWait, Partition};
 use crate::util::sync::Hold;
 
-/// How much one fetch gives.
+/// The limits of one fetch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
-    /// Bytes worth an answer before the wait ends; with 0 there is no wait.
+    /// The bytes needed to respond before the wait expires. With 0 there is no wait.
     pub(crate) min_bytes: usize,
-    /// Bytes of records in the answer; the first batch may exceed it.
+    /// The maximum record bytes in the response. The first batch may exceed it.
     pub(crate) max_bytes: usize,
-    /// Nothing at or above the last stable offset.
+    /// Whether to read only below the last stable offset.
     pub(crate) read_committed: bool,
 }
 
-/// From this version on a follower may be read (KIP-392).
+/// The first version that supports fetching from followers (KIP-392).
 const FOLLOWERS_FROM: i16 = 11;
-/// From this version on the answer says who leads instead (KIP-951).
+/// The first version whose response names the current leader (KIP-951).
 const LEADERS_FROM: i16 = 16;
 
-/// Who fetches.
+/// The client of a fetch.
 pub(crate) struct Consumer {
-    /// The version of its requests.
+    /// The request version.
     pub(crate) version: i16,
-    /// The rack that it is in (`client.rack`); may be empty.
+    /// The client's rack (`client.rack`), possibly empty.
     pub(crate) rack: Str,
-    /// Who it is, and what it may read.
+    /// The principal and its permissions.
     pub(crate) asker: OwnedRequestContext,
 }
 
-/// A fetch under way.
+/// A fetch in progress.
 pub(crate) struct Fetch {
     shared: Arc<Fetches>,
     consumer: Consumer,
@@ -58,32 +58,32 @@ pub(crate) struct Fetch {
     session_id: i32,
     incremental: bool,
     limits: Limits,
-    /// Partitions that lack the offset that is asked for, each with its leader epoch, and whether this node
-    /// still leads it, once that was asked.
+    /// Partitions that lack the requested offset, with their leader epoch. The value is whether this node still leads
+    /// the partition, once that has been checked.
     beyond: Mutex<BTreeMap<(PartitionKey, i32), Option<bool>>>,
 }
 
-/// What a read of one partition found.
+/// The result of reading one partition.
 struct Found {
     data: PartitionData,
-    /// Bytes of records in it.
+    /// The size of the records.
     bytes: usize,
-    /// The consumer may have more records than fit into this answer. Waiting would add nothing.
+    /// Whether more records are available than fit in this response, so that waiting is pointless.
     more: bool,
-    /// Nobody knows yet what the answer is: see [`Fetch::make_sure`].
+    /// Whether the result depends on a pending leadership check: see [`Fetch::make_sure`].
     is_open: bool,
-    /// The consumer has read all that is committed here.
+    /// Whether the consumer has read everything that is committed here.
     is_drained: bool,
 }
 
 impl From<PartitionData> for Found {
-    /// An answer without records.
+    /// Creates a result without records.
     fn from(data: PartitionData) -> Self {
         Self { data, bytes: 0, more: false, is_open: false, is_drained: false }
     }
 }
 
-/// One partition's part of the answer.
+/// One partition's part of the response.
 struct Part {
     reference: PartitionRef,
     data: PartitionData,
@@ -93,7 +93,7 @@ struct Part {
 }
 
 impl Fetch {
-    /// A fetch of everything in `session`. An incremental one leaves out what did not change.
+    /// Creates a fetch of every partition in `session`. An incremental fetch omits unchanged partitions.
     pub(crate) fn new(
         shared: &Arc<Fetches>,
         consumer: Consumer,
@@ -106,7 +106,7 @@ impl Fetch {
         Self { shared: shared.clone(), consumer, session, session_id, incremental, limits, beyond }
     }
 
-    /// Asks every partition to tell `wait` of news.
+    /// Registers `wait` with every partition.
     pub(crate) fn watch(&self, wait: &Arc<FetchWait>) {
         for known in self.session.hold().partitions() {
             if let Ok(partition) = self.find(&known.partition) {
@@ -115,8 +115,7 @@ impl Fetch {
         }
     }
 
-    /// Asks for a flush, here and on the other replicas, if the consumer waits for records that only lack
-    /// one.
+    /// Requests an fsync, here and on the other replicas, if the consumer waits for records that lack only that.
     pub(crate) fn ask_for_flush(&self) {
         let mut unflushed = false;
         for known in self.session.hold().partitions() {
@@ -137,11 +136,10 @@ impl Fetch {
         }
     }
 
-    /// Finds out what is still open. False if nothing is.
+    /// Runs the pending leadership checks. Returns false if there are none.
     ///
-    /// A consumer that hears that an offset is out of range begins anew, and reads everything twice. A leader
-    /// that was replaced without knowing has no offset that its successor gave. So it makes sure first that
-    /// it is none.
+    /// A consumer that gets `OFFSET_OUT_OF_RANGE` resets and reads everything twice. A leader that was replaced without
+    /// knowing lacks the offsets that its successor assigned, so it first confirms its leadership.
     pub(crate) async fn make_sure(&self) -> bool {
         let is_open =
             |(about, answer): (&(PartitionKey, i32), &Option<bool>)| answer.is_none().then_some(*about);
@@ -154,8 +152,8 @@ impl Fetch {
         true
     }
 
-    /// The answer, if there is enough data for one. With `finally` there always is, unless something is open
-    /// ([`Fetch::make_sure`]).
+    /// Returns the response if enough data is available. With `finally`, always returns one unless a leadership check
+    /// is pending ([`Fetch::make_sure`]).
     pub(crate) fn attempt(&self, finally: bool) -> Option<FetchResponse> {
         let mut session = self.session.hold();
         let mut parts = Vec::new();
@@ -191,7 +189,7 @@ impl Fetch {
         session.answered(parts.iter().map(|part| (part.reference.clone(), told(&part.data), part.bytes > 0)));
         drop(session);
         if bytes == 0 && !failed {
-            // Who asks again and again instead of waiting finds the next time what only lacks a flush now.
+            // A consumer that polls instead of waiting will then find these records on its next fetch.
             self.ask_for_flush();
         }
         self.shared.replicas.counters.fetched_bytes.inc_by(bytes as u64);
@@ -211,8 +209,8 @@ impl Fetch {
         }
     }
 
-    /// This node is cut off from the quorum. A consumer that has read everything would wait here while a new
-    /// leader receives the records, so it is told to refresh its metadata.
+    /// Makes a caught-up consumer refresh its metadata while this node is isolated from the quorum. Otherwise it would
+    /// wait here while a new leader receives the records.
     #[cold]
     fn disclaim_leadership(&self, parts: &mut [Part]) {
         let now_ms = self.shared.node.now_ms();
@@ -249,8 +247,8 @@ impl Fetch {
         FetchResponse { session_id: self.session_id, responses, node_endpoints, ..FetchResponse::default() }
     }
 
-    /// Names the leader of each partition that this node does not lead in the consumer's epoch. Gives the
-    /// addresses of these leaders.
+    /// Adds the current leader for each partition that this node does not lead in the consumer's epoch. Returns the
+    /// leaders' addresses.
     fn name_leaders(&self, parts: &mut [Part]) -> Vec<NodeEndpoint> {
         let misled = |part: &&mut Part| {
             let code = part.data.error_code;
@@ -311,8 +309,7 @@ impl Fetch {
         found.cloned()
     }
 
-    /// The most advanced in-sync follower in the consumer's rack, if it has the offset that is asked for
-    /// (KIP-392).
+    /// Returns the most advanced in-sync follower in the consumer's rack, if it has the requested offset (KIP-392).
     fn preferred_replica(&self, partition: &Partition, fetch_offset: i64) -> Option<NodeId> {
         let (node, config) = (&self.shared.node, &self.shared.settings.fixed);
         let rack = &*self.consumer.rack;
@@ -365,8 +362,7 @@ impl Fetch {
         }
         let beyond = wanted.fetch_offset > partition.log.log_end_offset();
         if beyond && !partition.is_leader() {
-            // The leader may have the offset. Either this replica gets it soon, or the consumer goes to the
-            // leader.
+            // The leader may have the offset. Either this replica gets it soon, or the consumer switches to the leader.
             return failed(index, ErrorCode::OffsetNotAvailable).into();
         }
         if beyond {
@@ -386,7 +382,7 @@ impl Fetch {
             && !partition.is_leader()
             && self.shared.replicas.is_left_behind(&partition)
         {
-            // With a full disk, for example, that may last. The consumer goes back to the leader.
+            // This may persist, for example with a full disk. The consumer switches back to the leader.
             return failed(index, ErrorCode::OffsetNotAvailable).into();
         }
         if wanted.fetch_offset >= bound || (room == 0 && !first) {
@@ -403,13 +399,13 @@ impl Fetch {
             Ok((plan, aborted)) => {
                 let bytes: usize = plan.chunks.iter().map(Chunk::len).sum();
                 let more = match bytes {
-                    // What is too large for the room that others left is the first in the next answer.
+                    // A batch that exceeds the remaining space goes first in the next response.
                     0 => !first && has_batch(&partition, wanted.fetch_offset, bound),
                     _ => plan.next_offset < bound,
                 };
                 data.records = Some(plan.chunks);
                 if bytes == 0 && more && most > 0 {
-                    // As in Kafka, where the next batch does not fit.
+                    // Kafka does the same when the next batch does not fit.
                     data.aborted_transactions = None;
                 } else if !aborted.is_empty() {
                     data.aborted_transactions = Some(aborted.into_iter().map(named).collect());
@@ -420,7 +416,7 @@ impl Fetch {
                 if let ReadError::Log(error) = &error
                     && let Some(suppressed) = self.shared.failures.allow(self.shared.node.now_ms())
                 {
-                    tracing::warn!(suppressed, topic = %partition.topic, partition = index, "a fetch failed: {error}");
+                    tracing::warn!(suppressed, topic = %partition.topic, partition = index, %error, "fetch failed");
                 }
                 failed(index, error.error_code()).into()
             }
@@ -428,7 +424,7 @@ impl Fetch {
     }
 }
 
-/// Whether there is a batch from `offset` on that ends below `bound`, of whatever size.
+/// Returns whether a batch of any size at or after `offset` ends below `bound`.
 fn has_batch(partition: &Partition, offset: i64, bound: i64) -> bool {
     partition.log.read(offset, 0, bound, true).is_ok_and(|plan| !plan.chunks.is_empty())
 }
@@ -441,7 +437,7 @@ fn topic_of<'a>(image: &'a Image, reference: &PartitionRef) -> Option<&'a Topic>
     topic.map(|topic| &**topic)
 }
 
-/// In-sync followers in `rack` that clients of `listener` can be sent to.
+/// Returns the in-sync followers in `rack` that are available to clients of `listener`.
 fn near(image: &Image, partition: &Partition, rack: &str, listener: Option<&Listener>) -> Vec<NodeId> {
     let state = image.topic_by_id(&partition.key().topic_id);
     let Some(state) = state.and_then(|topic| topic.partitions.get(partition.index)) else {
@@ -452,7 +448,7 @@ fn near(image: &Image, partition: &Partition, rack: &str, listener: Option<&List
     followers.filter(|id| is_shown(image, *id, listener) && here(id)).collect()
 }
 
-/// The one of `near` that has flushed most, if it is connected and has flushed at least up to `fetch_offset`.
+/// Returns the follower in `near` with the highest durable offset, if it is connected and has reached `fetch_offset`.
 fn furthest(lag: &[FollowerLag], near: &[NodeId], fetch_offset: i64) -> Option<NodeId> {
     let is_up = |one: &FollowerLag| matches!(one.state, MemberState::CatchingUp | MemberState::CaughtUp);
     let able =
@@ -460,12 +456,12 @@ fn furthest(lag: &[FollowerLag], near: &[NodeId], fetch_offset: i64) -> Option<N
     able.max_by_key(|one| (one.flushed_end, std::cmp::Reverse(one.behind_ms))).map(|one| one.node)
 }
 
-/// Where the consumer's log parts from ours, if its last record, of `last_fetched_epoch`, is not in our log.
+/// Returns the divergence point, if the consumer's last record (of `last_fetched_epoch`) is not in this log.
 fn diverging(partition: &Partition, wanted: &Wanted) -> Option<EpochEndOffset> {
     let last_epoch = wanted.last_fetched_epoch;
     let (epoch, end_offset) = if last_epoch == partition.leader_epoch() {
-        // A follower's log learns of an epoch with its first record. Some clients name the leader's epoch,
-        // whatever that of their last record was.
+        // A follower's log records an epoch only with its first record. Some clients send the leader's epoch regardless
+        // of their last record's.
         (last_epoch, partition.log.log_end_offset())
     } else {
         partition.log.end_offset_for_epoch(last_epoch)?
@@ -477,12 +473,12 @@ fn told(data: &PartitionData) -> Told {
     Told { high_watermark: data.high_watermark, log_start_offset: data.log_start_offset }
 }
 
-/// An aborted transaction in an answer: the consumer leaves its records out.
+/// Converts an aborted transaction, whose records the consumer skips, for the response.
 fn named(aborted: chronik_log::AbortedTransaction) -> AbortedTransaction {
     AbortedTransaction { producer_id: aborted.producer_id, first_offset: aborted.first_offset }
 }
 
-/// The answer of a read that failed. As in Kafka it has no offsets, and where the partition is known, no list of
+/// Builds the result of a failed read. As in Kafka, it has no offsets and, if the partition is known, a null list of
 /// aborted transactions.
 fn failed(index: i32, error: ErrorCode) -> PartitionData {
     let is_known = !matches!(

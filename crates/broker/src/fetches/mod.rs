@@ -1,4 +1,4 @@
-//! Fetches of consumers: their sessions, and the reading of partitions for them.
+//! Consumer fetches: fetch sessions and partition reads.
 
 mod fetch;
 mod session;
@@ -18,14 +18,14 @@ pub(crate) use fetch::{Consumer, Fetch, Limits};
 use session::SessionCache;
 pub(crate) use session::{FINAL_EPOCH, INITIAL_EPOCH, PartitionRef, Session, TopicRef, Wanted};
 
-/// What all fetches share.
+/// The state shared by all fetches.
 pub(crate) struct Fetches {
     pub(crate) node: Arc<Node>,
     pub(crate) settings: Arc<NodeSettings>,
     pub(crate) sessions: SessionCache,
     cluster: Arc<Cluster>,
     replicas: Arc<Replicas>,
-    /// Limits the log lines of fetches that fail: a consumer asks again at once.
+    /// Rate-limits log lines about failed fetches, since consumers retry immediately.
     failures: RateLimit,
 }
 

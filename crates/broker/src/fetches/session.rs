@@ -1,4 +1,4 @@
-//! Incremental fetch sessions (KIP-227): what a consumer asked for before, so that it need not ask again.
+//! Incremental fetch sessions (KIP-227): cache a consumer's partitions, so that it need not resend them.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -8,18 +8,18 @@ use chronik_protocol::Str;
 
 use crate::util::sync::Hold;
 
-/// The epoch of a request that wants no session, or ends the one it names.
+/// The epoch of a request that uses no session, or closes the one it names.
 pub(crate) const FINAL_EPOCH: i32 = -1;
-/// The epoch of a request that opens a session.
+/// The epoch of a request that creates a session.
 pub(crate) const INITIAL_EPOCH: i32 = 0;
-/// A session that was not used for so long may give its slot to a new one.
+/// A session that is idle for this long may be evicted for a new one.
 const EVICTION_MS: u64 = 120_000;
-/// The memory of all sessions together, in bytes. A session keeps partitions that don't exist as well.
+/// The memory limit for all sessions, in bytes. Sessions also hold partitions that do not exist.
 const CACHE_BYTES: usize = 128 << 20;
 /// The memory of one partition in a session, in bytes, without its topic's name.
 const PARTITION_BYTES: usize = 256;
 
-/// A topic as the request named it: by name up to version 12, by id from version 13 on.
+/// A topic as the request identified it: by name up to version 12, by id from version 13.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum TopicRef {
     Name(Str),
@@ -33,7 +33,7 @@ pub(crate) struct PartitionRef {
     pub(crate) partition: i32,
 }
 
-/// What a fetch wants of one partition.
+/// The fetch parameters of one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Wanted {
     pub(crate) fetch_offset: i64,
@@ -47,38 +47,38 @@ pub(crate) struct Wanted {
 pub(crate) struct SessionPartition {
     pub(crate) partition: PartitionRef,
     pub(crate) wanted: Wanted,
-    /// What the client was last told; it is told again only what changed.
+    /// The state last sent to the client. Only changes are sent again.
     pub(crate) told: Option<Told>,
 }
 
-/// The part of an answer that is repeated only when it changes.
+/// The fields of a partition's response that are resent only when they change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Told {
     pub(crate) high_watermark: i64,
     pub(crate) log_start_offset: i64,
 }
 
-/// The partitions of one session, in the order in which they are served.
+/// The partitions of one session, in serving order.
 #[derive(Debug, Default)]
 pub(crate) struct Session {
     partitions: Vec<SessionPartition>,
     positions: HashMap<PartitionRef, usize>,
-    /// Whether it is to outlive the request that it comes from.
+    /// Whether the session outlives the request that created it.
     is_lasting: bool,
 }
 
 impl Session {
-    /// A session for more than one request.
+    /// Creates a session that spans requests.
     pub(crate) fn lasting() -> Self {
         Self { is_lasting: true, ..Self::default() }
     }
 
-    /// Every partition, in serving order.
+    /// Returns all partitions in serving order.
     pub(crate) fn partitions(&self) -> &[SessionPartition] {
         &self.partitions
     }
 
-    /// Adds partitions, or changes what is wanted of them.
+    /// Adds partitions or updates their fetch parameters.
     pub(crate) fn update(&mut self, wanted: impl IntoIterator<Item = (PartitionRef, Wanted)>) {
         for (partition, wanted) in wanted {
             match self.positions.get(&partition).and_then(|&at| self.partitions.get_mut(at)) {
@@ -92,8 +92,8 @@ impl Session {
         }
     }
 
-    /// The same partition, without the memory of the request that named it. Partitions of a topic that come one
-    /// after another share its name.
+    /// Copies a partition reference so that it does not retain the request's buffer. Consecutive partitions of a topic
+    /// share its name.
     fn detached(&self, partition: &PartitionRef) -> PartitionRef {
         let topic = match (&partition.topic, self.partitions.last()) {
             (topic, Some(last)) if last.partition.topic == *topic => last.partition.topic.clone(),
@@ -103,7 +103,7 @@ impl Session {
         PartitionRef { topic, partition: partition.partition }
     }
 
-    /// Takes partitions out.
+    /// Removes partitions.
     pub(crate) fn forget(&mut self, forgotten: impl IntoIterator<Item = PartitionRef>) {
         let mut any = false;
         for partition in forgotten {
@@ -117,7 +117,7 @@ impl Session {
         }
     }
 
-    /// An estimate of its memory, in bytes.
+    /// Estimates the session's memory in bytes.
     fn bytes(&self) -> usize {
         let name = |known: &SessionPartition| match &known.partition.topic {
             TopicRef::Name(name) => name.as_bytes().len(),
@@ -126,8 +126,8 @@ impl Session {
         self.partitions.iter().map(|known| PARTITION_BYTES + name(known)).sum()
     }
 
-    /// Remembers what the client was told. Partitions that got data move to the end, so that a busy partition
-    /// doesn't starve its neighbours.
+    /// Records the state sent to the client. Partitions that returned data move to the end, so that a busy partition
+    /// does not starve the others.
     pub(crate) fn answered(&mut self, told: impl IntoIterator<Item = (PartitionRef, Told, bool)>) {
         let mut served = Vec::new();
         for (partition, now, with_data) in told {
@@ -190,7 +190,7 @@ impl OpenSessions {
         self.sessions.remove(&id).inspect(|slot| self.bytes -= slot.bytes)
     }
 
-    /// Evicts unused sessions until one more of `bytes` fits; false if it can't.
+    /// Evicts idle sessions until one more of `bytes` fits. Returns false if that is impossible.
     fn make_room(&mut self, slots: usize, bytes: usize, now_ms: u64) -> bool {
         while self.sessions.len() >= slots || self.bytes + bytes > CACHE_BYTES {
             let oldest = self.sessions.iter().min_by_key(|(_, slot)| slot.last_used_ms);
@@ -204,13 +204,13 @@ impl OpenSessions {
 }
 
 impl SessionCache {
-    /// Room for `slots` sessions (`max.incremental.fetch.session.cache.slots`).
+    /// Creates a cache for `slots` sessions (`max.incremental.fetch.session.cache.slots`).
     pub(crate) fn new(slots: usize, seed: u64) -> Self {
         Self { slots, open: Mutex::new(OpenSessions { seed, ..OpenSessions::default() }) }
     }
 
-    /// Opens a session if there is room, or takes the place of an unused one. Without room the session is
-    /// given back, and the fetch goes on without one.
+    /// Caches a new session, evicting an idle one if necessary. If there is no room, returns the session, and the fetch
+    /// proceeds without one.
     pub(crate) fn open(
         &self,
         session: Session,
@@ -223,8 +223,7 @@ impl SessionCache {
             return Err(session);
         }
         let id = loop {
-            // A fixed sequence of well-mixed numbers (splitmix64): ids only have to be hard to hit by
-            // accident.
+            // splitmix64 suffices: ids only need to be unlikely to collide by accident.
             open.seed = open.seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
             let mut mixed = open.seed;
             mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -241,7 +240,7 @@ impl SessionCache {
         Ok((id, session))
     }
 
-    /// The session that an incremental request continues.
+    /// Returns the session that an incremental request continues.
     pub(crate) fn resume(
         &self,
         id: i32,
@@ -277,12 +276,12 @@ impl SessionCache {
         }
     }
 
-    /// Ends a session.
+    /// Closes a session.
     pub(crate) fn close(&self, id: i32) {
         self.open.hold().remove(id);
     }
 
-    /// How many there are.
+    /// Returns the number of sessions.
     pub(crate) fn len(&self) -> usize {
         self.open.hold().sessions.len()
     }

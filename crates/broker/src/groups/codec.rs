@@ -1,4 +1,4 @@
-//! Records of the offsets topic as bytes, in Kafka's own layout, so that Kafka's tools can read them.
+//! Encodes the records of the offsets topic in Kafka's format, so that Kafka's tools can read them.
 
 use bytes::Bytes;
 use chronik_base::TopicId;
@@ -12,13 +12,13 @@ use crate::util::text::{arc, text};
 
 const OFFSET_KEY_VERSION: i16 = 1;
 const GROUP_KEY_VERSION: i16 = 2;
-/// Versions of the value of a committed offset: with its expiry, with the topic's id, with neither.
+/// Value versions of a committed offset: with an expiry, with a topic id, and with neither.
 const OFFSET_EXPIRES_VERSION: i16 = 1;
 const OFFSET_TOPIC_ID_VERSION: i16 = 4;
 const OFFSET_VALUE_VERSION: i16 = 3;
 const GROUP_VALUE_VERSION: i16 = 3;
 
-/// Key and value; without a value it is a tombstone.
+/// Encodes the key and value. A missing value is a tombstone.
 pub(super) fn encode(record: &Record) -> (Bytes, Option<Bytes>) {
     match record {
         Record::OffsetCommit { group, topic, partition, value } => {
@@ -32,8 +32,7 @@ pub(super) fn encode(record: &Record) -> (Bytes, Option<Bytes>) {
     }
 }
 
-/// The record of a key and value; `None` for keys of other kinds, which belong to protocols that are not
-/// served yet.
+/// Decodes a record. Returns `None` for key types of protocols that are not supported yet.
 pub(super) fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<Record>, DecodeError> {
     match payload_version(&key)? {
         0 | OFFSET_KEY_VERSION => {

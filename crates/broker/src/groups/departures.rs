@@ -1,4 +1,4 @@
-//! Members that are gone from their groups are told of in the log, and counted.
+//! Logs and counts members that leave their groups.
 
 use chronik_coordinator::{Departure, DepartureReason};
 use chronik_metrics::Page;
@@ -8,11 +8,10 @@ use super::Groups;
 use crate::metric_families as families;
 use crate::util::rate_limit::BurstLimit;
 
-/// The most log lines at a time. A node that ends takes many members along, and clients can join and leave
-/// without end.
+/// Burst limit for log lines. A node shutdown removes many members, and clients can join and leave indefinitely.
 const LINES: u64 = 100;
 
-/// How many members are gone, by reason.
+/// Counts of departed members, by reason.
 pub(super) struct Departures {
     counts: [Counter; DepartureReason::KINDS.len()],
     lines: BurstLimit,
@@ -25,23 +24,14 @@ impl Default for Departures {
 }
 
 impl Departures {
-    /// Tells of one.
+    /// Logs and counts one departure.
     pub(super) fn tell(&self, groups: &Groups, gone: &Departure) {
         if let Some(count) = self.counts.get(gone.why.kind()) {
             count.inc();
         }
         if let Some(suppressed) = self.lines.allow(groups.node.now_ms()) {
-            // Ids are the clients' own texts: as literals, so that they can't look like a line of the log.
-            tracing::info!(
-                suppressed,
-                group = ?gone.group,
-                generation = gone.generation,
-                member = ?gone.member,
-                client = ?gone.client_id,
-                host = %gone.client_host,
-                "a member is gone from its group: {}",
-                gone.why
-            );
+            // Clients control the ids. Quote them to prevent log injection.
+            tracing::info!(suppressed, group = ?gone.group, generation = gone.generation, member = ?gone.member, client = ?gone.client_id, host = %gone.client_host, reason = %gone.why, "removed member from group");
         }
     }
 

@@ -1,7 +1,7 @@
-//! Figures of groups for the metrics page: how many there are, who left them, and how far each is behind.
+//! Consumer group metrics: group counts, departed members and consumer lag.
 //!
-//! A group's coordinator tells of all that the group committed. Where partitions end of which this node has
-//! no replica, it asks their leaders.
+//! A group's coordinator reports all of its committed offsets. It requests the end offsets of partitions without a
+//! local replica from their leaders.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, mpsc};
@@ -20,21 +20,19 @@ use super::Groups;
 use crate::metric_families as families;
 use crate::node_calls::ASK_ENDS;
 
-/// How long the metrics page waits for other nodes. Partitions whose leader does not answer in time are
-/// missing on it.
+/// How long a metrics scrape waits for other nodes. Partitions whose leader does not respond in time are omitted.
 const LEADER_WAIT: Duration = Duration::from_secs(1);
 
-/// The version of ListOffsets in which nodes ask each other.
+/// The ListOffsets version used between nodes.
 const VERSION: i16 = 11;
-/// The timestamp that stands for a partition's end.
+/// The timestamp that requests the latest offset.
 const LATEST: i64 = -1;
 
-/// Partitions, each with what is known of it.
+/// A map keyed by topic and partition.
 type Partitions<T> = BTreeMap<(Arc<str>, i32), T>;
 
 impl Groups {
-    /// Appends the figures to the page. It blocks while it waits for other nodes, so don't call it from an
-    /// async task.
+    /// Writes the metrics. It blocks while waiting for other nodes, so do not call it from an async task.
     pub(crate) fn write_metrics(&self, page: &mut Page) {
         let most = self.settings.now().config.metrics_groups_max;
         let shards = self.shards();
@@ -68,7 +66,7 @@ impl Groups {
         page.value(&families::CONSUMER_LAG_LEFT_OUT, left_out);
     }
 
-    /// The high watermarks of these partitions, as far as they are known here or their leaders answer.
+    /// Returns the high watermarks of these partitions that are known locally or that their leaders report in time.
     pub(super) fn ends<'a>(&self, places: impl Iterator<Item = &'a (Arc<str>, i32)>) -> Partitions<i64> {
         let image = self.metadata.image();
         let mut ends = Partitions::new();
@@ -88,10 +86,10 @@ impl Groups {
             let (peers, answers) = (self.kind.peers.clone(), answers.clone());
             self.runtime.spawn(async move {
                 match peers.call(leader, ASK_ENDS, question(&places), LEADER_WAIT).await {
-                    // Who asked may have gone on.
+                    // The caller may have timed out.
                     Ok(payload) => drop(answers.send((leader, payload))),
                     Err(error) => {
-                        tracing::debug!(leader, "not asked for the ends of its partitions: {error}")
+                        tracing::debug!(leader, %error, "failed to request end offsets for consumer lag")
                     }
                 }
             });
@@ -102,7 +100,7 @@ impl Groups {
         {
             match decode_payload::<ListOffsetsResponse>(payload) {
                 Ok((_, response)) => ends.extend(ends_of(&response)),
-                Err(error) => tracing::warn!(leader, "the ends of its partitions can't be read: {error}"),
+                Err(error) => tracing::warn!(leader, %error, "failed to decode end offsets for consumer lag"),
             }
         }
         ends

@@ -1,5 +1,5 @@
-//! How far groups were behind in the last hour, in memory, for the console's charts. A group's coordinator
-//! notes it, and tells other nodes.
+//! An in-memory history of the last hour's consumer lag, for the console's charts. A group's coordinator samples it and
+//! serves it to other nodes.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::{Arc, Mutex};
@@ -12,18 +12,18 @@ use super::Groups;
 use crate::node_calls::ASK_LAGS;
 use crate::util::sync::Hold;
 
-/// How far back they reach.
+/// The length of the history.
 const KEPT: Duration = Duration::from_secs(3600);
 
-/// The most groups with a history, and the most committed offsets that are looked at for it. A group's hour
-/// takes 3 KiB.
+/// The maximum number of groups with a history, and of committed offsets examined per sample. One group's hour takes 3
+/// KiB.
 const GROUPS_MAX: usize = 1_000;
 const OFFSETS_MAX: usize = 20_000;
 
-/// How long another node may take to tell.
+/// The timeout for a call to another node.
 const WAIT: Duration = Duration::from_secs(2);
 
-/// When it was, and the records that the group was behind.
+/// A sample time, and the lag in records.
 type Point = (Instant, u64);
 
 #[derive(Default)]
@@ -45,7 +45,7 @@ impl LagHistory {
         });
     }
 
-    /// The seconds since each point, and the lag.
+    /// Returns each sample's age in seconds and its lag.
     fn of(&self, now: Instant, group: &str) -> Vec<(u32, u64)> {
         let groups = self.0.hold();
         let points = groups.get(group).into_iter().flatten();
@@ -55,8 +55,8 @@ impl LagHistory {
 }
 
 impl Groups {
-    /// Notes how far each group is behind that this node coordinates. It blocks while it waits for other
-    /// nodes, so don't call it from an async task.
+    /// Samples the lag of each group that this node coordinates. It blocks while waiting for other nodes, so do not
+    /// call it from an async task.
     pub(crate) fn note_lags(&self) {
         let mut committed = Vec::new();
         for shard in self.shards().iter() {
@@ -71,7 +71,7 @@ impl Groups {
         if committed.len() == OFFSETS_MAX
             && let Some((last, ..)) = committed.pop()
         {
-            // Some of its offsets may be missing.
+            // The last group's offsets may be incomplete.
             committed.retain(|(group, ..)| *group != last);
         }
         if committed.is_empty() {
@@ -86,8 +86,8 @@ impl Groups {
         self.kind.lags.note(Instant::now(), lags);
     }
 
-    /// What the node that coordinates a group has noted of it: the seconds since, and the records that it was
-    /// behind. Nothing if that node does not tell.
+    /// Returns a group's lag history from its coordinator, as pairs of age in seconds and lag in records. It is empty
+    /// if that node does not respond.
     pub(crate) async fn lags_of(&self, coordinator: NodeId, group: &str) -> Vec<(u32, u64)> {
         if coordinator == self.node.id {
             return self.kind.lags.of(Instant::now(), group);
@@ -97,7 +97,7 @@ impl Groups {
         asked.await.map(decode).unwrap_or_default()
     }
 
-    /// Answers another node's [`ASK_LAGS`].
+    /// Handles another node's [`ASK_LAGS`] call.
     pub(crate) fn tell_lags(&self, group: &[u8]) -> Bytes {
         encode(&self.kind.lags.of(Instant::now(), &String::from_utf8_lossy(group)))
     }

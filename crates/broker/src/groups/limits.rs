@@ -47,7 +47,7 @@ pub(crate) struct CoordinatorLimits {
 }
 
 impl CoordinatorLimits {
-    /// Takes the limits from the settings.
+    /// Applies the limits from the settings.
     pub(crate) fn configure(&self, config: &NodeConfig) {
         for resource in Resource::ALL {
             let max = match resource {
@@ -68,7 +68,7 @@ impl CoordinatorLimits {
         count.inc();
         if let Some(suppressed) = line.allow(now_ms) {
             let Names { setting, remedy, .. } = names(exceeded.resource);
-            // The client chose the id: shortened and quoted, so that it can't forge a line of the log.
+            // The client controls the id. Truncate and quote it to prevent log injection.
             let id: String = exceeded.name.chars().take(256).collect();
             tracing::warn!(
                 suppressed,

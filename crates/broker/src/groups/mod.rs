@@ -1,4 +1,4 @@
-//! Consumer groups: coordinators of offsets and groups, which live in `__consumer_offsets`.
+//! Group coordinators, which store group metadata and offsets in `__consumer_offsets`.
 
 mod codec;
 mod departures;
@@ -25,10 +25,10 @@ use departures::Departures;
 use lag_history::LagHistory;
 use limits::CoordinatorLimits;
 
-/// The coordinators of consumer groups on this node.
+/// The group coordinators on this node.
 pub(crate) type Groups = Coordinators<ConsumerGroups>;
 
-/// What the coordinators of groups have in common.
+/// The state shared by the group coordinators.
 pub(crate) struct ConsumerGroups {
     config: CoordinatorConfig,
     peers: Peers,
@@ -151,7 +151,7 @@ impl Kind for ConsumerGroups {
         matches!(request, Request::OffsetFetch(_) | Request::DescribeGroups(_) | Request::ListGroups(_))
     }
 
-    /// A member whose heartbeat takes long may give up its session.
+    /// Heartbeats are handled during loading, because a member whose heartbeat is delayed may abandon its session.
     fn is_for_loading(request: &Request) -> bool {
         matches!(request, Request::Heartbeat(_))
     }
@@ -168,7 +168,7 @@ impl Kind for ConsumerGroups {
         match other {
             Action::MemberLeft(gone) => groups.kind.departures.tell(groups, &gone),
             Action::LimitExceeded(exceeded) => groups.kind.limits.report(&exceeded, groups.node.now_ms()),
-            // The shard carries these out: see `todo`.
+            // The shard executes these: see `todo`.
             Action::Reply { .. } | Action::Persist { .. } | Action::PersistInTransaction { .. } => {}
         }
     }
@@ -185,7 +185,7 @@ impl Kind for ConsumerGroups {
         }
     }
 
-    /// With a topic its offsets go.
+    /// Removes the offsets of a deleted topic.
     fn on_topic_deleted(groups: &Arc<Groups>, topic: &str) {
         for shard in groups.shards() {
             shard.tell(groups, Event::TopicDeleted { topic: topic.into() });
@@ -194,8 +194,8 @@ impl Kind for ConsumerGroups {
 }
 
 impl Groups {
-    /// A transaction has ended in a partition that this node leads. If it holds offsets, these count now, or
-    /// never.
+    /// Handles a transaction marker in a partition that this node leads, committing or discarding the transaction's
+    /// pending offsets.
     pub(crate) fn transaction_ended(self: &Arc<Self>, partition: &TopicPartition, ended: Event) {
         if *partition.topic == *OFFSETS_TOPIC
             && let Some(shard) = self.shard_at(partition.partition)

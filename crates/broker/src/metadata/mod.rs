@@ -1,5 +1,5 @@
-//! The metadata of the cluster as this node has it. Before a change is answered, this node has applied it: a
-//! client that hears of a new topic can use it.
+//! This node's copy of the cluster metadata. A change is applied here before its response is sent, so a client can use
+//! a new topic immediately.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
@@ -13,59 +13,59 @@ use chronik_quorum::{Mode, OnRestart, PeerEvent, Quorum, QuorumError, QuorumOpti
 use crate::util::random;
 use crate::util::sync::Hold;
 
-/// How often somebody who waits for the metadata leader looks whether this node is cut off.
+/// How often a wait for the metadata leader checks whether this node is isolated.
 const CUT_OFF_CHECK: Duration = Duration::from_millis(100);
 
-/// The listener that clients are told of.
+/// The listener that is advertised to clients.
 pub const KAFKA_LISTENER: &str = "kafka";
 /// The listener that other nodes connect to.
 pub const INTERNAL_LISTENER: &str = "INTERNAL";
-/// What the names of listeners that the settings name begin with in a registration: people call theirs
-/// INTERNAL, too.
+/// The prefix of configured listener names in a registration. It avoids collisions, since operators also name listeners
+/// INTERNAL.
 pub(crate) const NAMED_LISTENER: &str = "listener:";
 
-/// What a registration calls the listener with this name. Nodes that know nothing of such listeners keep
-/// them, and send clients to the one that is called [`KAFKA_LISTENER`].
+/// Returns a listener's endpoint name in registrations. Nodes without support for named listeners retain such
+/// endpoints, and direct clients to [`KAFKA_LISTENER`].
 pub fn endpoint_name(listener: &str) -> String {
     format!("{NAMED_LISTENER}{listener}")
 }
 
-/// How a node takes part in the metadata.
+/// A node's role in the metadata quorum.
 pub struct Membership {
-    /// Alone, as a voter of several, or as an observer.
+    /// Standalone, one of several voters, or an observer.
     pub mode: Mode,
-    /// The cluster that the data directory belongs to, if it is not new.
+    /// The cluster that the data directory belongs to, unless it is new.
     pub cluster_id: Option<Uuid>,
-    /// How the node makes itself known.
+    /// The node's broker registration.
     pub registration: Registration,
-    /// Standalone: every partition on every node that follows.
+    /// In standalone mode, replicates every partition to every follower.
     pub replicate_everything: bool,
-    /// The node has others, or is to have: it does not follow an invitation to another cluster.
+    /// Whether the node has or expects peers, so that it ignores invitations from another cluster.
     pub is_bound: bool,
-    /// Hears that the node must start anew in another mode.
+    /// Called when the node must restart in another mode.
     pub on_restart: OnRestart,
 }
 
-/// Brings the node from one image of the metadata to the next.
+/// Applies the change from one metadata image to the next.
 pub(crate) type Follow = Box<dyn Fn(&Image, &Arc<Image>) + Send + Sync>;
 
-/// The metadata, read by everyone and changed through [`Metadata::commit`].
+/// The cluster metadata, read by all components and changed through [`Metadata::commit`].
 pub(crate) struct Metadata {
     quorum: Quorum,
     followed: Arc<Followed>,
 }
 
-/// How far the node follows the metadata.
+/// The latest image that the node has applied.
 #[derive(Default)]
 struct Followed {
-    /// Set once there is something that can follow.
+    /// Set once the components exist.
     follow: OnceLock<Follow>,
     image: Mutex<Arc<Image>>,
 }
 
 impl Followed {
-    /// Brings the node from the image that it followed so far to the one that `after` gives, unless it is further
-    /// already; with `is_other`, in any case. `after` is called when no other image can come in between.
+    /// Applies the image that `after` returns, unless the node is already past it and `is_other` is false. `after` is
+    /// called while no other image can be applied.
     fn bring_to(&self, after: impl FnOnce() -> Arc<Image>, is_other: bool) {
         let Some(follow) = self.follow.get() else { return };
         let mut image = self.image.hold();
@@ -77,13 +77,13 @@ impl Followed {
     }
 }
 
-/// What the metadata needs beside the node's place in it.
+/// The inputs of the metadata other than the node's membership.
 pub(crate) struct MetadataOptions {
     pub(crate) data_path: PathBuf,
     pub(crate) membership: Membership,
     pub(crate) transport: Option<Arc<dyn Transport>>,
     pub(crate) clock: Arc<dyn Clock>,
-    /// Whether anything is to survive the process.
+    /// Whether the metadata is persisted.
     pub(crate) durable: bool,
     pub(crate) timing: Timing,
     pub(crate) raft: chronik_quorum::RaftTiming,
@@ -92,7 +92,7 @@ pub(crate) struct MetadataOptions {
 }
 
 impl Metadata {
-    /// Takes part in the metadata, with what the last run left in the data directory.
+    /// Recovers the metadata from the data directory and joins the quorum.
     pub(crate) async fn open(options: MetadataOptions) -> Result<Self, QuorumError> {
         let followed: Arc<Followed> = Arc::default();
         let follower = followed.clone();
@@ -112,8 +112,7 @@ impl Metadata {
             replicate_everything: options.membership.replicate_everything,
             rebalance_leaders: options.rebalance_leaders,
             upgrades_by_hand: options.upgrades_by_hand,
-            // Without commands it is an image of somebody else's, which may be behind: a deposed voter takes
-            // one.
+            // A change without commands is another node's image, which may be older. A deposed voter installs one.
             on_change: Box::new(move |change| {
                 follower.bring_to(|| change.after.clone(), change.commands.is_empty());
             }),
@@ -123,37 +122,36 @@ impl Metadata {
         Ok(Self { quorum, followed })
     }
 
-    /// The node follows the metadata through `follow` from now on; when this returns it has. The first call
-    /// counts.
+    /// Applies the current image and all later ones through `follow`. The current one is applied when this returns.
+    /// Only the first call has an effect.
     pub(crate) fn follow(&self, follow: Follow) {
         let _ = self.followed.follow.set(follow);
         self.followed.bring_to(|| self.image(), false);
     }
 
-    /// The image that the node has followed. It follows no other one while the guard is held.
+    /// Locks the applied image. No other image is applied while the guard is held.
     pub(crate) fn hold_still(&self) -> MutexGuard<'_, Arc<Image>> {
         self.followed.image.hold()
     }
 
-    /// The metadata as it is now.
+    /// Returns the current metadata image.
     pub(crate) fn image(&self) -> Arc<Image> {
         self.quorum.image()
     }
 
-    /// Makes commands durable and applies them; each has its own answer. Once this ends, the node serves
-    /// accordingly.
+    /// Commits and applies commands, with one result each. The node serves the new state once this completes.
     pub(crate) async fn commit(&self, commands: Vec<Command>) -> Results {
         self.quorum.commit(commands).await
     }
 
-    /// Everything else of the quorum.
+    /// Returns the quorum.
     pub(crate) fn quorum(&self) -> &Quorum {
         &self.quorum
     }
 
-    /// Brings this node's image to where the metadata are now: what this node leads by it afterwards, it led
-    /// when this was called. False if it is cut off from the others, which may have gone on without it. Where
-    /// they are dead, nobody has.
+    /// Catches up with the latest metadata, so that any partition that this node leads afterwards, it also led at the
+    /// time of the call. Returns false if it is isolated from the others, which may have continued without it. Nodes
+    /// that are known to be dead cannot have.
     pub(crate) async fn is_up_to_date(&self, now_ms: impl Fn() -> u64) -> bool {
         let catch_up = self.quorum.catch_up();
         tokio::pin!(catch_up);
@@ -166,12 +164,12 @@ impl Metadata {
         false
     }
 
-    /// Answers a call of another node.
+    /// Handles a call from another node.
     pub(crate) fn handle(&self, from: NodeId, kind: u8, payload: Bytes) -> BoxFuture<Result<Bytes, String>> {
         self.quorum.handle(from, kind, payload)
     }
 
-    /// The connection to a node changed.
+    /// Handles a change in the connection to a node.
     pub(crate) fn on_peer(&self, node: NodeId, event: chronik_peer::PeerEvent) {
         self.quorum.on_peer(
             node,
@@ -183,17 +181,17 @@ impl Metadata {
         );
     }
 
-    /// The epoch of this process's registration, once it is known here.
+    /// Returns this process's broker epoch, once it is known.
     pub(crate) fn broker_epoch(&self) -> Option<i64> {
         self.quorum.broker_epoch()
     }
 
-    /// The node that takes commands, as far as this one knows.
+    /// Returns the node that accepts commands, as far as this node knows.
     pub(crate) fn controller(&self) -> NodeId {
         self.quorum.leader().unwrap_or(-1)
     }
 
-    /// Takes no more commands.
+    /// Stops accepting commands.
     pub(crate) async fn stop(&self) {
         self.quorum.close().await;
     }

@@ -1,9 +1,8 @@
-//! Decides who is held back, and for how long. Without a clock: the time, in milliseconds, is given.
+//! Computes throttle times. It has no clock: the caller passes the time in milliseconds.
 //!
-//! Each owner of a quota has an allowance that grows at the quota's rate, up to what one window allows. What
-//! a request takes is known only once it is served, so an allowance may fall below zero; the client then
-//! waits until it is back. Over any time, all requests but the last take no more than the quota allows and
-//! one window's worth.
+//! Each quota owner has a token bucket (its allowance) that refills at the quota's rate, up to one window's worth. A
+//! request's cost is known only after it is served, so the balance may go negative, and the client is then throttled
+//! until it recovers. Over any period, all requests but the last use at most the quota plus one window's worth.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, HashMap};
@@ -12,13 +11,13 @@ use chronik_access::{QuotaEntity, QuotaKey, Quotas};
 
 use super::limits::{Client, Limits, Owner};
 
-/// With fewer allowances than this none are forgotten.
+/// No allowance is evicted while there are fewer than this.
 const KEPT: usize = 1_024;
 
-/// How long a window is, in seconds: what an allowance can save up.
+/// The window lengths in seconds, which bound an allowance's burst.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Windows {
-    /// For changes of topics (`controller.quota.window.*`).
+    /// For topic mutations (`controller.quota.window.*`).
     pub(super) mutations_s: f64,
     /// For everything else (`quota.window.*`).
     pub(super) others_s: f64,
@@ -26,35 +25,35 @@ pub(super) struct Windows {
 
 #[derive(Clone, Copy, Debug)]
 struct Allowance {
-    /// What may be taken at once; below 0 what was taken too much.
+    /// The current balance, negative if overdrawn.
     left: f64,
     at_ms: u64,
-    /// The quota: how much it grows in a second.
+    /// The quota: the refill per second.
     rate: f64,
-    /// The most that it grows to.
+    /// The maximum balance.
     most: f64,
 }
 
 impl Allowance {
-    /// The same at another time.
+    /// Returns the allowance refilled up to `now_ms`.
     fn at(self, now_ms: u64) -> Self {
         let grown = now_ms.saturating_sub(self.at_ms) as f64 / 1e3 * self.rate;
         Self { left: (self.left + grown).min(self.most), at_ms: now_ms.max(self.at_ms), ..self }
     }
 
-    /// How long it is below 0 from now on.
+    /// Returns the time until the balance is no longer negative.
     fn wait_ms(self) -> u64 {
-        // What is too large or no number ends at the type's limits.
+        // The cast saturates, and maps NaN to 0.
         (-self.left / self.rate * 1e3).ceil() as u64
     }
 }
 
-/// See the module's documentation.
+/// The token buckets of all quota owners.
 pub(super) struct Limiter {
     windows: Windows,
     limits: Limits,
     allowances: HashMap<Owner<'static>, Cell<Allowance>>,
-    /// With so many allowances, those that are whole again are forgotten.
+    /// At this many allowances, the full ones are evicted.
     sweep_at: usize,
 }
 
@@ -63,7 +62,7 @@ impl Limiter {
         Self { windows, limits: Limits::default(), allowances: HashMap::new(), sweep_at: KEPT }
     }
 
-    /// These quotas hold from now on. What was taken before still counts. Returns whether there are any.
+    /// Replaces the quotas. Earlier usage still counts. Returns whether there are any.
     pub(super) fn set(&mut self, quotas: &BTreeMap<QuotaEntity, Quotas>) -> bool {
         self.limits = Limits::new(quotas);
         if self.limits.is_empty() {
@@ -72,7 +71,7 @@ impl Limiter {
         !self.limits.is_empty()
     }
 
-    /// The client took `amount`. Returns for how long it is to be held back, in milliseconds.
+    /// Charges `amount` to the client. Returns the throttle time in milliseconds.
     pub(super) fn charge(&mut self, now_ms: u64, key: QuotaKey, client: Client<'_>, amount: f64) -> u64 {
         self.change(now_ms, key, client, |allowance| {
             allowance.left -= amount;
@@ -80,10 +79,10 @@ impl Limiter {
         })
     }
 
-    /// The client wants to take `amount`.
+    /// Charges `amount` to the client unless it is already over its quota.
     ///
     /// # Errors
-    /// It took too much before, and may ask again after so many milliseconds.
+    /// The client is over its quota, and may retry after this many milliseconds.
     pub(super) fn take(
         &mut self,
         now_ms: u64,
@@ -101,7 +100,7 @@ impl Limiter {
         if wait_ms == 0 { Ok(()) } else { Err(wait_ms) }
     }
 
-    /// The most that the client may take at once, if there is a limit.
+    /// Returns the client's maximum burst, if it has a quota.
     pub(super) fn most(&self, key: QuotaKey, client: Client<'_>) -> Option<f64> {
         self.limits.find(key, client).map(|(rate, _)| rate * self.window_s(key))
     }
@@ -113,7 +112,7 @@ impl Limiter {
         }
     }
 
-    /// What `change` says of the client's allowance as it is now; 0 where nothing limits the client.
+    /// Applies `change` to the client's current allowance and returns its result, or 0 if the client has no quota.
     fn change(
         &mut self,
         now_ms: u64,
@@ -142,7 +141,7 @@ impl Limiter {
     }
 }
 
-/// A look-up by names that don't live as long as the table's own.
+/// Looks up a key whose names have a shorter lifetime than the table's.
 fn get<'m, 'a>(
     allowances: &'m HashMap<Owner<'a>, Cell<Allowance>>,
     owner: &Owner<'a>,

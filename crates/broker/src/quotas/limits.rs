@@ -1,5 +1,5 @@
-//! Which quota holds for a client. The nearest one does, in Kafka's order: of its user and client id, of its
-//! user, of its client id; and at each step a name goes before the default.
+//! Resolves the quota for a client. The most specific one applies, in Kafka's order: user and client id, then user,
+//! then client id. At each step, an exact name precedes the default.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
@@ -7,23 +7,24 @@ use std::net::IpAddr;
 
 use chronik_access::{EntityKind, QuotaEntity, QuotaKey, Quotas};
 
-/// Who sends a request. An empty client id is none. For connections that are made, the user is an address.
+/// The identity that quotas are resolved for. An empty client id counts as none. For connection quotas, the user is an
+/// IP address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Client<'a> {
     pub(super) user: &'a str,
     pub(super) client_id: &'a str,
 }
 
-/// One half of what a quota is for.
+/// One component of a quota entity.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Part<'a> {
-    /// It does not matter.
+    /// The component is not part of the entity.
     Any,
     Default,
     Named(Cow<'a, str>),
 }
 
-/// Who shares a quota: for the default of all users, still each user alone.
+/// The clients that share one allowance. Under the default user quota, each user still has its own.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Owner<'a> {
     key: QuotaKey,
@@ -38,7 +39,7 @@ impl Owner<'_> {
     }
 }
 
-/// The quotas of the metadata, to be found by client. Each is above 0 and finite.
+/// The quotas in the metadata, indexed for lookup by client. Each is positive and finite.
 #[derive(Debug, Default)]
 pub(super) struct Limits(HashMap<(QuotaKey, Part<'static>, Part<'static>), f64>);
 
@@ -70,9 +71,9 @@ impl Limits {
         self.0.is_empty()
     }
 
-    /// The limit of a client, and who shares it; `None` where nothing limits the client.
+    /// Returns a client's limit and the owner of its allowance, or `None` if it has no quota.
     pub(super) fn find<'a>(&self, key: QuotaKey, client: Client<'a>) -> Option<(f64, Owner<'a>)> {
-        // Names that live as long as the table may be looked up by others.
+        // Shorten the keys' lifetime, to allow lookups with borrowed names.
         let limits: &HashMap<(QuotaKey, Part<'a>, Part<'a>), f64> = &self.0;
         let user = || Part::Named(Cow::Borrowed(client.user));
         let client_id = || Part::Named(Cow::Borrowed(client.client_id));
@@ -99,7 +100,7 @@ impl Limits {
     }
 }
 
-/// An address in the one form in which connections have it.
+/// Normalizes an address to the form that connections use.
 fn canonical(address: &str) -> String {
     address.parse::<IpAddr>().map_or_else(|_| address.to_owned(), |ip| ip.to_canonical().to_string())
 }

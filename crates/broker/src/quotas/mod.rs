@@ -1,9 +1,11 @@
-//! Holds clients back that use more than their quotas allow (KIP-13, KIP-124, KIP-219, KIP-599, KIP-612).
+//! Throttles clients that exceed their quotas (KIP-13, KIP-124, KIP-219, KIP-599, KIP-612).
 //!
-//! A client is answered first, and told how long it is held back; until then the connection reads none of its
-//! requests. Producers send on without an answer, so who has produced too much is also answered before the
-//! next request is taken. Only what takes more topics or connections than it may is refused. `limiter.rs`
-//! decides, and `limits.rs` finds the quota that holds.
+//! - A client first gets its response, with the throttle time. The connection then reads no requests until that has
+//!   elapsed.
+//! - Producers pipeline requests, so a producer over its quota gets its response before its next request is processed.
+//! - Only topic mutations and new connections over quota are rejected.
+//!
+//! `limiter.rs` computes throttle times, and `limits.rs` resolves the quota that applies.
 
 mod limiter;
 mod limits;
@@ -31,13 +33,13 @@ use crate::util::sync::Hold;
 use limiter::{Limiter, Windows};
 use limits::Client;
 
-/// See the module's documentation.
+/// The node's quota manager.
 pub(crate) struct Quotas {
     node: Arc<Node>,
-    /// Whether the metadata have any. Where they have none, nothing else here is looked at.
+    /// Whether the metadata has any quotas. If not, all other state is bypassed.
     are_any: AtomicBool,
     limiter: Mutex<Limiter>,
-    /// The longest wait for `request_percentage`, as in Kafka: members of groups must go on with their
+    /// The maximum throttle time for `request_percentage`, as in Kafka, so that group members can keep sending
     /// heartbeats.
     request_wait_ms_max: u64,
     held_back: Counter,
@@ -52,7 +54,7 @@ impl Quotas {
                 config.controller_quota_window_size_seconds,
                 config.controller_quota_window_num,
             ),
-            // The last of them is never whole.
+            // The latest sample window is never complete.
             others_s: window_s(config.quota_window_size_seconds, (config.quota_window_num - 1).max(1)),
         };
         Self {
@@ -65,12 +67,12 @@ impl Quotas {
         }
     }
 
-    /// Whether there are quotas at all.
+    /// Returns whether any quotas are configured.
     pub(crate) fn are_any(&self) -> bool {
         self.are_any.load(Ordering::Relaxed)
     }
 
-    /// Takes over the quotas of the metadata.
+    /// Applies the quotas in the metadata.
     pub(crate) fn follow(&self, before: &Image, after: &Image) {
         let (before, after) = (before.security(), after.security());
         if !Arc::ptr_eq(before, after) && before.quotas() != after.quotas() {
@@ -79,8 +81,8 @@ impl Quotas {
         }
     }
 
-    /// Lets a client change `partitions` by creating or deleting topics. Clients that know the error are
-    /// refused while they owe; older ones are held back.
+    /// Charges the creation or deletion of `partitions` partitions. A client over its quota is rejected if it knows the
+    /// error, and throttled otherwise.
     pub(crate) fn change_partitions(&self, call: &Call<'_>, partitions: usize) -> Result<(), Refusal> {
         if !call.is_limited {
             return Ok(());
@@ -93,7 +95,7 @@ impl Quotas {
             return Ok(());
         }
         self.limiter.hold().take(now_ms, key, who.client(), amount).map_err(|wait_ms| {
-            // Producers and consumers ask for metadata by the connections of their records, which go on.
+            // Producers and consumers send Metadata on their data connections, which must not be throttled for this.
             if call.responder.key != ApiKey::Metadata {
                 call.wait_ms.set(call.wait_ms.get().max(wait_ms));
             }
@@ -102,7 +104,7 @@ impl Quotas {
         })
     }
 
-    /// The most bytes that one fetch may be answered with.
+    /// Returns the maximum size of one fetch response.
     pub(crate) fn fetch_bytes_max(&self, call: &Call<'_>) -> usize {
         if !call.is_limited {
             return usize::MAX;
@@ -111,7 +113,7 @@ impl Quotas {
         most.map_or(usize::MAX, |most| most as usize)
     }
 
-    /// The same for a read without a Fetch request.
+    /// Returns the maximum size of a read without a Fetch request.
     pub(crate) fn read_bytes_max(&self, principal: &Principal, client_id: &str) -> usize {
         let client = Client { user: principal.name(), client_id };
         self.limiter.hold().most(QuotaKey::ConsumerByteRate, client).map_or(usize::MAX, |most| most as usize)
@@ -129,7 +131,7 @@ impl Quotas {
         Duration::from_millis(wait_ms)
     }
 
-    /// Lets a connection from an address in, or says how long it waits until it is closed.
+    /// Admits a connection from an address, or returns the delay before closing it.
     pub(crate) fn admit_connection(&self, from: IpAddr) -> Result<(), Duration> {
         if !self.are_any() {
             return Ok(());
@@ -141,7 +143,7 @@ impl Quotas {
         taken.map_err(Duration::from_millis)
     }
 
-    /// The same outcome of a request of `request_bytes`, with how long the client is held back after it.
+    /// Charges a request of `request_bytes`, and adds the throttle time to its outcome.
     pub(crate) fn hold_back(
         self: &Arc<Self>,
         call: &Call<'_>,
@@ -164,15 +166,15 @@ impl Quotas {
         served.hold_back(outcome)
     }
 
-    /// Writes how often and for how long clients were held back.
+    /// Writes the throttle count and time.
     pub(crate) fn write_metrics(&self, page: &mut Page) {
         page.value(&families::HELD_BACK, self.held_back.get());
         page.value(&families::HELD_BACK_TIME, self.held_back_ms.get() as f64 / 1e3);
     }
 }
 
-/// Whether the client knows the error of a quota (KIP-599). Topics that are created on the way are missing
-/// then.
+/// Returns whether the client knows the quota error (KIP-599). Topics that would be auto-created are then reported as
+/// missing.
 fn knows_refusal(call: &Call<'_>) -> bool {
     match call.responder.key {
         ApiKey::CreateTopics => call.version >= 6,
@@ -182,7 +184,7 @@ fn knows_refusal(call: &Call<'_>) -> bool {
     }
 }
 
-/// Who sent a request; outlives it.
+/// An owned copy of a request's quota identity.
 struct Who {
     principal: Arc<Principal>,
     client_id: Option<Str>,
@@ -198,23 +200,23 @@ impl Who {
     }
 }
 
-/// What a request took, to be charged when it is answered. What it wrote is charged before.
+/// A request's usage, to be charged with its response. Produced bytes are charged earlier.
 struct Served {
     quotas: Arc<Quotas>,
     who: Who,
     responder: Responder,
-    /// It wrote more than the client may produce now.
+    /// Whether the request exceeded the client's produce quota.
     owes: bool,
-    /// Time of a processor.
+    /// CPU time.
     spent: Duration,
-    /// How long the client is held back in any case.
+    /// The minimum throttle time.
     wait_ms: u64,
 }
 
 impl Served {
     fn hold_back(self, outcome: Outcome) -> Outcome {
         match outcome {
-            // A client that is not answered (`acks=0`) is held back all the same.
+            // A client that gets no response (`acks=0`) is still throttled.
             Outcome::NoAnswer => match self.answered(Response::default()) {
                 response if response.hold_back_ms == 0 => Outcome::NoAnswer,
                 response => Outcome::Ready(response),

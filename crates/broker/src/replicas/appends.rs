@@ -1,4 +1,4 @@
-//! What becomes of an append: taken or refused, written, flushed, acknowledged by followers, or given up.
+//! The life of an append: accepted or rejected, written, fsynced, and then acknowledged by followers or failed.
 
 use std::sync::Arc;
 
@@ -15,19 +15,19 @@ use crate::util::sync::{Hold, Share};
 /// The largest record batch that fits into a frame between nodes: 127 MiB.
 const REPLICATED_BATCH_BYTES_MAX: usize = chronik_peer::PAYLOAD_BYTES_MAX - (1 << 20);
 
-/// When a produce request is answered.
+/// When a produce request gets its response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Acks {
     /// Never.
     None,
-    /// When the leader's log has it.
+    /// Once the leader has written the batch.
     Leader,
-    /// When every in-sync replica has flushed it.
+    /// Once every in-sync replica has fsynced the batch.
     All,
 }
 
 impl Acks {
-    /// The field of a produce request; other values are `INVALID_REQUIRED_ACKS`.
+    /// Parses the `acks` field. Other values are `INVALID_REQUIRED_ACKS`.
     pub(crate) fn from_wire(acks: i16) -> Option<Self> {
         match acks {
             0 => Some(Acks::None),
@@ -38,26 +38,26 @@ impl Acks {
     }
 }
 
-/// The times that one append is made with.
+/// The clock readings for one append.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct AppendTime {
-    /// Wall clock, for records.
+    /// Wall-clock time, for record timestamps.
     pub(crate) wall_ms: Timestamp,
-    /// Monotonic clock, for waits.
+    /// Monotonic time, for timeouts.
     pub(crate) now_ms: u64,
-    /// When a wait for `acks=all` ends unacknowledged, on the monotonic clock.
+    /// When an `acks=all` wait times out, on the monotonic clock.
     pub(crate) deadline_ms: u64,
-    /// This node hears of no majority of the voters, which may have elected others. An append that lacks a
-    /// follower may then never be acknowledged here.
+    /// Whether this node has lost contact with a majority of the voters, which may have elected new leaders. An append
+    /// that lacks a follower may then never be acknowledged here.
     pub(crate) is_cut_off: bool,
 }
 
-/// What ends a transaction in a partition.
+/// A marker that ends a transaction in a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct TransactionMarker {
     pub(crate) producer_id: i64,
     pub(crate) producer_epoch: i16,
-    /// Whether the transaction is committed; else it is aborted.
+    /// Whether the transaction is committed rather than aborted.
     pub(crate) commit: bool,
     /// The leader epoch of the coordinator's partition.
     pub(crate) coordinator_epoch: i32,
@@ -66,7 +66,7 @@ pub(crate) struct TransactionMarker {
 }
 
 impl TransactionMarker {
-    /// The first epoch that the producer's next transaction may have.
+    /// Returns the lowest epoch that the producer's next transaction may have.
     pub(crate) fn next_epoch(&self) -> i16 {
         match self.version {
             2.. => self.producer_epoch,
@@ -75,10 +75,10 @@ impl TransactionMarker {
     }
 }
 
-/// Why an append was refused.
+/// The reason for rejecting an append.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PartitionAppendError {
-    /// Another node leads the partition, or this one does in another epoch.
+    /// Another node leads the partition, or this node leads it in another epoch.
     #[error("this node does not lead the partition")]
     NotLeader,
     /// Too few replicas are in sync for `acks=all`.
@@ -86,11 +86,11 @@ pub(crate) enum PartitionAppendError {
     Leader(#[from] LeaderError),
     /// The batch, of this many bytes, could never reach the followers.
     #[error(
-        "record batch of {0} bytes: a partition with several replicas accepts {REPLICATED_BATCH_BYTES_MAX} at most, \
-         whatever max.message.bytes allows; send smaller batches"
+        "record batch of {0} bytes exceeds the limit of {REPLICATED_BATCH_BYTES_MAX} for a replicated \
+         partition, regardless of max.message.bytes; send smaller batches"
     )]
     TooLargeToReplicate(usize),
-    /// The log refused it.
+    /// The log rejected the batch.
     #[error(transparent)]
     Log(#[from] AppendError),
 }
@@ -110,29 +110,29 @@ impl PartitionAppendError {
     }
 }
 
-/// What a flush of the log meant.
+/// The effect of an fsync of the log.
 #[derive(Debug)]
 pub(super) enum Flushed {
     Nothing,
-    /// The high watermark moved.
+    /// The high watermark advanced.
     Advanced,
-    /// The leader is to hear of it.
+    /// An acknowledgement must be sent to the leader.
     Follower {
         leader: NodeId,
         ack: Ack,
     },
 }
 
-/// What the passing of time left of a partition to do.
+/// The follow-up work after a partition's tick.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Ticked {
-    /// It has to be looked at again.
+    /// Whether the partition needs another tick.
     pub(super) again: bool,
-    /// It has followers, whose state may ask for another ISR.
+    /// Whether the partition has followers, whose state may require an ISR change.
     pub(super) is_replicated: bool,
 }
 
-/// How a wait for `acks=all` ended, for the producer.
+/// Maps the result of an `acks=all` wait to the producer's error code.
 pub(super) fn code_of(settled: Settled) -> ErrorCode {
     match settled {
         Settled::Acknowledged => ErrorCode::None,
@@ -141,9 +141,8 @@ pub(super) fn code_of(settled: Settled) -> ErrorCode {
 }
 
 impl Partition {
-    /// Appends a validated batch. `share` is settled when the acknowledgement that `acks` asks for is there,
-    /// or with the error if the append is refused. With `epoch`, the append is refused unless this node leads
-    /// in that epoch.
+    /// Appends a validated batch. `share` is settled once the acknowledgement that `acks` requires has arrived, or with
+    /// the error if the append is rejected. With `epoch`, the append is rejected unless this node leads in that epoch.
     pub(crate) fn append(
         &self,
         batch: Bytes,
@@ -158,8 +157,8 @@ impl Partition {
         })
     }
 
-    /// Appends a validated batch if the log ends at `offset`, and says whether it did. `share` is settled when
-    /// every in-sync replica has what the log ends with then.
+    /// Appends a validated batch if the log ends at `offset`, and returns whether it did. `share` is settled once every
+    /// in-sync replica has reached the resulting log end.
     pub(crate) fn append_at(
         &self,
         offset: i64,
@@ -168,7 +167,7 @@ impl Partition {
         time: AppendTime,
     ) -> Result<bool, PartitionAppendError> {
         self.append_with(batch, Acks::All, None, share, time, |log, batch, epoch| {
-            // Whoever else appends as the leader waits for the lock of the role.
+            // The role's lock excludes all other leader appends.
             let end = log.log_end_offset();
             if end != offset {
                 return Ok((false, end, true));
@@ -178,8 +177,8 @@ impl Partition {
         })
     }
 
-    /// Like [`Partition::append`] for a batch of a transaction. One that opens the transaction here needs a guard: see
-    /// [`chronik_log::PartitionLog::begin_verification`].
+    /// Like [`Partition::append`], for a transactional batch. A transaction's first batch here needs a verification
+    /// guard: see [`chronik_log::PartitionLog::begin_verification`].
     pub(crate) fn append_transactional(
         &self,
         batch: Bytes,
@@ -195,8 +194,8 @@ impl Partition {
         })
     }
 
-    /// Ends a producer's transaction. `share` is settled when no in-sync replica can lose the marker any
-    /// more, also if it was there before.
+    /// Appends a transaction marker. `share` is settled once the marker is durable on every in-sync replica, even if it
+    /// was already in the log.
     pub(crate) fn append_marker(
         &self,
         marker: &TransactionMarker,
@@ -217,8 +216,8 @@ impl Partition {
         })
     }
 
-    /// Whether this node can't advance the high watermark for lack of followers. If it is cut off from the quorum
-    /// as well, another node may lead the partition by now.
+    /// Returns whether missing followers prevent this node from advancing the high watermark. If it is also isolated
+    /// from the quorum, another node may lead the partition by now.
     pub(crate) fn is_stalled(&self, now_ms: u64) -> bool {
         match &self.role.hold().role {
             ReplicaRole::Leader(leader) => leader.is_stalled(now_ms),
@@ -226,7 +225,7 @@ impl Partition {
         }
     }
 
-    /// Whether this node is not the leader, or can't reach a follower that could be elected in its place.
+    /// Returns whether this node is not the leader, or cannot reach a follower that could be elected instead.
     pub(crate) fn has_rival(&self, now_ms: u64) -> bool {
         match &self.role.hold().role {
             ReplicaRole::Leader(leader) => leader.has_unreachable_follower(now_ms),
@@ -234,8 +233,8 @@ impl Partition {
         }
     }
 
-    /// Appends with `append`, which gives its result, the offset to wait for, and whether that was there
-    /// before.
+    /// Appends through `append`, which returns its result, the offset to wait for, and whether the data was a
+    /// duplicate.
     fn append_with<T>(
         &self,
         batch: Bytes,
@@ -245,12 +244,12 @@ impl Partition {
         time: AppendTime,
         append: impl FnOnce(&Arc<PartitionLog>, Bytes, i32) -> Result<(T, i64, bool), AppendError>,
     ) -> Result<T, PartitionAppendError> {
-        // The log hears of its writes through the same lock, so an append is never acknowledged or failed
-        // before its waiter is in the queue.
+        // Write completions take the same lock, so an append is never acknowledged or failed before its waiter is
+        // queued.
         let mut state = self.role.hold();
         let led = match &mut state.role {
             ReplicaRole::Leader(leader) if epoch.is_none_or(|epoch| epoch == leader.epoch()) => {
-                // Also with `acks=1`: the record would be truncated when this node learns of its successor.
+                // This includes `acks=1`: the record would be truncated when this node learns of its successor.
                 if time.is_cut_off && leader.is_stalled(time.now_ms) {
                     Err(PartitionAppendError::NotLeader)
                 } else if acks == Acks::All
@@ -284,8 +283,8 @@ impl Partition {
                         leader.on_appended(end, time.now_ms);
                         Some(share)
                     }
-                    // The timeout is for the followers, as in Kafka. The write comes or fails in a moment, and who
-                    // hears of a timeout sends the records again.
+                    // As in Kafka, the timeout applies only to followers. The write completes or fails shortly, and a
+                    // timeout would make the producer resend the records.
                     Acks::Leader => leader.wait_for_write(end, time.now_ms, u64::MAX, share),
                     Acks::All => leader.wait_for_commit(end, time.now_ms, time.deadline_ms, share),
                 };
@@ -312,7 +311,7 @@ impl Partition {
         }
     }
 
-    /// The log is written up to `end`.
+    /// Handles the log being written up to `end`.
     pub(super) fn on_written(&self, end: i64, wakers: &mut Wakers) {
         {
             let mut state = self.role.hold();
@@ -326,7 +325,7 @@ impl Partition {
         }
     }
 
-    /// The log is flushed up to `end`.
+    /// Handles the log being fsynced up to `end`.
     pub(super) fn on_flushed(&self, end: i64, wakers: &mut Wakers) -> Flushed {
         let (flushed, advanced) = self.change(wakers, |state, wakers| {
             state.timed.on_flushed(end);
@@ -345,7 +344,8 @@ impl Partition {
         if advanced { Flushed::Advanced } else { flushed }
     }
 
-    /// An in-sync follower, or one that would be, has flushed further. True if the high watermark moved.
+    /// Handles an acknowledgement from a follower that is in sync or about to be. Returns whether the high watermark
+    /// advanced.
     pub(super) fn on_ack(
         &self,
         follower: NodeId,
@@ -362,16 +362,16 @@ impl Partition {
         taken.map(|()| advanced)
     }
 
-    /// Appends from offset `from` on failed. A follower lost records that its leader has to send again, so
-    /// its stream ends: gives the leader and the stream.
+    /// Handles the failure of appends from offset `from` on. A follower needs its leader to resend those records, so
+    /// its stream ends: returns the leader and the stream.
     pub(super) fn on_failed(&self, from: i64, wakers: &mut Wakers) -> Option<(NodeId, StreamId)> {
         let (over, _) = self.change(wakers, |state, wakers| {
             state.timed.clear();
             match &mut state.role {
                 ReplicaRole::Leader(leader) => {
                     leader.on_cut(from);
-                    // Only these: producers take the error for "not persisted" and send the records again,
-                    // under another epoch.
+                    // Fail only these: producers interpret the error as "not persisted" and resend the records under a
+                    // new epoch.
                     leader.fail_above(from, |share| wakers.add(share.settle(ErrorCode::KafkaStorageError)));
                     None
                 }
@@ -386,22 +386,22 @@ impl Partition {
         over
     }
 
-    /// The partition is deleted, or leaves this node. All who wait are answered with `error`.
+    /// Handles the deletion of the partition or of its local replica. All waiters fail with `error`.
     pub(super) fn on_deleted(&self, error: ErrorCode, wakers: &mut Wakers) {
         self.change(wakers, |state, wakers| {
             if let ReplicaRole::Leader(leader) = &mut state.role {
                 leader.fail_all(|share| wakers.add(share.settle(error)));
             }
             state.role = ReplicaRole::None;
-            // Its log may be being cut, and what the metadata said before counts no more.
+            // A truncation may be in progress, and the role that was deferred for it is obsolete.
             state.next = None;
             state.timed.clear();
         });
         self.watchers.fire(wakers);
     }
 
-    /// Time has passed: answers requests that waited for too long, or that can't be acknowledged any more.
-    /// With `is_cut_off`, requests that lack a follower are told to look for another leader.
+    /// Fails requests that timed out or can no longer be acknowledged. With `is_cut_off`, requests that lack a follower
+    /// are redirected to find another leader.
     pub(super) fn tick(
         &self,
         now_ms: u64,
@@ -416,7 +416,7 @@ impl Partition {
                 told(last_offset, waited_ms, waiting_on);
                 wakers.add(who.settle(ErrorCode::RequestTimedOut));
             });
-            // A setting that was altered may be all that the high watermark waited for.
+            // A config change may be all that the high watermark was waiting for.
             leader.tick(now_ms, |share, settled| wakers.add(share.settle(code_of(settled))));
             if is_cut_off {
                 leader.on_cut_off(now_ms, |share| wakers.add(share.settle(ErrorCode::NotLeaderOrFollower)));

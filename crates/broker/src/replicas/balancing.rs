@@ -1,4 +1,4 @@
-//! What replication and fetches do for the background balancer: throttle its copies, and count fetched bytes.
+//! Support for the background balancer: throttles its copies, and counts fetched bytes.
 
 use std::collections::HashSet;
 use std::sync::RwLock;
@@ -11,7 +11,7 @@ use super::Replicas;
 use super::throttle::Throttle;
 use crate::util::sync::Share;
 
-/// See the module's documentation.
+/// The balancer's state in the replication path.
 pub(super) struct Balancing {
     /// `balancer.throttle.bytes.per.sec`.
     pub(super) throttle: Throttle,
@@ -29,7 +29,7 @@ impl Balancing {
         }
     }
 
-    /// Whether the balancer is copying this partition to this follower.
+    /// Returns whether the balancer is copying this partition to this follower.
     pub(super) fn is_copy(&self, key: PartitionKey, follower: NodeId) -> bool {
         self.copies.shared().contains(&(key, follower))
     }
@@ -46,7 +46,7 @@ impl Replicas {
         self.balancing.counts_fetches.store(counts, Ordering::Relaxed);
     }
 
-    /// Whether fetched bytes are counted by partition.
+    /// Returns whether fetched bytes are counted by partition.
     #[inline]
     pub(crate) fn counts_fetches(&self) -> bool {
         self.balancing.counts_fetches.load(Ordering::Relaxed)

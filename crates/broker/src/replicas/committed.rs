@@ -1,5 +1,5 @@
-//! Committed records, for search, which runs beside the broker. It reads like a consumer with `read_committed`,
-//! from any replica that this node has.
+//! Reads committed records for search, which runs outside the broker. It reads like a `read_committed` consumer, from
+//! any local replica.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -12,34 +12,34 @@ use chronik_records::{AbortedTransactions, Batches};
 use super::Replicas;
 use super::partition::Partition;
 
-/// Where a partition begins and ends for readers.
+/// The readable offset range of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CommittedBounds {
-    /// The first offset.
+    /// The log start offset.
     pub log_start: i64,
-    /// Offset after the last committed record: no transaction is open below it.
+    /// The offset after the last committed record. No transaction is open below it.
     pub high_watermark: i64,
     /// See [`chronik_log::PartitionLog::cleaned`].
     pub cleaned: (i64, i64),
 }
 
-/// Why committed records can't be read.
+/// A failure to read committed records.
 #[derive(Debug, thiserror::Error)]
 pub enum CommittedError {
     /// This node has no replica of the partition.
     #[error("this node has no replica of partition {0}")]
     NotHosted(i32),
-    /// The log refuses.
+    /// The log rejected the read.
     #[error(transparent)]
     Log(#[from] ReadError),
-    /// What the log named can't be read.
-    #[error("a segment can't be read: {0}")]
+    /// A segment file cannot be read.
+    #[error("failed to read a segment: {0}")]
     File(#[from] std::io::Error),
 }
 
-/// For search, which runs beside the broker.
+/// The interface for search, which runs outside the broker.
 impl Replicas {
-    /// Bounds of a partition; `None` if this node has no replica of it.
+    /// Returns a partition's bounds, or `None` if this node has no replica of it.
     pub fn committed_bounds(&self, topic: &TopicId, partition: i32) -> Option<CommittedBounds> {
         let partition = self.replica_of(topic, partition)?;
         Some(CommittedBounds {
@@ -49,9 +49,8 @@ impl Replicas {
         })
     }
 
-    /// Bytes of committed batches, from the one that holds `offset` on, about `max_bytes` of them and at
-    /// least one batch; and the offset after them. What belongs to aborted transactions is left out. Waits for
-    /// the disk.
+    /// Returns about `max_bytes` of committed batches, at least one, starting with the batch that holds `offset`, and
+    /// the offset after them. Aborted transactions are omitted. Blocks on disk I/O.
     ///
     /// # Errors
     /// See [`CommittedError`].
@@ -83,12 +82,12 @@ impl Replicas {
         Ok((bytes, plan.next_offset))
     }
 
-    /// See [`chronik_log::PartitionLog::end_offset_for_epoch`]; `None` without a replica here.
+    /// See [`chronik_log::PartitionLog::end_offset_for_epoch`]. Returns `None` without a local replica.
     pub fn end_of_epoch(&self, topic: &TopicId, partition: i32, epoch: i32) -> Option<i64> {
         self.replica_of(topic, partition)?.log.end_offset_for_epoch(epoch).map(|(_, end)| end)
     }
 
-    /// The first committed offset whose record has at least this timestamp. Waits for the disk.
+    /// Returns the first committed offset whose record has at least this timestamp. Blocks on disk I/O.
     ///
     /// # Errors
     /// See [`CommittedError`].
@@ -108,9 +107,8 @@ impl Replicas {
     }
 }
 
-/// The batches without those of aborted transactions. Markers stay, as where nothing was aborted: search knows
-/// by them in which leader epoch the log goes on. What can't be read as batches stays, for the reader to complain
-/// about.
+/// Removes the batches of aborted transactions. Markers are kept, as when nothing was aborted, because search tracks
+/// leader epochs through them. Unparsable bytes are kept for the reader to report.
 fn without(bytes: &[u8], aborted: Vec<AbortedTransaction>) -> Vec<u8> {
     let mut aborted = AbortedTransactions::new(aborted.iter().map(|a| (a.producer_id, a.first_offset)));
     let mut kept = Vec::with_capacity(bytes.len());

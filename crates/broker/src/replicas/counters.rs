@@ -1,4 +1,4 @@
-//! What is counted of replicas. Handles are typed: the hot path never looks anything up by name.
+//! Replica metrics. The handles are typed, so the hot path never looks anything up by name.
 
 use chronik_base::NodeId;
 use chronik_log::{LogStats, StorageState};
@@ -9,7 +9,7 @@ use prometheus_client::metrics::counter::Counter;
 
 use crate::metric_families as families;
 
-/// Why acknowledgements were late, as labels of a metric.
+/// The causes of acknowledgement timeouts, as metric labels.
 const CAUSES: [&str; 8] = [
     "own_flush",
     "slow",
@@ -21,50 +21,50 @@ const CAUSES: [&str; 8] = [
     "unknown",
 ];
 
-/// Appends, reads, acknowledgements, and who leads and is in sync.
+/// Counters for appends, reads, acknowledgements, elections and ISR changes.
 #[derive(Default)]
 pub(crate) struct Counters {
-    /// Record batches that were appended.
+    /// Appended record batches.
     pub(super) appended_batches: BusyCounter,
-    /// Records in them.
+    /// Appended records.
     pub(super) appended_records: BusyCounter,
-    /// Bytes of them.
+    /// Appended bytes.
     pub(super) appended_bytes: BusyCounter,
-    /// Batches that were refused at the door.
+    /// Batches rejected before being appended.
     pub(crate) refused_batches: Counter,
-    /// Bytes of records that consumers were given.
+    /// Record bytes fetched by consumers.
     pub(crate) fetched_bytes: BusyCounter,
-    /// Waits for an acknowledgement that took too long, in the order of [`CAUSES`].
+    /// Acknowledgement timeouts, in the order of [`CAUSES`].
     ack_timeouts: [Counter; CAUSES.len()],
     /// How long produce requests with `acks=all` waited for their acknowledgements.
     pub(crate) ack_wait: Histogram,
-    /// Times that in-sync replicas of a partition led here became fewer.
+    /// ISR shrinks of partitions led by this node.
     pub(super) isr_shrinks: Counter,
-    /// Times that they became more.
+    /// ISR expansions of partitions led by this node.
     pub(super) isr_expands: Counter,
-    /// Changes of in-sync replicas that this node proposed and that were decided so.
+    /// Committed ISR changes that this node proposed.
     pub(super) isr_changes: Counter,
-    /// Times that this node became a partition's leader.
+    /// Partition leader elections won by this node.
     pub(super) leader_elections: Counter,
 }
 
-/// What was written and read on a node since its start.
+/// A node's produce and fetch traffic since startup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Traffic {
     /// Records appended.
     pub records_in: u64,
     /// Bytes of record batches appended.
     pub bytes_in: u64,
-    /// Bytes of record batches given to consumers.
+    /// Bytes of record batches fetched by consumers.
     pub bytes_out: u64,
     /// Produce requests with `acks=all` that were acknowledged.
     pub acknowledged: u64,
-    /// How long these waited together, in microseconds.
+    /// The total wait of those requests, in microseconds.
     pub acknowledged_us: u64,
 }
 
 impl Counters {
-    /// The sums that people look at.
+    /// Returns the traffic totals.
     pub(super) fn traffic(&self) -> Traffic {
         Traffic {
             records_in: self.appended_records.get(),
@@ -75,7 +75,7 @@ impl Counters {
         }
     }
 
-    /// Counts a wait for an acknowledgement that took too long.
+    /// Counts an acknowledgement timeout.
     pub(super) fn ack_timeout(&self, cause: Option<WaitCause>) {
         let at = match cause {
             Some(WaitCause::OwnFlush) => 0,
@@ -92,14 +92,14 @@ impl Counters {
         }
     }
 
-    /// Counts members that left or joined the in-sync replicas of partitions that `node` leads.
+    /// Counts the ISR shrinks and expansions of partitions that `node` leads.
     pub(super) fn isr_changed(&self, node: NodeId, change: &TopicChange) {
         let (shrinks, expands) = isr_changes(node, change);
         self.isr_shrinks.inc_by(shrinks);
         self.isr_expands.inc_by(expands);
     }
 
-    /// Writes everything that is counted here, and the log's figures as they are now.
+    /// Writes these counters and the log's current statistics.
     pub(super) fn write(&self, log: &LogStats, storage: Option<&StorageState>, page: &mut Page) {
         for (family, counter) in [
             (&families::APPENDED_BATCHES, &self.appended_batches),
@@ -153,8 +153,7 @@ fn write_log(log: &LogStats, storage: Option<&StorageState>, page: &mut Page) {
     page.lines(&families::STORAGE_STATE, states);
 }
 
-/// The number of partitions led by `node` whose in-sync replicas became fewer, and of those where they became
-/// more.
+/// Returns how many partitions led by `node` had their ISR shrink, and how many had it expand.
 fn isr_changes(node: NodeId, change: &TopicChange) -> (u64, u64) {
     let (Some(before), Some(after)) = (&change.before, &change.after) else { return (0, 0) };
     let (mut shrinks, mut expands) = (0, 0);

@@ -1,8 +1,8 @@
-//! The replicas of a node that has discarded metadata of another history.
+//! Handles the replicas of a node that has discarded metadata from a divergent history.
 //!
-//! Their records may have leader epochs that the cluster has used for other records, so epochs can't show where two
-//! logs diverge. Each becomes a suspect. It may be the only copy, so it stays until this node leads the partition, or
-//! until a leader with an intact log can send the records again.
+//! Their records may have leader epochs that the cluster has reused for other records, so epochs cannot show where two
+//! logs diverge. Each replica is marked as suspect. It may be the only copy, so it is kept until this node leads the
+//! partition, or until a leader with an intact log can resend the records.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use super::Replicas;
 
-/// The pause after a failure of the disk.
+/// The backoff after a disk failure.
 const RETRY: Duration = Duration::from_secs(1);
 
 impl Replicas {
-    /// Marks the replicas when the quorum asks for it. Until then this node is fenced, and follows no leader.
+    /// Marks the replicas when the quorum requests it. Until then this node is fenced, and follows no leader.
     pub(super) async fn distrust_diverged(self: Arc<Self>) {
         tokio::select! {
             () = self.metadata.quorum().must_distrust_replicas() => {}
@@ -35,7 +35,7 @@ impl Replicas {
     }
 
     fn mark_suspects(&self) -> Result<(), String> {
-        // Waits until the replicas reflect the image that is published.
+        // Wait until the replicas reflect the published image.
         drop(self.metadata.hold_still());
         if self.awaits_registration.load(Ordering::Acquire) {
             return Err("the replicas are not open yet".to_owned());
@@ -46,7 +46,7 @@ impl Replicas {
         self.checkpoint_high_watermarks()?;
         tracing::warn!(
             replicas = logs.len(),
-            "the replicas of a discarded history are copied again from their leaders"
+            "replicas of a discarded history will be copied again from their leaders"
         );
         Ok(())
     }

@@ -1,10 +1,9 @@
-//! The leader's side of a connection to one follower: which partitions it follows, and what of them it has
-//! not been sent.
+//! The leader's side of the connection to one follower: its partitions and their send positions.
 //!
-//! Nothing is queued but the names of partitions that have news. Frames are made when the connection can take
-//! them, from the log, one partition after the other, so that memory is bounded by what is being written, and
-//! no partition waits for another's history. A frame carries only what is written in the leader's log: what a
-//! failed write takes back was never sent.
+//! Only the keys of partitions with pending data are queued. Frames are built from the log when the connection can
+//! accept them, one partition at a time. Memory is thus bounded by the data being written, and no partition waits
+//! behind another's backlog. A frame carries only records that are written to the leader's log, so records rolled back
+//! by a failed write are never sent.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,16 +23,16 @@ use super::wire::{self, AppendHead, Marks};
 use crate::util::rate_limit::RateLimit;
 use crate::util::sync::Hold;
 
-/// Bytes of record batches in one frame; a larger batch goes alone.
+/// The record bytes per frame. A larger batch is sent alone.
 const FRAME_BYTES: Capacity = Capacity::new(256 << 10, 200);
 
-/// What one follower is sent over one connection.
+/// The replication feed to one follower over one connection.
 pub(super) struct Feed {
     pub(super) follower: NodeId,
     link: InboundLink,
     replicas: Weak<Replicas>,
     state: Mutex<State>,
-    /// A follower that can't be sent a partition subscribes to it again and again.
+    /// Rate-limits log lines, since a follower keeps resubscribing to a partition that cannot be sent.
     problem_lines: RateLimit,
     /// A timer will wake the connection for the balancer's throttle.
     has_timer: Arc<AtomicBool>,
@@ -42,13 +41,13 @@ pub(super) struct Feed {
 #[derive(Default)]
 struct State {
     followed: HashMap<PartitionKey, Followed>,
-    /// Partitions with news, each once.
+    /// Partitions with pending data, without duplicates.
     live: VecDeque<PartitionKey>,
-    /// The same, of those that no producer waits for: they wait for the others, and for the throttle.
+    /// Partitions with pending data that no producer waits for. They yield to the others, and are throttled.
     catching_up: VecDeque<PartitionKey>,
 }
 
-/// One partition that the follower follows.
+/// One partition that the follower replicates.
 #[derive(Clone)]
 struct Followed {
     partition: Arc<Partition>,
@@ -56,23 +55,23 @@ struct Followed {
     stream: StreamId,
     next: i64,
     is_queued: bool,
-    /// It waits among those that producers wait for.
+    /// Whether it is in the queue of partitions that producers wait for.
     is_live: bool,
-    /// What the follower was told last.
+    /// The value last sent to the follower.
     high_watermark: i64,
     log_start: i64,
-    /// The follower may have records that it was not asked to flush.
+    /// Whether the follower may have records for which no fsync was requested.
     lacks_flush: bool,
 }
 
-/// What becomes of a partition after its turn.
+/// The result of a partition's turn.
 enum Turn {
     Frame { frame: OutFrame, more: bool },
     Nothing,
     Ended,
 }
 
-/// Which of the partitions that catch up a throttle delays.
+/// Which catching-up partitions a throttle delays.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Wait {
     None,
@@ -82,7 +81,7 @@ enum Wait {
 }
 
 impl State {
-    /// Lets a partition with news wait for its turn. True if the connection has to hear of it.
+    /// Queues a partition with pending data. Returns whether the connection must be woken.
     fn queue(&mut self, key: PartitionKey, is_awaited: bool) -> bool {
         let Self { followed, live, catching_up } = self;
         let Some(one) = followed.get_mut(&key) else { return false };
@@ -90,7 +89,7 @@ impl State {
             if one.is_live || !is_awaited {
                 return false;
             }
-            // Producers have begun to wait for it: not for the throttle as well. It is one of the last there.
+            // Producers now wait for it, so it must bypass the throttle. It is near the end of that queue.
             if let Some(at) = catching_up.iter().rposition(|other| *other == key) {
                 catching_up.remove(at);
             }
@@ -101,8 +100,8 @@ impl State {
         queue.len() == 1
     }
 
-    /// Takes out the partition whose turn it is, and says whether producers wait for it. `None` if there is
-    /// none, or `wait` says that those that catch up have to wait.
+    /// Dequeues the next partition, with whether producers wait for it. Returns `None` if there is none, or if `wait`
+    /// throttles the catching-up partitions.
     fn begin_turn(&mut self, wait: &impl Fn(PartitionKey) -> Wait) -> Option<(PartitionKey, Followed, bool)> {
         loop {
             let (key, is_live) = match self.live.pop_front() {
@@ -114,18 +113,18 @@ impl State {
                 }
             };
             if let Some(one) = self.followed.get_mut(&key) {
-                // What comes during its turn is news again.
+                // Data that arrives during its turn queues it again.
                 one.is_queued = false;
                 let turn = one.clone();
-                // Who comes to wait during its turn may be too late for the frame to say so.
+                // A waiter that arrives during its turn may be too late for the frame's fsync flag.
                 one.lacks_flush = true;
                 return Some((key, turn, is_live));
             }
         }
     }
 
-    /// Notes what became of a partition in its turn, which left it as `after`. Gives the frame to send, if
-    /// any: none of a stream that has ended meanwhile.
+    /// Stores a partition's state `after` its turn. Returns the frame to send, unless there is none or the stream has
+    /// ended meanwhile.
     fn end_turn(
         &mut self,
         key: PartitionKey,
@@ -155,14 +154,14 @@ impl State {
         }
     }
 
-    /// Somebody waits for the flush of what was sent. Gives the stream if the follower has to be asked for it:
-    /// most frames have done that already.
+    /// Records that a waiter needs the sent records fsynced. Returns the stream if the follower needs an explicit
+    /// request, which most frames already include.
     fn ask_for_flush(&mut self, key: PartitionKey) -> Option<StreamId> {
         let one = self.followed.get_mut(&key)?;
         std::mem::take(&mut one.lacks_flush).then_some(one.stream)
     }
 
-    /// The follower could not be asked.
+    /// Records that the fsync request could not be sent.
     fn still_lacks_flush(&mut self, key: PartitionKey, stream: StreamId) {
         if let Some(one) = self.followed.get_mut(&key).filter(|one| one.stream == stream) {
             one.lacks_flush = true;
@@ -170,8 +169,9 @@ impl State {
     }
 }
 
-/// The next frame, and its partition if no producer waits for it. `read` makes it, and may wait for the disk. The
-/// lock is free meanwhile: the log's writer needs it to tell of new records, and writes nothing more before it has.
+/// Returns the next frame, and its partition if no producer waits for it. `read` builds the frame and may block on
+/// disk. The lock is released meanwhile, because the log's writer needs it to signal new records, and writes nothing
+/// more until it has.
 fn next_frame(
     state: &Mutex<State>,
     wait: impl Fn(PartitionKey) -> Wait,
@@ -199,7 +199,7 @@ impl Feed {
         })
     }
 
-    /// Sends `partition` from `next` on, as its leader in `epoch`, in place of any earlier stream.
+    /// Starts streaming `partition` from `next`, as its leader in `epoch`. Replaces any earlier stream.
     pub(super) fn follow(&self, partition: &Arc<Partition>, epoch: i32, stream: StreamId, next: i64) {
         let key = partition.key();
         {
@@ -222,7 +222,7 @@ impl Feed {
         self.poke(key, false);
     }
 
-    /// The partition has news. `is_awaited` says in which queue it waits.
+    /// Signals pending data for the partition. `is_awaited` selects the queue.
     pub(super) fn poke(&self, key: PartitionKey, is_awaited: bool) {
         let wake = self.state.hold().queue(key, is_awaited);
         if wake {
@@ -230,7 +230,7 @@ impl Feed {
         }
     }
 
-    /// The follower has no use for this stream any more.
+    /// Removes a stream that the follower no longer uses.
     pub(super) fn leave(&self, key: PartitionKey, stream: StreamId) {
         let mut state = self.state.hold();
         if state.followed.get(&key).is_some_and(|one| one.stream == stream) {
@@ -238,8 +238,8 @@ impl Feed {
         }
     }
 
-    /// Ends the stream and tells the follower. A follower that was removed from the replicas and added again
-    /// may hear of both changes at once, see no difference, and wait for records for ever.
+    /// Ends the stream and notifies the follower. Otherwise a follower that was removed from the replicas and added
+    /// back could see both changes at once, notice no difference, and wait for records forever.
     pub(super) fn end_stream(&self, key: PartitionKey) {
         let followed = self.state.hold().followed.remove(&key);
         if let Some(one) = followed {
@@ -247,34 +247,34 @@ impl Feed {
         }
     }
 
-    /// Somebody waits for the flush of what was sent.
+    /// Requests an fsync of the sent records from the follower.
     pub(super) fn ask_for_flush(&self, key: PartitionKey) {
         let stream = self.state.hold().ask_for_flush(key);
         let Some(stream) = stream else { return };
         let place = vec![Chunk::Bytes(wire::encode_place(key, stream))];
         if let Err(error) = self.link.send(wire::FLUSH, place) {
-            // Whoever waits asks again, and `flush.ms` limits the wait.
-            tracing::debug!(follower = self.follower, "not asked for a flush: {error}");
+            // The waiter will retry, and `flush.ms` bounds the wait.
+            tracing::debug!(follower = self.follower, %error, "failed to send fsync request to follower");
             self.state.hold().still_lacks_flush(key, stream);
         }
     }
 
-    /// Sends a small message ahead of the batches. The follower counts on it, and nobody repeats it: where the
-    /// connection doesn't take it, that ends, and the follower subscribes again on the next.
+    /// Sends a control message ahead of the batches. The follower relies on it, and it is never resent. If the
+    /// connection cannot accept it, the connection is closed and the follower resubscribes on the next one.
     pub(super) fn tell(&self, kind: u8, payload: Bytes) {
         if let Err(error) = self.link.send(kind, vec![Chunk::Bytes(payload)]) {
-            tracing::debug!(follower = self.follower, "not told: {error}");
+            tracing::debug!(follower = self.follower, %error, "failed to send control message to follower");
             self.link.close(NO_ROOM);
         }
     }
 
-    /// The streams that end with the connection.
+    /// Closes the feed and returns its streams.
     pub(super) fn end(&self) -> Vec<(Arc<Partition>, StreamId)> {
         let followed = std::mem::take(&mut self.state.hold().followed);
         followed.into_values().map(|one| (one.partition, one.stream)).collect()
     }
 
-    /// True if the high watermark or the log start offset moved since the follower was told.
+    /// Returns whether the high watermark or the log start offset has moved since it was last sent.
     pub(super) fn owes_marks(&self, key: PartitionKey) -> bool {
         self.state.hold().followed.get(&key).is_some_and(|one| {
             one.high_watermark < one.partition.high_watermark()
@@ -293,17 +293,17 @@ impl Feed {
         let high_watermark = partition.high_watermark();
         let log_start = partition.log.log_start_offset();
         let end = partition.log.written_offset();
-        // Looked at after the marks: a successor's say nothing of what the follower has from this leader.
+        // Check this after reading the offsets: a successor's offsets do not apply to records from this leader.
         if partition.led_epoch() != Some(one.epoch) {
             return Turn::Ended;
         }
         if one.next >= end {
-            // Records may be written, and sent, a moment before it is known that their producer waits.
+            // Records may be written and sent just before their producer is known to be waiting.
             if one.lacks_flush && partition.wants_flush() {
                 one.lacks_flush = false;
                 let place = wire::encode_place(key, one.stream);
                 let frame = OutFrame::new(wire::FLUSH, vec![Chunk::Bytes(place)]);
-                // The marks may have moved as well.
+                // The high watermark or log start offset may have moved too.
                 return Turn::Frame { frame, more: true };
             }
             if one.high_watermark >= high_watermark && one.log_start >= log_start {
@@ -315,10 +315,10 @@ impl Feed {
             let frame = OutFrame::new(wire::PROGRESS, vec![Chunk::Bytes(wire::encode_marks(&marks))]);
             return Turn::Frame { frame, more: false };
         }
-        // A copy begins with the first batch, also where the log starts in the midst of it.
+        // A copy starts with the first batch, even if the log start offset is inside it.
         match partition.log.read(one.next.max(log_start), FRAME_BYTES.get(), end, true) {
             Ok(plan) if plan.next_offset > one.next => {
-                // One that is to come into sync is waited for, too.
+                // A follower that is catching up to join the ISR must fsync too.
                 let flush = partition.wants_flush() || !is_live;
                 let head = AppendHead {
                     key,
@@ -334,10 +334,10 @@ impl Feed {
                 let head = wire::encode_append(&head);
                 let checked_bytes = head.len();
                 chunks.push(Chunk::Bytes(head));
-                // Batches carry checksums of their own, which the follower looks at.
+                // Batches carry their own checksums, which the follower verifies.
                 chunks.extend(plan.chunks);
                 (one.high_watermark, one.log_start) = (high_watermark, log_start);
-                // The follower flushes all that it has.
+                // The follower's fsync covers all of its records.
                 one.lacks_flush = !flush;
                 one.next = plan.next_offset;
                 let frame = OutFrame::partly_checked(wire::APPEND, chunks, checked_bytes);
@@ -359,8 +359,7 @@ impl Feed {
                 }
                 Turn::Frame { frame, more: one.next < end }
             }
-            // What was written a moment ago was taken back, or compaction is at work: the follower asks
-            // again.
+            // A recent write was rolled back, or compaction is running. The follower resubscribes.
             Ok(_) => Turn::Ended,
             Err(ReadError::OutOfRange(_)) => Turn::Ended,
             Err(error) => {
@@ -381,7 +380,7 @@ impl Feed {
 }
 
 impl Source for Feed {
-    /// The next frame, or `None` while there is nothing to send (or the throttle holds back what there is).
+    /// Returns the next frame, or `None` if there is nothing to send or everything is throttled.
     fn next(&self) -> Option<OutFrame> {
         let replicas = self.replicas.upgrade()?;
         let throttle: &Throttle = &replicas.throttle;

@@ -1,4 +1,4 @@
-//! A fetch that waits for data: partitions it watches tell it when their high watermark moves.
+//! A delayed fetch, which the partitions that it watches wake when their high watermark advances.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use super::produce_wait::Wakers;
 use crate::util::sync::{Hold, WakerSlot};
 
-/// What one waiting fetch shares with the partitions that it watches.
+/// The state that a delayed fetch shares with the partitions that it watches.
 #[derive(Debug, Default)]
 pub(crate) struct FetchWait {
     fired: AtomicBool,
@@ -17,13 +17,13 @@ pub(crate) struct FetchWait {
 }
 
 impl FetchWait {
-    /// Something moved since the last call?
+    /// Returns whether a partition has advanced since the last call.
     fn take_fired(&self) -> bool {
         self.fired.swap(false, Ordering::AcqRel)
     }
 }
 
-/// Ends when any of the watched partitions moved since it last ended.
+/// Completes when a watched partition has advanced since the last completion.
 #[derive(Debug)]
 pub(crate) struct Moved(pub(crate) Arc<FetchWait>);
 
@@ -39,8 +39,7 @@ impl Future for Moved {
     }
 }
 
-/// The fetches that watch one partition. A fetch that is gone costs its slot until the next move or sweep. So
-/// does one that was added again.
+/// The fetches that watch one partition. A completed or duplicate entry keeps its slot until the next advance or sweep.
 #[derive(Debug, Default)]
 pub(crate) struct Watchers {
     count: AtomicUsize,
@@ -48,12 +47,12 @@ pub(crate) struct Watchers {
 }
 
 impl Watchers {
-    /// Adds a watcher. It is told of the next move, once; then it has to be added again.
+    /// Adds a watcher. It is notified once, of the next advance, and must then be added again.
     pub(crate) fn add(&self, wait: &Arc<FetchWait>) {
         let mut list = self.list.hold();
         if list.len() >= 32 && list.len().is_power_of_two() {
             list.retain(|other| other.strong_count() > 0);
-            // Whom other partitions wake is added here each time, for as long as this one is idle.
+            // While this partition is idle, a fetch that other partitions wake is added here again each time.
             list.sort_unstable_by_key(Weak::as_ptr);
             list.dedup_by(|one, other| one.ptr_eq(other));
         }
@@ -61,12 +60,12 @@ impl Watchers {
         self.count.store(list.len(), Ordering::Release);
     }
 
-    /// True if nobody watches: the cheap question of the produce path.
+    /// Returns whether there are no watchers. This is cheap, for the produce path.
     pub(crate) fn is_empty(&self) -> bool {
         self.count.load(Ordering::Acquire) == 0
     }
 
-    /// Tells everyone.
+    /// Notifies all watchers.
     pub(crate) fn fire(&self, wakers: &mut Wakers) {
         if self.is_empty() {
             return;

@@ -1,6 +1,6 @@
-//! The follower's side: taking what leaders send, and cutting the log to where it agrees with theirs.
+//! The follower's side of replication: appends the leader's records, and truncates the log to the divergence point.
 //!
-//! What arrives is appended at once, on the task that reads the connection.
+//! Records are appended immediately, on the task that reads the connection.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use super::role::{Epochs, ReplicaRole};
 use super::wire::{self, BadFrame, Marks, PartitionAck};
 use crate::util::sync::Hold;
 
-/// Answers of a leader to subscriptions.
+/// Handles a leader's responses to subscriptions.
 pub(super) fn on_subscribed(replicas: &Arc<Replicas>, from: NodeId, payload: Bytes) -> Result<(), BadFrame> {
     let mut later = Vec::new();
     let mut wakers = Wakers::default();
@@ -46,13 +46,13 @@ pub(super) fn on_subscribed(replicas: &Arc<Replicas>, from: NodeId, payload: Byt
                 partition.acknowledge_flushed(replicas);
             }
             Ok(FollowerAction::Refused(refusal)) => {
-                tracing::debug!(topic = %partition.topic, partition = partition.index, from, "not followed yet: {refusal}");
+                tracing::debug!(topic = %partition.topic, partition = partition.index, leader = from, reason = %refusal, "leader rejected subscription; retrying");
                 later.push(key);
             }
             Ok(cut @ (FollowerAction::TruncateTo(_) | FollowerAction::ResetTo(_))) => {
                 cut_log(replicas, &partition, from, cut, loss);
             }
-            // It answers an earlier question.
+            // The response is for an earlier subscription.
             Err(_) => {}
         }
     }
@@ -63,15 +63,14 @@ pub(super) fn on_subscribed(replicas: &Arc<Replicas>, from: NodeId, payload: Byt
 }
 
 impl Replicas {
-    /// Whether the log is damaged or of a discarded history, and has to be copied from the leader again. Not while
-    /// this node may be elected: it counts as one that has these records.
+    /// Returns whether the log is corrupt or from a discarded history, and must be copied from the leader again. This
+    /// is false while this node is electable, because it then counts as having these records.
     pub(super) fn is_to_be_restored(&self, partition: &Partition) -> bool {
         (partition.log.offline().is_some() || self.lost.is_suspect(partition.key()))
             && !self.is_eligible(partition, self.node.id)
     }
 
-    /// Whether `node` may be elected leader as the metadata stand. True also if they don't know the
-    /// partition.
+    /// Returns whether `node` is electable as leader according to the metadata. Also true for an unknown partition.
     pub(super) fn is_eligible(&self, partition: &Partition, node: NodeId) -> bool {
         let key = partition.key();
         let image = self.metadata.image();
@@ -79,9 +78,8 @@ impl Replicas {
         state.is_none_or(|state| state.isr.contains(&node) || state.eligible_leaders.contains(&node))
     }
 
-    /// Whether this node gets nothing of a partition that it follows, while the leader goes on without it. Who
-    /// reads here would wait in vain. As long as it is in sync, it is only about to follow: after an election,
-    /// for example.
+    /// Returns whether this follower receives nothing while the leader continues without it, so that a consumer here
+    /// would wait in vain. A replica in the ISR is only about to subscribe, for example after an election.
     pub(crate) fn is_left_behind(&self, partition: &Partition) -> bool {
         let gets_nothing = match &partition.role.hold().role {
             ReplicaRole::Follower(follower) => follower.state() != FollowerState::Streaming,
@@ -98,8 +96,8 @@ impl Replicas {
     }
 }
 
-/// Cuts a log to where it agrees with its leader's. This waits for the disk, so it runs in a task of its own.
-/// The partition keeps its role until it is done. `loss` is how committed records are reported, with the leader's log
+/// Truncates a log to the leader's divergence point. This blocks on disk, so it runs in its own task, and the partition
+/// keeps its role until it is done. `loss` describes how lost committed records are reported, with the leader's log
 /// start offset.
 fn cut_log(
     replicas: &Arc<Replicas>,
@@ -114,14 +112,14 @@ fn cut_log(
         let committed = replicas.lost.committed(&partition.log);
         let done = match cut {
             FollowerAction::ResetTo(offset) => {
-                tracing::info!(topic = %partition.topic, partition = partition.index, "its log (to {end}) begins anew at {offset}, to follow node {leader}");
+                tracing::info!(topic = %partition.topic, partition = partition.index, from = end, to = offset, leader, "truncating log fully and restarting at the leader's offset");
                 partition.log.reset_to(offset)
             }
             FollowerAction::TruncateTo(offset) => {
                 if offset < end {
-                    tracing::info!(topic = %partition.topic, partition = partition.index, "its log is cut from {end} to {offset}, where it agrees with that of node {leader}");
+                    tracing::info!(topic = %partition.topic, partition = partition.index, from = end, to = offset, leader, "truncating log to the leader's divergence point");
                 }
-                // Where the replica is in sync, the new leader's producers wait for it.
+                // If the replica is in the ISR, the new leader's producers are waiting for it.
                 partition.log.truncate_quickly(offset)
             }
             FollowerAction::Stream | FollowerAction::Refused(_) => Ok(()),
@@ -147,7 +145,7 @@ fn cut_log(
                     &replicas,
                     &partition,
                     leader,
-                    "it can't be cut to follow its leader",
+                    "failed to truncate the log to the leader's divergence point",
                     &error,
                 );
                 replicas.end_cut(&partition);
@@ -159,7 +157,7 @@ fn cut_log(
     });
 }
 
-/// Batches from a leader. The kick of the log comes at the end of the read.
+/// Handles batches from a leader. The log write is started at the end of the socket read.
 pub(super) fn on_append(replicas: &Arc<Replicas>, from: NodeId, payload: Bytes) -> Result<(), BadFrame> {
     let (head, batches) = wire::decode_append(payload)?;
     let Some(partition) = replicas.hosted(head.key) else { return Ok(()) };
@@ -173,7 +171,7 @@ pub(super) fn on_append(replicas: &Arc<Replicas>, from: NodeId, payload: Bytes) 
     };
     let mut wakers = Wakers::default();
     match partition.append_from_leader(&append, batches, &mut wakers) {
-        // Nobody waits for it. With the frame that reaches the high watermark all of it is flushed.
+        // No request waits for these. The frame that reaches the high watermark fsyncs all of them.
         Ok(()) if append.is_history() => {}
         Ok(()) if head.flush => replicas.log.request_flush(),
         Ok(()) if !partition.watchers.is_empty() && partition.has_unflushed() => {
@@ -183,7 +181,7 @@ pub(super) fn on_append(replicas: &Arc<Replicas>, from: NodeId, payload: Bytes) 
         | Err(FollowError::Follower(FollowerError::StaleStream { .. } | FollowerError::Fenced { .. })) => {}
         Err(error) => {
             let following = &replicas.following;
-            following.tell(replicas, &partition, from, "records are not taken", &error);
+            following.tell(replicas, &partition, from, "failed to append the leader's records", &error);
             if matches!(error, FollowError::Log(_)) {
                 following.unable(replicas, from, &[(head.key, head.stream)]);
             }
@@ -194,7 +192,7 @@ pub(super) fn on_append(replicas: &Arc<Replicas>, from: NodeId, payload: Bytes) 
     Ok(())
 }
 
-/// Marks that moved without records.
+/// Handles a high watermark or log start offset update without records.
 pub(super) fn on_progress(replicas: &Arc<Replicas>, payload: Bytes) -> Result<(), BadFrame> {
     let mut wakers = Wakers::default();
     let mut later = Vec::new();
@@ -204,9 +202,9 @@ pub(super) fn on_progress(replicas: &Arc<Replicas>, payload: Bytes) -> Result<()
         if is_full && partition.delete_while_idle(&marks) {
             continue;
         }
-        // Marks of a stream that is over say nothing.
+        // Updates from a stream that has ended are ignored.
         if let Err(FollowError::Log(error)) = partition.marks_from_leader(&marks, &mut wakers) {
-            tracing::debug!(topic = %partition.topic, partition = partition.index, "the leader's log start is not taken over: {error}");
+            tracing::debug!(topic = %partition.topic, partition = partition.index, %error, "failed to apply the leader's log start offset");
             later.push(marks.key);
         }
     }
@@ -215,14 +213,14 @@ pub(super) fn on_progress(replicas: &Arc<Replicas>, payload: Bytes) -> Result<()
     Ok(())
 }
 
-/// Somebody waits at the leader for what was sent.
+/// Handles the leader's request to fsync the records that it sent.
 pub(super) fn on_flush(replicas: &Arc<Replicas>, payload: Bytes) -> Result<(), BadFrame> {
     wire::decode_places(wire::FLUSH, payload)?;
     replicas.log.request_flush();
     Ok(())
 }
 
-/// The leader ended streams.
+/// Handles streams that the leader ended.
 pub(super) fn on_ended(replicas: &Arc<Replicas>, payload: Bytes) -> Result<(), BadFrame> {
     let ended = wire::decode_places(wire::ENDED, payload)?;
     let mut later = Vec::with_capacity(ended.len());
@@ -235,22 +233,22 @@ pub(super) fn on_ended(replicas: &Arc<Replicas>, payload: Bytes) -> Result<(), B
     Ok(())
 }
 
-/// Why a follower did not append.
+/// The reason why a follower did not append.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FollowError {
     #[error(transparent)]
     Follower(#[from] FollowerError),
     #[error(transparent)]
     Log(#[from] AppendError),
-    #[error("there are records of a later leader epoch in the stream of epoch {0}: subscribe again")]
+    #[error("the stream of epoch {0} contains records of a later leader epoch: resubscribing")]
     LaterEpoch(i32),
 }
 
 impl Partition {
-    /// The subscription to ask the leader for, under the name `stream`; `None` where there is nothing to ask
-    /// for. A log that is not trusted claims no flushed records, so that the leader counts none of them.
+    /// Returns the subscription to send to the leader as `stream`, or `None` if none is needed. An untrusted log
+    /// reports no durable records, so that the leader counts none of them.
     pub(super) fn subscribe(&self, stream: StreamId, is_trusted: bool) -> Option<(NodeId, Subscription)> {
-        // After a cut the high watermark may go down here. Nobody waits for that, so there is nobody to wake.
+        // After a truncation the high watermark may decrease here. No waiter needs to be woken for that.
         let (subscription, _) = self.change(&mut Wakers::default(), |state, _| {
             let ReplicaRole::Follower(follower) = &mut state.role else { return None };
             if state.is_cutting || follower.leader() < 0 || follower.state() != FollowerState::Idle {
@@ -263,7 +261,7 @@ impl Partition {
         subscription
     }
 
-    /// The leader that this replica would ask for a subscription.
+    /// Returns the leader that this replica would subscribe to.
     pub(super) fn would_follow(&self) -> Option<NodeId> {
         match &self.role.hold().role {
             ReplicaRole::Follower(follower)
@@ -275,7 +273,7 @@ impl Partition {
         }
     }
 
-    /// What was asked of `leader`, or comes from it, is void.
+    /// Cancels any subscription to, or stream from, `leader`.
     pub(super) fn unsubscribe(&self, leader: NodeId) -> bool {
         match &mut self.role.hold().role {
             ReplicaRole::Follower(follower) if follower.leader() == leader => {
@@ -286,8 +284,8 @@ impl Partition {
         }
     }
 
-    /// Deletes what the leader has deleted, on a follower that has no stream because its disk is full. Nothing below
-    /// the leader's log start offset is needed, whether or not the logs have diverged. False if there is a stream.
+    /// Applies the leader's log start offset on a follower that has no stream because its disk is full. Nothing below
+    /// that offset is needed, whether or not the logs have diverged. Returns false if there is a stream.
     fn delete_while_idle(&self, marks: &Marks) -> bool {
         let state = self.role.hold();
         let ReplicaRole::Follower(follower) = &state.role else { return false };
@@ -295,7 +293,7 @@ impl Partition {
             return false;
         }
         if follower.epoch() == marks.leader_epoch && !state.is_cutting {
-            // After an error, the leader's next message repeats it.
+            // After an error, the leader's next message retries this.
             let _ = self.log.delete_records(marks.log_start.min(self.log.flushed_offset()));
         }
         true
@@ -323,7 +321,7 @@ impl Partition {
             };
             let mut action = follower.on_answer(stream, answer, &Epochs(&self.log))?;
             if action == FollowerAction::Stream && self.log.is_cut_unfinished() {
-                // It failed, on a full disk for example, and nothing can be appended before it is done.
+                // A truncation failed, for example on a full disk, and nothing can be appended until it completes.
                 follower.on_disconnected();
                 action = FollowerAction::TruncateTo(self.log.log_end_offset());
             }
@@ -335,7 +333,7 @@ impl Partition {
         action
     }
 
-    /// Tells the leader what is flushed since the subscription.
+    /// Acknowledges the records fsynced since the subscription.
     fn acknowledge_flushed(&self, replicas: &Replicas) {
         let mut state = self.role.hold();
         if let ReplicaRole::Follower(follower) = &mut state.role
@@ -347,7 +345,7 @@ impl Partition {
         }
     }
 
-    /// Takes marks that moved without records from the leader.
+    /// Applies the leader's high watermark and log start offset.
     fn marks_from_leader(&self, marks: &Marks, wakers: &mut Wakers) -> Result<(), FollowError> {
         let (taken, _) = self.change(wakers, |state, _| {
             let ReplicaRole::Follower(follower) = &mut state.role else { return Ok(()) };
@@ -365,7 +363,7 @@ impl Partition {
         taken
     }
 
-    /// Takes batches from the leader.
+    /// Appends batches from the leader.
     pub(super) fn append_from_leader(
         &self,
         append: &Append,
@@ -375,12 +373,12 @@ impl Partition {
         let (taken, _) = self.change(wakers, |state, _| {
             let ReplicaRole::Follower(follower) = &mut state.role else { return Ok(()) };
             follower.on_append(append)?;
-            // Large batches are sent from files. If the leader was replaced and has cut its log before they are
-            // out, its successor's records may lie there. Behind records that only the old leader had, they
-            // would hide from every later one that the logs differ.
+            // Large batches are sent from files. If the leader is replaced and truncates its log before they are sent,
+            // those ranges may hold its successor's records. Appended after records that only the old leader had, they
+            // would hide the divergence from every later leader.
             let is_doubted = state.doubted_epoch == Some(append.epoch);
             let epoch = if is_doubted { i32::MAX } else { append.epoch };
-            // The last offsets of what was sent may be in no batch any more: compaction leaves gaps.
+            // Compaction leaves gaps, so the last offsets of the sent range may not be in any batch.
             let appended = self.log.append_sent(batches, epoch, append.is_history());
             if let Err(error) = appended {
                 follower.on_disconnected();
@@ -397,7 +395,7 @@ impl Partition {
 
     /// Deletes the records that the leader has deleted, up to the high watermark.
     fn follow_log_start(&self, role: &mut ReplicaRole) -> Result<(), FollowError> {
-        // Readers must not find the log's start above the high watermark.
+        // Readers must never see the log start offset above the high watermark.
         self.publish(role);
         let ReplicaRole::Follower(follower) = role else { return Ok(()) };
         let log_start = follower.leader_log_start().min(self.high_watermark());
@@ -405,7 +403,7 @@ impl Partition {
             return Ok(());
         }
         self.log.delete_records(log_start).inspect_err(|_| {
-            // The caller sees the error and subscribes again.
+            // The caller sees the error and resubscribes.
             follower.on_disconnected();
         })?;
         Ok(())

@@ -1,8 +1,7 @@
-//! Subscriptions to leaders, and acknowledgements for them.
+//! A follower's subscriptions and acknowledgements.
 //!
-//! Partitions that need a subscription wait in one list; one task asks their leaders, all partitions of a
-//! leader in one message. Acknowledgements go out when the log's flush has covered what they are for, all
-//! partitions of a leader in one frame.
+//! Partitions that need a subscription wait in one set. One task subscribes them, with one message per leader.
+//! Acknowledgements are sent once an fsync covers their records, with one frame per leader.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,46 +21,45 @@ use super::wire::{self, PartitionAck};
 use crate::util::rate_limit::RateLimit;
 use crate::util::sync::Hold;
 
-/// What this node follows elsewhere.
+/// This node's state as a follower.
 #[derive(Default)]
 pub(super) struct Following {
     /// Partitions that need a subscription.
     wanted: Mutex<HashSet<PartitionKey>>,
     added: Notify,
-    /// Numbers the streams of this process.
+    /// The stream counter of this process.
     streams: AtomicU64,
-    /// Acknowledgements that wait for the end of the burst that they come from, by leader.
+    /// Acknowledgements that are batched until the end of their burst, by leader.
     acks: Mutex<HashMap<NodeId, Vec<PartitionAck>>>,
-    /// When leaders were told last that nothing can be written here.
+    /// When leaders were last notified that this node cannot write.
     unable_told_ms: AtomicU64,
-    /// The partitions to name the next time.
+    /// The partitions to include in the next such notification.
     unable_untold: Mutex<HashSet<PartitionKey>>,
     log_line: RateLimit,
 }
 
-/// How often that is told, in milliseconds.
+/// The interval between those notifications, in milliseconds.
 const UNABLE_INTERVAL_MS: u64 = 1_000;
-/// First wait before a refused subscription is repeated; each further wait is twice as long. It is short
-/// because a new leader may hear of its election a moment after its followers, and acknowledges nothing until
-/// they follow it.
+/// The initial backoff after a rejected subscription, doubled on each retry. It is short because a new leader may learn
+/// of its election just after its followers, and acknowledges nothing until they subscribe.
 const SUBSCRIBE_AGAIN: Duration = Duration::from_millis(2);
-/// The longest of these waits.
+/// The maximum backoff.
 const SUBSCRIBE_AGAIN_MAX: Duration = Duration::from_millis(100);
 
-/// The wait before the next subscription, after `vain_before` refused ones in this leader epoch and one more.
+/// Returns the backoff after a rejection that follows `vain_before` earlier ones in this leader epoch.
 fn subscribe_again_after(vain_before: u32) -> Duration {
     SUBSCRIBE_AGAIN.saturating_mul(1 << vain_before.min(16)).min(SUBSCRIBE_AGAIN_MAX)
 }
 
 impl Following {
-    /// This partition needs a subscription at its leader.
+    /// Queues a partition for subscription.
     pub(super) fn want(&self, key: PartitionKey) {
         if self.wanted.hold().insert(key) {
             self.added.notify_one();
         }
     }
 
-    /// A partition is flushed further; [`Following::send_acks`] must follow.
+    /// Queues an acknowledgement. [`Following::send_acks`] must follow.
     pub(super) fn acknowledge(&self, leader: NodeId, ack: PartitionAck) {
         self.acks.hold().entry(leader).or_default().push(ack);
     }
@@ -78,8 +76,8 @@ impl Following {
         for (leader, acks) in all {
             let acks = vec![Chunk::Bytes(wire::encode_acks(&acks))];
             if let Err(error) = peers.send_single(leader, wire::ACK, acks) {
-                tracing::debug!(leader, "not acknowledged: {error}");
-                // With the connection the subscription ends; the next one tells how far the log is flushed.
+                tracing::debug!(leader, %error, "failed to send acknowledgements to leader");
+                // The subscription ends with the connection, and the next one reports the durable offset.
                 if !matches!(error, SendError::Disconnected { .. }) {
                     peers.close_link(leader, NO_ROOM);
                 }
@@ -87,7 +85,7 @@ impl Following {
         }
     }
 
-    /// Asks leaders for subscriptions; runs for as long as the broker does.
+    /// Sends subscriptions to leaders. Runs for the lifetime of the broker.
     pub(super) async fn run(replicas: Weak<Replicas>) {
         loop {
             let Some(strong) = replicas.upgrade() else { return };
@@ -105,15 +103,14 @@ impl Following {
         }
     }
 
-    /// Asks for subscriptions to `wanted`; gives what has to be asked for again.
+    /// Subscribes to the given partitions. Returns those that must be retried.
     fn subscribe(&self, replicas: &Replicas, wanted: Vec<PartitionKey>) -> Vec<PartitionKey> {
         // A leader must not count records that are about to be dropped.
         let is_repairing = replicas.metadata.quorum().is_repairing();
         let Some(broker_epoch) = replicas.metadata.broker_epoch().filter(|_| !is_repairing) else {
             return wanted;
         };
-        // If a leader took this replica for in sync, its producers would wait for a disk that takes no
-        // writes.
+        // If a leader added this replica to the ISR, its producers would wait for a disk that rejects writes.
         let takes_writes = replicas.storage.takes_writes();
         let is_unable = |partition: Arc<Partition>| !(takes_writes || partition.log.is_using_reserve());
         let (mut later, wanted): (Vec<_>, Vec<_>) =
@@ -136,7 +133,8 @@ impl Following {
             for some in subscriptions.chunks(wire::SUBSCRIPTIONS_MAX.get()) {
                 let payload = vec![Chunk::Bytes(wire::encode_subscribe(some))];
                 if replicas.peers.send(leader, wire::SUBSCRIBE, payload).is_err() {
-                    // Its connection is being made again, which asks for everything it leads, or has no room now.
+                    // The connection is either reconnecting, which resubscribes to all of this leader's partitions, or
+                    // full.
                     for (key, _) in some {
                         if let Some(partition) = replicas.hosted(*key) {
                             partition.unsubscribe(leader);
@@ -149,8 +147,8 @@ impl Following {
         later
     }
 
-    /// Tells leaders that this node can't write what it would follow. It is called often, and tells them once
-    /// a second.
+    /// Notifies leaders that this node cannot write their partitions. It is called often, and sends at most once per
+    /// second.
     fn refuse_to_follow(&self, replicas: &Replicas, broker_epoch: i64, wanted: &[PartitionKey]) {
         let now_ms = replicas.node.now_ms();
         self.unable_untold.hold().extend(wanted);
@@ -169,12 +167,12 @@ impl Following {
         by_leader.iter().for_each(|(leader, streams)| self.unable(replicas, *leader, streams));
     }
 
-    /// Tells a leader that its streams can't be written here, so that nobody waits for these replicas.
+    /// Notifies a leader that its streams cannot be written here, so that it stops waiting for these replicas.
     pub(super) fn unable(&self, replicas: &Replicas, leader: NodeId, streams: &[(PartitionKey, StreamId)]) {
         for some in streams.chunks(wire::SUBSCRIPTIONS_MAX.get()) {
             let places = vec![Chunk::Bytes(wire::encode_places(some))];
             if let Err(error) = replicas.peers.send(leader, wire::UNABLE, places) {
-                tracing::debug!(leader, "not told that its streams can't be written: {error}");
+                tracing::debug!(leader, %error, "failed to notify leader that this replica cannot write");
             }
         }
     }
@@ -188,13 +186,13 @@ impl Following {
         error: &dyn std::fmt::Display,
     ) {
         if let Some(suppressed) = self.log_line.allow(replicas.node.now_ms()) {
-            tracing::warn!(suppressed, topic = %partition.topic, partition = partition.index, from, "{what}: {error}");
+            tracing::warn!(suppressed, topic = %partition.topic, partition = partition.index, leader = from, %error, "{what}");
         }
     }
 }
 
 impl Replicas {
-    /// These partitions need subscriptions, but not at once.
+    /// Queues partitions for subscription after a backoff.
     pub(super) fn want_later(self: &Arc<Self>, keys: Vec<PartitionKey>) {
         let mut by_wait: BTreeMap<Duration, Vec<PartitionKey>> = BTreeMap::new();
         for key in keys {
@@ -213,7 +211,7 @@ impl Replicas {
         }
     }
 
-    /// The connection to `leader` is gone, and with it every stream; gives the partitions.
+    /// Ends all streams from `leader` after its connection closed. Returns their partitions.
     pub(crate) fn on_disconnected(&self, leader: NodeId) -> Vec<PartitionKey> {
         let topics = self.topics.all();
         let all = topics.iter().flat_map(|topic| topic.partitions());

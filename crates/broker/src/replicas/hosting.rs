@@ -1,4 +1,4 @@
-//! Brings the replicas in line with the metadata: partitions are opened, led, followed or dropped as it says.
+//! Reconciles the local replicas with the metadata: opens, leads, follows or drops partitions.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,20 +18,20 @@ use crate::settings::{Dynamic, TopicSettings};
 use crate::topic_names::{OFFSETS_TOPIC, is_internal};
 use crate::util::sync::Hold;
 
-/// How long to wait for metadata that are known to be up to date, before logs without a topic are removed.
+/// How long to wait for up-to-date metadata before removing stray logs.
 const STRAY_WAIT: Duration = Duration::from_secs(3600);
-/// Partitions that could not be opened are tried again after so long.
+/// The retry interval for partitions that failed to open.
 const OPEN_AGAIN: Duration = Duration::from_secs(1);
-/// A log that could not be cut before its partition is led is tried again after so long.
+/// The retry interval for a truncation that must complete before this node leads.
 const CUT_AGAIN: Duration = Duration::from_secs(1);
 
 impl Replicas {
-    /// The replica that this node has of a partition.
+    /// Returns the local replica of a partition.
     pub(crate) fn hosted(&self, key: PartitionKey) -> Option<Arc<Partition>> {
         self.topics.by_id(key.topic_id)?.hosted(key.partition).cloned()
     }
 
-    /// The node's settings were altered; `before` are those that were in force.
+    /// Applies a change of the node's settings. `before` are the previous settings.
     pub(crate) fn on_settings(&self, image: &Image, before: &Dynamic) {
         self.take_settings(before);
         for topic in self.topics.all() {
@@ -41,7 +41,7 @@ impl Replicas {
         }
     }
 
-    /// The metadata changed from what the replicas follow to `image`.
+    /// Applies the metadata changes that lead to `image`.
     pub(crate) fn follow(self: &Arc<Self>, image: &Image, changes: &[TopicChange]) {
         let everything;
         let changes = if self.awaits_registration.load(Ordering::Acquire) {
@@ -68,7 +68,7 @@ impl Replicas {
             }
             let missing = self.host(image, topic, &change.partitions);
             if let Some((index, error)) = missing.first() {
-                tracing::error!(topic = %topic.name, partition = index, partitions = missing.len(), "can't be opened, which is tried again: {error}");
+                tracing::error!(topic = %topic.name, partition = index, partitions = missing.len(), %error, "failed to open partition; retrying");
                 self.open_later(change.id, missing);
             }
         }
@@ -85,12 +85,12 @@ impl Replicas {
 
     fn settings_of(&self, topic: &chronik_meta::Topic) -> Arc<TopicSettings> {
         let dynamic = self.settings.now();
-        // Elections assume that leaders commit with no fewer replicas than the metadata ask for.
+        // Elections assume that leaders commit with at least as many replicas as the metadata requires.
         let agreed = self.metadata.image().min_in_sync(topic);
         TopicSettings::new(&topic.configs, &dynamic.settings, &dynamic.config, agreed)
     }
 
-    /// What roles depend on beside the metadata.
+    /// Returns the inputs of replica roles other than the metadata.
     fn role_context(&self, image: &Image) -> RoleContext {
         RoleContext {
             node: self.node.id,
@@ -102,12 +102,11 @@ impl Replicas {
         }
     }
 
-    /// Tries again to open partitions. A full disk may have space soon, and no change of the metadata would
-    /// trigger it.
+    /// Retries opening partitions. A full disk may soon have space, and no metadata change would trigger the retry.
     fn open_later(self: &Arc<Self>, topic: TopicId, missing: Vec<(i32, LogError)>) {
         let replicas = Arc::downgrade(self);
         self.later(OPEN_AGAIN, move || {
-            // It waits for the disk.
+            // This blocks on disk I/O.
             tokio::task::spawn_blocking(move || {
                 let Some(replicas) = replicas.upgrade() else { return };
                 let image = replicas.metadata.hold_still();
@@ -124,8 +123,8 @@ impl Replicas {
         });
     }
 
-    /// Brings the `changed` partitions of a topic in line with the metadata: opens, leads, follows or drops
-    /// them. Gives those that can't be opened, with the error.
+    /// Reconciles the `changed` partitions of a topic with the metadata: opens, leads, follows or drops them. Returns
+    /// those that failed to open, with the error.
     fn host(
         self: &Arc<Self>,
         image: &Image,
@@ -162,7 +161,7 @@ impl Replicas {
                         }
                     };
                     if &*topic.name == OFFSETS_TOPIC {
-                        // Groups can't rebalance or commit without it.
+                        // Groups cannot rebalance or commit without it.
                         log.allow_reserve();
                     }
                     self.lost.restore_high_watermark(&log);
@@ -183,14 +182,14 @@ impl Replicas {
         for partition in left {
             partition.on_deleted(ErrorCode::NotLeaderOrFollower, &mut wakers);
             if let Err(error) = self.log.delete_partition(&partition.key()) {
-                tracing::error!(topic = %partition.topic, partition = partition.index, "its space is not given back: {error}");
+                tracing::error!(topic = %partition.topic, partition = partition.index, %error, "failed to delete the log of a removed replica; its disk space is not reclaimed");
             }
         }
         wakers.wake_all();
         missing
     }
 
-    /// Does what a new role asks for.
+    /// Performs the follow-up work of a role change.
     fn role_changed(self: &Arc<Self>, partition: &Arc<Partition>, change: RoleChange) {
         match change {
             RoleChange::None => {}
@@ -216,10 +215,9 @@ impl Replicas {
         }
     }
 
-    /// A log was cut to where it agrees with its leader's: the role that the metadata gave meanwhile is taken
-    /// now.
+    /// Completes a truncation, and applies any role that the metadata assigned meanwhile.
     pub(super) fn end_cut(self: &Arc<Self>, partition: &Arc<Partition>) {
-        // Else a later role could come first.
+        // Otherwise a later role could be applied first.
         let image = self.metadata.hold_still();
         let next = {
             let mut state = partition.role.hold();
@@ -237,19 +235,19 @@ impl Replicas {
         }
     }
 
-    /// Ends a cut that failed; then this node leads the partition. Where it fails again, this is repeated until it
-    /// succeeds, or another node leads.
+    /// Completes a failed truncation before this node leads the partition. Retries until it succeeds or another node
+    /// leads.
     fn cut_before_leading(self: &Arc<Self>, partition: &Arc<Partition>) {
         let (replicas, partition) = (self.clone(), partition.clone());
         self.runtime.spawn_blocking(move || {
             let Err(error) = partition.log.truncate_to(partition.log.log_end_offset()) else {
                 return replicas.end_cut(&partition);
             };
-            let what = "it can't be led before its log is cut, which is tried again";
+            let what = "failed to truncate the log before becoming leader; retrying";
             replicas.following.tell(&replicas, &partition, replicas.node.id, what, &error);
             let weak = Arc::downgrade(&replicas);
             replicas.later(CUT_AGAIN, move || {
-                // It may wait for the metadata.
+                // This may block on the metadata.
                 tokio::task::spawn_blocking(move || {
                     if let Some(replicas) = weak.upgrade() {
                         replicas.end_cut(&partition);
@@ -264,7 +262,7 @@ impl Replicas {
         let mut wakers = Wakers::default();
         for partition in topic.partitions() {
             if let Err(error) = self.log.delete_partition(&partition.key()) {
-                tracing::error!(topic = %topic.name, partition = partition.index, "its space is not given back: {error}");
+                tracing::error!(topic = %topic.name, partition = partition.index, %error, "failed to delete the log of a deleted topic; its disk space is not reclaimed");
             }
             partition.on_deleted(ErrorCode::UnknownTopicOrPartition, &mut wakers);
         }
@@ -274,8 +272,8 @@ impl Replicas {
         }
     }
 
-    /// Removes logs without a topic, or whose topic has no replica here: the node ended in the middle of a
-    /// deletion, or was away. It waits until the metadata are known to be up to date.
+    /// Removes stray logs, whose topic is gone or has no replica here because the node stopped during a deletion or
+    /// missed it. First waits until the metadata is known to be up to date.
     pub(crate) async fn remove_strays(self: Arc<Self>) {
         if self.metadata.quorum().wait_ready(STRAY_WAIT).await.is_err() {
             return;
@@ -290,7 +288,7 @@ impl Replicas {
                 if !partition.is_some_and(|partition| partition.replicas.contains(&self.node.id))
                     && let Err(error) = self.log.delete_partition(&key)
                 {
-                    tracing::error!(%key, "a log that nobody has any more can't be removed: {error}");
+                    tracing::error!(%key, %error, "failed to delete stray log");
                 }
             }
         });

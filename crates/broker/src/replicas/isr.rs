@@ -1,5 +1,5 @@
-//! Changes of in-sync replicas: leaders propose them, the metadata quorum decides. One task carries the
-//! proposals of all partitions, as many as there are with one submission.
+//! ISR changes, which leaders propose and the metadata quorum commits. One task batches the proposals of all partitions
+//! into one submission.
 
 use std::sync::{Arc, Mutex, Weak};
 
@@ -12,10 +12,10 @@ use super::Replicas;
 use super::partition::Partition;
 use crate::util::sync::Hold;
 
-/// Proposals of one submission, at most.
+/// The maximum number of proposals per submission.
 const PROPOSALS_MAX: Capacity = Capacity::new(1_000, 1);
 
-/// Partitions whose leader may have something to propose.
+/// Partitions that may need an ISR change.
 #[derive(Default)]
 pub(super) struct IsrChanges {
     partitions: Mutex<Vec<Weak<Partition>>>,
@@ -23,13 +23,13 @@ pub(super) struct IsrChanges {
 }
 
 impl IsrChanges {
-    /// Something happened that may change the in-sync replicas of `partition`.
+    /// Queues `partition` after an event that may change its ISR.
     pub(super) fn consider(&self, partition: &Arc<Partition>) {
         self.partitions.hold().push(Arc::downgrade(partition));
         self.added.notify_one();
     }
 
-    /// Submits proposals; runs for as long as the broker does.
+    /// Submits proposals. Runs for the lifetime of the broker.
     pub(super) async fn run(replicas: Weak<Replicas>) {
         loop {
             let Some(strong) = replicas.upgrade() else { return };
@@ -63,8 +63,8 @@ async fn propose(replicas: &Arc<Replicas>, some: &[Weak<Partition>]) {
             })
         };
         let Some(proposal) = partition.propose(now_ms, eligible) else {
-            // The metadata keep the follower out for now, and it has nothing more to say. The clock looks at
-            // it again.
+            // The metadata keeps the follower out of the ISR for now, and it will send nothing more. A tick checks it
+            // again.
             if partition.has_due() {
                 replicas.waits.add(&partition);
             }
@@ -96,24 +96,24 @@ async fn propose(replicas: &Arc<Replicas>, some: &[Weak<Partition>]) {
             Ok(_) => {
                 replicas.counters.isr_changes.inc();
                 changed += 1;
-                tracing::debug!(topic = %partition.topic, partition = partition.index, "in-sync replicas: {:?}", nodes(&proposal.isr));
+                tracing::debug!(topic = %partition.topic, partition = partition.index, isr = ?nodes(&proposal.isr), "ISR change committed");
             }
             Err(error) => {
                 let failure =
                     if is_refusal(&error) { ProposalFailure::Refused } else { ProposalFailure::Unknown };
-                tracing::debug!(topic = %partition.topic, partition = partition.index, "in-sync replicas {:?} not taken: {error}", nodes(&proposal.isr));
+                tracing::debug!(topic = %partition.topic, partition = partition.index, isr = ?nodes(&proposal.isr), %error, "ISR change failed");
                 partition.on_proposal_failed(proposal.partition_epoch, failure, now_ms);
-                // It is looked at again by the clock.
+                // A tick checks it again.
                 replicas.waits.add(partition);
             }
         }
     }
     if changed > 0 {
-        tracing::info!("the in-sync replicas of {changed} partitions changed");
+        tracing::info!(partitions = changed, "committed ISR changes (ISR shrink or expand)");
     }
 }
 
-/// True if the quorum refused the proposal. With any other error it may still come into force.
+/// Returns whether the quorum rejected the proposal. After any other error it may still take effect.
 fn is_refusal(error: &MetaError) -> bool {
     matches!(
         error.code(),

@@ -1,4 +1,4 @@
-//! The leader's side: subscriptions, acknowledgements, and connections that end.
+//! The leader's side of replication: subscriptions, acknowledgements and closed connections.
 
 use std::sync::Arc;
 
@@ -18,15 +18,15 @@ use super::role::{Epochs, ReplicaRole};
 use super::wire::{self, BadFrame, Marks};
 use crate::util::sync::{Hold, Share};
 
-/// Who asks for a subscription.
+/// A follower that requests a subscription.
 #[derive(Clone, Copy)]
 pub(super) struct Asking {
     pub(super) node: NodeId,
-    /// It may be elected because of the records that it has, so it must not be told to throw them away.
+    /// Whether the follower is electable because of its records, so that it must not be made to discard them.
     pub(super) is_eligible: bool,
 }
 
-/// A follower wants to follow partitions over its connection.
+/// Handles a follower's subscription requests.
 pub(super) fn on_subscribe(
     replicas: &Arc<Replicas>,
     link: &InboundLink,
@@ -41,8 +41,8 @@ pub(super) fn on_subscribe(
     for (key, subscription) in wire::decode_subscribe(payload)? {
         let partition = replicas.hosted(key);
         let answer = match &partition {
-            // The metadata take it for in sync only with the broker epoch that they know. A voter that was
-            // replaced comes with one that it gave itself, and which its next streams may not exceed.
+            // The metadata admits it to the ISR only with its registered broker epoch. A replaced voter arrives with a
+            // self-assigned epoch, which its later streams might not exceed.
             Some(_) if known != Some(subscription.stream.broker_epoch) => {
                 Answer::Refused(SubscriptionRefusal::NotReplica(feed.follower))
             }
@@ -54,7 +54,7 @@ pub(super) fn on_subscribe(
                 let start = partition.log.log_start_offset();
                 let answer = partition.answer(follower, start, &subscription, now_ms, &mut wakers);
                 match answer {
-                    // Only now: it may take a look at the disk.
+                    // Deferred until here because it may read from disk.
                     Answer::Reset { .. } | Answer::Diverged { .. } if start > 0 => {
                         let first = partition.log.first_offset().unwrap_or(start);
                         partition.answer(follower, first, &subscription, now_ms, &mut wakers)
@@ -69,7 +69,7 @@ pub(super) fn on_subscribe(
             streaming.push((partition, subscription));
         }
     }
-    // Answers go ahead of batches.
+    // Responses go ahead of batches.
     feed.tell(wire::SUBSCRIBED, wire::encode_subscribed(&answers));
     for (partition, subscription) in streaming {
         feed.follow(&partition, subscription.epoch, subscription.stream, subscription.log_end);
@@ -81,7 +81,7 @@ pub(super) fn on_subscribe(
     Ok(())
 }
 
-/// A follower has flushed further.
+/// Handles a follower's acknowledgements.
 pub(super) fn on_acks(replicas: &Arc<Replicas>, follower: NodeId, payload: Bytes) -> Result<(), BadFrame> {
     let now_ms = replicas.node.now_ms();
     let mut wakers = Wakers::default();
@@ -97,9 +97,9 @@ pub(super) fn on_acks(replicas: &Arc<Replicas>, follower: NodeId, payload: Bytes
                 }
             }
             Err(error @ LeaderError::NotReplica(_)) => {
-                tracing::debug!(topic = %partition.topic, partition = partition.index, "{error}")
+                tracing::debug!(topic = %partition.topic, partition = partition.index, %error, "rejected follower acknowledgement")
             }
-            // What is left of an earlier stream or epoch.
+            // A stale acknowledgement from an earlier stream or epoch.
             Err(_) => {}
         }
     }
@@ -107,7 +107,8 @@ pub(super) fn on_acks(replicas: &Arc<Replicas>, follower: NodeId, payload: Bytes
     Ok(())
 }
 
-/// A follower's disk takes nothing. The response has the log start offsets, so that deleting records frees that disk too.
+/// Handles a follower whose disk rejects writes. The response has the log start offsets, so that deleting records frees
+/// that disk too.
 pub(super) fn on_unable(
     replicas: &Arc<Replicas>,
     link: &InboundLink,
@@ -138,10 +139,10 @@ pub(super) fn on_unable(
     Ok(())
 }
 
-/// The connection of a follower is gone, and its streams with it.
+/// Ends a follower's streams after its connection closed.
 pub(super) fn on_closed(replicas: &Replicas, link: &InboundLink) {
     let node = link.peer().node();
-    // Counted from its last sign of life: if it was silent for long, it has had its time to come back.
+    // Measure from the follower's last activity: a long silence already counts as time to reconnect.
     let since_ms = replicas.node.now_ms().saturating_sub(link.silent_ms());
     let feed = replicas.feeds.exclusive().remove(&link.peer().link);
     if let Some(feed) = feed {
@@ -155,18 +156,18 @@ pub(super) fn on_closed(replicas: &Replicas, link: &InboundLink) {
         }
     }
     if link.is_lasting() && replicas.peers.inbound_link(node).is_none_or(|other| other.id() == link.id()) {
-        // The node's next connection begins only after this.
+        // The node's next connection starts only after this.
         tell_leaders(replicas, node, |leader| leader.on_follower_closed(node, since_ms));
     }
 }
 
-/// Nobody listens at a node's address: its process is gone.
+/// Handles a refused connection to a node, which means that its process has exited.
 pub(super) fn on_refused(replicas: &Replicas, node: NodeId) {
     let now_ms = replicas.node.now_ms();
     tell_leaders(replicas, node, |leader| leader.on_follower_refused(node, now_ms));
 }
 
-/// Tells the partitions led here that have the replica on `node` in sync.
+/// Notifies the locally led partitions that have `node` in their ISR.
 fn tell_leaders(replicas: &Replicas, node: NodeId, tell: impl Fn(&mut Leader<ProduceShare>)) {
     for topic in replicas.topics.all() {
         for partition in topic.partitions().filter(|partition| partition.is_leader()) {
@@ -186,8 +187,8 @@ fn tell_leaders(replicas: &Replicas, node: NodeId, tell: impl Fn(&mut Leader<Pro
 }
 
 impl Partition {
-    /// This node has just become the leader. In-sync followers that have no connection here can't subscribe;
-    /// `is_connected` knows which have one.
+    /// Checks the followers after this node became leader. In-sync followers without a connection cannot subscribe, and
+    /// `is_connected` identifies those that have one.
     pub(super) fn look_for_followers(&self, now_ms: u64, is_connected: impl Fn(NodeId) -> bool) {
         if let ReplicaRole::Leader(leader) = &mut self.role.hold().role {
             let followers: Vec<NodeId> = leader.isr().filter(|node| *node != leader.node()).collect();
@@ -197,7 +198,7 @@ impl Partition {
         }
     }
 
-    /// `first_offset` is where a copy of the log has to begin.
+    /// Responds to a subscription. `first_offset` is where a copy of the log must start.
     pub(super) fn answer(
         &self,
         follower: Asking,
@@ -210,7 +211,7 @@ impl Partition {
             let ReplicaRole::Leader(leader) = &mut state.role else {
                 return Answer::Refused(SubscriptionRefusal::NotLeader);
             };
-            // This follower would discard its records, and an offline log can't replace them.
+            // This follower would discard its records, and an offline log cannot replace them.
             if subscription.flushed_end == 0 && subscription.log_end > 0 && self.log.offline().is_some() {
                 return Answer::Refused(SubscriptionRefusal::NotLeader);
             }
@@ -248,7 +249,7 @@ impl Partition {
         answer
     }
 
-    /// The lowest offset that a follower is still to get from this node; `i64::MAX` where it leads nobody.
+    /// Returns the lowest offset that a follower still needs from this node, or `i64::MAX` if it has no followers.
     pub(super) fn copied_from(&self, now_ms: u64) -> i64 {
         match &mut self.role.hold().role {
             ReplicaRole::Leader(leader) => leader.copied_from(now_ms),
@@ -256,9 +257,10 @@ impl Partition {
         }
     }
 
-    /// Sends what is written over `feed` from now on.
+    /// Starts sending written records over `feed`.
     pub(super) fn start_feed(&self, feed: &Arc<Feed>, stream: StreamId) {
-        // Held until the connection is in the list: a change of the metadata ends streams that it finds there.
+        // Hold the lock until the feed is in the list, because a metadata change ends only the streams that it finds
+        // there.
         let state = self.role.hold();
         let is_awaited = match &state.role {
             ReplicaRole::Leader(leader) if leader.is_followed(feed.follower, stream) => {
@@ -266,37 +268,37 @@ impl Partition {
             }
             _ => None,
         };
-        // The metadata changed since the subscription was answered.
+        // The metadata has changed since the subscription response.
         let Some(is_awaited) = is_awaited else { return feed.end_stream(self.key()) };
         self.add_feed(FeedOf { feed: feed.clone(), is_awaited });
         drop(state);
-        // What was written since the subscription was answered.
+        // Send the records written since the subscription response.
         feed.poke(self.key(), is_awaited);
     }
 
-    /// Has the followers that `leader` waits for be sent their records first. The caller holds the role's lock.
+    /// Prioritizes the feeds of the followers that `leader` waits for. The caller holds the role's lock.
     pub(super) fn sort_feeds(&self, leader: &Leader<ProduceShare>) {
         self.keep_feeds(|of| {
             let is_awaited = leader.waits_for(of.feed.follower);
             if is_awaited && !of.is_awaited {
-                // What it has yet to get is waited for now.
+                // Its backlog is now awaited.
                 of.feed.poke(self.key(), true);
             }
             Some(is_awaited)
         });
     }
 
-    /// Whether a follower that is not in sync has come so far that it may join.
+    /// Returns whether an out-of-sync follower has caught up enough to join the ISR.
     fn may_propose(&self) -> bool {
         self.feeds.shared().iter().any(|of| !of.is_awaited) && self.is_leader()
     }
 
-    /// The change of the in-sync replicas that is to be proposed now, if any.
+    /// Returns the ISR change to propose now, if any.
     pub(super) fn propose(&self, now_ms: u64, eligible: impl Fn(NodeId, i64) -> bool) -> Option<IsrProposal> {
         match &mut self.role.hold().role {
             ReplicaRole::Leader(leader) => {
                 let proposal = leader.propose(now_ms, eligible)?;
-                // The quorum may accept it long before this node hears of that.
+                // The quorum may commit it long before this node learns of that.
                 self.sort_feeds(leader);
                 Some(proposal)
             }
@@ -304,12 +306,12 @@ impl Partition {
         }
     }
 
-    /// Whether the clock has to look at the partition again, even if nothing else happens.
+    /// Returns whether the partition needs another tick even without further events.
     pub(super) fn has_due(&self) -> bool {
         matches!(&self.role.hold().role, ReplicaRole::Leader(leader) if leader.next_tick_ms().is_some())
     }
 
-    /// What was proposed is not done.
+    /// Handles a failed ISR proposal.
     pub(super) fn on_proposal_failed(&self, partition_epoch: i32, failure: ProposalFailure, now_ms: u64) {
         if let ReplicaRole::Leader(leader) = &mut self.role.hold().role {
             leader.on_proposal_failed(partition_epoch, failure, now_ms);
@@ -317,7 +319,7 @@ impl Partition {
         }
     }
 
-    /// How far each follower is behind; nothing where this node does not lead.
+    /// Returns each follower's lag. The list is empty if this node is not the leader.
     pub(crate) fn lag(&self, now_ms: u64) -> Vec<FollowerLag> {
         match &self.role.hold().role {
             ReplicaRole::Leader(leader) => leader.lag(now_ms).collect(),
