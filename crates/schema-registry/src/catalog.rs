@@ -54,8 +54,8 @@ pub struct Decoded {
     pub json: String,
 }
 
-/// Which schemas may be used to decode records. A producer can name any schema id, and the decoded record shows that
-/// schema's fields.
+/// The schemas that may be used to decode records. A producer can name any schema id, and the decoded record reveals
+/// that schema's fields.
 #[derive(Clone, Debug)]
 pub enum SchemaScope {
     /// All schemas, because no ACLs are enforced.

@@ -1,6 +1,9 @@
-//! Two nodes that write at once, against a simple model, over seeded random requests. A node may also begin
-//! anew from a compacted topic. What must hold: every id stands for one schema for ever, versions have no
-//! gaps but deletions, and all nodes know the same.
+//! Checks two concurrent writers against a simple model, with seeded random requests. A node may also restart from a
+//! compacted topic. The invariants are:
+//!
+//! - an id always denotes the same schema;
+//! - versions have no gaps other than deletions;
+//! - all nodes agree.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -22,13 +25,13 @@ impl Random {
     }
 }
 
-/// A mistake that the test has to find.
+/// An injected bug that the test must detect.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Mutant {
     None,
-    /// The topic takes what was decided on an earlier state.
+    /// The topic accepts records that were based on a stale state.
     TakesStaleAppends,
-    /// Compaction loses which ids were given.
+    /// Compaction loses the assigned ids.
     ForgetsIds,
 }
 
@@ -46,11 +49,11 @@ struct Node {
     state: RegistryState,
     parser: CachingParser,
     offset: usize,
-    /// What was decided and is not written yet.
+    /// A decision that is not written yet.
     decided: Option<(Request, Vec<Record>, Outcome)>,
 }
 
-/// Id and version of what was registered, or the versions that were deleted.
+/// The registered id and version, or the deleted versions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Outcome {
     Registered(i32, i32),
@@ -58,7 +61,7 @@ enum Outcome {
     Refused(u32),
 }
 
-/// Versions by number: the schema, its id, and whether it is marked as deleted.
+/// Versions by number: the schema, its id, and whether it is soft-deleted.
 type Versions = BTreeMap<i32, (usize, i32, bool)>;
 
 #[derive(Default)]
@@ -130,7 +133,7 @@ fn text(schema: usize) -> String {
 }
 
 impl Node {
-    /// Applies what is new, and decides.
+    /// Applies new records, and evaluates the request.
     fn decide(&mut self, log: &[Record], request: Request) -> Result<(), String> {
         for (key, value) in &log[self.offset..] {
             self.state.apply(key, value.as_deref(), 0).map_err(|skipped| skipped.to_string())?;
@@ -164,7 +167,7 @@ impl Node {
     }
 }
 
-/// The last record of each key, without tombstones.
+/// Returns the last record of each key, without tombstones.
 fn compact(log: &[Record], mutant: Mutant) -> Vec<Record> {
     let last: HashMap<&[u8], usize> =
         log.iter().enumerate().map(|(at, (key, _))| (key.as_slice(), at)).collect();
@@ -189,7 +192,7 @@ fn simulate(seed: u64, mutant: Mutant) -> Result<(), String> {
     for step in 0..300 {
         let node = &mut nodes[random.below(2)];
         if random.below(40) == 0 {
-            // It begins anew: nothing is left of what was deleted for good.
+            // The node restarts, with no trace of hard-deleted schemas.
             let mut state = RegistryState::default();
             for (key, value) in compact(&log, mutant) {
                 state
@@ -209,21 +212,21 @@ fn simulate(seed: u64, mutant: Mutant) -> Result<(), String> {
             continue;
         };
         if node.offset != log.len() && mutant != Mutant::TakesStaleAppends {
-            // Somebody was faster.
+            // Another node wrote first.
             node.decide(&log, request)?;
             continue;
         }
         let expected = model.expected(request);
         if response != expected {
-            return Err(format!("step {step}: {request:?} gave {response:?}, and {expected:?} is right"));
+            return Err(format!("step {step}: {request:?} gave {response:?}, expected {expected:?}"));
         }
         log.extend(records);
         if let (Outcome::Registered(id, _), Request::Register { schema, .. }) = (&response, request)
             && *schema_of_id.entry(*id).or_insert(schema) != schema
         {
-            return Err(format!("step {step}: the id {id} was given twice"));
+            return Err(format!("step {step}: the id {id} was assigned twice"));
         }
-        // All nodes that read on know the same as the model.
+        // Every node that catches up agrees with the model.
         for (key, value) in &log[known_to..] {
             whole.apply(key, value.as_deref(), 0).map_err(|skipped| format!("step {step}: {skipped}"))?;
         }
@@ -235,13 +238,13 @@ fn simulate(seed: u64, mutant: Mutant) -> Result<(), String> {
             let right: Vec<(i32, i32, bool)> =
                 versions.map(|(number, (_, id, deleted))| (*number, *id, *deleted)).collect();
             if known != right {
-                return Err(format!("step {step}: subject {subject} has {known:?}, and {right:?} is right"));
+                return Err(format!("step {step}: subject {subject} has {known:?}, expected {right:?}"));
             }
             for (number, id, _) in right {
                 let by_id = whole.by_id(id, "").map(|(_, version)| version.schema.text.clone());
                 let by_number = whole.version(&name(subject), number, DeletedFilter::Shown);
                 if by_id != by_number.map(|version| version.schema.text.clone()) {
-                    return Err(format!("step {step}: the id {id} leads to {by_id:?}"));
+                    return Err(format!("step {step}: the id {id} resolves to {by_id:?}"));
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! The shell with a topic in memory, which can be slow, deleted, written to by others, and out of reach.
+//! Tests the I/O shell with an in-memory topic that can be slow, deleted, written concurrently or unreachable.
 
 use std::sync::Mutex as Lock;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -17,7 +17,7 @@ struct Topic {
     batches: Vec<(Bytes, i64)>,
     id: u8,
     exists: bool,
-    /// What the next calls end with.
+    /// The errors that the next calls return.
     errors: Vec<LogError>,
     is_unreadable: bool,
 }
@@ -51,14 +51,14 @@ impl Log for InMemory {
         self.reads.fetch_add(1, Ordering::SeqCst);
         let topic = self.topic.lock().unwrap();
         if topic.is_unreadable {
-            return Box::pin(async { Err(LogError::Unavailable("it has no leader".to_owned())) });
+            return Box::pin(async { Err(LogError::Unavailable("the topic has no leader".to_owned())) });
         }
         let read = if !topic.exists {
             Read::Missing
         } else if from.offset > 0 && from.topic != topic.position(0).topic {
             Read::Changed
         } else {
-            // Some at a time, as a real one.
+            // Return a limited number of batches, as a real topic does.
             let first = topic.batches.partition_point(|(_, end)| *end <= from.offset);
             let news: Vec<&(Bytes, i64)> = topic.batches[first..].iter().take(1_000).collect();
             let next = news.last().map_or(from.offset, |(_, end)| *end);
@@ -94,20 +94,22 @@ impl Log for InMemory {
     }
 }
 
-async fn add(registry: &Registry, subject: &str, size: usize) -> Found<i32> {
+async fn add(registry: &Registry, subject: &str, size: usize) -> LookupResult<i32> {
     let text = format!(r#"{{"type":"fixed","name":"F","size":{size}}}"#);
     let request = SchemaRequest { schema: Some(text), ..SchemaRequest::default() };
     let subject = subject.to_owned();
     let done = registry.write(move |state, parser| {
-        let Decision { response, records } = register(state, parser, &subject, &request, false, true)?;
-        Ok(Decision { response: response.id, records })
+        let RegistryDecision { response, records } =
+            register(state, parser, &subject, &request, false, true)?;
+        Ok(RegistryDecision { response: response.id, records })
     });
     done.await
 }
 
 async fn ids(registry: &Registry, subject: &'static str) -> Vec<i32> {
-    let look =
-        move |state: &State, _: &Parser| Ok(state.versions(subject).iter().map(|one| one.id).collect());
+    let look = move |state: &RegistryState, _: &CachingParser| {
+        Ok(state.versions(subject).iter().map(|one| one.id).collect())
+    };
     registry.read(look).await.unwrap()
 }
 
@@ -134,11 +136,11 @@ async fn errors_of_the_topic_are_told_or_waited_for() {
     let log = InMemory::default();
     let registry = Registry::new(Box::new(log.clone()));
     assert_eq!(ids(&registry, "s").await, [0; 0]);
-    assert!(!log.topic.lock().unwrap().exists, "reading makes no topic");
+    assert!(!log.topic.lock().unwrap().exists, "a read does not create the topic");
     let fails_with = |error| log.topic.lock().unwrap().errors.push(error);
     let text = || "why".to_owned();
     fails_with(LogError::Unavailable(text()));
-    assert_eq!(add(&registry, "s", 1).await, Ok(1), "it is tried again");
+    assert_eq!(add(&registry, "s", 1).await, Ok(1), "the write is retried");
     fails_with(LogError::Undecided(text()));
     assert_eq!(add(&registry, "s", 2).await.unwrap_err().code(), 50002);
     fails_with(LogError::Refused(text()));
@@ -147,7 +149,7 @@ async fn errors_of_the_topic_are_told_or_waited_for() {
     let get =
         |id| registry.read(move |state, _| state.by_id(id, "").map(|_| ()).ok_or_else(Refusal::no_schema));
     log.topic.lock().unwrap().is_unreadable = true;
-    assert_eq!(get(2).await, Ok(()), "from what it knows");
+    assert_eq!(get(2).await, Ok(()), "served from the cache");
     assert_eq!(get(3).await.unwrap_err().code(), 50001, "another node may have registered it");
     log.topic.lock().unwrap().is_unreadable = false;
     assert_eq!(get(3).await.unwrap_err().code(), 40403);
@@ -177,7 +179,7 @@ async fn what_never_changes_is_answered_from_memory() {
     assert_eq!(get(1).await, Ok(()));
     assert_eq!(log.reads.load(Ordering::SeqCst), reads);
     assert!(get(2).await.is_err());
-    assert!(log.reads.load(Ordering::SeqCst) > reads, "what is not known may be new");
+    assert!(log.reads.load(Ordering::SeqCst) > reads, "an unknown id may be new");
 }
 
 #[tokio::test]
@@ -206,10 +208,10 @@ async fn keys_that_others_spell_differently_are_replaced() {
     assert_eq!(tombstones.collect::<Vec<_>>(), [key.to_vec(), ours.to_vec()]);
 }
 
-/// `cargo test --release -p chronik-schema-registry -- --ignored --nocapture` shows what the registry alone
-/// takes. The figures in docs/guides/schema-registry.md are those of a whole node.
+/// Measures the registry in isolation: `cargo test --release -p chronik-schema-registry -- --ignored --nocapture`. The
+/// figures in docs/guides/schema-registry.md are for a whole node.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "it measures"]
+#[ignore = "benchmark"]
 async fn a_hundred_thousand_schemas() {
     let log = InMemory::default();
     {
@@ -245,7 +247,7 @@ async fn a_hundred_thousand_schemas() {
     let mut times = Vec::new();
     for number in 0..10_000 {
         let began = Instant::now();
-        let look = move |state: &State, _: &Parser| {
+        let look = move |state: &RegistryState, _: &CachingParser| {
             let version = state.version(&format!("s{number}-value"), -1, DeletedFilter::Hidden);
             version.map(|version| version.id).ok_or_else(Refusal::no_schema)
         };
@@ -269,10 +271,10 @@ async fn bytes_that_look_like_ids_do_not_make_it_read_each_time() {
             reader.schema_in(SchemaScope::All, "orders", SchemaName::Id(unknown)).await.unwrap().is_none()
         );
     }
-    // One for each second that it took.
+    // At most one read per elapsed second.
     let reads = log.reads.load(Ordering::SeqCst) - before;
     assert!(reads < 50, "{reads}");
-    // A topic that can't be read is no reason to say that there is no schema.
+    // An unreadable topic must not be reported as a missing schema.
     let unreadable = InMemory::default();
     unreadable.topic.lock().unwrap().is_unreadable = true;
     let lost = Arc::new(Registry::new(Box::new(unreadable)));

@@ -17,7 +17,7 @@ use chronik_search::{Bounds, CommittedBatches, Host, HostError, Options, Search,
 
 const BATCH: i64 = 100;
 const USERS: u64 = 100_000;
-/// Clock ticks of a second in `/proc/self/stat`.
+/// Clock ticks per second in `/proc/self/stat`.
 const TICKS: f64 = 100.0;
 
 struct MadeUp {
@@ -25,7 +25,7 @@ struct MadeUp {
     partitions: usize,
 }
 
-/// The same number for the same record, whenever it is asked for.
+/// Returns a deterministic pseudo-random number for a record.
 fn mix(mut seed: u64) -> u64 {
     seed = (seed ^ (seed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     seed = (seed ^ (seed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -148,7 +148,7 @@ impl Host for MadeUp {
     }
 }
 
-/// Processor time of this process, in seconds.
+/// Returns the CPU time of this process, in seconds.
 fn cpu() -> f64 {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let after = stat.rsplit_once(')').map_or("", |(_, rest)| rest);
@@ -201,7 +201,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let (began, before) = (Instant::now(), cpu());
     let search = Search::start(true, options, host.clone())?;
     let everything = SearchRequest { limit: Some(0), ..SearchRequest::default() };
-    // Finds nothing, so that asking how far the index is takes no time that counts.
+    // Matches nothing, so that polling the index's progress takes negligible time.
     let nothing = SearchRequest { q: "user.id:-1".to_owned(), ..everything.clone() };
     loop {
         tokio::time::sleep(Duration::from_secs(1)).await;

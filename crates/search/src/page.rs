@@ -114,6 +114,7 @@ fn limit_gaps(wanted: &mut Aggregations) {
     }
 }
 
+// Nodes match on these prefixes in problems from other nodes, so they must not change between versions.
 /// The prefix of the problem for a query that timed out.
 const TIMED_OUT: &str = "the query was cut off after";
 /// The prefix of the problem for aggregations that exceed a limit.

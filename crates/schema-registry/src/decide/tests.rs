@@ -1,4 +1,4 @@
-//! What requests come to, one after the other on one state.
+//! Evaluates sequences of requests on one state.
 
 use serde_json::{Value as Json, json};
 
@@ -16,7 +16,7 @@ struct Registry {
 }
 
 impl Registry {
-    /// Writes what was decided.
+    /// Applies the records of a decision.
     fn done<T>(&mut self, decided: Result<RegistryDecision<T>, Refusal>) -> Result<T, u32> {
         let RegistryDecision { response, records } = decided.map_err(|refusal| refusal.code())?;
         for (key, value) in records {
@@ -25,7 +25,7 @@ impl Registry {
         Ok(response)
     }
 
-    /// Gives the id and the version.
+    /// Returns the id and the version.
     fn register(&mut self, subject: &str, request: Json) -> Result<(i32, i32), u32> {
         let request: SchemaRequest = serde_json::from_value(request).unwrap();
         let decided = register(&self.state, &self.parser, subject, &request, false, false);
@@ -64,7 +64,7 @@ fn contexts_have_ids_and_subjects_of_their_own() {
     assert_eq!(registry.register(":.lab:b", text(json!("long"))), Ok((1, 1)));
     assert_eq!(registry.register(":.lab:c", text(json!("string"))), Ok((2, 1)));
     assert_eq!(registry.state.contexts().collect::<Vec<_>>(), [".", ".lab"]);
-    // A subject that is not in the default context is looked for in the others.
+    // A subject that the default context lacks is looked up in the other contexts.
     assert_eq!(registry.find("c", text(json!("string"))), Ok((":.lab:c".to_owned(), 1)));
     assert_eq!(registry.find(":.lab:a", text(json!("int"))), Err(40401));
     let by_id = |id, name| registry.state.by_id(id, name).map(|(subject, _)| subject.to_owned());
@@ -84,7 +84,7 @@ fn references_are_followed_and_kept_from_being_deleted() {
         let reference = json!({"name": "Address", "subject": "address", "version": version});
         json!({"schema": order.to_string(), "references": [reference]})
     };
-    assert_eq!(registry.register("orders", with(1)), Err(42201), "what it refers to is not there");
+    assert_eq!(registry.register("orders", with(1)), Err(42201), "the reference does not exist");
     registry.register("address", text(address)).unwrap();
     assert_eq!(registry.register("orders", with(1)), Ok((2, 1)));
     assert_eq!(registry.find("orders", with(-1)), Ok(("orders".to_owned(), 1)), "the latest is the same one");
@@ -115,7 +115,11 @@ fn a_reference_to_the_latest_version_stays_with_that_version() {
     };
     assert_eq!(referred(&registry, 1), 1);
     assert_eq!(delete_version(&registry.state, "address", 1, false).unwrap_err().code(), 42206);
-    assert_eq!(registry.register("orders", latest), Ok((4, 2)), "it means another schema now");
+    assert_eq!(
+        registry.register("orders", latest),
+        Ok((4, 2)),
+        "the reference now resolves to another schema"
+    );
     assert_eq!(referred(&registry, 2), 2);
 }
 
@@ -153,7 +157,7 @@ fn references_may_come_in_any_order() {
     assert_eq!(registry.register("others", with(&["A", "B"])), Ok((3, 1)), "it is the same schema");
 }
 
-/// Keys of most topics are plain strings, and so have one schema.
+/// The keys of most topics are plain strings, and so share one schema.
 #[test]
 fn a_schema_that_every_subject_has_is_no_burden() {
     let mut registry = Registry::default();
@@ -195,15 +199,15 @@ fn schemas_are_imported_with_their_ids() {
     assert_eq!(registry.set_mode("", Mode::Import, false), Err(42205), "there are subjects");
     registry.done(delete_subject(&registry.state, "a", false)).unwrap();
     registry.set_mode("", Mode::Import, false).unwrap();
-    assert!(!registry.state.has_any("", DeletedFilter::Shown), "what was deleted is gone");
+    assert!(!registry.state.has_any("", DeletedFilter::Shown), "soft-deleted versions are removed");
     assert_eq!(registry.register("a", with_id(9, 4, "int")), Ok((9, 4)));
     assert_eq!(registry.register("a", with_id(9, 4, "int")), Ok((9, 4)));
-    assert_eq!(registry.register("a", with_id(9, 5, "long")), Err(42205), "the id has another schema");
+    assert_eq!(registry.register("a", with_id(9, 5, "long")), Err(42205), "the id belongs to another schema");
     assert_eq!(registry.register("a", text(json!("long"))), Err(42205), "there is no id");
     registry.set_mode("", Mode::Readwrite, false).unwrap();
     assert_eq!(registry.register("b", text(json!("string"))), Ok((10, 1)));
     registry.set_mode("b", Mode::Readonly, false).unwrap();
-    assert_eq!(registry.register("b", text(json!("string"))), Ok((10, 1)), "what is there is found");
+    assert_eq!(registry.register("b", text(json!("string"))), Ok((10, 1)), "an existing schema is found");
     assert_eq!(registry.register("b", text(json!("bytes"))), Err(42205));
 }
 
@@ -221,7 +225,7 @@ fn every_version_counts_where_that_is_set() {
     let required = json!([{"name": "b", "type": "int"}]);
     registry.register("s", with(&["a"], json!([]))).unwrap();
     registry.register("s", with(&["a", "b"], json!([]))).unwrap();
-    // The last version has the field, the first one has not.
+    // The latest version has the field; the first does not.
     let decided = |registry: &Registry, version| {
         let request: SchemaRequest = serde_json::from_value(with(&["a"], required.clone())).unwrap();
         check(&registry.state, &registry.parser, "s", version, &request, false).unwrap()

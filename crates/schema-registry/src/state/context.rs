@@ -25,7 +25,7 @@ pub(super) struct SchemaContext {
     pub(super) bytes: usize,
 }
 
-/// What a version counts towards `schema.registry.max.bytes`: its schema, its subject's name, and a flat amount for
+/// Returns a version's cost towards `schema.registry.max.bytes`: its schema, its subject name, and a flat amount for
 /// the index entries.
 fn size(subject: &str, version: &SchemaVersion) -> usize {
     512 + subject.len() + version.schema.size

@@ -51,7 +51,7 @@ impl RegistryState {
         self.removals
     }
 
-    /// The size of all versions, soft-deleted ones included.
+    /// Returns the size of all versions, including soft-deleted ones.
     pub(crate) fn bytes(&self) -> usize {
         self.contexts.values().map(|context| context.bytes).sum()
     }

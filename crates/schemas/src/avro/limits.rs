@@ -5,7 +5,7 @@ use crate::fault::ValueFault;
 /// The maximum nesting depth of values. Deeper JSON could not be parsed again.
 const MAX_DEPTH: usize = 100;
 
-/// The most memory for one record, in bytes. A record can decompress to far more than its size in the log.
+/// The memory limit for one record, in bytes. A record can decompress to far more than its size in the log.
 const MAX_MEMORY: usize = 256 << 20;
 
 /// The memory cost of one value, in bytes.
@@ -24,7 +24,7 @@ impl ValueBudget {
         ValueBudget { left: bytes.saturating_mul(256).saturating_add(1024 * 1024).min(MAX_MEMORY), depth: 0 }
     }
 
-    /// Accounts for memory.
+    /// Charges memory against the budget.
     pub(super) fn spend(&mut self, bytes: usize) -> Result<(), ValueFault> {
         match self.left.checked_sub(bytes) {
             Some(left) => {

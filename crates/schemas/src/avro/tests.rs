@@ -1,5 +1,4 @@
-//! What schemas in Avro look like once read, and which of them can read which. Apache Avro 1.12 and
-//! Confluent's registry answer the same.
+//! Canonical forms and compatibility of Avro schemas. Apache Avro 1.12 and Confluent's registry give the same results.
 
 use crate::{ParsedSchema, Referred, SchemaType};
 
@@ -13,13 +12,13 @@ fn canonical(text: &str) -> String {
 
 fn refused(text: &str, reason: &str) {
     let error = read(text).expect_err(text);
-    assert!(error.contains(reason), "{text} was refused, but because: {error}");
+    assert!(error.contains(reason), "{text} was rejected for another reason: {error}");
 }
 
-/// Refused only where defaults must fit, which is where schemas are normalized.
+/// Asserts a rejection by the check of defaults, which runs only when schemas are normalized.
 fn misfit(text: &str, reason: &str) {
     let error = read(text).expect(text).check_defaults().expect_err(text);
-    assert!(error.0.contains(reason), "{text} was refused, but because: {error}");
+    assert!(error.0.contains(reason), "{text} was rejected for another reason: {error}");
 }
 
 fn problems(reader: &str, writer: &str) -> Vec<String> {
@@ -56,7 +55,7 @@ fn types_are_written_once_and_named_after_that() {
         r#"{"name":"kind","type":{"type":"enum","name":"Kind","namespace":"b","symbols":["X"]}},"#,
         r#"{"name":"other","type":"b.Kind"},"#,
         r#"{"name":"size","type":{"type":"fixed","name":"map","size":2}},"#,
-        // Alone, the name would mean a map.
+        // Unqualified, the name would mean a map.
         r#"{"name":"sizes","type":{"type":"array","items":"a.map"}}]}"#
     );
     assert_eq!(canonical(text), expected);
@@ -112,18 +111,18 @@ fn normalizing_sorts_what_has_no_order() {
 fn what_is_no_schema_is_refused_with_its_reason() {
     let record = |fields: &str| format!(r#"{{"type":"record","name":"R","fields":[{fields}]}}"#);
     refused("string", "not valid JSON");
-    refused("1", "this is 1");
+    refused("1", "but found 1");
     refused(r#""Unknown""#, "Unknown is not defined");
     refused(r#"{"type":"record","name":"R"}"#, "must have \"fields\"");
     refused(r#"{"type":"record","name":"a-b","fields":[]}"#, "a-b");
     refused(r#"{"type":"record","name":"a..b","fields":[]}"#, "namespace");
     refused(r#"{"type":"record","name":"int","fields":[]}"#, "primitive type int");
-    refused(r#"["int","string","int"]"#, "the type int twice");
-    refused(r#"["int",["string"]]"#, "a union among its types");
+    refused(r#"["int","string","int"]"#, "duplicate type int in a union");
+    refused(r#"["int",["string"]]"#, "cannot directly contain another union");
     refused(&record(r#"{"name":"a","type":"int"},{"name":"a","type":"int"}"#), "two fields");
     refused(&record(r#"{"name":"a","type":"int","order":"up"}"#), "ascending, descending or ignore");
-    refused(r#"{"type":"enum","name":"E","symbols":["A","A"]}"#, "twice");
-    refused(r#"{"type":"enum","name":"E","symbols":["A"],"default":"B"}"#, "none of its symbols");
+    refused(r#"{"type":"enum","name":"E","symbols":["A","A"]}"#, "duplicate symbol");
+    refused(r#"{"type":"enum","name":"E","symbols":["A"],"default":"B"}"#, "not one of its symbols");
     refused(r#"{"type":"fixed","name":"F","size":-1}"#, "size");
     let twice = r#"{"name":"a","type":{"type":"fixed","name":"F","size":1}},{"name":"b","type":{"type":"fixed","name":"F","size":2}}"#;
     refused(&record(twice), "F is defined twice");
@@ -135,9 +134,9 @@ fn defaults_need_not_fit_their_types() {
     let record = |field: &str| format!(r#"{{"type":"record","name":"R","fields":[{field}]}}"#);
     let text = record(r#"{"name":"a","type":"string","default":null}"#);
     assert_eq!(canonical(&text), text);
-    misfit(&text, "the field a, null, is no string");
-    misfit(&record(r#"{"name":"a","type":"int","default":"1"}"#), r#"the field a, "1", is no int"#);
-    // It is a default for readers all the same, but nothing can be written by it.
+    misfit(&text, "field a, null, is not a valid string");
+    misfit(&record(r#"{"name":"a","type":"int","default":"1"}"#), r#"field a, "1", is not a valid int"#);
+    // It still counts as a default for readers, but cannot be used for encoding.
     assert!(problems(&text, &record("")).is_empty());
     assert!(read(&text).unwrap().encode(&serde_json::json!({})).is_err());
     let fits = record(r#"{"name":"a","type":["null","string"],"default":null}"#);
@@ -201,7 +200,7 @@ fn recursive_schemas_are_compared_to_their_end() {
     assert_eq!(problems(&list("int"), &list("long")).len(), 1);
 }
 
-/// Records in a ring, of which each has the next one as its only field.
+/// Returns a cycle of records, each with the next one as its only field.
 fn ring(length: usize) -> String {
     let link = |at: usize| {
         let next = (at + 1) % length;
@@ -215,7 +214,7 @@ fn ring(length: usize) -> String {
 #[test]
 fn what_nests_too_deeply_is_refused_and_not_recursed_into() {
     refused(&ring(10_000), "nest deeper");
-    // Pairs from rings of 31 and 37 nest 31 times 37 deep.
+    // Pairs from cycles of 31 and 37 nest 31 times 37 levels deep.
     let found = problems(&ring(31), &ring(37));
     assert!(found[0].contains("nest too deeply"), "{found:?}");
 }
@@ -223,7 +222,7 @@ fn what_nests_too_deeply_is_refused_and_not_recursed_into() {
 #[test]
 fn defaults_of_records_in_records_end() {
     let own = r#"{"type":"record","name":"R","fields":[{"name":"r","type":"R","default":{}}]}"#;
-    misfit(own, "the field r, {}, is no R");
+    misfit(own, "field r, {}, is not a valid R");
     let fields = |of: &str| {
         let one = |name: &str| format!(r#"{{"name":"{name}","type":"{of}","default":{{}}}}"#);
         format!("{},{}", one("a"), one("b"))
@@ -232,5 +231,5 @@ fn defaults_of_records_in_records_end() {
         let fields = if at == 39 { String::new() } else { fields(&format!("R{}", at + 1)) };
         format!(r#"{{"type":"record","name":"R{at}","fields":[{fields}]}}"#)
     });
-    misfit(&format!("[{}]", records.collect::<Vec<_>>().join(",")), "too many to be checked");
+    misfit(&format!("[{}]", records.collect::<Vec<_>>().join(",")), "too many defaults to validate");
 }

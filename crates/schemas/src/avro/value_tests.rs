@@ -1,4 +1,4 @@
-//! Values in Avro's binary encoding, and what they look like as JSON.
+//! Conversion between Avro's binary encoding and JSON.
 
 use proptest::prelude::*;
 use serde_json::{Value, json};
@@ -13,7 +13,7 @@ fn field(of: &str) -> ParsedSchema {
     schema(&format!(r#"{{"type":"record","name":"R","fields":[{{"name":"f","type":{of}}}]}}"#))
 }
 
-/// Bytes and JSON must be made from each other.
+/// Asserts that the bytes and the JSON convert to each other.
 fn both(schema: &ParsedSchema, bytes: &[u8], value: &Value) {
     assert_eq!(schema.decode(bytes).as_ref(), Ok(value), "{}", schema.canonical());
     assert_eq!(schema.encode(value).as_deref(), Ok(bytes), "{}", schema.canonical());
@@ -34,7 +34,7 @@ fn plain_values() {
     both(&field(r#"{"type":"fixed","name":"F","size":2}"#), b"ab", &json!({"f": "ab"}));
     both(&field(r#"{"type":"array","items":"int"}"#), &[4, 2, 4, 0], &json!({"f": [1, 2]}));
     both(&field(r#"{"type":"map","values":"int"}"#), &[2, 2, b'k', 2, 0], &json!({"f": {"k": 1}}));
-    // Blocks of arrays may come with their size.
+    // Array blocks may include their byte size.
     let sized = field(r#"{"type":"array","items":"int"}"#).decode(&[1, 4, 2, 2, 4, 0]);
     assert_eq!(sized, Ok(json!({"f": [1, 2]})));
 }
@@ -87,17 +87,17 @@ fn a_value_of_a_union_says_its_type_only_where_another_one_looks_alike() {
     let events = r#"[{"type":"record","name":"a.X","fields":[]},{"type":"record","name":"a.Y","fields":[]}]"#;
     both(&schema(events), &[2], &json!({"a.Y": {}}));
     both(&schema(r#"["int","double"]"#), &[0, 2], &json!({"int": 1}));
-    // Here, a number and a map with this key would look the same.
+    // Here, a number and a map with this key would be ambiguous.
     let alike = schema(r#"["int","long",{"type":"map","values":"int"}]"#);
     both(&alike, &[2, 2], &json!({"long": 1}));
     both(&alike, &[4, 2, 8, b'l', b'o', b'n', b'g', 2, 0], &json!({"map": {"long": 1}}));
     both(&alike, &[4, 2, 2, b'k', 2, 0], &json!({"k": 1}));
-    // Avro's own JSON says it always, and people leave it out.
+    // Avro's JSON encoding always names the branch; hand-written input omits it.
     assert_eq!(mixed.encode(&json!({"string": "a"})), Ok(vec![4, 2, b'a']));
     assert_eq!(schema(r#"["int","double"]"#).encode(&json!(1)), Ok(vec![0, 2]));
 }
 
-/// What Avro's own classes read and write is another text for the same bytes.
+/// The JSON encoding of Avro's Java library is a different text for the same bytes.
 #[test]
 fn the_standard_form_names_the_types_of_unions_and_has_no_logical_types() {
     let both = |schema: &ParsedSchema, bytes: &[u8], value: &Value| {
@@ -109,15 +109,15 @@ fn the_standard_form_names_the_types_of_unions_and_has_no_logical_types() {
     both(&optional, &[2, 2, b'a'], &json!({"f": {"string": "a"}}));
     both(&optional, &[4, 0], &json!({"f": {"a.E": "A"}}));
     both(&field(r#"{"type":"int","logicalType":"date"}"#), &[2], &json!({"f": 1}));
-    // These bytes are the digit 5, and no number.
+    // These bytes are the character 5, not a number.
     let decimal = field(r#"["null",{"type":"bytes","logicalType":"decimal","precision":9}]"#);
     both(&decimal, &[2, 2, b'5'], &json!({"f": {"bytes": "5"}}));
     assert_eq!(decimal.decode(&[2, 2, b'5']), Ok(json!({"f": "53"})));
-    // A map that has the name of its type as a key looks like a value with its type.
+    // A map with its type name as a key looks like a named branch.
     let maps = field(r#"["null",{"type":"map","values":{"type":"map","values":"int"}}]"#);
     both(&maps, &[2, 0], &json!({"f": {"map": {}}}));
     assert_eq!(maps.encode(&json!({"f": {"map": {}}})), Ok(vec![2, 2, 6, b'm', b'a', b'p', 0, 0]));
-    // A whole record that is of a union doesn't name its type, and may.
+    // A top-level union value is printed without its branch name, but is accepted with it.
     let whole = schema(r#"["int","string"]"#);
     assert_eq!(whole.decode_as(JsonForm::Standard, &[2, 2, b'a']), Ok(json!("a")));
     for value in [json!("a"), json!({"string": "a"})] {
@@ -135,8 +135,8 @@ fn missing_fields_take_their_defaults() {
         {"name":"c","type":{"type":"bytes","logicalType":"decimal","precision":4},"default":"1"}]}"#;
     assert_eq!(schema(text).encode(&json!({"a": 1})), Ok(vec![2, 0, 2, b'1']));
     let reason = |value| schema(text).encode(&value).unwrap_err().0;
-    assert_eq!(reason(json!({})), "a: it is missing, and the schema has no default for it");
-    assert_eq!(reason(json!({"a": "x"})), "a: \"x\" is no int");
+    assert_eq!(reason(json!({})), "a: the field is missing and has no default");
+    assert_eq!(reason(json!({"a": "x"})), "a: \"x\" is not a valid int");
     assert_eq!(reason(json!({"a": 1, "d": 2})), "the schema has no field \"d\"");
 }
 
@@ -144,18 +144,18 @@ fn missing_fields_take_their_defaults() {
 fn counts_from_outside_are_bounded() {
     let nulls = schema(r#"{"type":"array","items":"null"}"#);
     let many = [&[0xff; 9][..], &[1, 0]].concat();
-    assert!(nulls.decode(&many).unwrap_err().0.contains("more values"));
+    assert!(nulls.decode(&many).unwrap_err().0.contains("too many values"));
     let list = schema(r#"{"type":"record","name":"L","fields":[{"name":"n","type":["null","L"]}]}"#);
     assert!(list.decode(&[2; 10_000]).unwrap_err().0.contains("nest deeper"));
     let text = schema(r#""string""#);
-    assert!(text.decode(&[0xfe, 0xff, 0xff, 0xff, 0x0f]).unwrap_err().0.contains("ends too early"));
+    assert!(text.decode(&[0xfe, 0xff, 0xff, 0xff, 0x0f]).unwrap_err().0.contains("is truncated"));
     assert!(text.decode(&[1]).is_err());
-    assert!(text.decode(&[0, 0]).unwrap_err().0.contains("1 of 2 bytes are left"));
+    assert!(text.decode(&[0, 0]).unwrap_err().0.contains("1 of 2 bytes remain"));
 }
 
 #[test]
 fn trying_the_types_of_nested_unions_ends() {
-    // Each level can be read in two ways, and the innermost value in none.
+    // Each level matches two branches, and the innermost value matches none.
     let names = |at: usize| ["A", "B"].map(|letter| format!("{letter}{at}"));
     let level = |at: usize| {
         let next = if at == 29 {
@@ -173,7 +173,7 @@ fn trying_the_types_of_nested_unions_ends() {
     assert!(union.encode(&value).is_err());
 }
 
-/// A schema with every type, in places where one can go wrong.
+/// Returns a schema with every type, in error-prone positions.
 fn every_type() -> ParsedSchema {
     schema(
         r#"{"type":"record","name":"n.R","fields":[

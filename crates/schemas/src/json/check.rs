@@ -64,7 +64,7 @@ struct ValueValidator<'a> {
 }
 
 impl ValueValidator<'_> {
-    /// Accounts for work.
+    /// Charges steps against the work limit.
     fn spend(&mut self, steps: usize) -> Result<(), ValueFault> {
         self.steps = self.steps.saturating_add(steps);
         if self.steps > MAX_STEPS { Err(ValueFault::new("too complex")) } else { Ok(()) }

@@ -1,5 +1,4 @@
-//! What JSON Schemas look like once read, and which changes to them are allowed. Confluent's registry decides
-//! the same.
+//! Canonical forms and compatibility of JSON Schemas. Confluent's registry gives the same results.
 
 use serde_json::{Value, json};
 
@@ -13,7 +12,7 @@ fn read(schema: &Value, references: &[(&str, Value)]) -> Result<ParsedSchema, St
     ParsedSchema::parse(SchemaType::Json, &schema.to_string(), &references).map_err(|error| error.0)
 }
 
-/// The names and places of what isn't allowed in a change.
+/// Returns the names and paths of a change's incompatibilities.
 fn found(old: &Value, new: &Value) -> Vec<String> {
     let [old, new] = [old, new].map(|schema| read(schema, &[]).unwrap());
     let part = |message: &str, start: &str, end: &str| {
@@ -46,7 +45,7 @@ fn references_are_found_by_address_name_and_place() {
     {
         assert!(read(&of(reference), &[("price.json", price.clone())]).is_ok(), "{reference}");
     }
-    // Properties can be called as keywords are.
+    // Properties may have the names of keywords.
     for name in ["const", "default", "enum", "examples"] {
         let order = json!({"$id": "http://shop/order.json", "properties": {name: {"$ref": "price.json"}}});
         assert!(read(&order, &[("price.json", price.clone())]).is_ok(), "{name}");
@@ -66,12 +65,12 @@ fn references_are_found_by_address_name_and_place() {
 #[test]
 fn what_is_no_schema_is_refused_with_its_reason() {
     let cases = [
-        (json!([]), "a schema is an object"),
-        (json!({"type": "text"}), "no type \"text\""),
-        (json!({"properties": {"a": 1}}), "this is 1"),
+        (json!([]), "a schema must be an object"),
+        (json!({"type": "text"}), "unknown type \"text\""),
+        (json!({"properties": {"a": 1}}), "but found 1"),
         (json!({"maximum": "1"}), "\"maximum\" must be a number"),
         (json!({"required": "a"}), "\"required\" must be an array"),
-        (json!({"multipleOf": 0}), "can't be 0"),
+        (json!({"multipleOf": 0}), "must not be 0"),
     ];
     for (schema, reason) in cases {
         let error = read(&schema, &[]).unwrap_err();
@@ -177,22 +176,23 @@ fn values_are_checked_before_they_are_written() {
     let good = json!({"id": 1.0, "tags": ["a", "b"], "price": 19.99, "next": {"id": 2}});
     assert_eq!(schema.decode(&schema.encode(&good).unwrap()), Ok(good));
     let cases = [
-        (json!(1), "1 is no object"),
-        (json!({}), "id: it is missing"),
+        (json!(1), "1 is not an object"),
+        (json!({}), "id: the required property is missing"),
         (json!({"id": 0}), "id: 0 is too small: the limit is 1"),
         (json!({"id": 1, "x": 1}), "x: the schema has no such property"),
-        (json!({"id": 1, "tags": ["a", "long"]}), "tags.1: there are 4 characters, and 3 are allowed"),
-        (json!({"id": 1, "tags": ["a", "a"]}), "tags: \"a\" is there twice"),
-        (json!({"id": 1, "price": 0.001}), "price: 0.001 fits none of 2 schemas"),
+        (json!({"id": 1, "tags": ["a", "long"]}), "tags.1: found 4 characters, but at most 3 are allowed"),
+        (json!({"id": 1, "tags": ["a", "a"]}), "tags: duplicate item \"a\""),
+        (json!({"id": 1, "price": 0.001}), "price: 0.001 matches none of 2 schemas"),
         (
             json!({"id": 1, "next": {"id": 1, "next": {"id": 1.5}}}),
-            "next: {\"id\":1,\"next\":{\"id\":1.5}} doesn't fit",
+            "next: {\"id\":1,\"next\":{\"id\":1.5}} does not match the schema",
         ),
     ];
     for (value, reason) in cases {
         let error = schema.encode(&value).unwrap_err().0;
         assert!(
-            error == reason || reason.ends_with("doesn't fit") && error.ends_with("no whole number"),
+            error == reason
+                || reason.ends_with("does not match the schema") && error.ends_with("not an integer"),
             "{error}"
         );
     }
@@ -231,5 +231,5 @@ fn checking_ends_where_schemas_refer_to_themselves_in_many_ways() {
     let mut chain: serde_json::Map<String, Value> = (0..2000).map(link).collect();
     chain.insert("d2000".to_owned(), json!(true));
     let chain = read(&json!({"$ref": "#/definitions/d0", "definitions": chain}), &[]).unwrap();
-    assert!(chain.encode(&json!(1)).unwrap_err().0.contains("too much"));
+    assert!(chain.encode(&json!(1)).unwrap_err().0.contains("too complex"));
 }

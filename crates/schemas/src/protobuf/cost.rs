@@ -4,7 +4,7 @@
 use prost_reflect::prost::encoding::{WireType, decode_key, decode_varint};
 use prost_reflect::{Kind, MessageDescriptor};
 
-/// The most memory for one decoded value, and again for its JSON: 256 MiB.
+/// The memory limit for one decoded value, and again for its JSON: 256 MiB.
 pub(super) const MEMORY_MAX: usize = 256 << 20;
 
 /// The memory cost, in bytes, of a non-empty message, and of each field or element.

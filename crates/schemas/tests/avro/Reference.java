@@ -16,8 +16,8 @@ import org.apache.avro.io.JsonEncoder;
 import org.apache.avro.util.RandomData;
 
 /**
- * Reads a reader's and a writer's schema from each line. Prints the reader's schema as text, a value of it
- * at random in bytes and in JSON, and what keeps it from reading what the writer wrote, separated by tabs.
+ * Reads a reader's and a writer's schema from each line. Prints the reader's schema as text, a random value
+ * of it in bytes and in JSON, and its incompatibilities with the writer's schema, separated by tabs.
  */
 public final class Reference {
     private Reference() {

@@ -1,4 +1,4 @@
-//! Random schemas in Avro: what must hold for all of them, and what Apache Avro's own classes make of them.
+//! Random Avro schemas: invariants, and a differential test against Apache Avro's Java library.
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 const PRIMITIVES: [&str; 8] = ["null", "boolean", "int", "long", "float", "double", "string", "bytes"];
 
-/// Types that have no names yet.
+/// Generates types that have no names yet.
 fn types() -> impl Strategy<Value = Value> {
     let leaf = prop_oneof![
         6 => prop::sample::select(&PRIMITIVES[..]).prop_map(Value::from),
@@ -51,7 +51,7 @@ fn default_of(of: &Value) -> Option<Value> {
     })
 }
 
-/// Gives names to all types that need one, and takes out of unions what can't be in them.
+/// Names all types that need a name, and removes invalid union branches.
 fn name(of: &mut Value, count: &mut usize) {
     match of {
         Value::Array(branches) => {
@@ -86,7 +86,7 @@ fn name(of: &mut Value, count: &mut usize) {
     }
 }
 
-/// Changes a schema in the places that `changes` has a number for.
+/// Mutates a schema at the positions that `changes` selects.
 fn change(of: &mut Value, changes: &mut impl Iterator<Item = u8>) {
     let number = changes.next().unwrap_or_default();
     match of {
@@ -123,7 +123,7 @@ fn change(of: &mut Value, changes: &mut impl Iterator<Item = u8>) {
                 }
                 for field in fields {
                     if let Some(object) = field.as_object_mut() {
-                        // It may not fit its type any more.
+                        // The default may no longer match its type.
                         object.remove("default");
                     }
                     change(&mut field["type"], changes);
@@ -142,7 +142,7 @@ fn change(of: &mut Value, changes: &mut impl Iterator<Item = u8>) {
     }
 }
 
-/// A reader's schema and a writer's, which is a little different.
+/// Generates a reader schema and a slightly different writer schema.
 fn pairs() -> impl Strategy<Value = (String, String)> {
     (types(), prop::collection::vec(any::<u8>(), 40)).prop_map(|(mut reader, changes)| {
         name(&mut reader, &mut 0);
@@ -173,12 +173,12 @@ proptest! {
     }
 }
 
-/// Asks Apache Avro's classes (1.12). `AVRO_JARS` is a folder with `avro` and what it needs; `AVRO_SEED`
-/// repeats a run.
+/// Compares with Apache Avro's Java library (1.12). `AVRO_JARS` is a directory with `avro` and its dependencies;
+/// `AVRO_SEED` reproduces a run.
 #[test]
 #[ignore = "needs Java and Apache Avro's jars"]
 fn apache_avro_answers_the_same() {
-    let jars = std::env::var("AVRO_JARS").expect("AVRO_JARS must be a folder with Apache Avro's jars");
+    let jars = std::env::var("AVRO_JARS").expect("AVRO_JARS must be a directory with Apache Avro's jars");
     let seed = std::env::var("AVRO_SEED").ok().and_then(|seed| seed.parse().ok());
     let seed = seed.unwrap_or_else(|| u64::from(std::process::id()));
     println!("AVRO_SEED={seed}");
@@ -199,7 +199,7 @@ fn apache_avro_answers_the_same() {
     let mut input = java.stdin.take().expect("a pipe");
     let lines: String = cases.iter().map(|(reader, writer)| format!("{reader}\t{writer}\n")).collect();
     let writing = std::thread::spawn(move || input.write_all(lines.as_bytes()));
-    let output = java.wait_with_output().expect("answers");
+    let output = java.wait_with_output().expect("the output of Java");
     writing.join().expect("a thread").expect("a pipe that is read");
     let responses = String::from_utf8(output.stdout).expect("text");
     assert_eq!(responses.lines().count(), cases.len());
@@ -216,15 +216,15 @@ fn apache_avro_answers_the_same() {
 
         let bytes = (0..value.len() / 2).map(|at| u8::from_str_radix(&value[2 * at..2 * at + 2], 16));
         let bytes: Vec<u8> = bytes.collect::<Result<_, _>>().expect("digits");
-        // The clients of registries write bytes without their length where there is nothing else.
+        // Registry clients write top-level bytes without a length prefix.
         if text != "\"bytes\"" {
             let value = schema.decode(&bytes).expect(reader);
             let written = schema.encode(&value).expect(reader);
             assert_eq!(schema.decode(&written), Ok(value), "{reader}");
-            // Their JSON is the standard form. They write nothing for a record without fields.
+            // The library's JSON is the standard form. It writes nothing for a record without fields.
             if !json.is_empty() {
                 let json = serde_json::from_str(json).expect(reader);
-                // A whole record that is of a union doesn't say its type.
+                // A top-level union value does not name its branch.
                 if !text.starts_with('[') {
                     let written = schema.encode_as(JsonForm::Standard, &json);
                     assert_eq!(written.as_deref(), Ok(&*bytes), "{reader}");
@@ -236,7 +236,7 @@ fn apache_avro_answers_the_same() {
         let found = schema.problems_reading(&old);
         let expected: Vec<&str> = response.collect();
         if expected == ["refused"] {
-            // A field of the reader fits two of the writer's.
+            // A reader field matches two writer fields.
             assert!(found[0].contains("matches multiple fields"), "{reader}\n{writer}\n{found:?}");
             continue;
         }

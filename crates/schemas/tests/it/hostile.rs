@@ -1,5 +1,4 @@
-//! Schemas that were made to take forever, or to fill the memory. Each of these tests ends in a moment, or it
-//! has failed.
+//! Schemas that are crafted to take forever or to exhaust memory. Each test must finish quickly.
 
 use std::fmt::Write as _;
 
@@ -7,14 +6,14 @@ use chronik_schemas::{ParsedSchema, SchemaType};
 use serde_json::{Value, json};
 
 fn parse(kind: SchemaType, text: &str) -> ParsedSchema {
-    ParsedSchema::parse(kind, text, &[]).expect("a good schema")
+    ParsedSchema::parse(kind, text, &[]).expect("a valid schema")
 }
 
 fn refusal(kind: SchemaType, text: &str) -> String {
     match ParsedSchema::parse(kind, text, &[]) {
         Err(refusal) => refusal.0,
-        // It is too long to be shown.
-        Ok(_) => panic!("the schema was taken"),
+        // The schema is too long to print.
+        Ok(_) => panic!("the schema was accepted"),
     }
 }
 
@@ -26,12 +25,12 @@ fn json_schema(json: &Value) -> ParsedSchema {
     parse(SchemaType::Json, &json.to_string())
 }
 
-/// Objects in a row, each made of its number.
+/// Builds a list of values from their indexes.
 fn each(count: usize, of: impl Fn(usize) -> Value) -> Vec<Value> {
     (0..count).map(of).collect()
 }
 
-/// A map whose entries are made of their numbers.
+/// Builds a map of entries from their indexes.
 fn entries(count: usize, of: impl Fn(usize) -> (String, Value)) -> Value {
     Value::Object((0..count).map(of).collect())
 }
@@ -103,7 +102,7 @@ fn long_chains_of_references_are_followed_once() {
     let (text, number) = (with(json!({"type": "string"})), with(json!({"type": "number"})));
     assert!(text.problems_reading(&text).is_empty());
     assert!(!text.problems_reading(&number).is_empty());
-    // One that leads to itself says nothing.
+    // A reference cycle imposes no constraints.
     let ring = with(json!({"$ref": "#/definitions/d0"}));
     assert!(ring.problems_reading(&text).is_empty());
 }
@@ -139,7 +138,7 @@ fn not_every_pattern_is_tried_on_every_name() {
     assert!(new.encode(&names).is_err());
 }
 
-/// Both schemas lead back to their beginning, and only after thousands of steps at the same time.
+/// Both schemas are cyclic, and their cycles align only after thousands of steps.
 #[test]
 fn loops_of_different_lengths_do_not_fill_the_stack() {
     let records = |length: usize| {
@@ -165,10 +164,10 @@ fn loops_of_different_lengths_do_not_fill_the_stack() {
 #[test]
 fn options_of_extensions_are_not_repeated_for_every_range() {
     let mut ranges = "1".to_owned();
-    (2..50_000).for_each(|at| write!(ranges, ",{at}").expect("a text takes everything"));
+    (2..50_000).for_each(|at| write!(ranges, ",{at}").expect("writing to a string cannot fail"));
     let option = "o".repeat(300_000);
     let text = format!("message A {{ extensions {ranges} [(a) = \"{option}\"]; }}");
-    assert!(refusal(SchemaType::Protobuf, &text).contains("extensions"));
+    assert!(refusal(SchemaType::Protobuf, &text).contains("extension ranges"));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The official test suite of JSON Schema (json-schema-org/JSON-Schema-Test-Suite), where somebody has it.
+//! Runs the official JSON Schema test suite (json-schema-org/JSON-Schema-Test-Suite), if it is available.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use chronik_schemas::{ParsedSchema, Referred, SchemaType};
 use serde_json::{Value, json};
 
-/// The drafts by their folders.
+/// The drafts, by directory.
 const DRAFTS: [(&str, &str); 5] = [
     ("draft4", "http://json-schema.org/draft-04/schema#"),
     ("draft6", "http://json-schema.org/draft-06/schema#"),
@@ -16,8 +16,7 @@ const DRAFTS: [(&str, &str); 5] = [
     ("draft2020-12", "https://json-schema.org/draft/2020-12/schema"),
 ];
 
-/// What isn't checked, by words that are in a schema or in the name of its group of tests: references that depend
-/// on how a schema was reached, schemas as values, and vocabularies.
+/// Substrings of the schemas or test group names to skip: dynamic references, schemas as values, and vocabularies.
 const SKIPPED: [&str; 6] = [
     "dynamic",
     "$recursiveRef",
@@ -41,7 +40,7 @@ fn files(folder: &Path) -> Vec<PathBuf> {
     all
 }
 
-/// Schemas that the tests refer to by addresses of a server.
+/// Returns the schemas that the tests reference by remote URL.
 fn references(suite: &Path, draft: &str) -> Vec<Referred> {
     let folder = suite.join("remotes");
     let all = files(&folder).into_iter().filter_map(|path| {
@@ -57,14 +56,14 @@ fn references(suite: &Path, draft: &str) -> Vec<Referred> {
 #[test]
 #[ignore = "needs the official test suite of JSON Schema"]
 fn the_official_tests_pass() {
-    let suite =
-        std::env::var("JSON_SCHEMA_SUITE").expect("JSON_SCHEMA_SUITE must be the folder of the test suite");
+    let suite = std::env::var("JSON_SCHEMA_SUITE")
+        .expect("JSON_SCHEMA_SUITE must be the directory of the test suite");
     let suite = Path::new(&suite);
     let mut wrong = BTreeSet::new();
     let mut passed = 0;
     for (draft, address) in DRAFTS {
         let references = references(suite, draft);
-        // Optional tests and formats are in folders of their own.
+        // Optional tests and formats are in their own directories.
         let all = files(&suite.join("tests").join(draft));
         for path in all.iter().filter(|path| path.parent().is_some_and(|folder| folder.ends_with(draft))) {
             let groups: Vec<Value> = serde_json::from_slice(&fs::read(path).expect("a file")).expect("JSON");
@@ -93,5 +92,5 @@ fn the_official_tests_pass() {
     }
     println!("{passed} tests passed");
     assert!(wrong.is_empty(), "{wrong:#?}");
-    assert!(passed > 3000, "the tests must be there");
+    assert!(passed > 3000, "the test suite must be present");
 }

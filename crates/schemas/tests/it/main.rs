@@ -1,6 +1,6 @@
-//! Schemas as their formats define them, and such as nobody should write.
+//! Conformance tests for the schema formats, and tests with hostile schemas.
 
-#![allow(clippy::expect_used, reason = "a test fails by them")]
+#![allow(clippy::expect_used, reason = "tests fail by panicking")]
 
 mod avro;
 mod hostile;

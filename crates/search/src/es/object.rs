@@ -231,7 +231,7 @@ mod tests {
         assert_eq!(read(&json!({"size": 5})), Ok(Some(5)));
         assert_eq!(read(&json!({"size": null})), Ok(None));
         let error = read(&json!({"size": 5, "sise": 6})).unwrap_err();
-        assert_eq!(error.to_string(), "query.sise: is not known here: expected size");
+        assert_eq!(error.to_string(), "query.sise: unsupported option: expected size");
         assert_eq!(read(&json!({"size": -1})).unwrap_err().path, "query.size");
         assert_eq!(read(&json!([])).unwrap_err().path, "query");
     }

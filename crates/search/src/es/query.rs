@@ -684,7 +684,7 @@ mod tests {
         assert_eq!(
             clauses.must,
             [
-                // What filters counts nothing.
+                // Filters do not affect the score.
                 boosted(Ast::Exists(QueryTarget::of("user")), 0.0),
                 Ast::Range(
                     QueryTarget::of("n"),
@@ -747,7 +747,7 @@ mod tests {
         }
     }
 
-    /// Random JSON from the words of the language.
+    /// Random JSON built from the keywords of the query DSL.
     fn made_up(seed: &mut u64, depth: usize) -> Value {
         let names = [
             "bool",

@@ -616,12 +616,12 @@ mod tests {
             ("n:[1 5]", 5, "TO"),
             ("n:[1 TO 5", 9, "\"]\""),
             ("a AND", 5, "a word"),
-            ("AND a", 0, "AND stands"),
+            ("AND a", 0, "instead of AND"),
             ("a^x", 2, "number"),
             ("a~7", 2, "0, 1 or 2"),
             ("[1 TO 2]", 0, "FIELD:"),
             ("a*b", 2, "prefix"),
-            ("us*:a", 0, "whole name"),
+            ("us*:a", 0, "full field name"),
         ];
         for (query, position, expected) in cases {
             let error = parse(query).unwrap_err();
@@ -666,7 +666,7 @@ mod tests {
         }
     }
 
-    /// Random pieces of the language, and random texts: each must be accepted or refused.
+    /// Random query fragments and random strings must each parse or be rejected.
     #[test]
     fn any_text_is_understood_or_refused() {
         let pieces = [

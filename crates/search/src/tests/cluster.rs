@@ -1,4 +1,4 @@
-//! Searches over several nodes.
+//! Searches across several nodes.
 
 use super::*;
 use crate::shard::ReadStart;
@@ -95,5 +95,5 @@ async fn a_replica_that_is_still_copying_is_the_last_to_be_searched() {
     first.connect(2, None);
     let response = one.until(&query("a"), |response| response.count == 3).await;
     assert_eq!((response.count, response.partial), (3, true));
-    assert!(response.problems[0].contains("not in sync"), "{:?}", response.problems);
+    assert!(response.problems[0].contains("out of sync"), "{:?}", response.problems);
 }

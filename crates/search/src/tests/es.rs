@@ -1,9 +1,9 @@
-//! Requests of Elasticsearch's clients, and the answers.
+//! Requests of Elasticsearch clients, and their responses.
 
 use super::*;
 use crate::es::{EsRejection, parameters};
 
-/// Asks once everything is indexed.
+/// Runs a search once everything is indexed.
 async fn run_search(node: &Node, index: &str, body: Value, url: &str) -> Value {
     match try_es_search(node, index, body.clone(), url).await {
         Ok(found) => found,
@@ -52,7 +52,7 @@ async fn a_body_is_answered() {
     let after = found["hits"]["hits"][0]["sort"].clone();
     let next = json!({"query": {"term": {"level": "error"}}, "sort": [{"@timestamp": "desc"}], "search_after": after});
     assert_eq!(ids(&run_search(&node, "logs", next, "").await), ["0-0"]);
-    // A time alone, as clients make it.
+    // Only a timestamp, as clients may send.
     let next = json!({"sort": [{"@timestamp": "asc"}], "search_after": [1_002_000]});
     assert_eq!(ids(&run_search(&node, "logs", next, "").await), ["1-0", "1-1"]);
 }
@@ -72,7 +72,7 @@ async fn parameters_of_the_url_count() {
     ] {
         assert_eq!(total(&run_search(&node, "logs", json!({}), url).await), expected, "{url}");
     }
-    // The URL counts more than the body.
+    // The URL takes precedence over the body.
     let body = json!({"query": {"match_all": {}}, "size": 5, "sort": "@timestamp"});
     let found = run_search(&node, "logs", body, "q=level:error&size=1&sort=@timestamp:desc").await;
     assert_eq!((total(&found), ids(&found)), (2, vec!["0-2"]));
@@ -128,7 +128,10 @@ async fn what_is_not_known_is_refused_by_its_name() {
         (aggs(json!({"terms": {"field": "level", "script": "x"}})), "script"),
         (aggs(json!({"terms": {"field": "level", "include": "e.*"}})), "include"),
         (aggs(json!({"date_histogram": {"field": "@timestamp", "calendar_interval": "month"}})), "month"),
-        (aggs(json!({"date_histogram": {"field": "level", "fixed_interval": "1d"}})), "level has no times"),
+        (
+            aggs(json!({"date_histogram": {"field": "level", "fixed_interval": "1d"}})),
+            "level has no RFC 3339 timestamps",
+        ),
         (aggs(json!({"avg": {"field": "level"}})), "level has no numbers"),
         (
             aggs(json!({"terms": {"field": "level"}, "aggs": {"b": {"filter": {"match_all": {}}}}})),
@@ -158,7 +161,7 @@ async fn pages_go_on_to_the_end() {
     }
     let node = Node::start(&fake);
     node.run_search(SearchRequest { limit: Some(0), ..query("") }).await;
-    // As many pages as `total` says, by either way.
+    // Both paging methods return as many hits as `total` reports.
     for is_after in [false, true] {
         let (mut seen, mut body) = (Vec::new(), json!({"size": 7, "sort": [{"@timestamp": "desc"}, "_doc"]}));
         loop {
@@ -175,7 +178,7 @@ async fn pages_go_on_to_the_end() {
         }
         assert_eq!(seen, (0..50).rev().collect::<Vec<i64>>(), "search_after: {is_after}");
     }
-    // A page that can't be complete is refused, not cut.
+    // An incomplete page is rejected, not truncated.
     let refusal = try_es_search(&node, "logs", json!({"size": 50}), "").await.unwrap_err();
     assert!(
         refusal.status == 429 && refusal.reason.contains("search.answer.max.bytes"),
@@ -222,7 +225,7 @@ async fn days_are_whole() {
     }
     assert_eq!(node.find("at:[2026-12-18 TO 2026-12-19]").await.len(), 48);
     assert_eq!(node.find("at:>2026-12-18").await.len(), 48);
-    // Weeks begin with a Monday, days where their zone says.
+    // Weeks start on Monday, and days at midnight in their zone.
     let per = async |options: Value| {
         let mut options = options;
         options["field"] = json!("@timestamp");
@@ -246,7 +249,7 @@ async fn days_are_whole() {
     )
     .await;
     assert_eq!(days.iter().map(|day| day.1).collect::<Vec<_>>(), [18, 24, 24, 6]);
-    // Where nothing was found, there are buckets all the same.
+    // Empty buckets are returned even without hits.
     let bounds = json!({"min": "2026-12-01", "max": "2026-12-03"});
     let body = json!({"size": 0, "query": {"match_none": {}}, "aggs": {"a": {"date_histogram": {
         "field": "@timestamp", "fixed_interval": "1d", "min_doc_count": 0, "extended_bounds": bounds, "format": "epoch_millis"}}}});
@@ -263,7 +266,7 @@ async fn days_are_whole() {
 #[tokio::test(flavor = "multi_thread")]
 async fn more_empty_buckets_than_can_be_counted_are_refused() {
     let fake = Fake::new(1, "");
-    // The bytes of so many buckets are a few more than fit into 64 bits.
+    // The byte count of this many buckets just overflows 64 bits.
     for number in [0, 384_307_168_202_282_368_i64] {
         fake.add(0, None, Some(&json!({"n": number}).to_string()), 1);
     }
@@ -329,7 +332,7 @@ async fn several_topics_are_searched_as_one() {
         try_es_search(&node, "x*", json!({}), "allow_no_indices=false").await.unwrap_err().status,
         404
     );
-    // Several records have the same time. None may be lost between two pages, and none may come twice.
+    // Several records have the same timestamp. None may be lost or repeated between pages.
     let (mut seen, mut after) = (Vec::new(), Value::Null);
     loop {
         let body = json!({"size": 3, "sort": "@timestamp", "search_after": after});

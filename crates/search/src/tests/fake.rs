@@ -1,4 +1,4 @@
-//! A node in memory.
+//! An in-memory node.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -16,12 +16,12 @@ use crate::{Bounds, CommittedBatches, Host, HostError, Search, TopicInfo};
 struct Log {
     start: i64,
     end: i64,
-    /// What is known to be committed, if that is not everything.
+    /// The high watermark, if it is below the log end offset.
     committed: Option<i64>,
     cleaned: (i64, i64),
-    /// Where the epochs before the present one end. The first one is 1.
+    /// The end offsets of the previous leader epochs. The first epoch is 1.
     ends: Vec<i64>,
-    /// Each a batch of one record, by offset.
+    /// The batches, by offset.
     batches: Vec<(i64, Bytes)>,
 }
 
@@ -33,7 +33,7 @@ impl Log {
 
 pub(crate) struct Fake {
     node: NodeId,
-    /// Nodes that can be reached.
+    /// The reachable nodes.
     others: Mutex<BTreeMap<NodeId, Weak<Search>>>,
     topic: Mutex<TopicInfo>,
     logs: Mutex<Vec<Log>>,
@@ -43,7 +43,7 @@ pub(crate) struct Fake {
     /// How long a read takes, in milliseconds.
     pub(crate) slow_ms: AtomicU64,
     has_dropped: AtomicBool,
-    /// What the registry has; nothing while it can't be asked.
+    /// The registry's schemas; `None` while it is unavailable.
     pub(crate) schemas: Mutex<Option<BTreeMap<SchemaName, Arc<ParsedSchema>>>>,
 }
 
@@ -76,7 +76,7 @@ impl Fake {
         })
     }
 
-    /// Another topic on the same node.
+    /// Adds another topic to the same node.
     pub(crate) fn add_topic(&self, name: &str, partitions: usize) -> Arc<Self> {
         let other = Self::of_node(self.node, vec![vec![self.node]; partitions], "");
         let mut beside = self.beside.lock().unwrap();
@@ -89,12 +89,12 @@ impl Fake {
         other
     }
 
-    /// The topic with this id, if it is not the first one.
+    /// Returns the topic with this id, unless it is the first topic.
     fn other(&self, id: &TopicId) -> Option<Arc<Fake>> {
         self.beside.lock().unwrap().iter().find(|other| other.id() == *id).cloned()
     }
 
-    /// Lets this node ask another one, or no longer.
+    /// Connects this node to another, or disconnects it.
     pub(crate) fn connect(&self, node: NodeId, other: Option<&Arc<Search>>) {
         let mut others = self.others.lock().unwrap();
         match other {
@@ -103,7 +103,7 @@ impl Fake {
         };
     }
 
-    /// This node no longer has a replica, but the topic's description still has it.
+    /// Drops this node's replicas, but leaves them in the topic metadata.
     pub(crate) fn drop_replicas(&self) {
         self.has_dropped.store(true, Ordering::SeqCst);
     }
@@ -156,12 +156,12 @@ impl Fake {
         offset
     }
 
-    /// Adds a record with any bytes.
+    /// Adds a record with an arbitrary value.
     pub(crate) fn add_bytes(&self, key: &str, value: &[u8]) -> i64 {
         self.add_bytes_with(key, value, &[])
     }
 
-    /// The same with headers.
+    /// Adds a record with an arbitrary value and headers.
     pub(crate) fn add_bytes_with(&self, key: &str, value: &[u8], headers: &[(&[u8], Option<&[u8]>)]) -> i64 {
         let mut logs = self.logs.lock().unwrap();
         let log = &mut logs[0];
@@ -177,7 +177,7 @@ impl Fake {
         log.end - 1
     }
 
-    /// Adds several records as one batch: their values, and the time of the first. They are 1 ms apart.
+    /// Adds several records as one batch, 1 ms apart, starting at `timestamp`.
     pub(crate) fn add_batch(&self, partition: i32, key: Option<&str>, values: &[String], timestamp: i64) {
         let mut logs = self.logs.lock().unwrap();
         let log = &mut logs[partition as usize];
@@ -195,7 +195,7 @@ impl Fake {
         log.end += values.len() as i64;
     }
 
-    /// As DeleteRecords does.
+    /// Simulates DeleteRecords.
     pub(crate) fn delete_before(&self, partition: i32, start: i64) {
         let mut logs = self.logs.lock().unwrap();
         let log = &mut logs[partition as usize];
@@ -203,7 +203,7 @@ impl Fake {
         log.batches.retain(|(offset, _)| *offset >= start);
     }
 
-    /// As compaction does: these offsets go.
+    /// Simulates compaction of these offsets.
     pub(crate) fn compact(&self, partition: i32, gone: &[i64]) {
         let mut logs = self.logs.lock().unwrap();
         let log = &mut logs[partition as usize];
@@ -211,17 +211,17 @@ impl Fake {
         log.cleaned = (log.end, 1);
     }
 
-    /// The next record gets this offset: what was between has come and gone.
+    /// Skips to this offset, as if the records in between had been removed.
     pub(crate) fn skip_to(&self, partition: i32, offset: i64) {
         self.logs.lock().unwrap()[partition as usize].end = offset;
     }
 
-    /// A replica knows no more than this to be committed; `None` for everything.
+    /// Sets the replica's high watermark; `None` for the log end offset.
     pub(crate) fn know_committed(&self, partition: i32, end: Option<i64>) {
         self.logs.lock().unwrap()[partition as usize].committed = end;
     }
 
-    /// As a follower does whose leader has another log.
+    /// Simulates a follower's truncation after its log diverged from the leader's.
     pub(crate) fn truncate(&self, partition: i32, end: i64) {
         let mut logs = self.logs.lock().unwrap();
         let log = &mut logs[partition as usize];
@@ -234,7 +234,7 @@ impl Fake {
     }
 }
 
-/// How many offsets a batch spans.
+/// Returns the number of offsets that a batch spans.
 fn count(batch: &Bytes) -> i64 {
     let header = *chronik_records::BatchRef::parse(batch).unwrap().header();
     header.next_offset() - header.base_offset
@@ -324,13 +324,16 @@ impl Host for Fake {
 
     fn schema(&self, _: &TopicId, schema: SchemaName) -> Result<Option<Arc<ParsedSchema>>, String> {
         let schemas = self.schemas.lock().unwrap();
-        schemas.as_ref().map(|known| known.get(&schema).cloned()).ok_or_else(|| "nobody answers".to_owned())
+        schemas
+            .as_ref()
+            .map(|known| known.get(&schema).cloned())
+            .ok_or_else(|| "the registry does not respond".to_owned())
     }
 
     fn call(&self, node: NodeId, payload: Bytes, _: Duration) -> BoxFuture<Result<Bytes, String>> {
         match self.others.lock().unwrap().get(&node).and_then(Weak::upgrade) {
             Some(other) => other.answer(&payload),
-            None => Box::pin(std::future::ready(Err(format!("node {node} can't be reached")))),
+            None => Box::pin(std::future::ready(Err(format!("node {node} is unreachable")))),
         }
     }
 }

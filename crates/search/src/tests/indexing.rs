@@ -1,4 +1,4 @@
-//! That an index is what the log is, whatever happens to either.
+//! An index matches its log, whatever happens to either.
 
 use std::collections::HashMap;
 use std::fs;
@@ -59,7 +59,7 @@ async fn damaged_and_missing_files_are_built_anew() {
             continue;
         }
         node.search.stop();
-        // Files get other names when the index is built again, so a file of the same kind is compared.
+        // A rebuild changes the file names, so pick a file of the same kind.
         let kind = path.extension().map(|kind| kind.to_owned());
         let victims = files(&node);
         let Some(victim) = victims.iter().find(|other| match name {
@@ -103,14 +103,14 @@ async fn what_the_log_lost_is_not_found() {
     fill(&fake, 0, 40);
     let node = Node::start(&fake);
     assert_eq!(count(&node, "").await, 40);
-    // At once, whether or not the index was pruned.
+    // The deletion is visible at once, whether or not the index was pruned.
     fake.delete_before(0, 5);
     assert_eq!(count(&node, "").await, 35);
     fake.compact(1, &[0, 3, 4]);
     let left =
         node.until(&SearchRequest { limit: Some(0), ..query("") }, |response| response.count == 32).await;
     assert_eq!(left.count, 32);
-    // A log that was cut back and goes on with others.
+    // The log is truncated and continues with other records.
     fake.truncate(1, 10);
     let cut =
         node.until(&SearchRequest { limit: Some(0), ..query("") }, |response| response.count == 22).await;
@@ -160,7 +160,7 @@ async fn what_is_not_known_to_be_committed_yet_is_not_taken_for_compacted() {
     let node = Node::start(&fake);
     assert_eq!(count(&node, "a").await, 20);
     node.search.stop();
-    // It was compacted just before the node stopped, and a follower's start begins without a leader.
+    // The log was compacted just before shutdown, and a follower starts without a leader.
     fake.compact(0, &[3, 4]);
     fake.know_committed(0, Some(0));
     let node = Node::start_in(&fake, node.dir.clone());
@@ -194,17 +194,17 @@ async fn aborted_records_of_a_new_leader_are_not_taken_for_a_cut() {
     for _ in 0..20 {
         fake.add(0, None, Some("a"), 1);
     }
-    // The next leader has only aborted records so far. Reads leave them out.
+    // The next leader has only aborted records so far, which reads skip.
     fake.truncate(0, 20);
     fake.skip_to(0, 30);
     let node = Node::start(&fake);
     assert_eq!(count(&node, "a").await, 20);
-    // A start compares the index with the log.
+    // Startup compares the index with the log.
     let node = node.restart();
     assert_eq!(count(&node, "a").await, 20);
     tokio::time::sleep(Duration::from_secs(1)).await;
     let counters = &node.search.engine.as_ref().unwrap().shared.counters;
-    assert_eq!(counters.commits.load(std::sync::atomic::Ordering::Relaxed), 0, "nothing is to be changed");
+    assert_eq!(counters.commits.load(std::sync::atomic::Ordering::Relaxed), 0, "the index needs no change");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -212,7 +212,7 @@ async fn an_index_that_could_not_be_opened_is_opened_later() {
     let fake = Fake::new(1, "");
     fake.add(0, None, Some("a"), 1);
     let dir = Arc::new(tempfile::tempdir().unwrap());
-    // A file in the place of the directory: as good as a full disk, or too many open files.
+    // A file in place of the directory stands in for a full disk or too many open files.
     let obstacle = dir.path().join("search");
     fs::write(&obstacle, "").unwrap();
     let node = Node::start_in(&fake, dir);
@@ -226,7 +226,7 @@ async fn an_index_that_could_not_be_opened_is_opened_later() {
     assert_eq!(node.until(&query("a"), |response| response.count == 1).await.count, 1);
 }
 
-/// The thread's state without the thread.
+/// Returns the indexing thread's state, without the thread.
 fn indexer(fake: &Arc<Fake>, dir: &tempfile::TempDir) -> Indexer {
     Indexer {
         host: fake.clone(),
@@ -248,7 +248,7 @@ fn the_thread_rests_while_the_disk_is_full() {
     let mut indexer = Indexer { room_min: u64::MAX, ..indexer(&fake, &dir) };
     indexer.follow_topics();
     fake.add(0, None, Some("a"), 1);
-    assert!(!indexer.round(), "nothing can be done at once");
+    assert!(!indexer.round(), "no work is ready");
     let known = indexer.shared.topic(&fake.id()).unwrap();
     assert!(known.problem.unwrap().starts_with("the disk has"));
     indexer.room_min = 0;
@@ -271,7 +271,7 @@ fn a_commit_that_fails_while_another_topic_waits_for_the_memory_loses_nothing() 
     indexer.follow_topics();
     fake.add(0, None, Some("a"), 1);
     indexer.round();
-    // Nothing can be written for a moment: as good as a full disk, or too many open files.
+    // Writes fail temporarily, as with a full disk or too many open files.
     let (index, aside) = (dir.path().join(fake.id().to_hex()), dir.path().join("aside"));
     fs::rename(&index, &aside).unwrap();
     indexer.make_room_for_writer(&TopicId::from_random([9; 16]));
@@ -306,7 +306,7 @@ async fn an_index_goes_with_its_topic() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     assert!(!dir.exists());
-    // And is built from the log when it is wanted again.
+    // The index is rebuilt from the log when search is enabled again.
     fake.change(|topic| topic.enabled = true);
     assert_eq!(node.until(&query("a"), |response| response.count == 1).await.count, 1);
 }
@@ -320,7 +320,7 @@ async fn fields_without_number_find_no_end() {
     }
     let node = Node::start(&fake);
     assert_eq!(count(&node, "needle7").await, 1);
-    // It has no place of its own any more, and is found all the same.
+    // The field is beyond the path limit, but its value is still found.
     assert_eq!(count(&node, "needle399").await, 1);
     assert_eq!(count(&node, "field399:needle399").await, 1);
     let known = node.search.engine.as_ref().unwrap().shared.topic(&fake.id()).unwrap();

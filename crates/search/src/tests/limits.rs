@@ -1,11 +1,11 @@
-//! That a limit cuts off the end of what is found, and says so with its name.
+//! A limit drops only the end of the results, and is reported by name.
 
 use std::sync::atomic::Ordering;
 
 use super::*;
 use crate::model::Sort;
 
-/// A value with this many bytes.
+/// Returns a value of this many bytes.
 fn large(number: i64, bytes: usize) -> String {
     let pad = "x".repeat(bytes);
     json!({"n": number, "pad": pad}).to_string()
@@ -15,7 +15,7 @@ fn places(response: &SearchResponse) -> Vec<(u32, i64)> {
     response.hits.iter().map(|hit| (hit.record.partition, hit.record.offset)).collect()
 }
 
-/// Every page of a search, and what was said on the way.
+/// Returns the hits and problems of every page of a search.
 async fn pages(node: &Node, mut request: SearchRequest) -> (Vec<(u32, i64)>, Vec<String>) {
     let (mut all, mut problems) = (Vec::new(), Vec::new());
     loop {
@@ -70,21 +70,21 @@ async fn an_answer_of_too_many_bytes_says_so() {
         all.dedup();
         assert_eq!(all.len(), 60, "{sort:?}");
     }
-    // A page that is full says nothing.
+    // A full page reports no problem.
     let full = node.search.search("logs", SearchRequest { limit: Some(4), ..query("") }).await.unwrap();
     assert_eq!((full.hits.len(), full.partial), (4, false));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn several_nodes_lose_nothing_between_them() {
-    // Each partition is on its own node. Together they have more than one answer, or a few, can hold.
+    // Each partition is on its own node. Together they exceed the size of several responses.
     let replicas: Vec<Vec<i32>> = (1..=6).map(|node| vec![node]).collect();
     let fakes: Vec<Arc<Fake>> =
         (1..=6).map(|node| Fake::of_node(node, replicas.clone(), "pad:none")).collect();
     for index in 0..72_i64 {
         let value = large(index, 900_000);
         let partition = (index % 6) as i32;
-        // The others' partitions are not read here.
+        // The other nodes' partitions are not read here.
         fakes[partition as usize].add(partition, None, Some(&value), 1000 + index);
     }
     let nodes: Vec<Node> = fakes.iter().map(Node::start).collect();
@@ -154,7 +154,7 @@ async fn reading_that_takes_too_long_is_said() {
     let response = node.search.search("logs", SearchRequest { limit: Some(40), ..query("") }).await.unwrap();
     assert!(response.partial && response.next.is_some(), "{} hits", response.hits.len());
     assert!(response.problems[0].contains("search.timeout.ms"), "{:?}", response.problems);
-    // The answer has the beginning of the result.
+    // The response has the beginning of the result.
     let newest: Vec<(u32, i64)> = (0..40).rev().take(response.hits.len()).map(|offset| (0, offset)).collect();
     assert_eq!(places(&response), newest);
 }
@@ -169,7 +169,7 @@ async fn what_can_not_be_decompressed_is_said() {
     let response = node.run_search(query("")).await;
     assert_eq!((response.count, response.partial), (2, true));
     assert!(response.problems[0].contains("max.decompressed.bytes"), "{:?}", response.problems);
-    // Once the log has it no more, nothing is missing.
+    // Once the batch has left the log, nothing is missing.
     fake.delete_before(0, 3);
     let response = node.run_search(query("")).await;
     assert_eq!((response.count, response.partial), (1, false), "{:?}", response.problems);
@@ -185,7 +185,7 @@ async fn records_that_the_log_lost_are_no_hits() {
     assert_eq!(node.find("").await.len(), 500);
     let gone: Vec<i64> = (0..500).filter(|offset| offset % 3 == 0).collect();
     fake.compact(0, &gone);
-    // Whether or not the index knows by now.
+    // This holds whether or not the index was pruned yet.
     let (all, problems) = pages(&node, SearchRequest { limit: Some(100), ..query("") }).await;
     let expected: Vec<(u32, i64)> = (0..500).rev().filter(|at| at % 3 != 0).map(|at| (0, at)).collect();
     assert_eq!((all, problems), (expected, Vec::new()));
@@ -202,7 +202,7 @@ async fn a_node_that_lost_its_replica_is_not_believed() {
     first.connect(2, Some(&two.search));
     assert_eq!(one.run_search(query("a")).await.count, 1);
     assert_eq!(two.run_search(query("a")).await.count, 1);
-    // Its replica is gone, and the news has not come everywhere.
+    // The node's replica is gone, but the metadata has not propagated yet.
     first.drop_replicas();
     let response = one.search.search("logs", query("a")).await.unwrap();
     assert_eq!((response.count, response.partial), (1, false), "{:?}", response.problems);
@@ -212,7 +212,7 @@ async fn a_node_that_lost_its_replica_is_not_believed() {
     assert!(response.problems[0].contains("partition 0 was not searched"), "{:?}", response.problems);
 }
 
-/// A node with eight records of this value, whose responses may have 64 KiB.
+/// Starts a node with eight records of this value and a response limit of 64 KiB.
 async fn with_small_responses(value: &Value) -> Node {
     let fake = Fake::new(1, "");
     for at in 0..8 {

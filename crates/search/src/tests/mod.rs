@@ -59,7 +59,7 @@ impl Node {
         Self::start_in(&self.fake, self.dir.clone())
     }
 
-    /// Asks until the answer is as expected, or the time is over. Returns the last answer.
+    /// Repeats a search until the response is as expected or the timeout expires. Returns the last response.
     pub(crate) async fn until(
         &self,
         request: &SearchRequest,
@@ -76,7 +76,7 @@ impl Node {
         }
     }
 
-    /// Waits until everything is indexed, and answers then.
+    /// Waits until everything is indexed, and then runs the search.
     pub(crate) async fn run_search(&self, request: SearchRequest) -> SearchResponse {
         self.until(&request, |response| {
             !response.index.is_empty()
@@ -85,7 +85,7 @@ impl Node {
         .await
     }
 
-    /// Partitions and offsets of what a query finds, in order.
+    /// Returns the partitions and offsets of a query's hits, in order.
     pub(crate) async fn find(&self, q: &str) -> Vec<(u32, i64)> {
         let response = self.run_search(SearchRequest { limit: Some(1000), ..query(q) }).await;
         assert_eq!(response.problems, Vec::<String>::new(), "{q}");
@@ -107,7 +107,7 @@ pub(crate) fn query(q: &str) -> SearchRequest {
     SearchRequest { q: q.to_owned(), ..SearchRequest::default() }
 }
 
-/// A few records of every sort, in two partitions.
+/// Returns a few records of every kind, in two partitions.
 pub(crate) fn sample() -> Vec<(i32, Option<&'static str>, Value)> {
     vec![
         (

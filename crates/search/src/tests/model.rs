@@ -78,14 +78,14 @@ fn record(random: &mut Random, index: i64) -> Doc {
     Doc {
         partition: random.below(3) as i32,
         offset: 0,
-        // Many have the same time.
+        // Many records have the same timestamp.
         timestamp: BEGIN + (index * 7 % 40) * 3_600_000,
         key: (random.below(4) > 0).then(|| format!("k{}", random.below(12))),
         value,
     }
 }
 
-/// A query as a person would type it.
+/// Generates a query in the text syntax.
 fn typed(random: &mut Random, depth: usize) -> String {
     let field = random.one(&[
         "level",
@@ -135,12 +135,12 @@ fn tokens(text: &str) -> Vec<String> {
     words.map(str::to_lowercase).collect()
 }
 
-/// A value without parts, as docs/guides/search.md says that it is indexed.
+/// A scalar value, indexed as docs/guides/search.md describes.
 enum Leaf {
     Number(f64),
     Bool(bool),
     Date(i64),
-    /// As one word, and as several.
+    /// As a keyword, and as full text.
     Text(Option<String>, Option<Vec<String>>),
 }
 
@@ -175,7 +175,7 @@ fn has_phrase(words: &[String], phrase: &[String]) -> bool {
     !phrase.is_empty() && words.windows(phrase.len()).any(|window| window == phrase)
 }
 
-/// Letters that have to be changed, added, left out or swapped.
+/// Returns the edit distance: substitutions, insertions, deletions and transpositions.
 fn distance(one: &str, other: &str) -> usize {
     let (one, other): (Vec<char>, Vec<char>) = (one.chars().collect(), other.chars().collect());
     let mut table = vec![vec![0; other.len() + 1]; one.len() + 1];
@@ -216,7 +216,7 @@ fn read<T>(bound: &Bound<String>, read: impl Fn(&str) -> Option<T>) -> Option<Bo
     })
 }
 
-/// Whether a time lies between two others, which may be days.
+/// Returns whether a time is between two bounds, which may be whole days.
 fn in_time(value: i64, from: &Bound<String>, to: &Bound<String>) -> bool {
     let time = |text: &String| time::parse_date(text, 0);
     let begins = match from {
@@ -233,7 +233,7 @@ fn in_time(value: i64, from: &Bound<String>, to: &Bound<String>) -> bool {
 }
 
 impl Doc {
-    /// Whether a test of words finds something, in the key as a whole or in the single words.
+    /// Returns whether a predicate matches the whole key or any single word.
     fn any(
         &self,
         target: &QueryTarget,
@@ -354,7 +354,7 @@ fn seeds() -> std::ops::Range<u64> {
     alone.map_or(SEEDS, |seed| seed..seed + 1)
 }
 
-/// A query as Elasticsearch's clients write it.
+/// Generates a query in Elasticsearch's DSL.
 fn written(random: &mut Random, depth: usize) -> Value {
     let field = random.one(&["level", "n", "msg", "tags", "user.id", "user.name", "ok", "none"]);
     let word = random.one(&WORDS);
@@ -388,7 +388,7 @@ fn written(random: &mut Random, depth: usize) -> Value {
 }
 
 impl Doc {
-    /// The meaning of a query by Elasticsearch's documentation.
+    /// Evaluates a query as Elasticsearch's documentation defines it.
     fn fits_written(&self, query: &Value) -> bool {
         let (kind, inner) = query.as_object().unwrap().iter().next().unwrap();
         let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
@@ -479,7 +479,7 @@ async fn random_bodies_find_what_a_model_finds() {
     }
 }
 
-/// A node with random records.
+/// Starts a node with random records.
 async fn filled(seed: u64) -> (Random, Vec<Doc>, Node) {
     let mut random = Random(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15));
     let fake = Fake::new(3, "");

@@ -1,4 +1,4 @@
-//! What queries find.
+//! Query results.
 
 use super::*;
 use crate::model::Sort;

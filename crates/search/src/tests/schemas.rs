@@ -1,4 +1,4 @@
-//! Values that were written by schemas.
+//! Schema-encoded values.
 
 use std::sync::atomic::Ordering;
 
@@ -41,7 +41,7 @@ async fn values_are_found_by_their_fields_and_shown_as_json() {
     fake.add_bytes("b", &frame(2, &protobuf.encode(&json!({"city": "Oslo", "n": 7})).unwrap()));
     fake.add_bytes("c", &frame(3, br#"{"city": "Ulm", "n": 9, "id": 18446744073709551616}"#));
     fake.add_bytes("d", &frame(4, &text.encode(&json!("a letter from Oslo")).unwrap()));
-    // These only look like it.
+    // These only look schema-encoded.
     fake.add_bytes("e", &frame(1, b"Oslo"));
     fake.add_bytes("f", b"\0\0\0");
     let node = Node::start(&fake);
@@ -62,7 +62,7 @@ async fn values_are_found_by_their_fields_and_shown_as_json() {
 async fn a_schema_that_comes_later_holds_nothing_up_and_loses_nothing() {
     let fake = Fake::new(1, "");
     let avro = parsed(SchemaType::Avro, AVRO);
-    // The registry doesn't answer at all.
+    // The registry does not respond at all.
     *fake.schemas.lock().unwrap() = None;
     for n in 0..50 {
         let value = avro.encode(&order("Oslo", n)).unwrap();
@@ -73,17 +73,17 @@ async fn a_schema_that_comes_later_holds_nothing_up_and_loses_nothing() {
     assert_eq!(node.find("key:k1").await, [(0, 2)]);
     assert_eq!(node.find("city:rome").await.len(), 50);
     assert_eq!(node.find("city:oslo").await, []);
-    // What is still to be done outlives a restart.
+    // Pending reindexing survives a restart.
     let node = node.restart();
     register(&fake, 7, &avro);
     let oslo = SearchRequest { limit: Some(0), ..query("city:oslo") };
     assert_eq!(node.until(&oslo, |response| response.count >= 25).await.count, 25);
-    assert_eq!(node.find("").await.len(), 100, "each record is there once");
+    assert_eq!(node.find("").await.len(), 100, "each record is indexed once");
     register(&fake, 8, &avro);
     assert_eq!(node.until(&oslo, |response| response.count >= 50).await.count, 50);
-    assert_eq!(node.find("").await.len(), 100, "each record is there once");
+    assert_eq!(node.find("").await.len(), 100, "each record is indexed once");
     assert_eq!(node.find("city:oslo n:[10 TO 11]").await, [(0, 20), (0, 22)]);
-    // Nothing is left to be read again.
+    // Nothing is left to reindex.
     let engine = node.search.engine.as_ref().unwrap();
     let known = engine.shared.topic(&fake.id()).unwrap().snapshot.unwrap();
     assert!(known.state.noted.is_empty(), "{:?}", known.state.noted);
@@ -100,7 +100,7 @@ async fn what_is_not_known_to_be_committed_yet_is_read_again_later() {
     let node = Node::start(&fake);
     assert_eq!(node.find("key:k1").await, [(0, 1)]);
     node.search.stop();
-    // The schema is there at the next start, which begins without a leader.
+    // The schema is available at the next startup, which begins without a leader.
     register(&fake, 7, &avro);
     fake.know_committed(0, Some(0));
     let node = Node::start_in(&fake, node.dir.clone());
@@ -115,7 +115,7 @@ async fn a_schema_may_be_named_in_a_header() {
     let fake = Fake::new(1, "");
     let protobuf = parsed(SchemaType::Protobuf, PROTOBUF);
     let value = protobuf.encode(&json!({"city": "Oslo", "n": 7})).unwrap();
-    // Which message it is stands behind the GUID, not in front of the value.
+    // The message indexes follow the GUID instead of preceding the value.
     let (place, message) = value.split_at(1);
     assert_eq!(place, [0]);
     let header = [&[1][..], &[9; 16], place].concat();
@@ -123,7 +123,7 @@ async fn a_schema_may_be_named_in_a_header() {
     fake.add_bytes_with("a", message, &headers);
     let node = Node::start(&fake);
     assert_eq!(node.find("key:a").await, [(0, 0)]);
-    // It waits for its schema, also over a restart.
+    // The record waits for its schema, even across a restart.
     let node = node.restart();
     register_as(&fake, SchemaName::Guid([9; 16].into()), &protobuf);
     assert_eq!(node.until(&query("city:oslo"), |response| response.count == 1).await.count, 1);

@@ -1,8 +1,8 @@
-//! What keeps a version from reading the values of another one.
+//! Compatibility of Protobuf schemas.
 
 use super::{parsed, with_files};
 
-/// The kinds of the differences, with their paths.
+/// Returns the kinds of the differences, with their paths.
 fn problems(messages: [&str; 2]) -> Vec<String> {
     let [writer, reader] = messages.map(|messages| parsed(&format!("syntax = \"proto3\"; {messages}")));
     short(&reader.problems_reading(&writer))

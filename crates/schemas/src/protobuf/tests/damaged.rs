@@ -1,11 +1,11 @@
-//! Whatever is sent gets an answer.
+//! Arbitrary input is accepted or rejected, without a panic.
 
 use proptest::prelude::*;
 
 use super::super::ProtobufSchema;
 use super::{ORDERS, parsed};
 
-/// A schema in which words were left out, doubled and put elsewhere.
+/// Generates schemas with dropped, duplicated and moved tokens.
 fn damaged() -> impl Strategy<Value = String> {
     let words = ORDERS.split_inclusive([' ', ';', '{', '}', '\n']).map(str::to_owned).collect::<Vec<_>>();
     let changes = proptest::collection::vec((0..words.len(), 0..words.len(), 0..3), 0..4);
@@ -40,7 +40,7 @@ proptest! {
         let schema = parsed(ORDERS);
         if let Ok(json) = schema.decode(&value) {
             let again = schema.encode(&json).map(|bytes| schema.decode(&bytes));
-            // What is of an unknown type can be shown, but not be written.
+            // A value of an unknown type can be decoded, but not encoded.
             prop_assert!(matches!(again, Ok(Ok(_))) || json.to_string().contains("\"by\""), "{json}: {again:?}");
         }
     }

@@ -1,4 +1,4 @@
-//! Descriptors, as some clients send them and others ask for them.
+//! Descriptors, which some clients send or request.
 
 use super::{ORDERS, parsed, refusal};
 
@@ -18,9 +18,9 @@ fn a_descriptor_says_the_same_as_the_text() {
 
 #[test]
 fn names_in_a_descriptor_must_be_names() {
-    // A file with a message that is called `a b`.
+    // A file with a message named `a b`.
     assert!(
-        refusal("IgUKA2EgYg==").starts_with("this descriptor's text can't be read: line 2"),
+        refusal("IgUKA2EgYg==").starts_with("cannot parse the text of this descriptor: line 2"),
         "{}",
         refusal("IgUKA2EgYg==")
     );

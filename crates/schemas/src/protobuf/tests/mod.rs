@@ -1,4 +1,4 @@
-//! Tests of schemas in Protocol Buffers. What they expect was seen in Confluent's registry.
+//! Tests of Protobuf schemas. The expected results were observed in Confluent's registry.
 
 mod compare;
 mod damaged;
@@ -22,22 +22,22 @@ fn parsed(text: &str) -> ProtobufSchema {
     with_files(text, &[])
 }
 
-/// A schema that imports these files, each a name and a text.
+/// Parses a schema that imports these files, each a name and a text.
 fn with_files(text: &str, files: &[(&str, &str)]) -> ProtobufSchema {
     let files =
         files.iter().map(|(name, text)| Referred { name: (*name).to_owned(), text: (*text).to_owned() });
     ProtobufSchema::parse(text, &files.collect::<Vec<_>>()).unwrap_or_else(|e| panic!("{e}\n{text}"))
 }
 
-/// Why a text is refused.
+/// Returns the error for an invalid schema.
 fn refusal(text: &str) -> String {
     match ProtobufSchema::parse(text, &[]) {
-        Ok(schema) => panic!("this was taken: {}", schema.canonical()),
+        Ok(schema) => panic!("unexpectedly accepted: {}", schema.canonical()),
         Err(e) => e.0,
     }
 }
 
-/// A schema with much of what the language has.
+/// A schema that uses most language features.
 const ORDERS: &str = r#"syntax = "proto3";
 package shop.v1;
 import "google/protobuf/timestamp.proto";

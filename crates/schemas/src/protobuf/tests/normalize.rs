@@ -1,4 +1,4 @@
-//! The text that schemas with the same meaning share.
+//! Normalization: equivalent schemas have the same text.
 
 use super::{parsed, refusal, with_files};
 
@@ -82,7 +82,7 @@ fn a_map_is_the_same_as_the_message_that_stands_for_it() {
 #[test]
 fn a_type_must_be_defined_somewhere() {
     let message = "message M { optional other.N n = 1; }";
-    let expected = "the type 'other.N' in 'M' is defined neither here nor in a file that is referred to";
+    let expected = "type 'other.N' in 'M' is not defined in this schema or its references";
     assert_eq!(refusal(message), expected);
     let schema = with_files(message, &[("other.proto", "package other; message N {}")]);
     assert!(schema.normalized().contains("optional .other.N n = 1;"));

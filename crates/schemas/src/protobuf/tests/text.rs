@@ -1,4 +1,4 @@
-//! The text that a registry gives back.
+//! The canonical text that a registry returns.
 
 use super::{parsed, refusal};
 
@@ -55,7 +55,11 @@ message Order {
 }
 "#
     );
-    assert_eq!(parsed(schema.canonical()).canonical(), schema.canonical(), "it is its own text");
+    assert_eq!(
+        parsed(schema.canonical()).canonical(),
+        schema.canonical(),
+        "the canonical text is a fixed point"
+    );
 }
 
 #[test]
@@ -65,12 +69,12 @@ fn a_refusal_says_where_and_what() {
             "message M {\n  string a = 1;\n}",
             "line 2, column 9: expected 'optional', 'required' or 'repeated'",
         ),
-        ("syntax = \"proto3\"; message M { string 1a = 1; }", "column 41: a name has letters"),
+        ("syntax = \"proto3\"; message M { string 1a = 1; }", "column 41: invalid name '1a'"),
         ("syntax = \"proto4\";", "expected proto2 or proto3, found 'proto4'"),
-        ("edition = \"2023\";", "editions aren't supported"),
-        ("message M {", "the text ends too early"),
+        ("edition = \"2023\";", "editions are not supported"),
+        ("message M {", "unexpected end of input"),
         ("message M {} enum M {}", "'M' is defined twice"),
-        ("{\"type\": \"string\"}", "expected a word, found '{'"),
+        ("{\"type\": \"string\"}", "expected an identifier, found '{'"),
     ] {
         let refusal = refusal(text);
         assert!(refusal.contains(expected), "{text}: {refusal}");
@@ -82,7 +86,7 @@ fn deep_nesting_is_refused_before_it_fills_the_stack() {
     let messages = format!("{}{}", "message M {".repeat(10_000), "}".repeat(10_000));
     let values = format!("option (a) = {}1{};", "[".repeat(10_000), "]".repeat(10_000));
     for text in [messages, values] {
-        assert!(refusal(&text).contains("nested deeper than 32 levels"));
+        assert!(refusal(&text).contains("nesting exceeds 32 levels"));
     }
 }
 
@@ -93,6 +97,6 @@ fn names_can_not_make_a_short_text_long() {
         format!("package {}a; message M {{}}", "a.".repeat(300)),
         format!("package {0}; message {0} {{ message {0} {{}} }}", "a".repeat(200)),
     ] {
-        assert!(refusal(&text).contains("a name has at most 512 letters"), "{text}");
+        assert!(refusal(&text).contains("name exceeds 512 characters"), "{text}");
     }
 }

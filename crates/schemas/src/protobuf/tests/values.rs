@@ -1,4 +1,4 @@
-//! Values to JSON and back.
+//! Conversion of values to and from JSON.
 
 use serde_json::json;
 
@@ -15,7 +15,7 @@ fn a_value_comes_back_as_it_was() {
     });
     let bytes = schema.encode(&value).unwrap();
     assert_eq!(schema.decode(&bytes).unwrap(), value);
-    // Protobuf's own JSON has texts for such numbers, because others round them.
+    // Protobuf's JSON mapping uses strings for these numbers, because other parsers round them.
     let standard = schema.decode_as(JsonForm::Standard, &bytes).unwrap();
     assert_eq!((&standard["number"], &standard["lines"]), (&json!("9007199254740993"), &value["lines"]));
     assert_eq!(schema.encode(&standard).unwrap(), bytes);
@@ -32,7 +32,7 @@ fn what_was_not_set_has_its_default() {
 fn the_message_is_counted_among_those_of_its_level() {
     let schema = parsed(ORDERS);
     let text = [10, 2, b'o', b'k'];
-    // The last is of three levels, each time the first message.
+    // The last case has three levels, each selecting the first message.
     for (places, expected) in [
         (&[0][..], json!("ok")),
         (&[2, 0], json!("ok")),
@@ -48,7 +48,7 @@ fn the_message_is_counted_among_those_of_its_level() {
     assert_eq!(
         schema.encode(&receipt).unwrap(),
         [&[2, 2][..], &text].concat(),
-        "the message that fits is taken"
+        "the matching message is used"
     );
 }
 
@@ -67,10 +67,10 @@ fn types_of_other_files_are_read() {
 fn what_does_not_fit_is_refused_with_the_reason() {
     let schema = parsed(ORDERS);
     let decode = |bytes: &[u8]| schema.decode(bytes).unwrap_err().0;
-    assert_eq!(decode(&[]), "the bytes end before they say which message they are");
-    assert_eq!(decode(&[2, 4]), "the value is of the message at [2], which the schema doesn't have");
+    assert_eq!(decode(&[]), "the message indexes are truncated");
+    assert_eq!(decode(&[2, 4]), "the schema has no message at indexes [2]");
     assert!(
-        decode(&[0, 10, 5, b'x']).starts_with("the bytes don't fit the message: "),
+        decode(&[0, 10, 5, b'x']).starts_with("the bytes do not match the message type: "),
         "{}",
         decode(&[0, 10, 5, b'x'])
     );
@@ -80,9 +80,9 @@ fn what_does_not_fit_is_refused_with_the_reason() {
         "syntax = \"proto3\"; message A { map<string, B> b = 1; } message B { repeated int32 some_n = 1; }",
     );
     for (value, expected) in [
-        (json!({"b": {"k": {"someN": [1, "x"]}}}), "b.k.someN[1]: \"x\" is no int32 ("),
-        (json!({"b": {"k": {"some_n": [1.5]}}}), "b.k.some_n[0]: 1.5 is no int32 ("),
-        (json!({"b": {"k": {"n": 1}}}), "b.k: {\"n\":1} is no B ("),
+        (json!({"b": {"k": {"someN": [1, "x"]}}}), "b.k.someN[1]: \"x\" is not a valid int32 ("),
+        (json!({"b": {"k": {"some_n": [1.5]}}}), "b.k.some_n[0]: 1.5 is not a valid int32 ("),
+        (json!({"b": {"k": {"n": 1}}}), "b.k: {\"n\":1} is not a valid B ("),
     ] {
         let error = schema.encode(&value).unwrap_err().0;
         assert!(error.starts_with(expected), "{error}");
@@ -126,5 +126,5 @@ fn a_short_value_can_not_fill_the_memory() {
     let schema =
         parsed(&format!("syntax = \"proto3\"; message L {{ repeated M m = 1; }} message M {{ {fields} }}"));
     let value = schema.decode(&[&[0][..], &[10, 0].repeat(100_000)].concat()).unwrap();
-    assert_eq!(value["m"][99_999], json!({}), "defaults are left out where there would be too many");
+    assert_eq!(value["m"][99_999], json!({}), "defaults are omitted if there would be too many");
 }
