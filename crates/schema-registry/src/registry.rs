@@ -424,5 +424,4 @@ fn batch(
 }
 
 #[cfg(test)]
-#[path = "registry_tests.rs"]
 mod tests;
