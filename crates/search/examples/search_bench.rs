@@ -1,4 +1,4 @@
-//! Measures indexing and queries, over a log that is made up while it is read: JSON records of 256 bytes in
+//! Benchmarks indexing and queries on a log that is generated as it is read: JSON records of 256 bytes, in
 //! batches of 100.
 //!
 //! `cargo run --release -p chronik-search --example search_bench -- [RECORDS] [PARTITIONS]`

@@ -1,5 +1,5 @@
-//! Compares queries with a model that looks at every record: random records, random queries, and both must
-//! find the same.
+//! Compares random queries on random records with a model that scans every record. Both must find the
+//! same hits.
 //!
 //! A failure names its seed. `CHRONIK_SEARCH_SEED=N` in the environment runs only that one.
 
