@@ -253,14 +253,14 @@ fn simulate(seed: u64, mutant: Mutant) -> Result<(), String> {
 }
 
 #[test]
-fn two_nodes_that_write_at_once_agree_with_a_model() {
+fn two_concurrent_writers_agree_with_a_model() {
     for seed in 0..40 {
         simulate(seed, Mutant::None).unwrap_or_else(|problem| panic!("seed {seed}, {problem}"));
     }
 }
 
 #[test]
-fn planted_mistakes_are_found() {
+fn mutants_are_detected() {
     for mutant in [Mutant::TakesStaleAppends, Mutant::ForgetsIds] {
         assert!((0..200).any(|seed| simulate(seed, mutant).is_err()));
     }

@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_taken_apart_and_put_together() {
+    fn names_are_split_and_joined() {
         for (name, parts) in [
             ("orders", (".", "orders")),
             (":.lab:orders", (".lab", "orders")),
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn some_names_are_refused() {
+    fn invalid_names_are_rejected() {
         assert!(is_valid("orders", false) && is_valid(":.lab:", true) && is_valid("", true));
         for name in ["a\nb", "__GLOBAL", ":.lab:__EMPTY", ":.__GLOBAL:a", ""] {
             assert!(!is_valid(name, false), "{name:?}");

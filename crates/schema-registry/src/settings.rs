@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_changes_what_it_names() {
+    fn an_update_changes_only_the_named_settings() {
         let config =
             Config::default().with(request(json!({"compatibility": "full", "normalize": true}))).unwrap();
         assert_eq!((config.compatibility_level, config.normalize), (Some(Compatibility::Full), Some(true)));

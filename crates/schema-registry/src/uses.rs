@@ -56,7 +56,7 @@ mod tests {
     use crate::record::RegistryKey;
 
     #[test]
-    fn a_schema_is_looked_for_where_the_topic_wants_it() {
+    fn a_schema_is_looked_up_under_the_subjects_of_the_topic() {
         let mut state = RegistryState::default();
         for (subject, id, deleted) in
             [("orders-value", 1, false), ("orders-shop.Order", 2, true), (":.lab:orders-value", 3, false)]

@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn comments_are_left_out_but_not_from_strings() {
+    fn comments_are_stripped_outside_of_strings() {
         let text = "// one\n{\"a\": /* two */ \"http://x/*\\\"//\"} // three";
         assert_eq!(read(text), Ok(json!({"a": "http://x/*\"//"})));
         assert_eq!(read("/*///\n text\n ///*/ 1"), Ok(json!(1)));
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_large_or_too_deep_is_refused() {
+    fn too_large_or_too_deep_input_is_rejected() {
         assert!(read(&" ".repeat(MAX_TEXT + 1)).is_err_and(|error| error.0.contains("limit")));
         let deep = |levels: usize| format!("{}{}", "[".repeat(levels), "]".repeat(levels));
         assert!(read(&deep(MAX_DEPTH)).is_ok());

@@ -252,7 +252,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn schemas_are_called_as_they_say() {
+    fn schemas_report_their_own_names() {
         let name = |kind, text| ParsedSchema::parse(kind, text, &[]).unwrap().name();
         let record = r#"{"type":"record","name":"Order","namespace":"shop","fields":[]}"#;
         assert_eq!(name(SchemaType::Avro, record).as_deref(), Some("shop.Order"));

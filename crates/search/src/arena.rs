@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn what_holds_nothing_is_left_out() {
+    fn empty_containers_are_omitted() {
         let mut arena = DocumentArena::default();
         let mut tree = Tree::default();
         let whole = tree.open(ArenaNode::Object(0));

@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_are_written_as_they_always_were() {
+    fn the_encoding_of_bytes_is_unchanged() {
         #[derive(Debug, PartialEq, Serialize, Deserialize)]
         struct Whole(#[serde(with = "crate::blob")] Option<Vec<u8>>);
         for bytes in [None, Some(Vec::new()), Some((0..=255).collect::<Vec<u8>>())] {

@@ -188,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cursors_are_of_their_order() {
+    fn cursors_are_specific_to_their_order() {
         let rank = Rank { by: -5, partition: 3, offset: -77 };
         let text = rank_text(HitOrder::Newest, &rank);
         assert_eq!(parse_rank(HitOrder::Newest, &text), Some(rank));

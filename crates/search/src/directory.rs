@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flipped_bit_is_found() {
+    fn a_flipped_bit_is_detected() {
         let dir = tempfile::tempdir().unwrap();
         let directory = IndexDirectory::open(dir.path()).unwrap();
         let name = Path::new("meta.json");

@@ -204,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_are_noted_until_they_are_read_again() {
+    fn records_are_deferred_until_they_are_reindexed() {
         let mut noted = DeferredRecords::default();
         let (seven, nine) = (SchemaName::Id(7), SchemaName::Id(9));
         assert_eq!([noted.add(seven, 10), noted.add(seven, 14), noted.add(nine, 12)], [true, false, true]);
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn notes_are_stored_as_before_there_were_guids() {
+    fn deferred_records_keep_their_stored_format_for_ids() {
         let mut noted = DeferredRecords::default();
         noted.add(SchemaName::Id(7), 10);
         let stored = serde_json::to_string(&noted).unwrap();

@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn what_leaves_out_its_smaller_parts_is_a_span() {
+    fn a_partial_date_is_a_span() {
         let length = |text| parse(text, 0).map(|time| time.end_ms - time.start_ms + 1);
         assert_eq!(length("2026-12-19"), Some(DAY_MS));
         assert_eq!(length("2026-02"), Some(28 * DAY_MS));
@@ -367,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_are_made_from_left_to_right() {
+    fn date_math_applies_from_left_to_right() {
         let day = |text| parse(text, 0).unwrap().start_ms;
         let at = |text| {
             let time = parse(text, day("2026-12-19T10:30:15.123Z")).unwrap();
@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn a_day_begins_where_its_zone_says() {
+    fn a_day_starts_at_midnight_in_its_zone() {
         let zone = Zone::parse("+02:00").unwrap();
         let noon = parse("2026-12-19T23:00:00.000Z", 0).unwrap().start_ms;
         let today = parse_in("now/d", noon, zone, iso).unwrap();

@@ -288,7 +288,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lists_are_no_objects() {
+    fn arrays_are_rejected_as_objects() {
         let is_read = |text: &str| serde_json::from_str::<SchemaRequest>(text).is_ok();
         assert!(is_read(
             r#"{"metadata": {}, "references": [{"name": "a"}], "ruleSet": {"domainRules": [{}]}}"#

@@ -132,7 +132,7 @@ mod tests {
     use super::in_words;
 
     #[test]
-    fn reasons_are_told_in_words() {
+    fn reasons_are_made_human_readable() {
         for (reason, words) in [
             (
                 "Incompatible because of different schema type",

@@ -57,7 +57,7 @@ fn record(name: &str, fields: Json) -> Json {
 }
 
 #[test]
-fn contexts_have_ids_and_subjects_of_their_own() {
+fn contexts_have_their_own_ids_and_subjects() {
     let mut registry = Registry::default();
     assert_eq!(registry.register("a", text(json!("int"))), Ok((1, 1)));
     assert_eq!(registry.register("b", text(json!("long"))), Ok((2, 1)));
@@ -76,7 +76,7 @@ fn contexts_have_ids_and_subjects_of_their_own() {
 }
 
 #[test]
-fn references_are_followed_and_kept_from_being_deleted() {
+fn references_are_resolved_and_protected_from_deletion() {
     let mut registry = Registry::default();
     let address = record("Address", json!([{"name": "city", "type": "string"}]));
     let order = record("Order", json!([{"name": "to", "type": "Address"}]));
@@ -100,7 +100,7 @@ fn references_are_followed_and_kept_from_being_deleted() {
 }
 
 #[test]
-fn a_reference_to_the_latest_version_stays_with_that_version() {
+fn a_reference_to_the_latest_version_is_pinned() {
     let mut registry = Registry::default();
     registry.set("", json!({"compatibility": "NONE"}));
     let address = |of: &str| text(record("Address", json!([{"name": "city", "type": of}])));
@@ -124,7 +124,7 @@ fn a_reference_to_the_latest_version_stays_with_that_version() {
 }
 
 #[test]
-fn a_schema_is_found_with_what_it_refers_to_written_out() {
+fn a_schema_is_found_with_its_references_inlined() {
     let mut registry = Registry::default();
     let address = record("Address", json!([{"name": "city", "type": "string"}]));
     registry.register("address", text(address.clone())).unwrap();
@@ -159,7 +159,7 @@ fn references_may_come_in_any_order() {
 
 /// The keys of most topics are plain strings, and so share one schema.
 #[test]
-fn a_schema_that_every_subject_has_is_no_burden() {
+fn a_schema_shared_by_every_subject_stays_fast() {
     let mut registry = Registry::default();
     let key =
         |number: i32| RegistryKey::Schema { subject: format!("topic-{number}-key"), version: 1 }.write();
@@ -177,7 +177,7 @@ fn a_schema_that_every_subject_has_is_no_burden() {
 }
 
 #[test]
-fn what_a_schema_refers_to_has_a_limit() {
+fn references_are_limited() {
     let mut registry = Registry::default();
     let mut references = Vec::new();
     for name in (0..17).map(|number| format!("E{number}")) {
@@ -212,7 +212,7 @@ fn schemas_are_imported_with_their_ids() {
 }
 
 #[test]
-fn every_version_counts_where_that_is_set() {
+fn transitive_levels_check_every_version() {
     let mut registry = Registry::default();
     let fields = |names: &[&str]| -> Json {
         names.iter().map(|name| json!({"name": name, "type": "int", "default": 0})).collect()
@@ -241,7 +241,7 @@ fn every_version_counts_where_that_is_set() {
 }
 
 #[test]
-fn metadata_come_from_the_settings_and_the_version_before() {
+fn metadata_is_inherited_from_the_config_and_the_previous_version() {
     let mut registry = Registry::default();
     registry.set("", json!({"defaultMetadata": {"properties": {"team": "x", "tier": "1"}}}));
     let owned = json!({"schema": "\"int\"", "metadata": {"properties": {"team": "y"}}});
@@ -257,7 +257,7 @@ fn metadata_come_from_the_settings_and_the_version_before() {
 }
 
 #[test]
-fn defaults_must_fit_only_where_schemas_are_normalized_or_checked() {
+fn defaults_are_checked_only_with_normalization_or_validation() {
     let mut registry = Registry::default();
     let incompatibility = text(record("A", json!([{"name": "a", "type": "string", "default": null}])));
     registry.set("strict", json!({"normalize": true}));

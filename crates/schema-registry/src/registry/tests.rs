@@ -114,7 +114,7 @@ async fn ids(registry: &Registry, subject: &'static str) -> Vec<i32> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_write_at_once_by_two_nodes() {
+async fn concurrent_writes_on_two_nodes_get_distinct_ids() {
     let log = InMemory::default();
     let nodes = [(); 2].map(|()| Arc::new(Registry::new(Box::new(log.clone()))));
     let tasks = (0..60).map(|number| {
@@ -132,7 +132,7 @@ async fn many_write_at_once_by_two_nodes() {
 }
 
 #[tokio::test]
-async fn errors_of_the_topic_are_told_or_waited_for() {
+async fn topic_errors_are_reported_or_retried() {
     let log = InMemory::default();
     let registry = Registry::new(Box::new(log.clone()));
     assert_eq!(ids(&registry, "s").await, [0; 0]);
@@ -156,7 +156,7 @@ async fn errors_of_the_topic_are_told_or_waited_for() {
 }
 
 #[tokio::test]
-async fn another_topic_of_the_same_name_begins_anew() {
+async fn a_recreated_topic_resets_the_state() {
     let log = InMemory::default();
     let registry = Registry::new(Box::new(log.clone()));
     add(&registry, "s", 1).await.unwrap();
@@ -166,7 +166,7 @@ async fn another_topic_of_the_same_name_begins_anew() {
 }
 
 #[tokio::test]
-async fn what_never_changes_is_answered_from_memory() {
+async fn immutable_lookups_are_served_from_memory() {
     let log = InMemory::default();
     let registry = Arc::new(Registry::new(Box::new(log.clone())));
     add(&registry, "s", 1).await.unwrap();
@@ -183,7 +183,7 @@ async fn what_never_changes_is_answered_from_memory() {
 }
 
 #[tokio::test]
-async fn keys_that_others_spell_differently_are_replaced() {
+async fn differently_serialized_keys_are_replaced() {
     let log = InMemory::default();
     let mut batch = BatchBuilder::new(BatchOptions::default());
     let key = br#"{"magic":1,"keytype":"SCHEMA","subject":"s","version":1}"#;
@@ -259,7 +259,7 @@ async fn a_hundred_thousand_schemas() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn bytes_that_look_like_ids_do_not_make_it_read_each_time() {
+async fn unknown_ids_do_not_trigger_a_read_each_time() {
     let log = InMemory::default();
     let (writer, reader) =
         (Registry::new(Box::new(log.clone())), Arc::new(Registry::new(Box::new(log.clone()))));

@@ -26,7 +26,7 @@ fn problems(reader: &str, writer: &str) -> Vec<String> {
 }
 
 #[test]
-fn the_canonical_text_has_an_order_and_no_blanks() {
+fn the_canonical_text_is_ordered_and_compact() {
     let text = r#"{ "fields": [
         { "type": {"type": "string"}, "name": "a", "order": "Ascending", "default": "", "x": 1.50 },
         { "name": "b", "aliases": ["c"], "type": ["null", "long"], "default": null, "doc": "two" }
@@ -42,7 +42,7 @@ fn the_canonical_text_has_an_order_and_no_blanks() {
 }
 
 #[test]
-fn types_are_written_once_and_named_after_that() {
+fn types_are_printed_once_and_then_referenced_by_name() {
     let text = r#"{"type": "record", "name": "a.Tree", "fields": [
         {"name": "left", "type": ["null", "Tree"], "default": null},
         {"name": "kind", "type": {"type": "enum", "name": "b.Kind", "symbols": ["X"]}},
@@ -62,7 +62,7 @@ fn types_are_written_once_and_named_after_that() {
 }
 
 #[test]
-fn referred_types_are_named() {
+fn referenced_types_are_printed_by_name() {
     let references = [
         Referred { name: "x.Id".into(), text: r#"{"type":"fixed","name":"x.Id","size":4}"#.into() },
         Referred {
@@ -95,7 +95,7 @@ fn a_name_may_be_wrapped_in_a_type() {
 }
 
 #[test]
-fn normalizing_sorts_what_has_no_order() {
+fn normalization_sorts_unordered_elements() {
     let text = r#"{"type":"record","name":"R","doc":"","aliases":["z","b"],"zone":{"b":1,"a":2},"at":1,"fields":[
         {"name":"f","type":{"type":"bytes","a":1,"scale":2,"precision":9,"logicalType":"decimal"},"aliases":["y","x"]},
         {"name":"g","type":"double","default":1}]}"#;
@@ -108,7 +108,7 @@ fn normalizing_sorts_what_has_no_order() {
 }
 
 #[test]
-fn what_is_no_schema_is_refused_with_its_reason() {
+fn invalid_schemas_are_rejected_with_a_reason() {
     let record = |fields: &str| format!(r#"{{"type":"record","name":"R","fields":[{fields}]}}"#);
     refused("string", "not valid JSON");
     refused("1", "but found 1");
@@ -130,7 +130,7 @@ fn what_is_no_schema_is_refused_with_its_reason() {
 }
 
 #[test]
-fn defaults_need_not_fit_their_types() {
+fn defaults_need_not_match_their_types() {
     let record = |field: &str| format!(r#"{{"type":"record","name":"R","fields":[{field}]}}"#);
     let text = record(r#"{"name":"a","type":"string","default":null}"#);
     assert_eq!(canonical(&text), text);
@@ -152,7 +152,7 @@ fn stored_schemas_may_break_rules_for_new_ones() {
 }
 
 #[test]
-fn problems_have_the_words_of_other_registries() {
+fn problems_use_the_wording_of_other_registries() {
     let reader = r#"{"type":"record","name":"R","fields":[
         {"name":"a","type":"int"},{"name":"b","type":"string"},
         {"name":"c","type":{"type":"enum","name":"E","symbols":["X"]}},{"name":"d","type":["null","int"]}]}"#;
@@ -178,7 +178,7 @@ fn problems_have_the_words_of_other_registries() {
 }
 
 #[test]
-fn values_may_become_wider_and_fields_may_move() {
+fn types_may_be_promoted_and_fields_reordered() {
     assert!(problems(r#""double""#, r#""int""#).is_empty());
     assert!(problems(r#""bytes""#, r#""string""#).is_empty());
     assert_eq!(problems(r#""int""#, r#""long""#).len(), 1);
@@ -190,7 +190,7 @@ fn values_may_become_wider_and_fields_may_move() {
 }
 
 #[test]
-fn recursive_schemas_are_compared_to_their_end() {
+fn comparing_recursive_schemas_terminates() {
     let list = |value: &str| {
         format!(
             r#"{{"type":"record","name":"L","fields":[{{"name":"next","type":["null","L"]}},{{"name":"v","type":"{value}"}}]}}"#
@@ -212,7 +212,7 @@ fn ring(length: usize) -> String {
 }
 
 #[test]
-fn what_nests_too_deeply_is_refused_and_not_recursed_into() {
+fn deep_nesting_is_rejected_without_recursion() {
     refused(&ring(10_000), "nest deeper");
     // Pairs from cycles of 31 and 37 nest 31 times 37 levels deep.
     let found = problems(&ring(31), &ring(37));
@@ -220,7 +220,7 @@ fn what_nests_too_deeply_is_refused_and_not_recursed_into() {
 }
 
 #[test]
-fn defaults_of_records_in_records_end() {
+fn checking_nested_record_defaults_terminates() {
     let own = r#"{"type":"record","name":"R","fields":[{"name":"r","type":"R","default":{}}]}"#;
     misfit(own, "field r, {}, is not a valid R");
     let fields = |of: &str| {

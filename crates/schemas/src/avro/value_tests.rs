@@ -40,12 +40,12 @@ fn plain_values() {
 }
 
 #[test]
-fn whole_records_of_bytes_have_no_length() {
+fn top_level_bytes_have_no_length_prefix() {
     both(&schema(r#""bytes""#), b"abc", &json!("abc"));
 }
 
 #[test]
-fn logical_types_are_shown_as_people_read_them() {
+fn logical_types_are_human_readable() {
     let of = |kind: &str, logical: &str| field(&format!(r#"{{"type":"{kind}","logicalType":"{logical}"}}"#));
     both(&of("int", "date"), &[2], &json!({"f": "1970-01-02"}));
     both(&of("int", "time-millis"), &[0x88, 0x27], &json!({"f": "00:00:02.5"}));
@@ -78,7 +78,7 @@ fn logical_types_are_shown_as_people_read_them() {
 }
 
 #[test]
-fn a_value_of_a_union_says_its_type_only_where_another_one_looks_alike() {
+fn a_union_value_names_its_branch_only_if_ambiguous() {
     let mixed = schema(r#"["null","int","string",{"type":"map","values":"int"}]"#);
     both(&mixed, &[0], &json!(null));
     both(&mixed, &[2, 2], &json!(1));
@@ -141,7 +141,7 @@ fn missing_fields_take_their_defaults() {
 }
 
 #[test]
-fn counts_from_outside_are_bounded() {
+fn untrusted_counts_are_bounded() {
     let nulls = schema(r#"{"type":"array","items":"null"}"#);
     let many = [&[0xff; 9][..], &[1, 0]].concat();
     assert!(nulls.decode(&many).unwrap_err().0.contains("too many values"));
@@ -154,7 +154,7 @@ fn counts_from_outside_are_bounded() {
 }
 
 #[test]
-fn trying_the_types_of_nested_unions_ends() {
+fn trying_nested_union_branches_terminates() {
     // Each level matches two branches, and the innermost value matches none.
     let names = |at: usize| ["A", "B"].map(|letter| format!("{letter}{at}"));
     let level = |at: usize| {
@@ -188,7 +188,7 @@ fn every_type() -> ParsedSchema {
 
 proptest! {
     #[test]
-    fn no_bytes_make_it_panic_and_what_is_read_can_be_written(bytes in prop::collection::vec(prop_oneof![0u8..8, any::<u8>()], 0..60)) {
+    fn decoding_never_panics_and_round_trips(bytes in prop::collection::vec(prop_oneof![0u8..8, any::<u8>()], 0..60)) {
         let schema = every_type();
         if let Ok(value) = schema.decode(&bytes) {
             // A decimal may have more digits than its type allows.

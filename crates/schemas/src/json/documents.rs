@@ -267,7 +267,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_relative_to_each_other() {
+    fn relative_uris_are_resolved() {
         let cases = [
             ("mem://input/", "a.json#/x", "mem://input/a.json#/x"),
             ("http://h/a/b.json", "c.json", "http://h/a/c.json"),

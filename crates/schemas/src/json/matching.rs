@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn partners_change_where_that_makes_more_pairs() {
+    fn augmenting_paths_increase_the_matching() {
         assert_eq!(size(&[vec![0, 1], vec![0]], 2), 2);
         assert_eq!(size(&[vec![0], vec![0]], 2), 1);
         assert_eq!(size(&[vec![0, 1], vec![0, 2], vec![0], vec![]], 3), 3);

@@ -35,7 +35,7 @@ fn the_canonical_text_keeps_its_order_and_its_digits() {
 }
 
 #[test]
-fn references_are_found_by_address_name_and_place() {
+fn references_resolve_by_uri_anchor_and_pointer() {
     let price =
         json!({"$id": "http://shop/price.json", "type": "number", "definitions": {"a b": {"type": "null"}}});
     let of =
@@ -63,7 +63,7 @@ fn references_are_found_by_address_name_and_place() {
 }
 
 #[test]
-fn what_is_no_schema_is_refused_with_its_reason() {
+fn invalid_schemas_are_rejected_with_a_reason() {
     let cases = [
         (json!([]), "a schema must be an object"),
         (json!({"type": "text"}), "unknown type \"text\""),
@@ -79,7 +79,7 @@ fn what_is_no_schema_is_refused_with_its_reason() {
 }
 
 #[test]
-fn limits_may_become_wider_and_not_narrower() {
+fn limits_may_widen_but_not_narrow() {
     let old = json!({"type": "string", "maxLength": 5});
     assert!(found(&old, &json!({"type": "string", "maxLength": 6})).is_empty());
     assert_eq!(found(&old, &json!({"type": "string", "maxLength": 4})), ["MAX_LENGTH_DECREASED maxLength"]);
@@ -92,7 +92,7 @@ fn limits_may_become_wider_and_not_narrower() {
 }
 
 #[test]
-fn properties_may_come_where_nothing_else_was_allowed_and_go_where_anything_is() {
+fn properties_may_be_added_to_closed_models_and_removed_from_open_ones() {
     let of = |names: &[&str], open: bool| {
         let properties: Value =
             names.iter().map(|name| ((*name).to_owned(), json!({"type": "string"}))).collect();
@@ -112,7 +112,7 @@ fn properties_may_come_where_nothing_else_was_allowed_and_go_where_anything_is()
 }
 
 #[test]
-fn choices_may_grow_in_any_order() {
+fn alternatives_may_be_added_in_any_order() {
     let of =
         |types: &[&str]| json!({"oneOf": types.iter().map(|name| json!({"type": name})).collect::<Vec<_>>()});
     assert!(found(&of(&["string", "null"]), &of(&["null", "array", "string"])).is_empty());
@@ -135,7 +135,7 @@ fn a_change_deep_in_a_recursive_schema_is_found() {
 }
 
 #[test]
-fn schemas_that_say_nothing_but_themselves_end() {
+fn self_referential_schemas_terminate() {
     let rings = [
         json!({"$ref": "#"}),
         json!({"not": {"$ref": "#"}}),
@@ -150,7 +150,7 @@ fn schemas_that_say_nothing_but_themselves_end() {
 }
 
 #[test]
-fn what_nests_too_deeply_is_refused_and_not_recursed_into() {
+fn deep_nesting_is_rejected_without_recursion() {
     let link = |at: usize| {
         (format!("d{at}"), json!({"properties": {"next": {"$ref": format!("#/definitions/d{}", at + 1)}}}))
     };
@@ -216,7 +216,7 @@ fn large_numbers_are_multiples_only_of_what_divides_them() {
 }
 
 #[test]
-fn checking_ends_where_schemas_refer_to_themselves_in_many_ways() {
+fn validation_terminates_on_heavily_recursive_schemas() {
     let of = |items: Value| json!({"type": "array", "items": items});
     let own = json!({"$ref": "#/definitions/a"});
     let either = json!({"anyOf": [of(own.clone()), {"allOf": [of(own.clone()), {"maxItems": 3}]}]});

@@ -177,7 +177,7 @@ proptest! {
 /// `AVRO_SEED` reproduces a run.
 #[test]
 #[ignore = "needs Java and Apache Avro's jars"]
-fn apache_avro_answers_the_same() {
+fn apache_avro_gives_the_same_results() {
     let jars = std::env::var("AVRO_JARS").expect("AVRO_JARS must be a directory with Apache Avro's jars");
     let seed = std::env::var("AVRO_SEED").ok().and_then(|seed| seed.parse().ok());
     let seed = seed.unwrap_or_else(|| u64::from(std::process::id()));

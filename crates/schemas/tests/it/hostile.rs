@@ -60,7 +60,7 @@ fn problems_of_a_type_are_not_copied_into_every_pair_that_uses_it() {
 }
 
 #[test]
-fn a_large_default_is_brought_to_its_common_form() {
+fn a_large_default_is_normalized() {
     let fields = each(8_000, |at| json!({"name": format!("f{at}"), "type": "double"}));
     let default = entries(8_000, |at| (format!("f{at}"), json!(1)));
     let schema = avro(&json!({"type": "record", "name": "A", "fields": [
@@ -75,7 +75,7 @@ fn a_short_number_does_not_stand_for_gigabytes() {
 }
 
 #[test]
-fn a_long_address_is_not_repeated_for_every_reference() {
+fn a_long_uri_is_not_repeated_for_every_reference() {
     let references = each(10_000, |at| json!({"$ref": "#/definitions/a", "title": at}));
     let id = format!("http://a/{}", "a".repeat(300_000));
     let schema = json!({"$id": id, "definitions": {"a": true}, "anyOf": references});
@@ -83,7 +83,7 @@ fn a_long_address_is_not_repeated_for_every_reference() {
 }
 
 #[test]
-fn a_type_that_is_named_often_is_one() {
+fn a_repeated_type_is_built_once() {
     let types = each(50_000, |_| json!("object"));
     let schema = json!({"type": types, "properties": entries(5_000, |at| (format!("p{at}"), json!({})))});
     assert!(json_schema(&schema).problems_reading(&json_schema(&schema)).is_empty());
@@ -108,7 +108,7 @@ fn long_chains_of_references_are_followed_once() {
 }
 
 #[test]
-fn large_enums_are_compared_by_more_than_looking_for_each() {
+fn large_enums_are_not_compared_by_linear_search() {
     let values = |first: usize| json_schema(&json!({"enum": each(100_000, |at| json!(first + at))}));
     assert!(values(0).problems_reading(&values(0)).is_empty());
     assert!(!values(1).problems_reading(&values(0)).is_empty());

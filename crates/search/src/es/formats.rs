@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn other_formats_are_refused() {
+    fn unsupported_formats_are_rejected() {
         for name in ["", "E, d MMM", "yy-MM-dd", "MM-dd", "basic_week_date"] {
             assert!(DateFormats::parse(name).unwrap_err().contains("epoch_millis"), "{name}");
         }

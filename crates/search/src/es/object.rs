@@ -226,7 +226,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_nobody_takes_is_refused() {
+    fn unconsumed_entries_are_rejected() {
         let read = |value: &Value| object(value, "query", |object| object.number("size"));
         assert_eq!(read(&json!({"size": 5})), Ok(Some(5)));
         assert_eq!(read(&json!({"size": null})), Ok(None));

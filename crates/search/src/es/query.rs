@@ -703,7 +703,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_say_where() {
+    fn errors_have_a_path() {
         let cases = [
             (json!({"bool": {"must": [{"regexp": {"a": "b"}}]}}), "query.bool.must[0].regexp"),
             (json!({"term": {"a": []}}), "query.term.a"),
@@ -788,7 +788,7 @@ mod tests {
     }
 
     #[test]
-    fn any_json_is_read_or_refused() {
+    fn arbitrary_json_is_parsed_or_rejected() {
         let mut seed = 7;
         let mut read_ones = 0;
         for _ in 0..50_000 {

@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn patterns_have_any_text_in_them() {
+    fn wildcards_match_any_text() {
         for (pattern, text) in
             [("*", ""), ("a*", "abc"), ("*c", "abc"), ("a*b*c", "aXbYc"), ("a", "a"), ("*.b", "a.b")]
         {
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_of_the_source_is_shown() {
+    fn the_source_is_filtered() {
         let of = |value| SourceFilter::read(&value, "_source").unwrap().of(source());
         assert_eq!(of(json!(true)), Some(Value::Object(source())));
         assert_eq!(of(json!(false)), None);
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_are_shown_by_themselves() {
+    fn fields_are_returned_individually() {
         let mut shown = HitProjection::default();
         let requested =
             json!(["user.name.keyword", "tags.*", {"field": "at", "format": "epoch_millis"}, "user"]);

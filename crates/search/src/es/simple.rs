@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn every_text_is_understood() {
+    fn every_input_parses() {
         let not = |ast| Ast::Bool(Clauses { must_not: vec![ast], ..Clauses::default() });
         let cases = [
             ("", false, Ast::Nothing),

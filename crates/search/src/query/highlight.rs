@@ -139,7 +139,7 @@ mod tests {
     use crate::query::parse;
 
     #[test]
-    fn what_was_found_is_marked() {
+    fn matches_are_highlighted() {
         let marks = HighlightOptions::default();
         let wanted = HighlightTerms::of(&parse("reset msg:conn* -other").unwrap());
         let field = QueryTarget::Json("msg".to_owned());

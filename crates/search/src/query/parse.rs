@@ -558,7 +558,7 @@ mod tests {
     }
 
     #[test]
-    fn queries_are_understood() {
+    fn queries_are_parsed() {
         let text = |text: &str| text.to_owned();
         let cases = [
             ("", Ast::All),
@@ -607,7 +607,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_say_where_and_what() {
+    fn errors_have_a_position_and_an_expectation() {
         let cases = [
             ("level:", 6, "a word"),
             ("(a", 2, "\")\""),
@@ -668,7 +668,7 @@ mod tests {
 
     /// Random query fragments and random strings must each parse or be rejected.
     #[test]
-    fn any_text_is_understood_or_refused() {
+    fn arbitrary_text_is_parsed_or_rejected() {
         let pieces = [
             "a",
             "b:",

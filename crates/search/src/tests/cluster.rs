@@ -58,7 +58,7 @@ async fn every_node_finds_the_same() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_can_not_be_reached_is_said() {
+async fn unreachable_partitions_are_reported() {
     let (one, _two) = two_nodes();
     assert_eq!(one.run_search(query("")).await.count, 30);
     one.fake.connect(2, None);
@@ -75,7 +75,7 @@ async fn what_can_not_be_reached_is_said() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replica_that_is_still_copying_is_the_last_to_be_searched() {
+async fn an_out_of_sync_replica_is_searched_last() {
     let replicas = vec![vec![2, 1]];
     let (first, second) = (Fake::of_node(1, replicas.clone(), ""), Fake::of_node(2, replicas, ""));
     for fake in [&first, &second] {

@@ -30,7 +30,7 @@ fn total(found: &Value) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_body_is_answered() {
+async fn a_search_body_returns_hits() {
     let node = ready(&with_sample()).await;
     let body = json!({
         "query": {"bool": {"filter": [{"range": {"@timestamp": {"gte": 1_000_000, "lte": 1_003_000}}}],
@@ -58,7 +58,7 @@ async fn a_body_is_answered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn parameters_of_the_url_count() {
+async fn url_parameters_apply() {
     let node = ready(&with_sample()).await;
     for (url, expected) in [
         ("q=level:error", 2),
@@ -85,7 +85,7 @@ async fn parameters_of_the_url_count() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_not_known_is_refused_by_its_name() {
+async fn unsupported_options_are_rejected_by_name() {
     let node = ready(&with_sample()).await;
     let in_body = |body| (body, "");
     let in_url = |url| (json!({}), url);
@@ -153,7 +153,7 @@ async fn what_is_not_known_is_refused_by_its_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pages_go_on_to_the_end() {
+async fn paging_reaches_the_last_hit() {
     let fake = Fake::new(2, "pad:none");
     for index in 0..50_i64 {
         let value = json!({"n": index, "pad": "x".repeat(900_000)}).to_string();
@@ -190,7 +190,7 @@ async fn pages_go_on_to_the_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn days_are_whole() {
+async fn a_date_covers_the_whole_day() {
     let fake = Fake::new(1, "");
     let hour = 3_600_000;
     let begin = crate::time::parse("2026-12-18", 0).unwrap().start_ms;
@@ -264,7 +264,7 @@ async fn days_are_whole() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn more_empty_buckets_than_can_be_counted_are_refused() {
+async fn too_many_empty_buckets_are_rejected() {
     let fake = Fake::new(1, "");
     // The byte count of this many buckets just overflows 64 bits.
     for number in [0, 384_307_168_202_282_368_i64] {
@@ -281,7 +281,7 @@ async fn more_empty_buckets_than_can_be_counted_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_best_come_first_where_no_order_is_said() {
+async fn hits_are_sorted_by_score_by_default() {
     let fake = Fake::new(1, "");
     fake.add(0, None, Some("{\"m\":\"a disk is a disk, and that is all there is to a disk\"}"), 1);
     for index in 0..20 {
@@ -440,7 +440,7 @@ async fn grafana_is_served() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn searches_of_one_request_are_answered_each() {
+async fn each_search_of_an_msearch_gets_a_response() {
     let node = ready(&with_sample()).await;
     let lines = b"\n{\"size\":0}\n{\"index\":\"nothing\"}\n{}\r\n{\"index\":[\"logs\"]}\n{\"size\":0,\"query\":{\"match\":{\"level\":\"error\"}}}\n{\"size\":1}\n{}";
     let found = node.search.es_msearch("logs", lines, &json!({})).await.unwrap();
@@ -460,7 +460,7 @@ async fn searches_of_one_request_are_answered_each() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_time_of_a_hit_is_the_records_whatever_the_value_calls_so() {
+async fn the_record_timestamp_takes_precedence_over_a_value_field() {
     let fake = Fake::new(1, "");
     fake.add(0, None, Some(r#"{"@timestamp":"2001-01-01T00:00:00Z"}"#), 1_000_000);
     let node = ready(&fake).await;

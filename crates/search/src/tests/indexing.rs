@@ -30,7 +30,7 @@ async fn count(node: &Node, q: &str) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restart_goes_on_where_the_index_is() {
+async fn indexing_resumes_after_a_restart() {
     let fake = Fake::new(2, "");
     fill(&fake, 0, 100);
     let node = Node::start(&fake);
@@ -46,7 +46,7 @@ async fn a_restart_goes_on_where_the_index_is() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn damaged_and_missing_files_are_built_anew() {
+async fn corrupt_and_missing_files_trigger_a_rebuild() {
     let fake = Fake::new(2, "");
     fill(&fake, 0, 60);
     let mut node = Node::start(&fake);
@@ -83,7 +83,7 @@ async fn damaged_and_missing_files_are_built_anew() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_schema_makes_another_index() {
+async fn a_schema_change_rebuilds_the_index() {
     let fake = Fake::new(1, "");
     fake.add(0, None, Some("{\"id\":\"17\",\"name\":\"Ann Lee\",\"secret\":\"x\"}"), 5);
     let node = Node::start(&fake);
@@ -98,7 +98,7 @@ async fn another_schema_makes_another_index() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_the_log_lost_is_not_found() {
+async fn deleted_records_are_not_found() {
     let fake = Fake::new(2, "");
     fill(&fake, 0, 40);
     let node = Node::start(&fake);
@@ -121,7 +121,7 @@ async fn what_the_log_lost_is_not_found() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_index_does_not_lack_what_was_deleted_before_it_was_made() {
+async fn records_deleted_before_indexing_do_not_count_as_missing() {
     let fake = Fake::new(1, "");
     for _ in 0..5 {
         fake.add(0, None, Some("a"), 1);
@@ -133,7 +133,7 @@ async fn an_index_does_not_lack_what_was_deleted_before_it_was_made() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_that_was_compacted_for_years_is_compared_by_what_is_left() {
+async fn a_long_compacted_log_is_compared_by_its_remaining_records() {
     let (fake, years_later) = (Fake::new(1, ""), 1_i64 << 50);
     for _ in 0..20 {
         fake.add(0, None, Some("old"), 1);
@@ -152,7 +152,7 @@ async fn a_log_that_was_compacted_for_years_is_compared_by_what_is_left() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_not_known_to_be_committed_yet_is_not_taken_for_compacted() {
+async fn records_above_the_high_watermark_are_not_treated_as_compacted() {
     let fake = Fake::new(1, "");
     for _ in 0..20 {
         fake.add(0, None, Some("a"), 1);
@@ -172,7 +172,7 @@ async fn what_is_not_known_to_be_committed_yet_is_not_taken_for_compacted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_that_was_cut_and_has_grown_again_is_found_as_it_is() {
+async fn the_index_follows_a_log_that_was_truncated_and_regrew() {
     let fake = Fake::new(1, "");
     for _ in 0..20 {
         fake.add(0, None, Some("old"), 1);
@@ -189,7 +189,7 @@ async fn a_log_that_was_cut_and_has_grown_again_is_found_as_it_is() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn aborted_records_of_a_new_leader_are_not_taken_for_a_cut() {
+async fn aborted_records_of_a_new_leader_are_not_treated_as_a_truncation() {
     let fake = Fake::new(1, "");
     for _ in 0..20 {
         fake.add(0, None, Some("a"), 1);
@@ -243,7 +243,7 @@ fn indexer(fake: &Arc<Fake>, dir: &tempfile::TempDir) -> Indexer {
 }
 
 #[test]
-fn the_thread_rests_while_the_disk_is_full() {
+fn indexing_pauses_while_the_disk_is_full() {
     let (fake, dir) = (Fake::new(1, ""), tempfile::tempdir().unwrap());
     let mut indexer = Indexer { room_min: u64::MAX, ..indexer(&fake, &dir) };
     indexer.follow_topics();
@@ -292,7 +292,7 @@ fn a_commit_that_fails_while_another_topic_waits_for_the_memory_loses_nothing() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_index_goes_with_its_topic() {
+async fn an_index_is_deleted_with_its_topic() {
     let fake = Fake::new(1, "");
     fill(&Fake::new(2, ""), 0, 0);
     fake.add(0, None, Some("a"), 1);
@@ -312,7 +312,7 @@ async fn an_index_goes_with_its_topic() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fields_without_number_find_no_end() {
+async fn fields_beyond_the_path_limit_remain_searchable() {
     let fake = Fake::new(1, "");
     for index in 0..400 {
         let value = json!({format!("field{index:03}"): format!("needle{index}")}).to_string();

@@ -47,7 +47,7 @@ async fn the_newest_of_large_records_are_served() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_answer_of_too_many_bytes_says_so() {
+async fn an_oversized_response_reports_the_limit() {
     let fake = Fake::new(3, "pad:none");
     for index in 0..60_i64 {
         fake.add((index % 3) as i32, None, Some(&large(index, 200_000)), 1000 + index);
@@ -100,7 +100,7 @@ async fn several_nodes_lose_nothing_between_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_very_many_headers_the_first_are_shown() {
+async fn only_the_first_of_very_many_headers_are_returned() {
     let fake = Fake::new(1, "");
     let names: Vec<String> = (0..=10_000).map(|number| format!("{number:05}")).collect();
     let headers: Vec<(&[u8], Option<&[u8]>)> = names.iter().map(|name| (name.as_bytes(), None)).collect();
@@ -142,7 +142,7 @@ async fn the_latest_of_a_key_is_the_latest_of_all_partitions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reading_that_takes_too_long_is_said() {
+async fn a_read_timeout_is_reported() {
     let fake = Fake::new(1, "pad:none");
     for index in 0..40 {
         fake.add(0, None, Some(&large(index, 400_000)), 1000 + index);
@@ -160,7 +160,7 @@ async fn reading_that_takes_too_long_is_said() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_can_not_be_decompressed_is_said() {
+async fn decompression_failures_are_reported() {
     let fake = Fake::new(1, "pad:none");
     fake.add(0, None, Some("small"), 1);
     fake.add_batch(0, None, &[large(1, 1_500_000), "hidden".to_owned()], 2);
@@ -176,7 +176,7 @@ async fn what_can_not_be_decompressed_is_said() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn records_that_the_log_lost_are_no_hits() {
+async fn deleted_records_are_not_hits() {
     let fake = Fake::new(1, "pad:none");
     for index in 0..500 {
         fake.add(0, None, Some(&json!({"n": index}).to_string()), 1000 + index);
@@ -192,7 +192,7 @@ async fn records_that_the_log_lost_are_no_hits() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_lost_its_replica_is_not_believed() {
+async fn a_node_that_lost_its_replica_does_not_count_as_searched() {
     let replicas = vec![vec![1, 2]];
     let (first, second) = (Fake::of_node(1, replicas.clone(), ""), Fake::of_node(2, replicas, ""));
     for fake in [&first, &second] {

@@ -4,7 +4,7 @@ use super::*;
 use crate::model::Sort;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn queries_find_what_they_say() {
+async fn queries_match_the_expected_records() {
     let fake = with_sample();
     let header: [(&[u8], Option<&[u8]>); 1] = [(b"trace", Some(b"abc-1"))];
     fake.add_with(1, Some("h"), Some("{}"), 1_005_000, &header);
@@ -54,7 +54,7 @@ async fn queries_find_what_they_say() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn capitals_and_small_letters_are_alike_in_greek() {
+async fn greek_is_matched_case_insensitively() {
     let fake = Fake::new(1, "");
     for name in ["ΟΔΟΣ", "οδος"] {
         fake.add(0, None, Some(&format!("{{\"name\":\"{name}\"}}")), 1_000);
@@ -66,7 +66,7 @@ async fn capitals_and_small_letters_are_alike_in_greek() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_lowest_number_is_no_time() {
+async fn the_minimum_integer_is_not_a_valid_time() {
     let fake = Fake::new(1, "at:date");
     for millis in [i64::MIN, 0] {
         fake.add(0, None, Some(&json!({"at": millis}).to_string()), 1);
@@ -132,7 +132,7 @@ async fn counts_and_highlights_come_with_hits() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bad_queries_are_refused_with_their_place() {
+async fn invalid_queries_are_rejected_with_their_position() {
     let node = Node::start(&with_sample());
     node.find("").await;
     let refused = async |request: SearchRequest| {
@@ -160,7 +160,7 @@ async fn bad_queries_are_refused_with_their_place() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_query_without_time_says_that_it_was_cut_off() {
+async fn a_query_that_times_out_reports_it() {
     let fake = Fake::new(1, "");
     for index in 0..5000 {
         fake.add(0, None, Some("{\"a\":\"x\"}"), index);

@@ -59,7 +59,7 @@ async fn values_are_found_by_their_fields_and_shown_as_json() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_schema_that_comes_later_holds_nothing_up_and_loses_nothing() {
+async fn a_late_schema_neither_blocks_indexing_nor_loses_records() {
     let fake = Fake::new(1, "");
     let avro = parsed(SchemaType::Avro, AVRO);
     // The registry does not respond at all.
@@ -91,7 +91,7 @@ async fn a_schema_that_comes_later_holds_nothing_up_and_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_not_known_to_be_committed_yet_is_read_again_later() {
+async fn records_above_the_high_watermark_are_reindexed_later() {
     let fake = Fake::new(1, "");
     let avro = parsed(SchemaType::Avro, AVRO);
     for n in 0..20 {

@@ -75,7 +75,7 @@ pub(super) fn file(name: &str) -> Option<&'static ProtoFile> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn all_of_them_can_be_read() {
+    fn all_well_known_files_load() {
         for (name, _) in super::texts() {
             assert!(super::pool().get_file_by_name(&name).is_some(), "{name}");
         }

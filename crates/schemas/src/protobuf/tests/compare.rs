@@ -18,7 +18,7 @@ fn short(problems: &[String]) -> Vec<String> {
 }
 
 #[test]
-fn these_changes_harm_nobody() {
+fn compatible_changes_are_accepted() {
     for (writer, reader) in [
         ("message M {}", "message M { string s = 1; }"),
         ("message M { string s = 1; }", "message M {}"),
@@ -36,7 +36,7 @@ fn these_changes_harm_nobody() {
 }
 
 #[test]
-fn these_changes_are_problems() {
+fn incompatible_changes_are_reported() {
     for (writer, reader, expected) in [
         ("message M {}", "package p; message M {}", "PACKAGE_CHANGED #/"),
         ("message M { message N {} }", "message M {}", "MESSAGE_REMOVED #/M/N"),
@@ -78,14 +78,14 @@ fn these_changes_are_problems() {
 }
 
 #[test]
-fn required_fields_can_neither_come_nor_go() {
+fn required_fields_cannot_be_added_or_removed() {
     let (without, with) = (parsed("message M {}"), parsed("message M { required string s = 1; }"));
     assert_eq!(short(&with.problems_reading(&without)), ["REQUIRED_FIELD_ADDED #/M/1"]);
     assert_eq!(short(&without.problems_reading(&with)), ["REQUIRED_FIELD_REMOVED #/M/1"]);
 }
 
 #[test]
-fn a_change_in_another_file_is_one_of_the_fields_that_lead_there() {
+fn a_change_in_an_import_is_reported_at_the_fields_that_use_it() {
     let text = "syntax = \"proto3\"; import \"n.proto\"; message M { other.N n = 1; string s = 2; }";
     let file = |kind| format!("syntax = \"proto3\"; package other; message N {{ N n = 1; {kind} i = 2; }}");
     let [writer, reader] = ["int32", "double"].map(|kind| with_files(text, &[("n.proto", &file(kind))]));

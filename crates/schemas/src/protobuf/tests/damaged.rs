@@ -24,7 +24,7 @@ fn damaged() -> impl Strategy<Value = String> {
 
 proptest! {
     #[test]
-    fn a_schema_that_is_taken_is_its_own_text_and_reads_itself(text in damaged(), value: Vec<u8>) {
+    fn an_accepted_schema_round_trips_and_is_self_compatible(text in damaged(), value: Vec<u8>) {
         if let Ok(schema) = ProtobufSchema::parse(&text, &[]) {
             let again = parsed(schema.canonical());
             prop_assert_eq!(again.canonical(), schema.canonical());
@@ -36,7 +36,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_read_or_refused(value in proptest::collection::vec(0_u8..80, 0..60)) {
+    fn arbitrary_bytes_are_decoded_or_rejected(value in proptest::collection::vec(0_u8..80, 0..60)) {
         let schema = parsed(ORDERS);
         if let Ok(json) = schema.decode(&value) {
             let again = schema.encode(&json).map(|bytes| schema.decode(&bytes));
@@ -46,7 +46,7 @@ proptest! {
     }
 
     #[test]
-    fn any_text_is_read_or_refused(text: String) {
+    fn arbitrary_text_is_parsed_or_rejected(text: String) {
         let _ = ProtobufSchema::parse(&text, &[]);
     }
 }

@@ -3,7 +3,7 @@
 use super::{ORDERS, parsed, refusal};
 
 #[test]
-fn a_descriptor_says_the_same_as_the_text() {
+fn a_descriptor_is_equivalent_to_the_text() {
     let schema = parsed(ORDERS);
     let sent = parsed(&schema.serialized());
     assert_eq!(sent.normalized(), schema.normalized());
@@ -17,7 +17,7 @@ fn a_descriptor_says_the_same_as_the_text() {
 }
 
 #[test]
-fn names_in_a_descriptor_must_be_names() {
+fn names_in_a_descriptor_must_be_valid() {
     // A file with a message named `a b`.
     assert!(
         refusal("IgUKA2EgYg==").starts_with("cannot parse the text of this descriptor: line 2"),

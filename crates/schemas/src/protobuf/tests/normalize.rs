@@ -3,7 +3,7 @@
 use super::{parsed, refusal, with_files};
 
 #[test]
-fn names_are_written_in_full_and_what_has_no_order_is_sorted() {
+fn names_are_qualified_and_unordered_elements_are_sorted() {
     let schema = parsed(
         r#"syntax = "proto3"; package a.b;
         import "google/protobuf/timestamp.proto"; import "google/protobuf/any.proto"; import "google/protobuf/any.proto";

@@ -3,7 +3,7 @@
 use super::{parsed, refusal};
 
 #[test]
-fn what_is_written_anyhow_comes_back_in_one_form() {
+fn any_formatting_yields_the_canonical_text() {
     let schema = parsed(
         r#"syntax='proto3';package shop.v1; /*/ prices /*/ import "google/protobuf/timestamp.proto";
         option java_package = "shop" ".v1";
@@ -63,7 +63,7 @@ message Order {
 }
 
 #[test]
-fn a_refusal_says_where_and_what() {
+fn an_error_has_a_position_and_a_cause() {
     for (text, expected) in [
         (
             "message M {\n  string a = 1;\n}",
@@ -82,7 +82,7 @@ fn a_refusal_says_where_and_what() {
 }
 
 #[test]
-fn deep_nesting_is_refused_before_it_fills_the_stack() {
+fn deep_nesting_is_rejected_before_the_stack_overflows() {
     let messages = format!("{}{}", "message M {".repeat(10_000), "}".repeat(10_000));
     let values = format!("option (a) = {}1{};", "[".repeat(10_000), "]".repeat(10_000));
     for text in [messages, values] {

@@ -6,7 +6,7 @@ use super::{ORDERS, parsed, with_files};
 use crate::JsonForm;
 
 #[test]
-fn a_value_comes_back_as_it_was() {
+fn a_value_round_trips() {
     let schema = parsed(ORDERS);
     let value = json!({
         "id": "a", "lines": [{"count": 2, "notes": [{"text": "soft"}]}], "byName": {"x": {"count": 0, "notes": []}},
@@ -22,14 +22,14 @@ fn a_value_comes_back_as_it_was() {
 }
 
 #[test]
-fn what_was_not_set_has_its_default() {
+fn unset_fields_have_their_defaults() {
     let schema = parsed(ORDERS);
     let value = schema.decode(&[0]).unwrap();
     assert_eq!(value, json!({"id": "", "lines": [], "byName": {}, "state": "OPEN", "token": ""}));
 }
 
 #[test]
-fn the_message_is_counted_among_those_of_its_level() {
+fn message_indexes_select_nested_messages() {
     let schema = parsed(ORDERS);
     let text = [10, 2, b'o', b'k'];
     // The last case has three levels, each selecting the first message.
@@ -64,7 +64,7 @@ fn types_of_other_files_are_read() {
 }
 
 #[test]
-fn what_does_not_fit_is_refused_with_the_reason() {
+fn mismatched_values_are_rejected_with_a_reason() {
     let schema = parsed(ORDERS);
     let decode = |bytes: &[u8]| schema.decode(bytes).unwrap_err().0;
     assert_eq!(decode(&[]), "the message indexes are truncated");
@@ -90,7 +90,7 @@ fn what_does_not_fit_is_refused_with_the_reason() {
 }
 
 #[test]
-fn values_of_any_type_are_shown_by_it() {
+fn any_values_are_decoded_by_their_type() {
     let schema = parsed(ORDERS);
     let value = json!({"by": {"@type": "t/shop.v1.Receipt", "orderId": "a"}});
     assert_eq!(schema.decode(&schema.encode(&value).unwrap()).unwrap()["by"], value["by"]);
