@@ -95,7 +95,7 @@ impl Registry {
             let every = Prefix { context: None, subject: "" };
             Ok(state.subjects(&every).map(|(name, versions)| subject_of(name, versions, false)).collect())
         });
-        let found: Vec<Subject> = found.await.map_err(|refusal| refusal.message)?;
+        let found: Vec<Subject> = found.await.map_err(|rejection| rejection.message)?;
         Ok(found.into_iter().filter(|subject| !subject.versions.is_empty()).collect())
     }
 
@@ -106,7 +106,7 @@ impl Registry {
     pub async fn subject(&self, name: &str) -> Result<Option<Subject>, String> {
         let name = name.to_owned();
         let found = self.read(move |state, _| Ok(subject_of(&name, state.versions(&name), true))).await;
-        let found = found.map_err(|refusal| refusal.message)?;
+        let found = found.map_err(|rejection| rejection.message)?;
         Ok(Some(found).filter(|subject| !subject.versions.is_empty()))
     }
 
@@ -127,8 +127,8 @@ impl Registry {
         });
         match found.await {
             Ok(schema) => Ok(Some(schema)),
-            Err(refusal) if refusal.status() < 500 => Ok(None),
-            Err(refusal) => Err(refusal.message),
+            Err(rejection) if rejection.status() < 500 => Ok(None),
+            Err(rejection) => Err(rejection.message),
         }
     }
 

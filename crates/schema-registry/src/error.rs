@@ -123,7 +123,7 @@ impl Refusal {
     }
 
     pub(crate) fn incompatible(subject: &str, incompatibility: Incompatibility) -> Self {
-        let words = incompatibility.in_words();
+        let words = incompatibility.to_readable();
         let details = incompatibility.messages().join(", ");
         let message =
             format!("the schema is incompatible with earlier versions of '{subject}', details: [{details}]");

@@ -159,7 +159,7 @@ impl Node {
             }
         };
         let (response, records) =
-            decided.unwrap_or_else(|refusal: Refusal| (Outcome::Refused(refusal.code()), Vec::new()));
+            decided.unwrap_or_else(|rejection: Refusal| (Outcome::Refused(rejection.code()), Vec::new()));
         let written =
             records.iter().map(|(key, value)| (key.write(), value.as_ref().map(|value| value.write())));
         self.decided = Some((request, written.collect(), response));
@@ -183,7 +183,7 @@ fn simulate(seed: u64, mutant: Mutant) -> Result<(), String> {
     let mut log: Vec<Record> = Vec::new();
     let none = serde_json::json!({"compatibility": "NONE"});
     let settings = set_config(&RegistryState::default(), "", none.as_object().cloned().unwrap_or_default());
-    let settings = settings.map_err(|refusal| refusal.to_string())?.records;
+    let settings = settings.map_err(|rejection| rejection.to_string())?.records;
     log.extend(settings.iter().map(|(key, value)| (key.write(), value.as_ref().map(|value| value.write()))));
     let mut nodes = [Node::default(), Node::default()];
     let mut model = Model::default();

@@ -139,10 +139,12 @@ impl Registry {
         self.look(move |loaded, parser| match problem {
             Some(problem) if !loaded.progress.is_whole => Err(Refusal::store(problem)),
             // Anything missing from the cached state may be new.
-            Some(problem) => look(&loaded.state, parser).map_err(|refusal| match refusal.status() == 404 {
-                true => Refusal::store(problem),
-                false => refusal,
-            }),
+            Some(problem) => {
+                look(&loaded.state, parser).map_err(|rejection| match rejection.status() == 404 {
+                    true => Refusal::store(problem),
+                    false => rejection,
+                })
+            }
             None => look(&loaded.state, parser),
         })
         .await
@@ -250,7 +252,7 @@ impl Registry {
             })
             .await;
         match decided {
-            Err(refusal) => Ok(Some(Err(refusal))),
+            Err(rejection) => Ok(Some(Err(rejection))),
             Ok((response, None, _)) => Ok(Some(Ok(response))),
             Ok(_) if !may_write => Ok(None),
             Ok((_, Some(_), None)) => {

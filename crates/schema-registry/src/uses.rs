@@ -27,7 +27,7 @@ impl Schemas for RegisteredSchemas {
             let found = registry.read_immutable(move |state, _| {
                 Ok(wanted.iter().map(|(schema, subjects)| is_in(state, *schema, subjects)).collect())
             });
-            found.await.map_err(|refusal| refusal.message)
+            found.await.map_err(|rejection| rejection.message)
         })
     }
 }

@@ -26,7 +26,7 @@ pub(crate) struct HitReader<'a> {
     /// Decodes schema-encoded values to JSON.
     schemas: TopicSchemaCache,
     /// The records that are still to be read, by partition and offset.
-    wanted: BTreeMap<i32, BTreeMap<i64, Rank>>,
+    outstanding: BTreeMap<i32, BTreeMap<i64, Rank>>,
     /// Records that were read ahead, along with others.
     early: BTreeMap<Rank, RawRecord>,
     early_bytes: usize,
@@ -44,16 +44,16 @@ impl<'a> HitReader<'a> {
         order: HitOrder,
         hits: &[Rank],
     ) -> Self {
-        let mut wanted: BTreeMap<i32, BTreeMap<i64, Rank>> = BTreeMap::new();
+        let mut outstanding: BTreeMap<i32, BTreeMap<i64, Rank>> = BTreeMap::new();
         for rank in hits {
-            wanted.entry(rank.partition).or_default().insert(rank.offset_in(order), *rank);
+            outstanding.entry(rank.partition).or_default().insert(rank.offset_in(order), *rank);
         }
         Self {
             host,
             topic,
             max_decompressed,
             schemas: TopicSchemaCache::default(),
-            wanted,
+            outstanding,
             early: BTreeMap::new(),
             early_bytes: 0,
             span: 0,
@@ -67,7 +67,7 @@ impl<'a> HitReader<'a> {
             let partition = rank.partition;
             // Newer hits usually come first, but are later in the log.
             let near = offset.saturating_sub(self.span)..offset.saturating_add(self.span);
-            let offsets = self.wanted.get(&partition)?;
+            let offsets = self.outstanding.get(&partition)?;
             let start = offsets.range(near.clone()).next().map_or(offset, |(start, _)| (*start).min(offset));
             let has_others = offsets.range(near).any(|(other, _)| *other != offset);
             let end = self.read(partition, start, if has_others { READ_BYTES } else { 1 });
@@ -75,7 +75,7 @@ impl<'a> HitReader<'a> {
                 self.read(partition, offset, 1);
             }
             // Look for each record only once.
-            self.wanted.get_mut(&partition)?.remove(&offset);
+            self.outstanding.get_mut(&partition)?.remove(&offset);
         }
         let record = self.early.remove(rank)?;
         self.early_bytes -= record.bytes();
@@ -112,14 +112,14 @@ impl<'a> HitReader<'a> {
             // Offsets in the gap between two batches no longer exist.
             self.take(partition, at, first - 1);
             at = last + 1;
-            let wanted = self.take(partition, first, last);
-            if wanted.is_empty() {
+            let outstanding = self.take(partition, first, last);
+            if outstanding.is_empty() {
                 continue;
             }
             match batch.records(self.max_decompressed) {
                 Ok(records) => {
                     for record in records.iter().flatten() {
-                        if let Some(rank) = wanted.get(&record.offset) {
+                        if let Some(rank) = outstanding.get(&record.offset) {
                             let mut shown = raw(partition, &record);
                             if let Some(json) = self.schemas.json(self.host, self.topic, &record) {
                                 shown.value = Some(json);
@@ -142,7 +142,7 @@ impl<'a> HitReader<'a> {
 
     /// Removes and returns the outstanding hits between two offsets.
     fn take(&mut self, partition: i32, first: i64, last: i64) -> BTreeMap<i64, Rank> {
-        let Some(offsets) = self.wanted.get_mut(&partition).filter(|_| first <= last) else {
+        let Some(offsets) = self.outstanding.get_mut(&partition).filter(|_| first <= last) else {
             return BTreeMap::new();
         };
         let mut from_first = offsets.split_off(&first);
@@ -158,7 +158,7 @@ impl<'a> HitReader<'a> {
         while self.early_bytes > EARLY_BYTES_MAX && self.early.len() > 1 {
             let Some((rank, record)) = self.early.pop_last() else { break };
             self.early_bytes -= record.bytes();
-            self.wanted.entry(rank.partition).or_default().insert(record.offset, rank);
+            self.outstanding.entry(rank.partition).or_default().insert(record.offset, rank);
         }
     }
 }

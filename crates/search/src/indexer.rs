@@ -262,7 +262,7 @@ impl Indexer {
             }
         }
         let is_noted = !open.index.state.noted.is_empty();
-        let again = is_noted && self.has_room(&open.info) && self.read_again(open)?;
+        let again = is_noted && self.has_room(&open.info) && self.reindex_deferred(open)?;
         let far = lag > FAR_BEHIND;
         let every = if far { COMMIT_EVERY_FAR_BEHIND } else { COMMIT_EVERY };
         if open.index.uncommitted > 0 && open.committed_at.elapsed() >= every {
@@ -367,10 +367,10 @@ impl Indexer {
                     documents.add(partition, &record, &meaning);
                     count += 1;
                 }
-                self.give_if_full(writer, &mut documents)?;
+                self.submit_if_full(writer, &mut documents)?;
             }
         }
-        self.give(writer, &mut documents)?;
+        self.submit(writer, &mut documents)?;
         open.index.state.paths = paths;
         if !noted.is_empty() {
             open.index.state.noted.insert(partition, noted);
@@ -386,16 +386,16 @@ impl Indexer {
     }
 
     /// Hands documents to the writer, if enough have accumulated.
-    pub(crate) fn give_if_full(
+    pub(crate) fn submit_if_full(
         &self,
         writer: &IndexWriter<ArenaDocument>,
         documents: &mut DocumentBuilder<'_>,
     ) -> Result<(), IndexError> {
-        if documents.bytes() >= ARENA_BYTES { self.give(writer, documents) } else { Ok(()) }
+        if documents.bytes() >= ARENA_BYTES { self.submit(writer, documents) } else { Ok(()) }
     }
 
     /// Hands documents to the writer, waiting until it has capacity.
-    pub(crate) fn give(
+    pub(crate) fn submit(
         &self,
         writer: &IndexWriter<ArenaDocument>,
         documents: &mut DocumentBuilder<'_>,

@@ -48,12 +48,12 @@ pub(crate) fn record(raw: RawRecord) -> Record {
 }
 
 /// Renders a hit, with highlights if the query's terms are given.
-pub(crate) fn hit(raw: RawHit, wanted: Option<(&HighlightTerms, &HighlightOptions)>) -> Hit {
+pub(crate) fn hit(raw: RawHit, terms: Option<(&HighlightTerms, &HighlightOptions)>) -> Hit {
     let record = record(raw.record);
     let mut highlights = BTreeMap::new();
-    if let Some((wanted, marks)) = wanted.filter(|(wanted, _)| !wanted.is_empty()) {
+    if let Some((terms, marks)) = terms.filter(|(terms, _)| !terms.is_empty()) {
         let mut add = |name: String, target: &QueryTarget, text: &str| {
-            let found = wanted.fragments(target, text, marks);
+            let found = terms.fragments(target, text, marks);
             if !found.is_empty() && highlights.len() < FIELDS_MAX {
                 highlights.insert(name, found);
             }

@@ -119,7 +119,7 @@ impl TopicSchemaCache {
     }
 
     /// Allows missing schemas to be looked up again, once the retry interval has passed.
-    pub(crate) fn look_again(&mut self) {
+    pub(crate) fn allow_retry(&mut self) {
         let now = Instant::now();
         if now >= self.look_at {
             self.missing.clear();

@@ -274,7 +274,7 @@ pub(crate) fn lookup<'s>(
             Ok(Some(version)) => Some(Ok((subject.to_owned(), version))),
             // A schema that is invalid in one context may be valid in another.
             Err(_) if split(subject).0 != DEFAULT_CONTEXT => None,
-            Err(refusal) => Some(Err(refusal)),
+            Err(rejection) => Some(Err(rejection)),
         }
     });
     found.unwrap_or_else(|| {

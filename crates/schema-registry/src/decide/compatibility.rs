@@ -31,17 +31,17 @@ impl Incompatibility {
     }
 
     /// Returns the human-readable form: a summary, followed by the reasons.
-    pub(crate) fn in_words(&self) -> Vec<String> {
+    pub(crate) fn to_readable(&self) -> Vec<String> {
         let first = format!(
             "The schema is incompatible with version {} (compatibility {})",
             self.version,
             self.level.name()
         );
-        [first].into_iter().chain(self.reasons.iter().map(|reason| in_words(reason))).collect()
+        [first].into_iter().chain(self.reasons.iter().map(|reason| to_readable(reason))).collect()
     }
 }
 
-fn in_words(reason: &str) -> String {
+fn to_readable(reason: &str) -> String {
     // The description contains quotes, and only this field follows it.
     const DETAIL: &str = "', additionalInfo:'";
     let Some((_, description)) = reason.split_once("description:") else { return reason.to_owned() };
@@ -102,9 +102,9 @@ pub(super) fn incompatibility(
             break;
         }
         let old =
-            parser.parse(state, subject, &version.schema, ParseStrictness::Stored).map_err(|refusal| {
+            parser.parse(state, subject, &version.schema, ParseStrictness::Stored).map_err(|rejection| {
                 Refusal::invalid(format!(
-                    "cannot compare the schema with version {}: {refusal}",
+                    "cannot compare the schema with version {}: {rejection}",
                     version.version
                 ))
             })?;
@@ -129,7 +129,7 @@ pub(super) fn incompatibility(
 
 #[cfg(test)]
 mod tests {
-    use super::in_words;
+    use super::to_readable;
 
     #[test]
     fn reasons_are_made_human_readable() {
@@ -145,7 +145,7 @@ mod tests {
             ("{errorType:'A', description:'At '/a'', additionalInfo:'expected: S'}", "At '/a' (expected: S)"),
             (r#"{errorType:"A", description:"What is at '#/a'"}"#, "What is at '#/a'"),
         ] {
-            assert_eq!(in_words(reason), words);
+            assert_eq!(to_readable(reason), words);
         }
     }
 }

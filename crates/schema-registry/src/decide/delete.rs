@@ -2,7 +2,7 @@
 //! soft-deleted versions.
 
 use super::register::{read_only, schema_value};
-use super::{RegistryDecision, remember_ids};
+use super::{RegistryDecision, persist_ids};
 use crate::error::Refusal;
 use crate::names::join;
 use crate::record::{DeleteSubjectValue, RegistryKey, RegistryValue};
@@ -39,7 +39,7 @@ pub(crate) fn delete_version(
             records: vec![(key, Some(RegistryValue::Schema(value)))],
         });
     }
-    let mut records = vec![remember_ids(state), (key, None)];
+    let mut records = vec![persist_ids(state), (key, None)];
     if state.versions(subject).len() == 1 {
         records.extend(settings_of(state, subject));
     }
@@ -79,7 +79,7 @@ pub(crate) fn delete_subject(
         let gone = numbers.iter().rev();
         let gone = gone
             .map(|version| (RegistryKey::Schema { subject: subject.to_owned(), version: *version }, None));
-        [remember_ids(state)].into_iter().chain(gone).chain(settings_of(state, subject)).collect()
+        [persist_ids(state)].into_iter().chain(gone).chain(settings_of(state, subject)).collect()
     } else {
         let value = DeleteSubjectValue {
             subject: subject.to_owned(),

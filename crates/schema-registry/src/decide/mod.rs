@@ -34,6 +34,6 @@ impl<T> RegistryDecision<T> {
 }
 
 /// Returns a record that persists the highest assigned ids, before schemas are hard-deleted.
-fn remember_ids(state: &RegistryState) -> (RegistryKey, Option<RegistryValue>) {
+fn persist_ids(state: &RegistryState) -> (RegistryKey, Option<RegistryValue>) {
     (RegistryKey::Noop, Some(RegistryValue::Ids(Ids { given: state.given_ids() })))
 }

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value as Json};
 
 use super::register::read_only;
-use super::{RegistryDecision, remember_ids};
+use super::{RegistryDecision, persist_ids};
 use crate::error::Refusal;
 use crate::names::{is_valid, split};
 use crate::record::{ClearSubjectValue, ConfigValue, ModeValue, RegistryKey, RegistryValue};
@@ -58,7 +58,7 @@ pub(crate) fn set_mode(
                  force=true"
             )));
         }
-        records.push(remember_ids(state));
+        records.push(persist_ids(state));
         for (subject, version) in state.deleted_below(name) {
             if !state.referrers(&subject, version, DeletedFilter::Shown).is_empty() {
                 return Err(Refusal::referenced(&subject, version));

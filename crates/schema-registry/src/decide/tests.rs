@@ -18,7 +18,7 @@ struct Registry {
 impl Registry {
     /// Applies the records of a decision.
     fn done<T>(&mut self, decided: Result<RegistryDecision<T>, Refusal>) -> Result<T, u32> {
-        let RegistryDecision { response, records } = decided.map_err(|refusal| refusal.code())?;
+        let RegistryDecision { response, records } = decided.map_err(|rejection| rejection.code())?;
         for (key, value) in records {
             self.state.apply(&key.write(), value.map(|value| value.write()).as_deref(), 0).unwrap();
         }
@@ -35,7 +35,7 @@ impl Registry {
     fn find(&self, subject: &str, request: Json) -> Result<(String, i32), u32> {
         let request: SchemaRequest = serde_json::from_value(request).unwrap();
         let found = lookup(&self.state, &self.parser, subject, &request, false, DeletedFilter::Hidden);
-        found.map(|(subject, version)| (subject, version.version)).map_err(|refusal| refusal.code())
+        found.map(|(subject, version)| (subject, version.version)).map_err(|rejection| rejection.code())
     }
 
     fn set_mode(&mut self, name: &str, mode: Mode, force: bool) -> Result<(), u32> {

@@ -318,8 +318,8 @@ async fn a_full_registry_rejects_new_versions_until_some_are_deleted() {
     let registry = Registry::new(Box::new(InMemory::default())).with_max_bytes(1024);
     add(&registry, "a", 1).await.unwrap();
     add(&registry, "b", 2).await.unwrap();
-    let refusal = add(&registry, "c", 3).await.unwrap_err();
-    assert!(refusal.code() == 42209 && refusal.to_string().contains("schema.registry.max.bytes"));
+    let rejection = add(&registry, "c", 3).await.unwrap_err();
+    assert!(rejection.code() == 42209 && rejection.to_string().contains("schema.registry.max.bytes"));
     assert_eq!(add(&registry, "b", 2).await.unwrap(), 2, "a known schema is still found");
     for permanent in [false, true] {
         assert!(add(&registry, "c", 3).await.is_err());

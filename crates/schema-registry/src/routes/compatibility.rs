@@ -68,7 +68,7 @@ async fn fits(
         rights.check_schema(Right::Describe, &name, &request.references)?;
         let problems = match decide::check(state, parser, &name, version, &request, normalize) {
             // A parse error is reported like any other incompatibility.
-            Err(refusal) if verbose && refusal.code() == 42201 => vec![refusal.to_string()],
+            Err(rejection) if verbose && rejection.code() == 42201 => vec![rejection.to_string()],
             problems => problems?,
         };
         Ok(CompatibilityResponse {

@@ -144,8 +144,8 @@ impl RegistryRequest {
     fn respond(&self, found: Result<impl Serialize, Refusal>) -> Response {
         match found.map(|body| serde_json::to_vec(&body)) {
             Ok(Ok(json)) => ([(header::CONTENT_TYPE, self.media_type)], json).into_response(),
-            Ok(Err(error)) => refused(&Refusal::store(error)),
-            Err(refusal) => refused(&refusal),
+            Ok(Err(error)) => rejected(&Refusal::store(error)),
+            Err(rejection) => rejected(&rejection),
         }
     }
 
@@ -154,7 +154,7 @@ impl RegistryRequest {
         match found {
             Ok((SchemaType::Protobuf, text)) => ([(header::CONTENT_TYPE, PLAIN)], text).into_response(),
             Ok((_, text)) => ([(header::CONTENT_TYPE, self.media_type)], text).into_response(),
-            Err(refusal) => refused(&refusal),
+            Err(rejection) => rejected(&rejection),
         }
     }
 
@@ -164,7 +164,7 @@ impl RegistryRequest {
         let what = match &found {
             Ok((_, what)) if what.is_empty() => What::Nothing,
             Ok((_, what)) => What::This(what.clone()),
-            Err(refusal) => refusal.recorded(),
+            Err(rejection) => rejection.recorded(),
         };
         let mut response = self.respond(found.map(|(body, _)| body));
         response.extensions_mut().insert(what);
@@ -172,9 +172,9 @@ impl RegistryRequest {
     }
 }
 
-fn refused(refusal: &Refusal) -> Response {
-    let status = StatusCode::from_u16(refusal.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    ApiError::new(status, &refusal.code().to_string(), refusal.to_string()).into_response()
+fn rejected(rejection: &Refusal) -> Response {
+    let status = StatusCode::from_u16(rejection.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    ApiError::new(status, &rejection.code().to_string(), rejection.to_string()).into_response()
 }
 
 /// Resolves a subject's alias, if the config has one.

@@ -42,7 +42,7 @@ pub(super) fn problems(reader: (&Types, AvroTypeId), writer: (&Types, AvroTypeId
         reader: reader.0,
         writer: writer.0,
         known: HashMap::new(),
-        place: Vec::new(),
+        path_segments: Vec::new(),
         none: Rc::default(),
         steps: 0,
     };
@@ -58,7 +58,7 @@ struct ResolutionCheck<'a> {
     /// Memoized results for pairs of types. `None` marks a pair in progress, which is assumed compatible unless another
     /// problem is found.
     known: HashMap<(AvroTypeId, AvroTypeId), Option<ResolutionProblems>>,
-    place: Vec<String>,
+    path_segments: Vec<String>,
     none: ResolutionProblems,
     steps: usize,
 }
@@ -75,7 +75,7 @@ impl ResolutionCheck<'_> {
         if let Some(known) = self.known.get(&(reader, writer)) {
             return Ok(known.clone().unwrap_or_default());
         }
-        if self.place.len() >= MAX_DEPTH {
+        if self.path_segments.len() >= MAX_DEPTH {
             return Err(TOO_MUCH.to_owned());
         }
         self.known.insert((reader, writer), None);
@@ -94,19 +94,19 @@ impl ResolutionCheck<'_> {
         reader: AvroTypeId,
         writer: AvroTypeId,
     ) -> Result<ResolutionProblems, String> {
-        self.place.push(step.to_owned());
+        self.path_segments.push(step.to_owned());
         let problems = self.pair(reader, writer);
-        self.place.pop();
+        self.path_segments.pop();
         problems
     }
 
     /// Compares two types as if they were whole schemas.
     fn apart(&mut self, reader: AvroTypeId, writer: AvroTypeId) -> Result<bool, String> {
         // The outer path still counts towards the depth limit.
-        let depth = self.place.len();
-        self.place.push(String::new());
+        let depth = self.path_segments.len();
+        self.path_segments.push(String::new());
         let good = self.pair(reader, writer).map(|problems| problems.is_empty());
-        self.place.truncate(depth);
+        self.path_segments.truncate(depth);
         good
     }
 
@@ -134,21 +134,21 @@ impl ResolutionCheck<'_> {
             }
             (AvroKind::Record(to, fields), AvroKind::Record(from, old)) => {
                 let mut all = self.names(to, from);
-                self.place.push("fields".to_owned());
+                self.path_segments.push("fields".to_owned());
                 let of_fields = self.fields(fields, old, writer);
-                self.place.pop();
+                self.path_segments.pop();
                 all.extend(of_fields?);
                 Ok(Rc::new(all))
             }
             (AvroKind::Union(_), AvroKind::Union(branches)) => {
                 let mut all = Vec::new();
                 for (at, branch) in branches.iter().enumerate() {
-                    self.place.push(at.to_string());
+                    self.path_segments.push(at.to_string());
                     let good = self.apart(reader, *branch);
                     if !*good.as_ref().unwrap_or(&true) {
                         all.push(self.lacking(self.writer.get(*branch)));
                     }
-                    self.place.pop();
+                    self.path_segments.pop();
                     good?;
                 }
                 Ok(Rc::new(all))
@@ -210,7 +210,7 @@ impl ResolutionCheck<'_> {
         let places: HashMap<&str, AvroTypeId> =
             from.iter().map(|field| (field.name.as_str(), field.of)).collect();
         for (at, field) in to.iter().enumerate() {
-            self.place.push(at.to_string());
+            self.path_segments.push(at.to_string());
             let found = [&field.name].into_iter().chain(&field.aliases);
             let found: Vec<AvroTypeId> =
                 found.filter_map(|name| places.get(name.as_str()).copied()).collect();
@@ -236,7 +236,7 @@ impl ResolutionCheck<'_> {
                     ));
                 }
             }
-            self.place.pop();
+            self.path_segments.pop();
         }
         Ok(all)
     }
@@ -251,9 +251,13 @@ impl ResolutionCheck<'_> {
 
     fn problem(&self, kind: &'static str, step: &str, detail: String) -> ResolutionProblem {
         // A standalone comparison starts its own path.
-        let start = self.place.iter().rposition(String::is_empty).map_or(0, |at| at + 1);
-        let steps =
-            self.place.iter().skip(start).map(String::as_str).chain((!step.is_empty()).then_some(step));
+        let start = self.path_segments.iter().rposition(String::is_empty).map_or(0, |at| at + 1);
+        let steps = self
+            .path_segments
+            .iter()
+            .skip(start)
+            .map(String::as_str)
+            .chain((!step.is_empty()).then_some(step));
         ResolutionProblem { kind, path: format!("/{}", steps.collect::<Vec<_>>().join("/")), detail }
     }
 }

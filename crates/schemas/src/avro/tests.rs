@@ -10,7 +10,7 @@ fn canonical(text: &str) -> String {
     read(text).expect(text).canonical().to_owned()
 }
 
-fn refused(text: &str, reason: &str) {
+fn rejected(text: &str, reason: &str) {
     let error = read(text).expect_err(text);
     assert!(error.contains(reason), "{text} was rejected for another reason: {error}");
 }
@@ -77,7 +77,7 @@ fn referenced_types_are_printed_by_name() {
     assert_eq!(schema.formatted("other"), text);
     let inner = r#"{"type":"record","name":"User","namespace":"x","fields":[{"name":"id","type":{"type":"fixed","name":"Id","size":4}}]}"#;
     assert_eq!(schema.formatted("resolved"), text.replace("\"x.User\"", inner));
-    refused(text, "x.User is not defined");
+    rejected(text, "x.User is not defined");
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn a_name_may_be_wrapped_in_a_type() {
         r#"{"name":"two","type":"F"},{"name":"three","type":"F"}]}"#
     );
     assert_eq!(canonical(text), expected);
-    refused(r#"{"type":"recrod","name":"R","fields":[]}"#, "recrod is not defined");
+    rejected(r#"{"type":"recrod","name":"R","fields":[]}"#, "recrod is not defined");
 }
 
 #[test]
@@ -110,22 +110,22 @@ fn normalization_sorts_unordered_elements() {
 #[test]
 fn invalid_schemas_are_rejected_with_a_reason() {
     let record = |fields: &str| format!(r#"{{"type":"record","name":"R","fields":[{fields}]}}"#);
-    refused("string", "not valid JSON");
-    refused("1", "but found 1");
-    refused(r#""Unknown""#, "Unknown is not defined");
-    refused(r#"{"type":"record","name":"R"}"#, "must have \"fields\"");
-    refused(r#"{"type":"record","name":"a-b","fields":[]}"#, "a-b");
-    refused(r#"{"type":"record","name":"a..b","fields":[]}"#, "namespace");
-    refused(r#"{"type":"record","name":"int","fields":[]}"#, "primitive type int");
-    refused(r#"["int","string","int"]"#, "duplicate type int in a union");
-    refused(r#"["int",["string"]]"#, "cannot directly contain another union");
-    refused(&record(r#"{"name":"a","type":"int"},{"name":"a","type":"int"}"#), "two fields");
-    refused(&record(r#"{"name":"a","type":"int","order":"up"}"#), "ascending, descending or ignore");
-    refused(r#"{"type":"enum","name":"E","symbols":["A","A"]}"#, "duplicate symbol");
-    refused(r#"{"type":"enum","name":"E","symbols":["A"],"default":"B"}"#, "not one of its symbols");
-    refused(r#"{"type":"fixed","name":"F","size":-1}"#, "size");
+    rejected("string", "not valid JSON");
+    rejected("1", "but found 1");
+    rejected(r#""Unknown""#, "Unknown is not defined");
+    rejected(r#"{"type":"record","name":"R"}"#, "must have \"fields\"");
+    rejected(r#"{"type":"record","name":"a-b","fields":[]}"#, "a-b");
+    rejected(r#"{"type":"record","name":"a..b","fields":[]}"#, "namespace");
+    rejected(r#"{"type":"record","name":"int","fields":[]}"#, "primitive type int");
+    rejected(r#"["int","string","int"]"#, "duplicate type int in a union");
+    rejected(r#"["int",["string"]]"#, "cannot directly contain another union");
+    rejected(&record(r#"{"name":"a","type":"int"},{"name":"a","type":"int"}"#), "two fields");
+    rejected(&record(r#"{"name":"a","type":"int","order":"up"}"#), "ascending, descending or ignore");
+    rejected(r#"{"type":"enum","name":"E","symbols":["A","A"]}"#, "duplicate symbol");
+    rejected(r#"{"type":"enum","name":"E","symbols":["A"],"default":"B"}"#, "not one of its symbols");
+    rejected(r#"{"type":"fixed","name":"F","size":-1}"#, "size");
     let twice = r#"{"name":"a","type":{"type":"fixed","name":"F","size":1}},{"name":"b","type":{"type":"fixed","name":"F","size":2}}"#;
-    refused(&record(twice), "F is defined twice");
+    rejected(&record(twice), "F is defined twice");
     assert!(read(&record(&twice.replace('2', "1"))).is_ok());
 }
 
@@ -146,7 +146,7 @@ fn defaults_need_not_match_their_types() {
 #[test]
 fn stored_schemas_may_break_rules_for_new_ones() {
     let text = r#"{"type":"record","name":"Größe","fields":[{"name":"a","type":"int","default":"1"}]}"#;
-    refused(text, "Größe");
+    rejected(text, "Größe");
     let stored = ParsedSchema::parse_stored(SchemaType::Avro, text, &[]).unwrap();
     assert_eq!(stored.canonical(), text);
 }
@@ -213,7 +213,7 @@ fn ring(length: usize) -> String {
 
 #[test]
 fn deep_nesting_is_rejected_without_recursion() {
-    refused(&ring(10_000), "nest deeper");
+    rejected(&ring(10_000), "nest deeper");
     // Pairs from cycles of 31 and 37 nest 31 times 37 levels deep.
     let found = problems(&ring(31), &ring(37));
     assert!(found[0].contains("nest too deeply"), "{found:?}");

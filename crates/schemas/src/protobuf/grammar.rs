@@ -55,7 +55,7 @@ impl ProtoParser<'_> {
                     if package.split('.').count() > DEEPEST {
                         return Err(self
                             .reader
-                            .wrong(format_args!("a package name may have at most {DEEPEST} levels")));
+                            .error_here(format_args!("a package name may have at most {DEEPEST} levels")));
                     }
                     self.scope = package.len();
                     file.package = Some(package);
@@ -68,17 +68,17 @@ impl ProtoParser<'_> {
                 "extend" => file.extends.push(self.extend()?),
                 "service" => file.services.push(self.service()?),
                 "edition" => {
-                    return Err(self.reader.wrong("editions are not supported; use proto2 or proto3"));
+                    return Err(self.reader.error_here("editions are not supported; use proto2 or proto3"));
                 }
-                "syntax" => return Err(self.reader.wrong("'syntax' must come first in a file")),
-                other => return Err(self.reader.wrong(format_args!("unexpected '{other}'"))),
+                "syntax" => return Err(self.reader.error_here("'syntax' must come first in a file")),
+                other => return Err(self.reader.error_here(format_args!("unexpected '{other}'"))),
             }
             is_first = false;
             if let Some(last) = file.types.last()
                 && names.len() < file.types.len()
                 && !names.insert(last.name().to_owned())
             {
-                return Err(self.reader.wrong(format_args!("'{}' is defined twice", last.name())));
+                return Err(self.reader.error_here(format_args!("'{}' is defined twice", last.name())));
             }
         }
         Ok(file)
@@ -90,7 +90,9 @@ impl ProtoParser<'_> {
         let syntax = match name.as_str() {
             "proto2" => Syntax::Proto2,
             "proto3" => Syntax::Proto3,
-            _ => return Err(self.reader.wrong(format_args!("expected proto2 or proto3, found '{name}'"))),
+            _ => {
+                return Err(self.reader.error_here(format_args!("expected proto2 or proto3, found '{name}'")));
+            }
         };
         self.reader.expect(b';')?;
         Ok(syntax)
@@ -104,7 +106,7 @@ impl ProtoParser<'_> {
             "public" => file.public_imports.push(name),
             // A weak import is optional.
             "weak" => {}
-            other => return Err(self.reader.wrong(format_args!("unexpected '{other}' after 'import'"))),
+            other => return Err(self.reader.error_here(format_args!("unexpected '{other}' after 'import'"))),
         }
         self.reader.expect(b';')
     }
@@ -162,7 +164,7 @@ impl ProtoParser<'_> {
             let word = self.reader.word()?;
             match self.member(word)? {
                 MessageMember::Field(field) => fields.push(field),
-                MessageMember::Group(_) => return Err(self.reader.wrong("a group is not allowed here")),
+                MessageMember::Group(_) => return Err(self.reader.error_here("a group is not allowed here")),
             }
         }
         Ok(fields)
@@ -174,7 +176,7 @@ impl ProtoParser<'_> {
             "optional" => Some(Label::Optional),
             "repeated" => Some(Label::Repeated),
             "required" if self.is_proto3 => {
-                return Err(self.reader.wrong("'required' fields are not allowed in proto3"));
+                return Err(self.reader.error_here("'required' fields are not allowed in proto3"));
             }
             "required" => Some(Label::Required),
             _ => None,
@@ -182,13 +184,13 @@ impl ProtoParser<'_> {
         let word = if label.is_some() { self.reader.word()? } else { word };
         let is_map = word == "map" && self.reader.peek()? == b'<';
         if label.is_none() && !self.is_proto3 && !is_map {
-            return Err(self.reader.wrong(format_args!(
+            return Err(self.reader.error_here(format_args!(
                 "expected 'optional', 'required' or 'repeated' before '{word}'; only proto3 allows \
                  omitting the label"
             )));
         }
         if label.is_some() && is_map {
-            return Err(self.reader.wrong("a map field cannot have a label"));
+            return Err(self.reader.error_here("a map field cannot have a label"));
         }
         if word == "group" && self.reader.peek()? != b'.' {
             return Ok(MessageMember::Group(self.group(label)?));
@@ -202,7 +204,7 @@ impl ProtoParser<'_> {
             self.reader.expect(b'<')?;
             let key = self.reader.name()?;
             if !is_scalar(&key) || matches!(key.as_str(), "bytes" | "double" | "float") {
-                return Err(self.reader.wrong(format_args!("invalid map key type '{key}'")));
+                return Err(self.reader.error_here(format_args!("invalid map key type '{key}'")));
             }
             self.reader.expect(b',')?;
             let value = self.reader.full_name()?;
@@ -228,7 +230,7 @@ impl ProtoParser<'_> {
             let Some(value) = option.value.plain() else {
                 return Err(self
                     .reader
-                    .wrong(format_args!("'{name}' must be a string, a number or an identifier")));
+                    .error_here(format_args!("'{name}' must be a string, a number or an identifier")));
             };
             found = Some(value.to_owned());
         }
@@ -303,7 +305,7 @@ impl ProtoParser<'_> {
         let options = self.reader.settings()?;
         self.repeated += ranges.len().saturating_mul(self.reader.position() - start);
         if self.repeated > MOST_REPEATED {
-            return Err(self.reader.wrong("too many extension ranges for options of this length"));
+            return Err(self.reader.error_here("too many extension ranges for options of this length"));
         }
         self.reader.expect(b';')?;
         Ok(Extensions { ranges, options })
@@ -317,11 +319,11 @@ impl ProtoParser<'_> {
         }
         let word = self.reader.word()?;
         if word != "to" {
-            return Err(self.reader.wrong(format_args!("expected ',', ';' or 'to', found '{word}'")));
+            return Err(self.reader.error_here(format_args!("expected ',', ';' or 'to', found '{word}'")));
         }
         let last = match self.reader.peek()? {
             b'm' if self.reader.word()? == "max" => greatest,
-            b'm' => return Err(self.reader.wrong("expected a number or 'max'")),
+            b'm' => return Err(self.reader.error_here("expected a number or 'max'")),
             _ => self.reader.number()?,
         };
         Ok(Range::Numbers(first, last))
@@ -337,7 +339,9 @@ impl ProtoParser<'_> {
             match self.reader.word()? {
                 "option" => service.options.push(self.option()?),
                 "rpc" => service.calls.push(self.call()?),
-                other => return Err(self.reader.wrong(format_args!("unexpected '{other}' in a service"))),
+                other => {
+                    return Err(self.reader.error_here(format_args!("unexpected '{other}' in a service")));
+                }
             }
         }
         Ok(service)
@@ -348,7 +352,7 @@ impl ProtoParser<'_> {
         let (request, request_streams) = self.message_of_call()?;
         let word = self.reader.word()?;
         if word != "returns" {
-            return Err(self.reader.wrong(format_args!("expected 'returns', found '{word}'")));
+            return Err(self.reader.error_here(format_args!("expected 'returns', found '{word}'")));
         }
         let (response, response_streams) = self.message_of_call()?;
         let mut options = Vec::new();
@@ -359,7 +363,9 @@ impl ProtoParser<'_> {
                 }
                 match self.reader.word()? {
                     "option" => options.push(self.option()?),
-                    other => return Err(self.reader.wrong(format_args!("unexpected '{other}' in an rpc"))),
+                    other => {
+                        return Err(self.reader.error_here(format_args!("unexpected '{other}' in an rpc")));
+                    }
                 }
             }
         } else {

@@ -27,7 +27,7 @@ impl<'a> ProtoLexer<'a> {
     }
 
     /// Returns an error at the current position.
-    pub(super) fn wrong(&self, what: impl std::fmt::Display) -> Invalid {
+    pub(super) fn error_here(&self, what: impl std::fmt::Display) -> Invalid {
         let before = self.text.get(..self.at).unwrap_or(self.text);
         let line = before.matches('\n').count() + 1;
         let column = before.rsplit('\n').next().unwrap_or("").chars().count() + 1;
@@ -38,7 +38,7 @@ impl<'a> ProtoLexer<'a> {
     pub(super) fn enter(&mut self) -> Result<(), Invalid> {
         self.depth += 1;
         if self.depth > DEEPEST {
-            return Err(self.wrong(format_args!("nesting exceeds {DEEPEST} levels")));
+            return Err(self.error_here(format_args!("nesting exceeds {DEEPEST} levels")));
         }
         Ok(())
     }
@@ -64,7 +64,7 @@ impl<'a> ProtoLexer<'a> {
             if trimmed.starts_with("//") {
                 self.at += trimmed.find('\n').unwrap_or(trimmed.len());
             } else if let Some(comment) = trimmed.strip_prefix("/*") {
-                let end = comment.find("*/").ok_or_else(|| self.wrong("unterminated comment"))?;
+                let end = comment.find("*/").ok_or_else(|| self.error_here("unterminated comment"))?;
                 self.at += end + 4;
             } else {
                 return Ok(());
@@ -81,23 +81,23 @@ impl<'a> ProtoLexer<'a> {
     /// Returns the next character without consuming it.
     pub(super) fn peek(&mut self) -> Result<u8, Invalid> {
         self.skip()?;
-        self.byte().ok_or_else(|| self.wrong("unexpected end of input"))
+        self.byte().ok_or_else(|| self.error_here("unexpected end of input"))
     }
 
     /// Consumes this character if it is next.
-    pub(super) fn take(&mut self, wanted: u8) -> Result<bool, Invalid> {
-        let found = self.peek()? == wanted;
+    pub(super) fn take(&mut self, expected: u8) -> Result<bool, Invalid> {
+        let found = self.peek()? == expected;
         self.at += usize::from(found);
         Ok(found)
     }
 
     /// Consumes this character, which must be next.
-    pub(super) fn expect(&mut self, wanted: u8) -> Result<(), Invalid> {
-        if self.take(wanted)? {
+    pub(super) fn expect(&mut self, expected: u8) -> Result<(), Invalid> {
+        if self.take(expected)? {
             return Ok(());
         }
         let found = self.rest().chars().next().unwrap_or(' ');
-        Err(self.wrong(format_args!("expected '{}', found {found:?}", char::from(wanted))))
+        Err(self.error_here(format_args!("expected '{}', found {found:?}", char::from(expected))))
     }
 
     /// Reads letters, digits, `_` and `-`, and dots if they are allowed.
@@ -109,7 +109,7 @@ impl<'a> ProtoLexer<'a> {
         let (word, after) = rest.split_at(end);
         if word.is_empty() {
             let found = after.chars().next().map_or("end of input".to_owned(), |c| format!("{c:?}"));
-            return Err(self.wrong(format_args!("expected an identifier, found {found}")));
+            return Err(self.error_here(format_args!("expected an identifier, found {found}")));
         }
         self.at += end;
         Ok(word)
@@ -133,7 +133,7 @@ impl<'a> ProtoLexer<'a> {
         if starts && word.bytes().all(|c| c.is_ascii_alphanumeric() || c == b'_') {
             return Ok(());
         }
-        Err(self.wrong(format_args!(
+        Err(self.error_here(format_args!(
             "invalid name '{word}': expected letters, digits and '_', not starting with a digit"
         )))
     }
@@ -161,7 +161,7 @@ impl<'a> ProtoLexer<'a> {
         if length <= LONGEST_NAME {
             return Ok(());
         }
-        Err(self.wrong(format_args!("the fully qualified name exceeds {LONGEST_NAME} characters")))
+        Err(self.error_here(format_args!("the fully qualified name exceeds {LONGEST_NAME} characters")))
     }
 
     /// Reads an option name: `name`, `(name)` or `[name]`. Returns the bare name and the opening bracket, if any.
@@ -186,7 +186,7 @@ impl<'a> ProtoLexer<'a> {
             Some(digits) => i32::from_str_radix(digits, 16),
             None => word.parse(),
         };
-        number.map_err(|_| self.wrong(format_args!("expected an integer, found '{word}'")))
+        number.map_err(|_| self.error_here(format_args!("expected an integer, found '{word}'")))
     }
 
     /// Reads a quoted string. Adjacent strings are concatenated.
@@ -195,7 +195,7 @@ impl<'a> ProtoLexer<'a> {
         loop {
             let quote = self.peek()?;
             if !matches!(quote, b'"' | b'\'') {
-                return Err(self.wrong("expected a quoted string"));
+                return Err(self.error_here("expected a quoted string"));
             }
             self.at += 1;
             self.until(char::from(quote), &mut text)?;
@@ -209,7 +209,7 @@ impl<'a> ProtoLexer<'a> {
     fn until(&mut self, quote: char, text: &mut String) -> Result<(), Invalid> {
         loop {
             let rest = self.rest();
-            let end = rest.find([quote, '\\']).ok_or_else(|| self.wrong("unterminated string"))?;
+            let end = rest.find([quote, '\\']).ok_or_else(|| self.error_here("unterminated string"))?;
             text.push_str(rest.get(..end).unwrap_or(""));
             self.at += end + 1;
             if rest.as_bytes().get(end) != Some(&b'\\') {
@@ -221,7 +221,7 @@ impl<'a> ProtoLexer<'a> {
 
     /// Reads the escape sequence after a backslash.
     fn escaped(&mut self) -> Result<char, Invalid> {
-        let c = self.rest().chars().next().ok_or_else(|| self.wrong("unterminated string"))?;
+        let c = self.rest().chars().next().ok_or_else(|| self.error_here("unterminated string"))?;
         if c.is_digit(8) {
             return self.code(8, 3);
         }
@@ -242,10 +242,10 @@ impl<'a> ProtoLexer<'a> {
     fn code(&mut self, radix: u32, longest: usize) -> Result<char, Invalid> {
         let digits = self.rest().chars().take(longest).map_while(|c| c.to_digit(radix)).collect::<Vec<_>>();
         if digits.is_empty() {
-            return Err(self.wrong("expected digits after \\x"));
+            return Err(self.error_here("expected digits after \\x"));
         }
         self.at += digits.len();
         let code = digits.into_iter().fold(0, |code, digit| code * radix + digit);
-        char::from_u32(code).ok_or_else(|| self.wrong("invalid character code"))
+        char::from_u32(code).ok_or_else(|| self.error_here("invalid character code"))
     }
 }

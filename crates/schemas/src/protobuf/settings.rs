@@ -31,7 +31,7 @@ impl ProtoLexer<'_> {
             let (part, around) = self.option_name(false)?;
             parts.push((part.to_owned(), around == Some(b'(')));
             if parts.len() > 16 {
-                return Err(self.wrong("an option name may have at most 16 parts"));
+                return Err(self.error_here("an option name may have at most 16 parts"));
             }
         }
         // The colon is optional before a map.
@@ -87,7 +87,7 @@ impl ProtoLexer<'_> {
         while !self.take(b']')? {
             items.push(self.literal()?);
             if !self.take(b',')? && self.peek()? != b']' {
-                return Err(self.wrong("expected ',' or ']'"));
+                return Err(self.error_here("expected ',' or ']'"));
             }
         }
         Ok(items)

@@ -9,9 +9,9 @@ fn parse(kind: SchemaType, text: &str) -> ParsedSchema {
     ParsedSchema::parse(kind, text, &[]).expect("a valid schema")
 }
 
-fn refusal(kind: SchemaType, text: &str) -> String {
+fn parse_error(kind: SchemaType, text: &str) -> String {
     match ParsedSchema::parse(kind, text, &[]) {
-        Err(refusal) => refusal.0,
+        Err(parse_error) => parse_error.0,
         // The schema is too long to print.
         Ok(_) => panic!("the schema was accepted"),
     }
@@ -40,10 +40,10 @@ fn a_long_namespace_is_not_repeated_for_every_name_in_it() {
     let space = "n".repeat(400_000);
     let uses = each(9_000, |at| json!({"name": format!("f{at}"), "type": "Later"}));
     let schema = json!({"type": "record", "name": "A", "namespace": space, "fields": uses});
-    assert!(refusal(SchemaType::Avro, &schema.to_string()).contains("namespace"));
+    assert!(parse_error(SchemaType::Avro, &schema.to_string()).contains("namespace"));
     let aliases = each(50_000, |at| json!(format!("a{at}")));
     let schema = json!({"type": "enum", "name": "A", "namespace": space, "symbols": [], "aliases": aliases});
-    assert!(refusal(SchemaType::Avro, &schema.to_string()).contains("namespace"));
+    assert!(parse_error(SchemaType::Avro, &schema.to_string()).contains("namespace"));
 }
 
 #[test]
@@ -79,7 +79,7 @@ fn a_long_uri_is_not_repeated_for_every_reference() {
     let references = each(10_000, |at| json!({"$ref": "#/definitions/a", "title": at}));
     let id = format!("http://a/{}", "a".repeat(300_000));
     let schema = json!({"$id": id, "definitions": {"a": true}, "anyOf": references});
-    assert!(refusal(SchemaType::Json, &schema.to_string()).contains("$id"));
+    assert!(parse_error(SchemaType::Json, &schema.to_string()).contains("$id"));
 }
 
 #[test]
@@ -167,11 +167,11 @@ fn options_of_extensions_are_not_repeated_for_every_range() {
     (2..50_000).for_each(|at| write!(ranges, ",{at}").expect("writing to a string cannot fail"));
     let option = "o".repeat(300_000);
     let text = format!("message A {{ extensions {ranges} [(a) = \"{option}\"]; }}");
-    assert!(refusal(SchemaType::Protobuf, &text).contains("extension ranges"));
+    assert!(parse_error(SchemaType::Protobuf, &text).contains("extension ranges"));
 }
 
 #[test]
 fn packages_have_a_sane_number_of_levels() {
     let text = format!("syntax = \"proto3\"; package a{};", ".a".repeat(200));
-    assert!(refusal(SchemaType::Protobuf, &text).contains("levels"));
+    assert!(parse_error(SchemaType::Protobuf, &text).contains("levels"));
 }

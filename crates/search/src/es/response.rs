@@ -112,7 +112,7 @@ impl Search {
         self.settle(&topics, &mut body.aggregations).await?;
         let order = body.sort.as_ref().map_or(HitOrder::Score, |sort| sort.order);
         let query = std::mem::replace(&mut body.query, Ast::All);
-        let wanted = body.shown.highlight.as_ref().map(|_| HighlightTerms::of(&query));
+        let terms = body.shown.highlight.as_ref().map(|_| HighlightTerms::of(&query));
         let request = self.request_of(&body, order, query);
         let after = after(&body)?;
         let found = self.window(&topics, &request, &body, after).await?;
@@ -149,7 +149,7 @@ impl Search {
                 )));
             }
             let topic = topics.get(*topic).map_or("", |topic| topic.name.as_str());
-            let hit = show(topic, order, hit.clone(), &body, wanted.as_ref());
+            let hit = show(topic, order, hit.clone(), &body, terms.as_ref());
             bytes += response_bytes(&hit);
             shown.push(hit);
         }
@@ -267,8 +267,8 @@ impl Search {
         if level.request.is_empty() {
             return Ok(Map::new());
         }
-        let wanted = Value::Object(level.request.clone()).to_string();
-        match self.finish(&wanted, merged).map_err(EsRejection::of_search)? {
+        let terms = Value::Object(level.request.clone()).to_string();
+        match self.finish(&terms, merged).map_err(EsRejection::of_search)? {
             Ok(found) => Ok(results::finish(&level.plans, &found, shape.typed_keys)),
             Err(problem) => Err(EsRejection::of_limit(problem)),
         }
@@ -356,7 +356,7 @@ fn shards(found: &MultiTopicResult) -> Value {
     shards
 }
 
-fn show(topic: &str, order: HitOrder, raw: RawHit, body: &Body, wanted: Option<&HighlightTerms>) -> Value {
+fn show(topic: &str, order: HitOrder, raw: RawHit, body: &Body, terms: Option<&HighlightTerms>) -> Value {
     let HitProjection { source, fields, highlight, version } = &body.shown;
     let place = MultiTopicCursor::of(topic, &raw);
     let offset = raw.rank.offset_in(order);
@@ -382,7 +382,7 @@ fn show(topic: &str, order: HitOrder, raw: RawHit, body: &Body, wanted: Option<&
     if *source == SourceFilter::None && fields.is_empty() && highlight.is_none() {
         return shown;
     }
-    let marks = highlight.as_ref().and_then(|highlight| Some((wanted?, &highlight.marks)));
+    let marks = highlight.as_ref().and_then(|highlight| Some((terms?, &highlight.marks)));
     let hit = render::hit(raw, marks);
     if let Some(highlight) = highlight {
         let marked: Map<String, Value> = hit

@@ -203,7 +203,7 @@ async fn health(State(search): State<Arc<Search>>, RawQuery(query): RawQuery) ->
     match health.await {
         Ok((200, health)) => ok(health),
         Ok((status, health)) => with_status(status, health),
-        Err(refusal) => respond(Err(refusal)),
+        Err(rejection) => respond(Err(rejection)),
     }
 }
 
@@ -311,7 +311,7 @@ impl Search {
                 running.spawn(async move {
                     let found = match searched {
                         Ok(((index, parameters), body)) => search.es_search(&index, &body, &parameters).await,
-                        Err(refusal) => Err(refusal),
+                        Err(rejection) => Err(rejection),
                     };
                     (place, found)
                 });
@@ -327,7 +327,7 @@ impl Search {
                     }
                     found
                 }
-                Err(refusal) => refused(&refusal),
+                Err(rejection) => rejected(&rejection),
             };
         }
         let failed = EsRejection {
@@ -337,7 +337,7 @@ impl Search {
             index: None,
         };
         for response in responses.iter_mut().filter(|response| response.is_null()) {
-            *response = refused(&failed);
+            *response = rejected(&failed);
         }
         let took = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
         Ok(json!({"took": took, "responses": responses}))
@@ -385,7 +385,7 @@ fn url(query: Option<String>) -> Result<Value, EsRejection> {
 fn respond(found: Result<Value, EsRejection>) -> Response {
     match found {
         Ok(found) => ok(found),
-        Err(refusal) => with_status(refusal.status, refused(&refusal)),
+        Err(rejection) => with_status(rejection.status, rejected(&rejection)),
     }
 }
 
@@ -394,16 +394,16 @@ fn with_status(status: u16, body: Value) -> Response {
     (status, [PRODUCT], PlainJson(body)).into_response()
 }
 
-fn refused(refusal: &EsRejection) -> Value {
-    let mut cause = json!({"type": refusal.kind, "reason": refusal.reason});
-    if let (Some(index), Some(entries)) = (&refusal.index, cause.as_object_mut()) {
+fn rejected(rejection: &EsRejection) -> Value {
+    let mut cause = json!({"type": rejection.kind, "reason": rejection.reason});
+    if let (Some(index), Some(entries)) = (&rejection.index, cause.as_object_mut()) {
         entries.insert("index".to_owned(), json!(index));
     }
     let mut error = cause.clone();
     if let Some(entries) = error.as_object_mut() {
         entries.insert("root_cause".to_owned(), json!([cause]));
     }
-    json!({"error": error, "status": refusal.status})
+    json!({"error": error, "status": rejection.status})
 }
 
 fn ok(found: Value) -> Response {

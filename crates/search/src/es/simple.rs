@@ -38,8 +38,8 @@ impl SimpleParser {
         self.chars.get(self.at).copied()
     }
 
-    fn eat(&mut self, wanted: char) -> bool {
-        let is = self.peek() == Some(wanted);
+    fn eat(&mut self, expected: char) -> bool {
+        let is = self.peek() == Some(expected);
         self.at += usize::from(is);
         is
     }

@@ -62,9 +62,11 @@ impl Compiler<'_> {
             Ast::Nothing => Ok(Box::new(EmptyQuery)),
             Ast::Word(target, text) => self.phrase(target, text, 0),
             Ast::Phrase(target, text, slop) => self.phrase(target, text, *slop),
-            Ast::Prefix(target, text) => self.everywhere(target, |place| Ok(self.prefix_at(place, text))),
+            Ast::Prefix(target, text) => {
+                self.everywhere(target, |field_ref| Ok(self.prefix_at(field_ref, text)))
+            }
             Ast::Fuzzy(target, text, distance) => {
-                self.everywhere(target, |place| Ok(self.fuzzy_at(place, text, *distance)))
+                self.everywhere(target, |field_ref| Ok(self.fuzzy_at(field_ref, text, *distance)))
             }
             Ast::Range(target, from, to) => self.range(target, from, to),
             Ast::Exists(target) => self.exists(target),
@@ -105,7 +107,7 @@ impl Compiler<'_> {
                 let bound = Bound::Included(text.to_owned());
                 self.range(target, &bound, &bound)
             }
-            _ => self.everywhere(target, |place| Ok(self.phrase_at(place, text, slop))),
+            _ => self.everywhere(target, |field_ref| Ok(self.phrase_at(field_ref, text, slop))),
         }
     }
 
@@ -116,13 +118,13 @@ impl Compiler<'_> {
         mut make: impl FnMut(&IndexedField) -> Result<Vec<Box<dyn Query>>, CompileError>,
     ) -> Compiled {
         let mut any = Vec::new();
-        for place in self.places(target)? {
-            any.extend(make(&place)?);
+        for field_ref in self.indexed_fields(target)? {
+            any.extend(make(&field_ref)?);
         }
         Ok(either(any))
     }
 
-    fn places(&self, target: &QueryTarget) -> Result<Vec<IndexedField>, CompileError> {
+    fn indexed_fields(&self, target: &QueryTarget) -> Result<Vec<IndexedField>, CompileError> {
         let within = |root: &str| {
             let begin = format!("{root}.");
             let paths = self.paths.iter().filter(move |(path, _)| path.starts_with(&begin));
@@ -156,8 +158,8 @@ impl Compiler<'_> {
         }
     }
 
-    fn phrase_at(&self, place: &IndexedField, text: &str, slop: u32) -> Vec<Box<dyn Query>> {
-        match place {
+    fn phrase_at(&self, field_ref: &IndexedField, text: &str, slop: u32) -> Vec<Box<dyn Query>> {
+        match field_ref {
             IndexedField::Key => {
                 let term = Term::from_field_text(self.fields.key, &key_term(text.as_bytes()));
                 vec![Box::new(TermQuery::new(term, IndexRecordOption::Basic))]
@@ -234,9 +236,9 @@ impl Compiler<'_> {
         term
     }
 
-    fn prefix_at(&self, place: &IndexedField, text: &str) -> Vec<Box<dyn Query>> {
+    fn prefix_at(&self, field_ref: &IndexedField, text: &str) -> Vec<Box<dyn Query>> {
         let lower = lower_cases(text);
-        match place {
+        match field_ref {
             IndexedField::Key => vec![starts_with(Term::from_field_text(self.fields.key, text))],
             IndexedField::Value => {
                 lower.iter().map(|text| starts_with(Term::from_field_text(self.fields.value, text))).collect()
@@ -252,13 +254,13 @@ impl Compiler<'_> {
         }
     }
 
-    fn fuzzy_at(&self, place: &IndexedField, text: &str, distance: u8) -> Vec<Box<dyn Query>> {
+    fn fuzzy_at(&self, field_ref: &IndexedField, text: &str, distance: u8) -> Vec<Box<dyn Query>> {
         let lower = text.to_lowercase();
         if lower.len() > WORD_BYTES_MAX {
             return Vec::new();
         }
         let fuzzy = |term| Box::new(FuzzyTermQuery::new(term, distance, true)) as Box<dyn Query>;
-        match place {
+        match field_ref {
             IndexedField::Key => vec![fuzzy(Term::from_field_text(self.fields.key, text))],
             IndexedField::Value => vec![fuzzy(Term::from_field_text(self.fields.value, &lower))],
             IndexedField::Path(path, bits) => {
@@ -325,7 +327,7 @@ impl Compiler<'_> {
                 Ok(Box::new(InvertedIndexRangeQuery::new(bound(from, term)?, bound(to, term)?)))
             }
             QueryTarget::Json(_) | QueryTarget::Header(_) => {
-                self.everywhere(target, |place| Ok(self.range_at(place, from, to)))
+                self.everywhere(target, |field_ref| Ok(self.range_at(field_ref, from, to)))
             }
             QueryTarget::Any | QueryTarget::Value => Err(CompileError::Unsupported(
                 "a range requires a field, such as latency:[10 TO 20]".to_owned(),
@@ -335,11 +337,11 @@ impl Compiler<'_> {
 
     fn range_at(
         &self,
-        place: &IndexedField,
+        field_ref: &IndexedField,
         from: &Bound<String>,
         to: &Bound<String>,
     ) -> Vec<Box<dyn Query>> {
-        let IndexedField::Path(path, bits) = place else { return Vec::new() };
+        let IndexedField::Path(path, bits) = field_ref else { return Vec::new() };
         let base = || Term::from_field_json_path(self.fields.exact, path, true);
         let mut any: Vec<Box<dyn Query>> = Vec::new();
         let as_number = |text: &String| {

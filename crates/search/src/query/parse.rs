@@ -120,8 +120,8 @@ impl QueryStringParser {
         }
     }
 
-    fn eat(&mut self, wanted: char) -> bool {
-        let is = self.peek() == Some(wanted);
+    fn eat(&mut self, expected: char) -> bool {
+        let is = self.peek() == Some(expected);
         self.at += usize::from(is);
         is
     }

@@ -7,7 +7,7 @@ use crate::es::{EsRejection, parameters};
 async fn run_search(node: &Node, index: &str, body: Value, url: &str) -> Value {
     match try_es_search(node, index, body.clone(), url).await {
         Ok(found) => found,
-        Err(refusal) => panic!("{body} {url}: {}", refusal.reason),
+        Err(rejection) => panic!("{body} {url}: {}", rejection.reason),
     }
 }
 
@@ -143,13 +143,13 @@ async fn unsupported_options_are_rejected_by_name() {
             "extended_bounds",
         ),
     ] {
-        let refusal =
+        let rejection =
             try_es_search(&node, "logs", body.clone(), url).await.expect_err(&format!("{body} {url}"));
-        assert_eq!(refusal.status, 400, "{body} {url}: {}", refusal.reason);
-        assert!(refusal.reason.contains(name), "{body} {url}: {}", refusal.reason);
+        assert_eq!(rejection.status, 400, "{body} {url}: {}", rejection.reason);
+        assert!(rejection.reason.contains(name), "{body} {url}: {}", rejection.reason);
     }
-    let refusal = try_es_search(&node, "nothing", json!({}), "").await.unwrap_err();
-    assert_eq!((refusal.status, refusal.kind), (404, "index_not_found_exception"));
+    let rejection = try_es_search(&node, "nothing", json!({}), "").await.unwrap_err();
+    assert_eq!((rejection.status, rejection.kind), (404, "index_not_found_exception"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -179,11 +179,11 @@ async fn paging_reaches_the_last_hit() {
         assert_eq!(seen, (0..50).rev().collect::<Vec<i64>>(), "search_after: {is_after}");
     }
     // An incomplete page is rejected, not truncated.
-    let refusal = try_es_search(&node, "logs", json!({"size": 50}), "").await.unwrap_err();
+    let rejection = try_es_search(&node, "logs", json!({"size": 50}), "").await.unwrap_err();
     assert!(
-        refusal.status == 429 && refusal.reason.contains("search.answer.max.bytes"),
+        rejection.status == 429 && rejection.reason.contains("search.answer.max.bytes"),
         "{}",
-        refusal.reason
+        rejection.reason
     );
     let found = run_search(&node, "logs", json!({"size": 50, "_source": false}), "").await;
     assert_eq!(ids(&found).len(), 50);
@@ -272,8 +272,8 @@ async fn too_many_empty_buckets_are_rejected() {
     }
     let node = ready(&fake).await;
     let per = |step: f64| json!({"size": 0, "aggs": {"a": {"histogram": {"field": "n", "interval": step}}}});
-    let refusal = try_es_search(&node, "logs", per(1.0), "").await.unwrap_err();
-    assert!(refusal.status == 429 && refusal.reason.contains("search.memory"), "{}", refusal.reason);
+    let rejection = try_es_search(&node, "logs", per(1.0), "").await.unwrap_err();
+    assert!(rejection.status == 429 && rejection.reason.contains("search.memory"), "{}", rejection.reason);
     let found = run_search(&node, "logs", per(1e17), "").await;
     let buckets = found["aggregations"]["a"]["buckets"].as_array().unwrap();
     let counts: Vec<&Value> = buckets.iter().map(|bucket| &bucket["doc_count"]).collect();

@@ -238,8 +238,8 @@ async fn highlights_and_multi_searches_have_a_bounded_size() {
     let highlight =
         json!({ "fields": { "*": {} }, "pre_tags": tags, "post_tags": tags, "number_of_fragments": 0 });
     let body = json!({ "query": { "match": { "text": "a" } }, "highlight": highlight });
-    let refusal = node.search.es_search("logs", &body, &json!({})).await.unwrap_err();
-    assert!(refusal.status == 429 && refusal.reason.contains("highlights"), "{}", refusal.reason);
+    let rejection = node.search.es_search("logs", &body, &json!({})).await.unwrap_err();
+    assert!(rejection.status == 429 && rejection.reason.contains("highlights"), "{}", rejection.reason);
 
     let searches = "{}\n{}\n".repeat(8);
     let found = node.search.es_msearch("logs", searches.as_bytes(), &json!({})).await.unwrap();

@@ -456,7 +456,8 @@ async fn random_bodies_find_what_a_model_finds() {
                 "days": {"date_histogram": {"field": "@timestamp", "calendar_interval": "day", "min_doc_count": 1}},
                 "n": {"value_count": {"field": "user.id"}}}});
             let found = node.search.es_search("logs", &body, &json!({})).await;
-            let found = found.unwrap_or_else(|refusal| panic!("seed {seed}: {query}: {}", refusal.reason));
+            let found =
+                found.unwrap_or_else(|rejection| panic!("seed {seed}: {query}: {}", rejection.reason));
             assert_eq!(found["hits"]["total"]["value"], expected.len(), "seed {seed}: {query}");
             let page: Vec<String> = expected.iter().skip(from).take(size).map(|doc| doc.id()).collect();
             let hits = found["hits"]["hits"].as_array().unwrap();

@@ -135,11 +135,11 @@ async fn counts_and_highlights_come_with_hits() {
 async fn invalid_queries_are_rejected_with_their_position() {
     let node = Node::start(&with_sample());
     node.find("").await;
-    let refused = async |request: SearchRequest| {
+    let rejected = async |request: SearchRequest| {
         let error = node.search.search("logs", request).await.unwrap_err();
         (error.status().as_u16(), error.body().clone())
     };
-    let (status, body) = refused(query("level:(a OR")).await;
+    let (status, body) = rejected(query("level:(a OR")).await;
     assert_eq!((status, body.code.as_str(), body.position), (400, "bad_query", Some(11)));
     for request in [
         query("offset:[a TO 5]"),
@@ -151,12 +151,12 @@ async fn invalid_queries_are_rejected_with_their_position() {
         SearchRequest { terms: vec!["key".to_owned()], ..query("") },
         SearchRequest { partitions: vec![9], ..query("") },
     ] {
-        assert_eq!(refused(request.clone()).await.0, 400, "{request:?}");
+        assert_eq!(rejected(request.clone()).await.0, 400, "{request:?}");
     }
     let error = node.search.search("other", query("")).await.unwrap_err();
     assert_eq!(error.status().as_u16(), 404);
     node.fake.change(|topic| topic.enabled = false);
-    assert_eq!(refused(query("")).await.0, 409);
+    assert_eq!(rejected(query("")).await.0, 409);
 }
 
 #[tokio::test(flavor = "multi_thread")]

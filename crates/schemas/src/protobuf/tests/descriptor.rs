@@ -1,6 +1,6 @@
 //! Descriptors, which some clients send or request.
 
-use super::{ORDERS, parsed, refusal};
+use super::{ORDERS, parse_error, parsed};
 
 #[test]
 fn a_descriptor_is_equivalent_to_the_text() {
@@ -20,9 +20,9 @@ fn a_descriptor_is_equivalent_to_the_text() {
 fn names_in_a_descriptor_must_be_valid() {
     // A file with a message named `a b`.
     assert!(
-        refusal("IgUKA2EgYg==").starts_with("cannot parse the text of this descriptor: line 2"),
+        parse_error("IgUKA2EgYg==").starts_with("cannot parse the text of this descriptor: line 2"),
         "{}",
-        refusal("IgUKA2EgYg==")
+        parse_error("IgUKA2EgYg==")
     );
     assert_eq!(parsed("IgMKAWE=").canonical(), "\nmessage a {}\n");
 }

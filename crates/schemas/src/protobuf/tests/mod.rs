@@ -30,7 +30,7 @@ fn with_files(text: &str, files: &[(&str, &str)]) -> ProtobufSchema {
 }
 
 /// Returns the error for an invalid schema.
-fn refusal(text: &str) -> String {
+fn parse_error(text: &str) -> String {
     match ProtobufSchema::parse(text, &[]) {
         Ok(schema) => panic!("unexpectedly accepted: {}", schema.canonical()),
         Err(e) => e.0,

@@ -1,6 +1,6 @@
 //! Normalization: equivalent schemas have the same text.
 
-use super::{parsed, refusal, with_files};
+use super::{parse_error, parsed, with_files};
 
 #[test]
 fn names_are_qualified_and_unordered_elements_are_sorted() {
@@ -83,7 +83,7 @@ fn a_map_is_the_same_as_the_message_that_stands_for_it() {
 fn a_type_must_be_defined_somewhere() {
     let message = "message M { optional other.N n = 1; }";
     let expected = "type 'other.N' in 'M' is not defined in this schema or its references";
-    assert_eq!(refusal(message), expected);
+    assert_eq!(parse_error(message), expected);
     let schema = with_files(message, &[("other.proto", "package other; message N {}")]);
     assert!(schema.normalized().contains("optional .other.N n = 1;"));
 }

@@ -1,6 +1,6 @@
 //! The canonical text that a registry returns.
 
-use super::{parsed, refusal};
+use super::{parse_error, parsed};
 
 #[test]
 fn any_formatting_yields_the_canonical_text() {
@@ -76,8 +76,8 @@ fn an_error_has_a_position_and_a_cause() {
         ("message M {} enum M {}", "'M' is defined twice"),
         ("{\"type\": \"string\"}", "expected an identifier, found '{'"),
     ] {
-        let refusal = refusal(text);
-        assert!(refusal.contains(expected), "{text}: {refusal}");
+        let parse_error = parse_error(text);
+        assert!(parse_error.contains(expected), "{text}: {parse_error}");
     }
 }
 
@@ -86,7 +86,7 @@ fn deep_nesting_is_rejected_before_the_stack_overflows() {
     let messages = format!("{}{}", "message M {".repeat(10_000), "}".repeat(10_000));
     let values = format!("option (a) = {}1{};", "[".repeat(10_000), "]".repeat(10_000));
     for text in [messages, values] {
-        assert!(refusal(&text).contains("nesting exceeds 32 levels"));
+        assert!(parse_error(&text).contains("nesting exceeds 32 levels"));
     }
 }
 
@@ -97,6 +97,6 @@ fn names_can_not_make_a_short_text_long() {
         format!("package {}a; message M {{}}", "a.".repeat(300)),
         format!("package {0}; message {0} {{ message {0} {{}} }}", "a".repeat(200)),
     ] {
-        assert!(refusal(&text).contains("name exceeds 512 characters"), "{text}");
+        assert!(parse_error(&text).contains("name exceeds 512 characters"), "{text}");
     }
 }

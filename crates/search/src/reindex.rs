@@ -12,8 +12,8 @@ use crate::topic_index::IndexError;
 
 impl Indexer {
     /// Reindexes some of the deferred records whose schema is now available. Returns true if there may be more.
-    pub(crate) fn read_again(&mut self, open: &mut OpenIndex) -> Result<bool, IndexError> {
-        open.schemas.look_again();
+    pub(crate) fn reindex_deferred(&mut self, open: &mut OpenIndex) -> Result<bool, IndexError> {
+        open.schemas.allow_retry();
         let topic = open.info.id;
         let partitions: Vec<i32> = open.index.state.noted.keys().copied().collect();
         for partition in partitions {
@@ -88,9 +88,9 @@ impl Indexer {
         each(&mut |record| {
             let meaning = schemas.read(&*self.host, &topic, record);
             documents.add(partition, record, &meaning);
-            self.give_if_full(writer, &mut documents)
+            self.submit_if_full(writer, &mut documents)
         })?;
-        self.give(writer, &mut documents)?;
+        self.submit(writer, &mut documents)?;
         open.index.state.paths = paths;
         Ok(Some(until))
     }
