@@ -331,7 +331,10 @@ impl Indexer {
                 Err(error) => {
                     at.skipped = next;
                     self.shared.counters.skipped.fetch_add(1, Ordering::Relaxed);
-                    tracing::warn!(topic = %open.info.name, partition, offset = next, %error, "failed to index records: invalid batch");
+                    tracing::warn!(
+                        topic = %open.info.name, partition, offset = next, %error,
+                        "failed to index records: invalid batch"
+                    );
                     break;
                 }
             };
@@ -362,7 +365,10 @@ impl Indexer {
                     if let ValueInterpretation::Later(schema) = meaning
                         && noted.add(schema, record.offset)
                     {
-                        tracing::info!(topic = %open.info.name, partition, %schema, offset = record.offset, "schema not found; values will be indexed by field once it is available");
+                        tracing::info!(
+                            topic = %open.info.name, partition, %schema, offset = record.offset,
+                            "schema not found; values will be indexed by field once it is available"
+                        );
                     }
                     documents.add(partition, &record, &meaning);
                     count += 1;
@@ -462,7 +468,10 @@ impl Indexer {
             && let Some(end) = self.host.end_of_epoch(&open.info.id, partition, state.epoch)
             && end < seen
         {
-            tracing::warn!(topic = %open.info.name, partition, offset = end, "truncating search index after log truncation");
+            tracing::warn!(
+                topic = %open.info.name, partition, offset = end,
+                "truncating search index after log truncation"
+            );
             self.delete(open, partition, OffsetSelection::From(end))?;
             (state.next, state.seen) = (end, end);
             open.index.state.partitions.insert(partition, *state);
