@@ -57,11 +57,11 @@ impl Registry {
     /// The caller is not authorized, the schema does not exist, or the registry is unavailable.
     pub async fn schema_for(
         self: &Arc<Self>,
-        asker: &Asker,
+        caller: &Asker,
         subject: &str,
         which: Which,
     ) -> Result<SubjectSchema, Refusal> {
-        let (rights, subject) = (SubjectAuthorizer(asker.clone()), subject.to_owned());
+        let (rights, subject) = (SubjectAuthorizer(caller.clone()), subject.to_owned());
         let look = move |state: &RegistryState, parser: &CachingParser| {
             let name = aliased(state, subject.clone());
             rights.check(Right::Describe, &name)?;
@@ -94,11 +94,11 @@ impl Registry {
     /// The caller is not authorized, the schema does not exist, or the registry is unavailable.
     pub async fn schema_of_id_for(
         self: &Arc<Self>,
-        asker: &Asker,
+        caller: &Asker,
         subject: &str,
         id: i32,
     ) -> Result<Arc<ParsedSchema>, Refusal> {
-        let (rights, subject) = (SubjectAuthorizer(asker.clone()), subject.to_owned());
+        let (rights, subject) = (SubjectAuthorizer(caller.clone()), subject.to_owned());
         let look = move |state: &RegistryState, parser: &CachingParser| {
             let found = state.by_id(id, &subject).ok_or_else(Refusal::no_schema)?;
             let (subject, version) = rights.visible(state, found)?;
@@ -114,11 +114,11 @@ impl Registry {
     /// unavailable.
     pub async fn register_for(
         &self,
-        asker: &Asker,
+        caller: &Asker,
         subject: &str,
         new: NewSchema,
     ) -> Result<(SubjectSchema, bool), Refusal> {
-        self.write(registration(asker, subject, new)).await
+        self.write(registration(caller, subject, new)).await
     }
 
     /// Returns the outcome of a registration without changing anything.
@@ -127,25 +127,25 @@ impl Registry {
     /// The same as for a real registration.
     pub async fn would_register_for(
         &self,
-        asker: &Asker,
+        caller: &Asker,
         subject: &str,
         new: NewSchema,
     ) -> Result<(SubjectSchema, bool), Refusal> {
-        let decide = registration(asker, subject, new);
+        let decide = registration(caller, subject, new);
         self.read(move |state, parser| Ok(decide(state, parser)?.response)).await
     }
 }
 
 /// Evaluates a registration.
 fn registration(
-    asker: &Asker,
+    caller: &Asker,
     subject: &str,
     new: NewSchema,
 ) -> impl Fn(&RegistryState, &CachingParser) -> Result<RegistryDecision<(SubjectSchema, bool)>, Refusal>
 + Send
 + Sync
 + use<> {
-    let (rights, subject) = (SubjectAuthorizer(asker.clone()), subject.to_owned());
+    let (rights, subject) = (SubjectAuthorizer(caller.clone()), subject.to_owned());
     let request = SchemaRequest {
         schema_type: Some(new.kind.name().to_owned()),
         schema: Some(new.text),

@@ -42,12 +42,12 @@ impl Tree {
         self.0.len() - 1
     }
 
-    /// Closes the node at `place`, and removes it if it has no children.
-    pub(crate) fn close(&mut self, place: usize) {
-        let following = self.0.len().saturating_sub(place + 1);
+    /// Closes the node at `node_index`, and removes it if it has no children.
+    pub(crate) fn close(&mut self, node_index: usize) {
+        let following = self.0.len().saturating_sub(node_index + 1);
         if following == 0 {
-            self.0.truncate(place);
-        } else if let Some(ArenaNode::Array(nodes) | ArenaNode::Object(nodes)) = self.0.get_mut(place) {
+            self.0.truncate(node_index);
+        } else if let Some(ArenaNode::Array(nodes) | ArenaNode::Object(nodes)) = self.0.get_mut(node_index) {
             *nodes = following;
         }
     }
@@ -143,11 +143,11 @@ impl DocumentArena {
         })
     }
 
-    /// Returns the index after the node at `place` and its descendants.
-    fn behind(&self, place: usize) -> usize {
-        match self.nodes.get(place) {
-            Some(ArenaNode::Array(nodes) | ArenaNode::Object(nodes)) => place + 1 + nodes,
-            _ => place + 1,
+    /// Returns the index after the node at `node_index` and its descendants.
+    fn behind(&self, node_index: usize) -> usize {
+        match self.nodes.get(node_index) {
+            Some(ArenaNode::Array(nodes) | ArenaNode::Object(nodes)) => node_index + 1 + nodes,
+            _ => node_index + 1,
         }
     }
 
@@ -175,12 +175,12 @@ impl Document for ArenaDocument {
 #[derive(Clone, Copy)]
 pub(crate) struct ArenaValue<'a> {
     arena: &'a DocumentArena,
-    place: usize,
+    node_index: usize,
 }
 
 impl fmt::Debug for ArenaValue<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.arena.nodes.get(self.place).fmt(f)
+        self.arena.nodes.get(self.node_index).fmt(f)
     }
 }
 
@@ -189,9 +189,11 @@ impl<'a> Value<'a> for ArenaValue<'a> {
     type ObjectIter = ArenaEntries<'a>;
 
     fn as_value(&self) -> ReferenceValue<'a, Self> {
-        let parts =
-            |nodes| ArenaSiblings { arena: self.arena, nodes: self.place + 1..self.place + 1 + nodes };
-        ReferenceValue::Leaf(match self.arena.nodes.get(self.place) {
+        let parts = |nodes| ArenaSiblings {
+            arena: self.arena,
+            nodes: self.node_index + 1..self.node_index + 1 + nodes,
+        };
+        ReferenceValue::Leaf(match self.arena.nodes.get(self.node_index) {
             Some(ArenaNode::Array(nodes)) => return ReferenceValue::Array(parts(*nodes)),
             Some(ArenaNode::Object(nodes)) => return ReferenceValue::Object(ArenaEntries(parts(*nodes))),
             Some(ArenaNode::Text { start, len }) => ReferenceValueLeaf::Str(self.arena.text_at(*start, *len)),
@@ -218,8 +220,8 @@ impl<'a> Iterator for ArenaSiblings<'a> {
         if self.nodes.is_empty() {
             return None;
         }
-        let part = ArenaValue { arena: self.arena, place: self.nodes.start };
-        self.nodes.start = self.arena.behind(part.place);
+        let part = ArenaValue { arena: self.arena, node_index: self.nodes.start };
+        self.nodes.start = self.arena.behind(part.node_index);
         Some(part)
     }
 }
@@ -244,7 +246,7 @@ impl<'a> Iterator for Values<'a> {
 
     fn next(&mut self) -> Option<Self::Item> {
         let field = self.0.next()?;
-        match field.arena.nodes.get(field.place) {
+        match field.arena.nodes.get(field.node_index) {
             Some(ArenaNode::Field(field)) => Some((*field, self.0.next()?)),
             _ => None,
         }
@@ -271,8 +273,8 @@ mod tests {
         let inner = tree.open(ArenaNode::Object(0));
         let deep = tree.open(arena.text("deep"));
         tree.push(ArenaNode::Bool(true));
-        for place in [deep, inner, array, list] {
-            tree.close(place);
+        for node_index in [deep, inner, array, list] {
+            tree.close(node_index);
         }
         let none = tree.open(arena.text("none"));
         let empty = tree.open(ArenaNode::Object(0));

@@ -170,7 +170,7 @@ async fn post(
 
 async fn records(
     State(search): State<Arc<Search>>,
-    asker: Asker,
+    caller: Asker,
     Path((topic, partition)): Path<(String, u32)>,
     Query(query): Query<RecordsQuery>,
 ) -> Result<Json<RecordsResponse>, ApiError> {
@@ -193,7 +193,7 @@ async fn records(
         return Err(bad("bad_limit", format!("invalid limit {limit}: expected 1 to {RECORDS_MAX}")));
     }
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-    search.records(&topic, partition, from, limit, asker.rights.read_bytes_max()).await.map(Json)
+    search.records(&topic, partition, from, limit, caller.rights.read_bytes_max()).await.map(Json)
 }
 
 async fn key(

@@ -298,7 +298,7 @@ impl Search {
         let (mut waiting, mut running) = (lines.chunks_exact(2).enumerate(), JoinSet::new());
         let (mut bytes, bytes_max) = (0, self.options.answer_bytes);
         loop {
-            for (place, pair) in waiting.by_ref().take(SEARCHES_AT_ONCE - running.len()) {
+            for (position, pair) in waiting.by_ref().take(SEARCHES_AT_ONCE - running.len()) {
                 let [header, body] = pair else { continue };
                 let searched = match bytes < bytes_max {
                     true => header_of(header, index, &common).and_then(|header| Ok((header, read(body)?))),
@@ -313,12 +313,12 @@ impl Search {
                         Ok(((index, parameters), body)) => search.es_search(&index, &body, &parameters).await,
                         Err(rejection) => Err(rejection),
                     };
-                    (place, found)
+                    (position, found)
                 });
             }
             let Some(done) = running.join_next().await else { break };
-            let Ok((place, found)) = done else { continue };
-            let Some(response) = responses.get_mut(place) else { continue };
+            let Ok((position, found)) = done else { continue };
+            let Some(response) = responses.get_mut(position) else { continue };
             *response = match found {
                 Ok(mut found) => {
                     bytes += response_bytes(&found);
