@@ -213,7 +213,7 @@ mod tests {
         identity.write(directory.path(), true).unwrap();
         assert_eq!(Identity::find(directory.path()).unwrap(), Some(identity));
         let error = Identity::read(directory.path(), 2).unwrap_err().to_string();
-        assert!(error.contains("belongs to node 1, this one is node.id = 2"), "{error}");
+        assert!(error.contains("belongs to node 1, but this node has node.id = 2"), "{error}");
     }
 
     #[test]
@@ -242,7 +242,10 @@ mod tests {
         };
         assert!(read("format = 2\nshape = \"round\"\n").contains("data format 2"));
         assert!(read("format = 1\n").contains("the key node_id is missing"));
-        assert!(read("format = 1\nnode_id = 1\ncreated_ms = 1\nrole = \"king\"\n").contains("value of role"));
+        assert!(
+            read("format = 1\nnode_id = 1\ncreated_ms = 1\nrole = \"king\"\n")
+                .contains("invalid value \"king\" for role")
+        );
         assert!(read("format = 1\nnode_id = x\n").contains("line 2"));
         assert!(read("# nothing\n").contains("the key format is missing"));
         for blank in ["", "\0\0\0\0"] {

@@ -175,7 +175,7 @@ async fn main() -> Result<()> {
     }
 
     let link = counter.link.lock().ok().and_then(|mut place| place.take());
-    let link = link.ok_or("nobody connected")?;
+    let link = link.ok_or("no peer connected")?;
     let memory = Bytes::from(vec![1; BULK_FRAME_BYTES]);
     let one = |bytes: &Bytes| vec![Chunk::Bytes(bytes.clone())];
     bulk("256 KiB from memory, checked", &link, &counter, time, one(&memory), usize::MAX).await;

@@ -134,8 +134,7 @@ async fn admit(
     let deadline = tokio::time::Instant::now() + time;
     let late =
         |what| HandshakeRejection::silently(format!("no {what} received within {} ms", time.as_millis()));
-    let mut greeting =
-        timeout_at(deadline, greeting(socket, reader)).await.map_err(|_| late("greeting"))??;
+    let mut greeting = timeout_at(deadline, greeting(socket, reader)).await.map_err(|_| late("hello"))??;
     let secret = peers.secret();
     let mut binding = secret.unencrypted();
     if let Some(tls) = secret.tls().filter(|_| greeting.claim.encryption != EncryptionOffer::None) {
@@ -257,7 +256,7 @@ fn authentication_problem(
         && greeting.claim.encryption != EncryptionOffer::None
     {
         format!(
-            "node {node} requires certificate authentication, but node {me} presents no certificate: \
+            "node {node} requires certificate authentication, but node {me} presented no certificate: \
              set tls.certificate, ssl.truststore.location and cluster.principals on node {me}"
         )
     } else if !secret.has_secret() {
@@ -296,7 +295,9 @@ async fn payload(
     let frame = match reader.read_frame(socket).await {
         Ok(Some(frame)) => frame,
         Ok(None) => {
-            return Err(HandshakeRejection::silently(format!("the peer closed the connection before {what}")));
+            return Err(HandshakeRejection::silently(format!(
+                "the peer closed the connection before {what}"
+            )));
         }
         Err(FrameReadError::Socket(error)) => return Err(HandshakeRejection::silently(error.to_string())),
         Err(FrameReadError::Frame(FrameError::Version(theirs))) => {

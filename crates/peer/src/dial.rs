@@ -141,7 +141,7 @@ async fn greet(
     }
     match frame.frame_type {
         FrameType::Hello if !is_authenticated && secret.is_required() && secret.wants_certificates() => {
-            let problem = "presents no certificate".to_owned();
+            let problem = "presented no certificate".to_owned();
             Err(DialError::Uncertified { address: address.to_owned(), problem })
         }
         FrameType::Hello if !is_authenticated && secret.is_required() => {
@@ -201,7 +201,7 @@ async fn response(
         Err(FrameReadError::Frame(FrameError::Magic(_))) => {
             let shown = reader.buffered();
             let shown = shown.get(..SHOWN_BYTES).unwrap_or(shown).escape_ascii();
-            Err(not_chronik(format!("answers \"{shown}\"")))
+            Err(not_chronik(format!("responds with \"{shown}\"")))
         }
         Err(FrameReadError::Frame(error)) => Err(not_chronik(format!("sends an invalid response: {error}"))),
     }

@@ -465,9 +465,9 @@ mod tests {
     use crate::handler::PeerInfo;
 
     /// Answers with this.
-    struct Answers(Bytes);
+    struct FixedResponder(Bytes);
 
-    impl Handler for Answers {
+    impl Handler for FixedResponder {
         fn call(&self, _: &PeerInfo, _: u8, _: Bytes) -> BoxFuture<Result<Bytes, String>> {
             Box::pin(std::future::ready(Ok(self.0.clone())))
         }
@@ -495,7 +495,7 @@ mod tests {
         let mut link = PeerLink::new(
             (socket, PeerFrameReader::new(0, &[])),
             LinkShared::new(peer, usize::MAX),
-            Arc::new(Answers(Bytes::new())),
+            Arc::new(FixedResponder(Bytes::new())),
             LinkSide::Dialler,
             Hello::unknown(),
             LinkTimeouts { heartbeat: hour, silence_max: 2 * hour, idle_max: None },
@@ -541,7 +541,7 @@ mod tests {
         let mut link = PeerLink::new(
             (socket, PeerFrameReader::new(1_000, &[])),
             shared.clone(),
-            Arc::new(Answers(response.clone())),
+            Arc::new(FixedResponder(response.clone())),
             LinkSide::Acceptor(InboundLink::new(shared, true)),
             Hello::unknown(),
             LinkTimeouts { heartbeat: hour, silence_max: 2 * hour, idle_max: None },

@@ -21,7 +21,7 @@ pub(crate) struct PeerLogLimiter {
 struct Logged {
     line: String,
     at: Instant,
-    left_out: u64,
+    suppressed: u64,
 }
 
 impl PeerLogLimiter {
@@ -31,12 +31,12 @@ impl PeerLogLimiter {
         let mut subjects = self.subjects.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(logged) = subjects.get_mut(subject) {
             if logged.line == line && now.saturating_duration_since(logged.at) < INTERVAL {
-                logged.left_out += 1;
+                logged.suppressed += 1;
                 return None;
             }
-            let left_out = if logged.line == line { logged.left_out } else { 0 };
-            *logged = Logged { line: line.to_owned(), at: now, left_out: 0 };
-            return Some(left_out);
+            let suppressed = if logged.line == line { logged.suppressed } else { 0 };
+            *logged = Logged { line: line.to_owned(), at: now, suppressed: 0 };
+            return Some(suppressed);
         }
         if subjects.len() >= SUBJECTS_MAX {
             let oldest =
@@ -45,7 +45,7 @@ impl PeerLogLimiter {
                 subjects.remove(&oldest);
             }
         }
-        subjects.insert(subject.to_owned(), Logged { line: line.to_owned(), at: now, left_out: 0 });
+        subjects.insert(subject.to_owned(), Logged { line: line.to_owned(), at: now, suppressed: 0 });
         Some(0)
     }
 
@@ -53,8 +53,8 @@ impl PeerLogLimiter {
     pub(crate) fn warn(&self, subject: &str, line: &str) {
         match self.admit(subject, line, Instant::now()) {
             Some(0) => tracing::warn!(cause = %line, "{subject}"),
-            Some(left_out) => {
-                tracing::warn!(cause = %line, suppressed = left_out, "{subject}")
+            Some(suppressed) => {
+                tracing::warn!(cause = %line, suppressed, "{subject}")
             }
             None => {}
         }

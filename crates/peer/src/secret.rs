@@ -130,14 +130,14 @@ impl ClusterSecret {
     /// # Errors
     /// Why it has not, in words that follow "the other side".
     pub(crate) fn check(&self, socket: &LinkSocket) -> Result<(), String> {
-        let Some(tls) = self.tls() else { return Err("presents no certificate".to_owned()) };
+        let Some(tls) = self.tls() else { return Err("presented no certificate".to_owned()) };
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let now_ms = i64::try_from(now.as_millis()).unwrap_or(i64::MAX);
         let principal = tls.principal(socket.certificates(), now_ms)?;
         if self.nodes.contains(&principal) {
             return Ok(());
         }
-        Err(format!("presents the certificate of {principal}, which is not in cluster.principals"))
+        Err(format!("presented the certificate of {principal}, which is not in cluster.principals"))
     }
 
     /// Whether nodes that don't encrypt are refused.
@@ -239,7 +239,7 @@ impl Acceptor {
     /// If the dialler has proven that it knows one of the secrets: the proof that this node does.
     pub(crate) fn check(mut self, proofs: &[Vec<u8>]) -> Option<Vec<Vec<u8>>> {
         let responses = self.step(proofs, |step| match step {
-            Step::Done(done) => Some(done.response),
+            Step::Done(done) => Some(done.answer),
             Step::Challenge(_) => None,
         });
         responses.iter().any(|response| !response.is_empty()).then_some(responses)

@@ -75,7 +75,7 @@ mod tests {
         for (own, theirs) in [(one, one), (one, Uuid::ZERO), (Uuid::ZERO, two), (Uuid::ZERO, Uuid::ZERO)] {
             assert_eq!(check(own, 3, call(theirs)), Ok(Bytes::from_static(b"vote")));
         }
-        assert!(check(one, 3, call(two)).unwrap_err().contains("don't work together"));
+        assert!(check(one, 3, call(two)).unwrap_err().contains("the cluster ids must match"));
         assert!(check(one, 3, Bytes::from_static(b"vote")).is_err());
     }
 }

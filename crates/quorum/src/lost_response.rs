@@ -63,7 +63,7 @@ pub(crate) fn is_done_already(image: &Image, command: &Command) -> bool {
 }
 
 #[cfg(test)]
-#[path = "unanswered_model_tests.rs"]
+#[path = "lost_response_model_tests.rs"]
 mod model_tests;
 
 #[cfg(test)]

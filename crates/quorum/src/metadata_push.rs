@@ -58,7 +58,7 @@ pub(crate) struct MetadataPush {
 impl MetadataPush {
     /// Listens to the leader. Asks other voters for decisions whenever it has not answered this node for a third
     /// of its session.
-    pub(crate) async fn overhear(self: Arc<Self>) {
+    pub(crate) async fn run(self: Arc<Self>) {
         let silence_timeout = self.context.timing.session / 3;
         // The last view of leader and voters that the source sent. The source answers at once if its own view
         // is another one.

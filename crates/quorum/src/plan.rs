@@ -162,7 +162,7 @@ mod tests {
         };
         assert_eq!(missing_replicas(&image), [reassign(&[1, 2])]);
         apply(&mut image, reassign(&[1, 2]));
-        assert_eq!(missing_replicas(&image), [], "while they are being added they are not asked for again");
+        assert_eq!(missing_replicas(&image), [], "replicas that are being added are not proposed again");
         apply(&mut image, Command::UnfenceBroker { id: 3, epoch: third });
         assert_eq!(missing_replicas(&image), [reassign(&[1, 2, 3])]);
     }

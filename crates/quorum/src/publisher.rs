@@ -1,5 +1,5 @@
 //! Serves nodes that ask for the changes after an offset, as soon as there are any: observers, and voters
-//! ([`crate::overhear`]). Any voter can respond from what it has applied, and so can an observer.
+//! ([`crate::metadata_push`]). Any voter can respond from what it has applied, and so can an observer.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

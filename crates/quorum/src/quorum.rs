@@ -457,7 +457,7 @@ impl QuorumComponents {
                 .run(),
             );
             context.spawn(authority.clone().watch_raft());
-            context.spawn(self.push.clone().overhear());
+            context.spawn(self.push.clone().run());
             context.spawn(self.voters.clone().promote_learners());
             context.spawn(self.voters.clone().recall_members());
         } else if context.transport.is_some() {

@@ -1,7 +1,7 @@
 //! The submissions that the metadata leader has carried out or is carrying out. A node that repeats one,
 //! because the answer was lost, gets the answer and not a second execution.
 //!
-//! Only one leader remembers them. [`crate::unanswered`] is for submissions whose answer was lost with their leader.
+//! Only one leader remembers them. [`crate::lost_response`] is for submissions whose answer was lost with their leader.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Mutex, PoisonError};

@@ -2,7 +2,7 @@
 //!
 //! A submission may be sent more than once, because an answer was lost or the leader changed. It carries the
 //! process and a number, so a leader that has seen it repeats its answer. The next leader has not seen it, so
-//! the node that asks looks first whether it was carried out: see [`crate::unanswered`]. Two submissions that
+//! the node that asks looks first whether it was carried out: see [`crate::lost_response`]. Two submissions that
 //! wait at the same time have no order.
 
 use std::sync::Arc;

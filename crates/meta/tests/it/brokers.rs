@@ -158,7 +158,7 @@ fn who_can_not_write_gives_its_leaderships_to_those_in_sync_and_stays_a_replica(
     yields(&mut cluster, 2);
     assert_eq!(cluster.state(), (3, 2, vec![3], vec![]));
     yields(&mut cluster, 3);
-    assert_eq!(cluster.state(), (3, 2, vec![3], vec![]), "nobody else has everything");
+    assert_eq!(cluster.state(), (3, 2, vec![3], vec![]), "no other replica has all records");
     cluster.alter(&[3, 1]);
     yields(&mut cluster, 3);
     assert_eq!(cluster.state().0, 1, "it may lead again once it is in sync again");
@@ -220,7 +220,7 @@ fn an_unclean_election_is_counted_and_starts_over() {
     assert_eq!(
         cluster.state(),
         (3, 1, vec![3], vec![]),
-        "who held more is no longer eligible: it will be cut"
+        "a replica with more records is no longer eligible: it will be truncated"
     );
     assert_eq!((cluster.image.tally().elections, cluster.image.tally().unclean), (1, 1));
 }
@@ -232,7 +232,7 @@ fn before_it_stops_a_broker_gives_up_what_others_can_do() {
     assert_eq!(cluster.state(), (2, 1, vec![2, 3], vec![]));
     let error = cluster.run(Command::AlterPartition(cluster.proposal(&[1, 2, 3]))).unwrap_err();
     assert_eq!(error.code(), ErrorCode::IneligibleReplica);
-    assert!(error.to_string().contains("it is about to stop"), "{error}");
+    assert!(error.to_string().contains("it is in controlled shutdown"), "{error}");
     cluster.shut_down(3);
     assert_eq!(cluster.state(), (2, 1, vec![2, 3], vec![]), "two must stay in sync");
     cluster.alter(&[2, 3]);

@@ -347,7 +347,7 @@ fn brought(sort: &str) -> Vec<String> {
 }
 
 /// What to do when one of these fails.
-const HOW: &str = "what earlier builds can't read takes a new data format: CONTRIBUTING.md says how";
+const HOW: &str = "a change that older versions cannot read requires a new data format: see CONTRIBUTING.md";
 
 #[test]
 fn a_new_command_takes_a_new_format() {

@@ -1,6 +1,6 @@
 //! Tests of the metadata state machine by its commands and events: one file for each part of it.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by them")]
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 mod brokers;
 mod common;

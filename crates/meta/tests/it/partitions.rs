@@ -40,7 +40,7 @@ fn a_proposal_on_what_is_no_longer_so_is_refused() {
     assert!(text.contains("led by 1, not by 2"), "{text}");
     let (code, text) = refusal(&mut cluster, AlterPartition { partition_epoch: 0, ..good.clone() });
     assert_eq!(code, ErrorCode::InvalidUpdateVersion);
-    assert!(text.contains("partition epoch 1, the change is made for 0"), "{text}");
+    assert!(text.contains("partition epoch 1, but the change expects 0"), "{text}");
     let (code, _) = refusal(&mut cluster, AlterPartition { topic: Uuid([9; 16]), ..good.clone() });
     assert_eq!(code, ErrorCode::UnknownTopicId);
     let (code, text) = refusal(&mut cluster, AlterPartition { partition: 1, ..good });
@@ -56,10 +56,10 @@ fn a_proposal_names_replicas_that_may_be_in_sync() {
         refusal(cluster, proposal)
     };
     for (isr, why) in [
-        (&[][..], "the leader must be in sync"),
-        (&[2, 3][..], "the leader must be in sync"),
-        (&[1, 2, 2][..], "a broker is named twice"),
-        (&[1, 4][..], "in-sync replicas must be replicas"),
+        (&[][..], "the leader must be in the ISR"),
+        (&[2, 3][..], "the leader must be in the ISR"),
+        (&[1, 2, 2][..], "a broker is listed twice"),
+        (&[1, 4][..], "ISR members must be replicas"),
     ] {
         let (code, text) = refuse(&mut cluster, isr);
         assert_eq!(code, ErrorCode::InvalidReplicaAssignment, "{text}");

@@ -40,7 +40,7 @@ async fn later_calls_may_be_answered_first() {
     }
     assert!(!slow.is_finished());
     b.recorder.release.notify_one();
-    assert_eq!(soon("the slow answer", slow).await.unwrap(), Ok(Bytes::from_static(b"slow")));
+    assert_eq!(soon("the slow response", slow).await.unwrap(), Ok(Bytes::from_static(b"slow")));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -58,7 +58,7 @@ async fn more_calls_than_run_at_once_are_all_answered() {
         }
     });
     for (i, call) in calls.into_iter().enumerate() {
-        let response = soon("an answer", call).await.unwrap();
+        let response = soon("a response", call).await.unwrap();
         assert_eq!(response, Ok(Bytes::copy_from_slice(&(i as u32).to_be_bytes())));
     }
     releasing.abort();
@@ -95,7 +95,7 @@ async fn a_call_ends_at_once_when_the_connection_does() {
     drop(b);
     let ended = soon("the end of the call", call).await.unwrap();
     let Err(CallError::Disconnected { node: 2, problem }) = ended else { panic!("{ended:?}") };
-    assert!(problem.contains("the node stops"), "{problem}");
+    assert!(problem.contains("the node is shutting down"), "{problem}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -108,7 +108,7 @@ async fn without_a_connection_a_call_fails_at_once_and_says_why() {
     let began = Instant::now();
     let ended = a.peers.call(2, ECHO, Bytes::new(), Duration::from_secs(600)).await;
     let Err(CallError::Disconnected { node: 2, problem }) = ended else { panic!("{ended:?}") };
-    assert!(problem.contains(&format!("nobody listens at {address}")), "{problem}");
+    assert!(problem.contains(&format!("no process is listening at {address}")), "{problem}");
     assert!(began.elapsed() < SOON);
 }
 

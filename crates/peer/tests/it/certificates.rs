@@ -75,7 +75,7 @@ async fn dial(a: &ClusterSecret, b: &ClusterSecret) -> Result<bool, (String, Str
         Ok(_) => Ok(b.recorder.links.lock().unwrap()[0].1.peer().is_encrypted),
         Err(error) => {
             until("a word of node 2", || !b.peers.rejected().is_empty()).await;
-            assert!(b.recorder.links.lock().unwrap().is_empty(), "the handler hears nothing of it");
+            assert!(b.recorder.links.lock().unwrap().is_empty(), "the handler is not notified");
             Err((error.to_string(), b.peers.rejected().remove(0).problem))
         }
     }
@@ -110,15 +110,17 @@ async fn only_certificates_of_nodes_are_taken() {
     let b = certified(0, "node", &["node"]);
     let (_, at_b) = dial(&certified(0, "client", &["node"]), &b).await.unwrap_err();
     assert!(
-        at_b.contains("node 1 shows the certificate of User:CN=client, which is not in cluster.principals"),
+        at_b.contains(
+            "node 1 presented the certificate of User:CN=client, which is not in cluster.principals"
+        ),
         "{at_b}"
     );
     let (_, at_b) = dial(&certified(1, "node", &["node"]), &b).await.unwrap_err();
-    assert!(at_b.contains("node 1 shows a certificate that is not trusted"), "{at_b}");
+    assert!(at_b.contains("node 1 presented an untrusted certificate"), "{at_b}");
     let (at_a, _) = dial(&b, &certified(1, "node", &["node"])).await.unwrap_err();
-    assert!(at_a.contains("shows a certificate that is not trusted"), "{at_a}");
+    assert!(at_a.contains("presented an untrusted certificate"), "{at_a}");
     let (_, at_b) = dial(&ClusterSecret::default(), &b).await.unwrap_err();
-    assert!(at_b.contains("node 1 shows no certificate: check tls.certificate of node 1"), "{at_b}");
+    assert!(at_b.contains("node 1 presented no certificate: check tls.certificate of node 1"), "{at_b}");
     let (_, at_b) = dial(&b, &ClusterSecret::default()).await.unwrap_err();
     assert!(
         at_b.contains("set tls.certificate, ssl.truststore.location and cluster.principals on node 2"),
@@ -148,7 +150,7 @@ async fn a_certificate_without_its_key_is_worth_nothing() {
     }
     until("a word of node 2", || !b.peers.rejected().is_empty()).await;
     let reported = b.peers.rejected().remove(0).problem;
-    assert!(reported.contains("could not be encrypted") && reported.contains("BadSignature"), "{reported}");
+    assert!(reported.contains("TLS handshake failed") && reported.contains("BadSignature"), "{reported}");
 
     let a = node_of(1, certified(0, "node", &["node"])).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

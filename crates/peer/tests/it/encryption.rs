@@ -25,22 +25,19 @@ async fn dial_through<F: Future<Output = ()> + Send + 'static>(
     let dialling = tokio::spawn(async move { peers.hello_at(&address, SOON).await });
     let (from_a, _) = listener.accept().await.unwrap();
     let passing = tokio::spawn(between(from_a, raw_connection(&b).await));
-    let greeted = soon("an answer", dialling).await.unwrap();
+    let greeted = soon("a response", dialling).await.unwrap();
     match greeted {
         Ok(_) => {
             // Node 1 knows it first.
             until("node 2 hears of the connection", || !b.recorder.links.lock().unwrap().is_empty()).await;
             passing.abort();
-            assert!(
-                b.recorder.links.lock().unwrap()[0].1.peer().is_encrypted,
-                "they let nobody talk them out"
-            );
+            assert!(b.recorder.links.lock().unwrap()[0].1.peer().is_encrypted, "the downgrade is rejected");
             Ok(())
         }
         Err(error) => {
             soon("the end", passing).await.unwrap();
             let rejected = b.peers.rejected().first().map(|rejected| rejected.problem.clone());
-            assert!(b.recorder.links.lock().unwrap().is_empty(), "the handler hears nothing of it");
+            assert!(b.recorder.links.lock().unwrap().is_empty(), "the handler is not notified");
             Err((error.to_string(), rejected))
         }
     }
@@ -68,9 +65,10 @@ async fn somebody_who_takes_out_the_offer_is_noticed() {
     });
     let (at_a, at_b) = stripped.await.unwrap_err();
     assert!(
-        at_b.unwrap().contains("nodes 1 and 2 both encrypt, and somebody between them keeps them from it")
+        at_b.unwrap()
+            .contains("nodes 1 and 2 both support encryption, but the connection was downgraded in transit")
     );
-    assert!(at_a.contains("both encrypt"), "{at_a}");
+    assert!(at_a.contains("both support encryption"), "{at_a}");
 
     // The same, and the proof no longer says that node 1 would encrypt.
     let stripped = dial_through(async |mut a, mut b| {
@@ -86,7 +84,7 @@ async fn somebody_who_takes_out_the_offer_is_noticed() {
         pass_all(a, b).await;
     });
     let (_, at_b) = stripped.await.unwrap_err();
-    assert!(at_b.unwrap().contains("another secret"), "the proof does not fit what node 2 heard");
+    assert!(at_b.unwrap().contains("different cluster secret"), "the proof does not fit what node 2 heard");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -100,7 +98,7 @@ async fn somebody_with_a_session_to_each_side_is_noticed() {
         let _ = copy_bidirectional(&mut to_a, &mut to_b).await;
     });
     let (_, at_b) = between.await.unwrap_err();
-    assert!(at_b.unwrap().contains("another secret"), "the proof is for another session");
+    assert!(at_b.unwrap().contains("different cluster secret"), "the proof is for another session");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -118,7 +116,7 @@ async fn somebody_who_encrypts_and_proves_nothing_is_left() {
         assert_eq!(raw_frames(&sent), [HELLO], "node 1 has said nothing else");
     });
     let (at_a, _) = between.await.unwrap_err();
-    assert!(at_a.contains("does not prove that it knows the cluster's secret"), "{at_a}");
+    assert!(at_a.contains("did not authenticate with the cluster secret"), "{at_a}");
 }
 
 /// The types of whole frames.
@@ -176,23 +174,20 @@ async fn what_does_not_encrypt_after_it_said_so_is_left() {
     let mut socket = raw_connection(&b).await;
     socket.write_all(&[&greeting[..], b"more"].concat()).await.unwrap();
     let refused = soon("the refusal", read_raw(&mut socket)).await.unwrap();
-    assert!(
-        refused.0 == REFUSED
-            && String::from_utf8_lossy(&refused.3).contains("before the connection was encrypted")
-    );
+    assert!(refused.0 == REFUSED && String::from_utf8_lossy(&refused.3).contains("before the TLS handshake"));
 
     for (sent, problem) in [
-        (raw_frame(CALL, ECHO, 1, b"let me in"), "could not be encrypted"),
-        (Vec::new(), "no encrypted greeting came within 300 ms"),
+        (raw_frame(CALL, ECHO, 1, b"let me in"), "TLS handshake failed"),
+        (Vec::new(), "no encrypted hello received within 300 ms"),
     ] {
         let mut socket = raw_connection(&b).await;
         socket.write_all(&greeting).await.unwrap();
-        assert_eq!(soon("an answer", read_raw(&mut socket)).await.unwrap().0, ENCRYPT);
+        assert_eq!(soon("a response", read_raw(&mut socket)).await.unwrap().0, ENCRYPT);
         socket.write_all(&sent).await.unwrap();
         let _ = soon("the end", socket.read_to_end(&mut Vec::new())).await;
         until(problem, || b.peers.rejected().remove(0).problem.contains(problem)).await;
     }
-    assert!(b.recorder.links.lock().unwrap().is_empty(), "the handler hears nothing of it");
+    assert!(b.recorder.links.lock().unwrap().is_empty(), "the handler is not notified");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -204,7 +199,7 @@ async fn an_acceptor_that_encrypts_unasked_is_left() {
         let (mut socket, _) = listener.accept().await.unwrap();
         read_raw(&mut socket).await.unwrap();
         socket.write_all(&raw_frame(ENCRYPT, 0, 0, b"")).await.unwrap();
-        assert!(read_raw(&mut socket).await.is_none(), "nothing more is said");
+        assert!(read_raw(&mut socket).await.is_none(), "no further frames are sent");
     });
     let error = a.peers.hello_at(&address, SOON).await.unwrap_err();
     assert!(

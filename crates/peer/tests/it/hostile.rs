@@ -32,13 +32,13 @@ async fn refusal_of(bytes: &[u8]) -> String {
 async fn a_greeted_peer_that_breaks_the_protocol_is_told_and_cut_off() {
     let mut damaged = raw_frame(CALL, ECHO, 1, b"payload");
     *damaged.last_mut().unwrap() ^= 1;
-    assert!(refusal_of(&damaged).await.contains("does not match its checksum"));
+    assert!(refusal_of(&damaged).await.contains("checksum mismatch"));
     let huge = raw_header(CALL, ECHO, 1, u32::MAX, b"");
-    assert!(refusal_of(&huge).await.contains("4294967295 bytes is over the limit of 134217728"));
+    assert!(refusal_of(&huge).await.contains("4294967295 bytes exceeds the limit of 134217728"));
     assert!(refusal_of(&[0; 32]).await.contains("peer protocol"));
-    assert!(refusal_of(&raw_frame(99, 0, 0, b"")).await.contains("unknown type 99"));
+    assert!(refusal_of(&raw_frame(99, 0, 0, b"")).await.contains("unknown frame type 99"));
     for out_of_place in [HELLO, RESPONSE, CALL_REFUSED] {
-        assert!(refusal_of(&raw_frame(out_of_place, 0, 1, b"")).await.contains("out of place"));
+        assert!(refusal_of(&raw_frame(out_of_place, 0, 1, b"")).await.contains("unexpected frame"));
     }
 }
 
@@ -49,7 +49,7 @@ async fn an_unknown_kind_is_refused_and_the_link_stays() {
     for request in 1..4 {
         socket.write_all(&raw_frame(CALL, 200, request, b"what")).await.unwrap();
         let response = loop {
-            let frame = soon("the answer", read_raw(&mut socket)).await.unwrap();
+            let frame = soon("the response", read_raw(&mut socket)).await.unwrap();
             if frame.0 != HEARTBEAT {
                 break frame;
             }
@@ -64,14 +64,14 @@ async fn before_the_greeting_little_is_taken() {
     let a = node(1).await;
     let mut socket = raw_connection(&a).await;
     socket.write_all(&raw_header(HELLO, 0, 0, (64 << 10) + 1, b"")).await.unwrap();
-    assert!(end(&mut socket).await.unwrap().contains("over the limit of 65536"));
+    assert!(end(&mut socket).await.unwrap().contains("exceeds the limit of 65536"));
     let mut socket = raw_connection(&a).await;
     socket.write_all(&raw_frame(CALL, ECHO, 1, b"")).await.unwrap();
-    assert!(end(&mut socket).await.unwrap().contains("before it greeted"));
+    assert!(end(&mut socket).await.unwrap().contains("before its hello"));
     let mut socket = raw_connection(&a).await;
     socket.write_all(&raw_frame(HELLO, 0, 0, b"too short")).await.unwrap();
-    assert!(end(&mut socket).await.unwrap().contains("can't be read"));
-    assert!(a.recorder.links.lock().unwrap().is_empty(), "the handler hears of none");
+    assert!(end(&mut socket).await.unwrap().contains("cannot decode"));
+    assert!(a.recorder.links.lock().unwrap().is_empty(), "the handler is not notified");
     assert_eq!(a.peers.rejected().len(), 3);
 }
 
@@ -95,8 +95,8 @@ async fn a_greeting_that_trickles_in_is_not_waited_for() {
         () = trickle => panic!("the whole greeting was waited for"),
         _ = soon("the end", reading.read_to_end(&mut response)) => {}
     }
-    assert!(response.is_empty(), "nobody is greeted");
-    assert!(a.peers.rejected()[0].problem.contains("no greeting came within 300 ms"));
+    assert!(response.is_empty(), "no hello is sent");
+    assert!(a.peers.rejected()[0].problem.contains("no hello received within 300 ms"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

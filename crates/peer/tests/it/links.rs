@@ -27,7 +27,7 @@ async fn a_node_that_comes_back_is_found_again() {
     assert_eq!(a.recorder.events_of(2, PeerEvent::Disconnected), 1);
     let status = a.peers.status().remove(0);
     assert_ne!(status.state, PeerState::Connected);
-    assert_eq!(status.hello, Some(first), "who it was is still known");
+    assert_eq!(status.hello, Some(first), "the peer's last hello is retained");
 
     let mut listener = TcpListener::bind(address).await;
     let began = Instant::now();
@@ -111,7 +111,7 @@ async fn addresses_may_change_at_any_time() {
     assert!(a.peers.status().is_empty());
     let events =
         || a.recorder.events_of(2, PeerEvent::Connected) == a.recorder.events_of(2, PeerEvent::Disconnected);
-    until("both ends to be told", events).await;
+    until("both sides to be notified", events).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -150,7 +150,7 @@ async fn silence_ends_a_link_on_both_sides() {
         heartbeats += 1;
     }
     assert!(heartbeats >= 2, "the node says that it lives: {heartbeats}");
-    until("to be told", || count(&a, "closed") == 1).await;
+    until("the notification", || count(&a, "closed") == 1).await;
 
     // Dialled to someone who greets and then says nothing.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -164,7 +164,7 @@ async fn silence_ends_a_link_on_both_sides() {
     connected(&a, 3).await;
     until("the end", || a.recorder.events_of(3, PeerEvent::Disconnected) == 1).await;
     let status = a.peers.status().remove(0);
-    assert!(status.problem.as_ref().unwrap().contains("nothing was heard"), "{status:?}");
+    assert!(status.problem.as_ref().unwrap().contains("no data received"), "{status:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -216,7 +216,7 @@ async fn a_later_connection_replaces_an_earlier_one_and_never_the_other_way() {
         ("closed", ids[1]),
         ("accepted", ids[2]),
     ];
-    assert_eq!(received, expected, "the end of one is told before the next begins");
+    assert_eq!(received, expected, "each disconnect is reported before the next connect");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -249,7 +249,7 @@ async fn after_the_close_nothing_is_accepted_or_dialled() {
     })
     .await;
     let why = || b.peers.status().remove(0).problem;
-    until("the reason", || why().is_some_and(|why| why.contains("the node stops"))).await;
+    until("the reason", || why().is_some_and(|why| why.contains("the node is shutting down"))).await;
     a.peers.set_addresses(vec![(2, b.address.clone())]);
     assert!(a.peers.status().is_empty());
 }

@@ -1,6 +1,6 @@
 //! Tests of the protocol between nodes: one file for each side of it.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by them")]
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 mod calls;
 mod certificates;

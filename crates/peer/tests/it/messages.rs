@@ -302,7 +302,7 @@ async fn who_does_not_read_holds_the_source_back_and_stays_connected() {
     until("the first frame that is held up", || a.recorder.waker.lock().unwrap().is_some()).await;
     // The bulk that was taken stops growing: it fills the sockets and at most one frame more.
     let mut last = (0, Instant::now());
-    until("the source to be held back", || {
+    until("backpressure on the source", || {
         let given = endless.given.load(Ordering::SeqCst);
         if given != last.0 {
             last = (given, Instant::now());
@@ -334,7 +334,7 @@ async fn a_full_queue_refuses_and_says_so() {
             Ok(()) => sent += 1,
             Err(error) => break error,
         }
-        assert!(sent < 10_000, "nothing holds the sender back");
+        assert!(sent < 10_000, "the sender gets no backpressure");
         tokio::task::yield_now().await;
     };
     assert!(matches!(refused, SendError::QueueFull { node: 2, limit, .. } if limit == 1 << 20), "{refused}");
@@ -357,7 +357,7 @@ async fn calls_leave_room_for_messages() {
         tokio::time::timeout(Duration::from_millis(10), a.peers.call(2, ECHO, payload.clone(), SOON)).await
     {
         calls += 1;
-        assert!(calls < 1_000, "nothing holds the calls back: {waits}");
+        assert!(calls < 1_000, "the calls get no backpressure: {waits}");
     }
     a.peers.send(2, 5, chunk(b"second")).unwrap();
     b.recorder.let_through();

@@ -45,7 +45,7 @@ async fn nobody_listens() {
     let a = node(1).await;
     a.peers.set_addresses(vec![(2, address.clone())]);
     assert_eq!(dial_error(&a, 2).await, DialError::Refused { address });
-    until("to be told", || a.recorder.events_of(2, PeerEvent::Refused) >= 2).await;
+    until("the notification", || a.recorder.events_of(2, PeerEvent::Refused) >= 2).await;
     assert_eq!(a.recorder.events_of(2, PeerEvent::Disconnected), 0, "it was never connected");
 }
 
@@ -74,7 +74,7 @@ async fn something_else_listens() {
     let a = node(1).await;
     a.peers.set_addresses(vec![(2, http), (3, closes), (4, resets)]);
     let error = dial_error(&a, 2).await;
-    assert!(error.to_string().contains("answers \"HTTP/1.1 400 Bad\""), "{error}");
+    assert!(error.to_string().contains("responds with \"HTTP/1.1 400 Bad\""), "{error}");
     for peer in [3, 4] {
         let error = dial_error(&a, peer).await;
         assert!(matches!(error, DialError::NotChronik { .. }), "{error}");
@@ -102,8 +102,8 @@ async fn another_node_answers() {
     assert_eq!(dial_error(&a, 2).await, expected);
     let rejected = b.peers.rejected();
     assert_eq!(rejected.len(), 1, "the same from the same place counts once");
-    assert!(rejected[0].problem.contains("node 1 looks for node 2 here, but this is node 3"));
-    assert!(b.recorder.links.lock().unwrap().is_empty(), "the handler hears nothing of it");
+    assert!(rejected[0].problem.contains("node 1 expects node 2 at this address, but this is node 3"));
+    assert!(b.recorder.links.lock().unwrap().is_empty(), "the handler is not notified");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -115,7 +115,7 @@ async fn another_cluster_answers() {
     a.peers.set_addresses(vec![(2, b.address.clone())]);
     let expected = DialError::OtherCluster { address: b.address.clone(), theirs, ours };
     assert_eq!(dial_error(&a, 2).await, expected);
-    assert!(b.peers.rejected()[0].problem.contains("can't be in two clusters"));
+    assert!(b.peers.rejected()[0].problem.contains("cannot be in two clusters"));
     let by_address = a.peers.call_address(&b.address, ECHO, Bytes::new(), SOON).await;
     assert_eq!(by_address, Err(AddressCallError::Dial(expected)));
     // It joins, and all is well without anyone doing more.
@@ -170,9 +170,9 @@ async fn another_version_answers() {
     bytes.extend([9; 60]);
     socket.write_all(&bytes).await.unwrap();
     let mut response = Vec::new();
-    soon("the answer", socket.read_to_end(&mut response)).await.unwrap();
+    soon("the response", socket.read_to_end(&mut response)).await.unwrap();
     assert_eq!(response[..6], [0xC7, b'C', b'H', b'K', 1, 2], "a refusal");
-    assert!(a.peers.rejected().iter().any(|one| one.problem.contains("speaks version 9")));
+    assert!(a.peers.rejected().iter().any(|one| one.problem.contains("uses version 9")));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

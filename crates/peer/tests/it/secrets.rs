@@ -157,7 +157,7 @@ async fn dial(dialler: Knows, acceptor: Knows) -> Result<bool, String> {
     let refused = if dialler.is_old {
         let mut socket = raw_connection(&b).await;
         socket.write_all(&raw_greeting(&hello(1), 2, 1)).await.unwrap();
-        let (frame, _, _, payload) = soon("an answer", read_raw(&mut socket)).await.unwrap();
+        let (frame, _, _, payload) = soon("a response", read_raw(&mut socket)).await.unwrap();
         assert!(frame == HELLO || (frame, payload[0]) == (REFUSED, UNAUTHENTICATED));
         (frame == REFUSED).then(|| names_remedy(String::from_utf8_lossy(&payload).into_owned()))
     } else {
@@ -170,7 +170,7 @@ async fn dial(dialler: Knows, acceptor: Knows) -> Result<bool, String> {
         until("node 2 hears of the connection", || !b.recorder.links.lock().unwrap().is_empty()).await;
         return Ok(b.recorder.links.lock().unwrap()[0].1.peer().is_encrypted);
     };
-    assert!(b.recorder.links.lock().unwrap().is_empty(), "the handler hears nothing of it");
+    assert!(b.recorder.links.lock().unwrap().is_empty(), "the handler is not notified");
     let reported = names_remedy(b.peers.rejected().remove(0).problem);
     assert!(refused.contains(&reported), "both operators read the same: {refused} / {reported}");
     Err(refused)
@@ -283,17 +283,17 @@ async fn nothing_is_taken_in_place_of_a_proof() {
     let me = hello(1);
     let too_long = raw_header(PROOF, 0, 0, 4096, b"");
     let frames = [
-        (raw_frame(CALL, ECHO, 1, b"let me in"), "sent a Call before it proved"),
-        (raw_frame(HELLO, 0, 0, b""), "sent a Hello before it proved"),
-        (too_long, "over the limit of 1029"),
-        (raw_frame(PROOF, 0, 0, b""), "can't be read"),
-        (raw_frame(PROOF, 0, 0, &[3, 0, 0, 0, 0, 0, 0]), "can't be read"),
-        (raw_frame(PROOF, 0, 0, &[1, 0, 9, 1]), "can't be read"),
-        (raw_frame(PROOF, 0, 0, &[0]), "another secret"),
-        (raw_frame(PROOF, 0, 0, &proof(b"")), "another secret"),
-        (raw_frame(PROOF, 0, 0, &proof(FIRST_MESSAGE)), "another secret"),
-        (raw_frame(PROOF, 0, 0, &proof(b"c=biws,r=abcdef,p=AAAA")), "another secret"),
-        (raw_frame(PROOF, 0, 0, &proof(&[0xff; 512])), "another secret"),
+        (raw_frame(CALL, ECHO, 1, b"let me in"), "sent a Call frame before its authentication proof"),
+        (raw_frame(HELLO, 0, 0, b""), "sent a Hello frame before its authentication proof"),
+        (too_long, "exceeds the limit of 1029"),
+        (raw_frame(PROOF, 0, 0, b""), "cannot decode"),
+        (raw_frame(PROOF, 0, 0, &[3, 0, 0, 0, 0, 0, 0]), "cannot decode"),
+        (raw_frame(PROOF, 0, 0, &[1, 0, 9, 1]), "cannot decode"),
+        (raw_frame(PROOF, 0, 0, &[0]), "different cluster secret"),
+        (raw_frame(PROOF, 0, 0, &proof(b"")), "different cluster secret"),
+        (raw_frame(PROOF, 0, 0, &proof(FIRST_MESSAGE)), "different cluster secret"),
+        (raw_frame(PROOF, 0, 0, &proof(b"c=biws,r=abcdef,p=AAAA")), "different cluster secret"),
+        (raw_frame(PROOF, 0, 0, &proof(&[0xff; 512])), "different cluster secret"),
     ];
     for (frame, problem) in frames {
         let mut socket = raw_connection(&b).await;
@@ -303,7 +303,7 @@ async fn nothing_is_taken_in_place_of_a_proof() {
         let refused = soon("the refusal", read_raw(&mut socket)).await.unwrap();
         let text = String::from_utf8_lossy(&refused.3).into_owned();
         assert!(refused.0 == REFUSED && text.contains(problem), "{problem}: {text}");
-        assert_eq!(refused.3[1..49], [0; 48], "strangers don't learn who this is");
+        assert_eq!(refused.3[1..49], [0; 48], "unauthenticated peers do not learn this node's identity");
     }
     let bad_claims: [&[u8]; 4] = [&[1], &[1, 3], &[1, 1, 0, 9, 1], &[1, 1, 0xff, 0xff]];
     for bad in bad_claims {
@@ -311,7 +311,7 @@ async fn nothing_is_taken_in_place_of_a_proof() {
         socket.write_all(&raw_greeting_and(&me, 2, 1, bad)).await.unwrap();
         assert_eq!(soon("the refusal", read_raw(&mut socket)).await.unwrap().0, REFUSED);
     }
-    assert!(b.recorder.links.lock().unwrap().is_empty(), "the handler hears nothing of it");
+    assert!(b.recorder.links.lock().unwrap().is_empty(), "the handler is not notified");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -323,7 +323,7 @@ async fn a_proof_is_not_waited_for_forever() {
     socket.write_all(&raw_greeting_and(&hello(1), 2, 1, &claim(FIRST_MESSAGE))).await.unwrap();
     assert_eq!(read_raw(&mut socket).await.unwrap().0, PROOF);
     assert!(soon("the end", read_raw(&mut socket)).await.is_none());
-    assert!(b.peers.rejected()[0].problem.contains("no proof of the cluster's secret came within 2000 ms"));
+    assert!(b.peers.rejected()[0].problem.contains("no authentication proof received within 2000 ms"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -345,7 +345,7 @@ async fn an_acceptor_that_makes_up_its_proof_is_left() {
         );
         socket.write_all(&raw_frame(PROOF, 0, 0, &proof(b"v=AAAA"))).await.unwrap();
         socket.write_all(&raw_hello(&hello(2))).await.unwrap();
-        assert!(read_raw(&mut socket).await.is_none(), "nothing more is said");
+        assert!(read_raw(&mut socket).await.is_none(), "no further frames are sent");
     });
     let error = a.peers.hello_at(&address, SOON).await.unwrap_err();
     assert_eq!(error, AddressCallError::Dial(DialError::Unauthenticated { address }));

@@ -198,10 +198,10 @@ mod tests {
         let all = [1, 2, 3];
         assert!(waits(&step(2, None, []), "still missing: [1, 3]"));
         assert!(waits(&step(2, None, [empty(3, &all), empty(9, &all)]), "still missing: [1]"));
-        assert!(votes(&step(2, None, [empty(1, &all), empty(3, &all)]), "node 1 begins"));
+        assert!(votes(&step(2, None, [empty(1, &all), empty(3, &all)]), "node 1 is bootstrapping"));
         assert_eq!(step(1, None, [empty(2, &all), empty(3, &all)]), FormationStep::Begin);
         let begun = (2, ProbeResponse { initialized: true, ..empty(2, &all).1 });
-        assert!(votes(&step(1, None, [begun, empty(3, &all)]), "node 2 begins"));
+        assert!(votes(&step(1, None, [begun, empty(3, &all)]), "node 2 is bootstrapping"));
     }
 
     #[test]

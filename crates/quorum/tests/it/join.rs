@@ -66,7 +66,7 @@ async fn a_node_that_comes_back_with_an_empty_disk_takes_its_own_place_again() {
     let two = net.start(2, observer(&[1])).await;
     all_ready(&[&two]).await;
     let problem = one.join(at(2, 50)).await.unwrap_err();
-    assert!(problem.contains("still taken for alive"), "{problem}");
+    assert!(problem.contains("is not fenced yet"), "{problem}");
     net.kill(2, true).await;
     until("it is fenced", || one.image().broker(2).unwrap().fenced).await;
     assert_eq!(one.join(at(3, 60)).await.unwrap().node_id, 3, "another address is another node");

@@ -1,6 +1,6 @@
 //! Tests of the quorum from outside: one file for each thing that happens to it.
 
-#![allow(clippy::expect_used, clippy::unwrap_used, reason = "a test fails by them")]
+#![allow(clippy::expect_used, clippy::unwrap_used, reason = "tests fail by panicking")]
 
 mod common;
 mod formation;

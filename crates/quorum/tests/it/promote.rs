@@ -64,7 +64,7 @@ async fn a_voter_that_was_only_cut_off_steps_back_too() {
     net.isolate(1);
     two.promote().await.unwrap();
     done(&two, vec![topic("new", 1, &[&[2]])]).await;
-    assert!(one.is_leader(), "nobody could tell it yet");
+    assert!(one.is_leader(), "it has not been notified yet");
     net.heal();
     until("it hears", || !one.is_leader() && one.leader() == Some(2)).await;
     all_ready(&[&one]).await;
@@ -257,7 +257,7 @@ async fn observers_of_a_quorum_are_not_promoted() {
     let two = net.start(2, voters(&[1, 2])).await;
     let three = net.start(3, observer(&[1, 2])).await;
     all_ready(&[&one, &two, &three]).await;
-    assert!(three.promote().await.unwrap_err().contains("they elect a leader by themselves"));
+    assert!(three.promote().await.unwrap_err().contains("they elect a leader automatically"));
     assert!(one.promote().await.unwrap_err().contains("Raft"));
     net.close().await;
 }

@@ -198,7 +198,7 @@ async fn a_voter_hears_of_decisions_before_its_own_part_of_raft_does() {
     let begun = Instant::now();
     for number in 1.. {
         assert!(begun.elapsed() < LONG, "it hears of nothing");
-        until("somebody leads", || leader(&nodes).is_some()).await;
+        until("a leader is elected", || leader(&nodes).is_some()).await;
         let Some(first) = leader(&nodes) else { continue };
         let late = (first + 1) % 3;
         let ids = [first, late, (first + 2) % 3].map(|index| index as i32 + 1);
@@ -243,8 +243,8 @@ async fn without_a_majority_changes_are_refused_soon_and_reads_go_on() {
         assert!(begun.elapsed().as_secs() < 10, "{:?}", begun.elapsed());
         assert!(node.image().topic("a").is_some());
     }
-    assert!(!nodes[0].is_cut_off(net.now_ms()), "nobody else is there to decide anything");
-    until("nobody is known to lead", || nodes[0].leader().is_none() && four.leader().is_none()).await;
+    assert!(!nodes[0].is_cut_off(net.now_ms()), "no other voter is running");
+    until("no leader is known", || nodes[0].leader().is_none() && four.leader().is_none()).await;
     until("it is known for long enough", || nodes[0].status().leaderless_ms.is_some_and(|ms| ms > 2000))
         .await;
     until("the observer knows, too", || four.status().leaderless_ms.is_some_and(|ms| ms > 2000)).await;
@@ -275,7 +275,7 @@ async fn an_observer_may_vote_and_a_voter_may_observe() {
         let any = nodes[0].clone();
         tokio::spawn(async move { any.add_voter(4, address(4)).await })
     };
-    until("node 4 is told to start anew", || {
+    until("node 4 is instructed to restart", || {
         net.restarts()
             .iter()
             .any(|(node, restart)| *node == 4 && matches!(restart, chronik_quorum::Restart::Vote { .. }))
@@ -296,7 +296,7 @@ async fn an_observer_may_vote_and_a_voter_may_observe() {
             _ => None,
         })
     };
-    until("it is told to observe", || notified().is_some()).await;
+    until("it is instructed to restart as an observer", || notified().is_some()).await;
     let others = (1..=4).filter(|node| *node != removed);
     assert_eq!(notified().unwrap(), others.map(|node| (node, address(node))).collect::<Vec<_>>());
     net.kill(removed, false).await;
@@ -346,7 +346,7 @@ async fn a_node_that_is_to_get_a_vote_waits_for_a_leader_that_does_not_reach_it(
     let four = net.start(4, observer(&[1])).await;
     all_ready(&[&four]).await;
     let adding = tokio::spawn(async move { leads.add_voter(4, address(4)).await });
-    until("node 4 is told to start anew", || !net.restarts().is_empty()).await;
+    until("node 4 is instructed to restart", || !net.restarts().is_empty()).await;
     net.kill(4, false).await;
     drop(four);
     // The leader does not hear that the node has anything of the log: it gives it no vote yet.
@@ -429,7 +429,7 @@ async fn a_quorum_of_one_gets_another_voter() {
         let one = one.clone();
         tokio::spawn(async move { one.add_voter(2, address(2)).await })
     };
-    until("node 2 is told to start anew", || !net.restarts().is_empty()).await;
+    until("node 2 is instructed to restart", || !net.restarts().is_empty()).await;
     net.kill(2, false).await;
     drop(two);
     let how = How { cluster_id: Some(cluster), ..How::new(2) };

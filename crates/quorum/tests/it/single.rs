@@ -107,7 +107,7 @@ async fn a_lost_answer_does_not_do_it_twice() {
     };
     until("the voter has carried it out", || one.image().next_producer_id() == first + 7).await;
     let sent = net.calls(kind::SUBMIT);
-    until("it is asked again", || net.calls(kind::SUBMIT) > sent + 1).await;
+    until("the request is retried", || net.calls(kind::SUBMIT) > sent + 1).await;
     net.heal();
     let results = submitting.await.unwrap();
     assert!(
@@ -126,7 +126,7 @@ async fn a_node_of_another_cluster_stays_out() {
     let how = How { cluster_id: Some(uuid(77)), ..How::new(2) };
     let two = net.start_as(2, observer(&[1]), how).await;
     until("node 2 says what is wrong", || {
-        two.not_ready().is_some_and(|problem| problem.contains("this node stays out"))
+        two.not_ready().is_some_and(|problem| problem.contains("this node will not join"))
     })
     .await;
     assert!(one.image().broker(2).is_none());

@@ -117,7 +117,7 @@ mod tests {
             listed.map(|line| line.rsplit_once(' ').map_or(line, |(kind, _)| kind).to_owned()).collect();
         assert_eq!(
             all, listed,
-            "what earlier builds can't read takes a new data format: CONTRIBUTING.md says how"
+            "a change that older versions cannot read requires a new data format: see CONTRIBUTING.md"
         );
     }
 }

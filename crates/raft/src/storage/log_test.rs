@@ -189,7 +189,7 @@ fn a_missing_segment_is_damage_unless_the_snapshot_has_it() {
     let options = StorageOptions::for_test(directory.path(), 300);
     fs::remove_file(&segments[1].0).expect("removed");
     let error = LogFile::open(&options, None).map(drop).expect_err("it is missing").to_string();
-    assert!(error.contains("what is between is missing"), "{error}");
+    assert!(error.contains("the entries in between are missing"), "{error}");
     let (_, replayed) = open(directory.path(), Some(log_id(1, 11)));
     assert_eq!(replayed.last, Some(log_id(1, 11)));
     assert!(replayed.purged.is_some());
@@ -198,7 +198,7 @@ fn a_missing_segment_is_damage_unless_the_snapshot_has_it() {
     let (path, bytes) = &segments[2];
     fs::write(path, &bytes[..bytes.len() - 1]).expect("written");
     let error = LogFile::open(&options, Some(log_id(1, 11))).map(drop).expect_err("it is torn").to_string();
-    assert!(error.contains("there is a later file behind it"), "{error}");
+    assert!(error.contains("a later segment exists"), "{error}");
 }
 
 #[test]

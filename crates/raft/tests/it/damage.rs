@@ -12,9 +12,9 @@ use chronik_raft::{RaftNode, RaftOptions, RaftStartError};
 use tempfile::TempDir;
 
 /// A network without other nodes.
-struct Nobody;
+struct NoTransport;
 
-impl Transport for Nobody {
+impl Transport for NoTransport {
     fn call(&self, to: NodeId, _: u8, _: Bytes, _: Duration) -> BoxFuture<Result<Bytes, CallError>> {
         Box::pin(async move { Err(CallError::UnknownNode(to)) })
     }
@@ -37,7 +37,7 @@ async fn written(commands: usize, snapshot: bool) -> (TempDir, PathBuf) {
 }
 
 async fn start(path: &Path) -> Result<RaftNode, RaftStartError> {
-    RaftNode::start(RaftOptions::new(1, path, Arc::new(Nobody))).await
+    RaftNode::start(RaftOptions::new(1, path, Arc::new(NoTransport))).await
 }
 
 /// A copy of the directory, to be damaged.
@@ -165,7 +165,7 @@ async fn a_log_that_lost_its_end_or_its_beginning_is_found() {
     let copied = copy(&path);
     fs::remove_file(copied.path().join(&name)).expect("removed");
     let error = start(copied.path()).await.expect_err("the log is gone").to_string();
-    assert!(error.contains("lost its end"), "{error}");
+    assert!(error.contains("the end of the log was lost"), "{error}");
     // A torn note says nothing, and does not keep a node from starting.
     let copied = copy(&path);
     fs::write(copied.path().join("committed"), b"CHRONCMTtorn").expect("written");
@@ -185,10 +185,10 @@ async fn one_directory_serves_one_node() {
 #[tokio::test]
 async fn options_that_cannot_be_are_refused_with_a_reason() {
     let directory = TempDir::new().expect("a temporary directory");
-    let mut options = RaftOptions::new(-1, directory.path(), Arc::new(Nobody));
+    let mut options = RaftOptions::new(-1, directory.path(), Arc::new(NoTransport));
     let error = RaftNode::start(options).await.expect_err("a negative id").to_string();
     assert!(error.contains("node.id = -1"), "{error}");
-    options = RaftOptions::new(1, directory.path(), Arc::new(Nobody));
+    options = RaftOptions::new(1, directory.path(), Arc::new(NoTransport));
     options.timing.heartbeat = Duration::from_millis(300);
     let error = RaftNode::start(options).await.expect_err("too close").to_string();
     assert!(error.contains("quorum.election.timeout.ms = 400"), "{error}");

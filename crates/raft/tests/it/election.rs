@@ -128,7 +128,7 @@ async fn a_leader_can_resign() {
     let begun = Instant::now();
     // On a busy machine it may happen that no node takes over in time, and the old leader leads again.
     while !cluster.nodes[&old].step_down().await {
-        assert!(begun.elapsed() < crate::common::TIMEOUT, "nobody takes over");
+        assert!(begun.elapsed() < crate::common::TIMEOUT, "no other node becomes leader");
     }
     assert!(!cluster.nodes[&old].is_leader());
     let next = cluster.leader().await;

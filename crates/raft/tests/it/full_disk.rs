@@ -53,5 +53,5 @@ async fn a_voter_that_waits_for_room_can_be_stopped() {
     // It votes for itself as soon as its log has begun.
     eventually("the log has begun", || cluster.nodes[&1].is_initialized()).await;
     let stopped = tokio::time::timeout(TIMEOUT, cluster.stop(1)).await;
-    assert!(stopped.is_ok(), "it waits for room that nobody makes");
+    assert!(stopped.is_ok(), "it hangs waiting for disk space");
 }

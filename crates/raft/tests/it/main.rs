@@ -1,6 +1,6 @@
 //! Tests of the metadata log and its consensus with clusters in one process: one file for each promise.
 
-#![allow(clippy::expect_used, clippy::unwrap_used, reason = "a test fails by them")]
+#![allow(clippy::expect_used, clippy::unwrap_used, reason = "tests fail by panicking")]
 
 mod common;
 mod damage;

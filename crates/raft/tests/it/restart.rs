@@ -58,7 +58,7 @@ async fn a_node_that_starts_alone_knows_what_was_committed() {
     assert_eq!(cluster.nodes[&2].leader(), None);
     let notified: u64 =
         cluster.changes[&2].lock().unwrap().iter().map(|change| change.commands.len() as u64).sum();
-    assert_eq!(notified, 5, "what is applied at the start is told, too");
+    assert_eq!(notified, 5, "entries applied at startup are reported too");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -90,7 +90,7 @@ async fn without_a_majority_writes_are_refused_at_once_and_go_on_when_it_is_back
     let began = Instant::now();
     let refused = cluster.nodes[&leader].write(vec![ids(1)]).await.expect_err("no majority");
     assert!(matches!(refused, WriteError::NoQuorum { responding: 1, voters: 3, needed: 2 }), "{refused:?}");
-    assert!(refused.to_string().contains("1 of 3 voters answer, 2 are needed"), "{refused}");
+    assert!(refused.to_string().contains("1 of 3 voters respond, 2 are needed"), "{refused}");
     assert!(began.elapsed() < Duration::from_secs(2), "it is said at once");
     assert_eq!(cluster.nodes[&leader].image().offset(), 1, "what is known can be read");
     let status = cluster.nodes[&leader].status();
@@ -127,7 +127,7 @@ async fn a_write_under_way_when_the_leader_is_cut_off_is_refused_or_of_unknown_o
     );
     let next = cluster.leader_but(old).await;
     let found = cluster.nodes[&next].image().offset();
-    assert!(found >= written, "{written} were answered, {found} are there");
+    assert!(found >= written, "{written} were acknowledged, {found} are present");
     cluster.network.heal();
     eventually("the old one follows", || cluster.nodes[&old].leader().is_some_and(|leader| leader != old))
         .await;

@@ -75,7 +75,8 @@ impl Transport for Wire {
     ) -> BoxFuture<Result<Bytes, CallError>> {
         let (net, me) = (self.net.clone(), self.me);
         Box::pin(async move {
-            let gone = || CallError::Disconnected { node: to, problem: "nobody listens there".to_owned() };
+            let gone =
+                || CallError::Disconnected { node: to, problem: "no process is listening there".to_owned() };
             let late = || CallError::TimedOut { node: to, waited_ms: timeout.as_millis() as u64 };
             let (quorum, silent, deaf) = {
                 let mut state = net.state();
@@ -363,7 +364,7 @@ impl Net {
 pub async fn until(what: &str, mut condition: impl FnMut() -> bool) {
     let deadline = Instant::now() + LONG;
     while !condition() {
-        assert!(Instant::now() < deadline, "waited in vain until {what}");
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

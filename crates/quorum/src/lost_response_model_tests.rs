@@ -24,7 +24,7 @@ enum Without {
 }
 
 /// What a node asks for, until it is answered.
-struct Asked {
+struct Requested {
     command: Command,
     /// The last change that the node knew when it began to ask.
     before: MetaOffset,
@@ -37,7 +37,7 @@ struct Asked {
 struct Node {
     /// Changes that were answered.
     responded: u64,
-    requested: Option<Asked>,
+    requested: Option<Requested>,
 }
 
 struct Model {
@@ -108,7 +108,8 @@ impl Model {
         }
         let Some(mut requested) = self.nodes[at].requested.take() else {
             let (command, before) = (self.plan(at), self.image.offset());
-            self.nodes[at].requested = Some(Asked { command, before, may_be_done: false, is_done: false });
+            self.nodes[at].requested =
+                Some(Requested { command, before, may_be_done: false, is_done: false });
             return Ok(());
         };
         if requested.may_be_done && self.without != Without::Look {
@@ -123,7 +124,7 @@ impl Model {
         match &result {
             Ok(()) if requested.is_done => return Err(format!("{command:?} is carried out twice")),
             Err(error) if requested.is_done => {
-                return Err(format!("{command:?} is done, and answered with: {error}"));
+                return Err(format!("{command:?} was applied, but returned: {error}"));
             }
             _ => {}
         }
