@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_is_refused_once_somebody_else_has_changed_the_same() {
+    fn a_change_is_rejected_after_a_concurrent_change() {
         let mut image = Image::default();
         let (first, second) = (image.bind(set(None, "1")), image.bind(set(None, "2")));
         let other = image.bind(set(Some(1), "3"));
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn all_versions_come_to_the_same_number() {
+    fn the_fingerprint_is_stable() {
         let configs = Configs::from([("a".to_owned(), "1".to_owned())]);
         assert_eq!(fingerprint(&configs), 0xd3b9_7181_9376_d835);
     }

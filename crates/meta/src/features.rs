@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_feature_takes_is_named() {
+    fn missing_feature_dependencies_are_reported() {
         let feature = Feature::find(TEST).unwrap();
         assert_eq!(feature.lacks(2, |_| 0), None);
         assert_eq!(feature.lacks(3, |_| LEVEL - 1), Some((METADATA_LEVEL, LEVEL)));

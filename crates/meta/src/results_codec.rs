@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_keeps_its_code_and_words() {
+    fn an_error_keeps_its_code_and_message() {
         let error = MetaError::UnknownTopic(Uuid([3; 16]));
         let results = decode_results(&encode_results(&[Err(error.clone())])).unwrap();
         let Err(remote) = &results[0] else { panic!("{results:?}") };

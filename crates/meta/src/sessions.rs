@@ -174,7 +174,7 @@ impl Sessions {
         let status = |(node, session): (&NodeId, &BrokerSession)| SessionStatus {
             node: *node,
             epoch: session.epoch,
-            heard_ms_ago: session.last_seen_ms.map(|heard| now_ms.saturating_sub(heard)),
+            heard_ms_ago: session.last_seen_ms.map(|seen| now_ms.saturating_sub(seen)),
             left_ms: if session.refused { 0 } else { session.deadline_ms.saturating_sub(now_ms) },
             connected: session.connected,
         };

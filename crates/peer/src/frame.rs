@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn the_layout_is_what_the_page_says() {
+    fn the_layout_matches_the_documentation() {
         let bytes = header().encode();
         assert_eq!(bytes[..8], [0xC7, b'C', b'H', b'K', 1, 4, 17, 0]);
         assert_eq!(bytes[8..16], [1, 2, 3, 4, 5, 6, 7, 8]);

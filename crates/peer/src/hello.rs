@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_later_version_appends_is_left() {
+    fn trailing_bytes_of_later_versions_are_ignored() {
         let hello = Hello { keeps_id: Some(true), ..hello() };
         let mut bytes = BytesMut::from(&hello.encode()[..]);
         bytes.put_slice(b"more");
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn a_greeting_that_is_cut_anywhere_is_refused() {
+    fn a_truncated_greeting_is_rejected() {
         let greeting =
             Greeting { hello: hello(), expected: Some(1), dial: 1, claim: AuthClaim::default() }.encode();
         for length in 0..greeting.len() {
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn long_texts_are_cut_between_characters() {
+    fn long_texts_are_truncated_at_a_character_boundary() {
         let long = Hello { version: "ä".repeat(100), ..hello() };
         let read = Hello::decode(long.encode()).unwrap();
         assert_eq!(read.version, "ä".repeat(32));

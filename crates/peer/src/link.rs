@@ -484,7 +484,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_waits_behind_a_large_frame_goes_out_with_its_end() {
+    async fn frames_queued_behind_a_large_frame_are_sent_after_it() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let socket = LinkSocket::new(TcpStream::connect(address).await.unwrap());
@@ -527,7 +527,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn answers_that_nobody_takes_do_not_pile_up() {
+    async fn unread_responses_are_bounded() {
         const CALLS: usize = 40;
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();

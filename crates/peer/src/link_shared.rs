@@ -467,7 +467,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_link_that_is_closed_while_a_sender_writes_says_why_and_leaves_no_socket_open() {
+    async fn closing_during_a_direct_write_sends_the_reason_and_closes_the_socket() {
         let (mut link, shared, mut theirs) = linked().await;
         let mut cx = Context::from_waker(Waker::noop());
         assert!(Pin::new(&mut link).poll(&mut cx).is_pending());
@@ -490,7 +490,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_a_full_socket_does_not_take_goes_out_in_order() {
+    async fn partial_writes_are_completed_in_order() {
         let (mut link, shared, mut theirs) = linked().await;
         let mut cx = Context::from_waker(Waker::noop());
         let (mut sent, mut sent_bytes) = (0, 0);

@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_are_split_wherever_they_are_cut() {
+    fn frames_are_decoded_at_any_read_boundary() {
         let mut stream = bytes_of(b"one");
         stream.extend(bytes_of(b""));
         stream.extend(bytes_of(b"three"));

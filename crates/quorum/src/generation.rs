@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read() {
+    fn voter_state_round_trips() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(VoterState::read(&DataDir::at(dir.path())).unwrap(), VoterState::default());
         for standing in [

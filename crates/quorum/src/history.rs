@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn keeps_the_last_ones_and_says_what_is_gone() {
+    fn keeps_recent_commands_and_reports_evicted_ones() {
         let mut history = CommandHistory::new(10, 10 * (OVERHEAD + 4));
         assert_eq!(history.after(10, 1000), Some(Vec::new()));
         assert_eq!(history.after(9, 1000), None);
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn begins_anew_after_a_snapshot() {
+    fn restarts_after_a_snapshot() {
         let mut history = CommandHistory::new(0, 1 << 20);
         history.push(0, 2, &[command(1), command(2)]);
         history.push(7, 8, &[command(3)]);

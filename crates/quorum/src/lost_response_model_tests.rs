@@ -166,7 +166,7 @@ fn every_change_is_carried_out_once_and_undoes_no_other_one() {
 }
 
 #[test]
-fn the_model_notices_what_is_left_out() {
+fn the_model_detects_omitted_safeguards() {
     for without in [Without::Look, Without::Basis] {
         assert!((0..SEEDS).any(|seed| run(seed, without).is_err()), "{without:?}");
     }

@@ -274,8 +274,8 @@ mod tests {
         bytes: Bytes,
         get: impl Fn(&mut MessageReader) -> Result<T, WireError>,
     ) {
-        for cut in 0..bytes.len() {
-            assert!(read(bytes.slice(..cut), &get).is_err(), "{value:?} cut at {cut}");
+        for length in 0..bytes.len() {
+            assert!(read(bytes.slice(..length), &get).is_err(), "{value:?} cut at {length}");
         }
         let more = [bytes.as_ref(), &[0]].concat();
         assert_eq!(read(more.into(), &get), Err(WireError::Trailing(1)));
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_come_back_as_they_were() {
+    fn requests_round_trip() {
         let submit = Submit {
             incarnation: Uuid::from_random([1; 16]),
             sequence: 7,
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_come_back_as_they_were() {
+    fn responses_round_trip() {
         let results = vec![Ok(Reply::Registered { epoch: 5 }), Err(MetaError::NoQuorum)];
         for submitted in [Submitted::Done { offset: 5, results }, Submitted::NotLeader(Some(2))] {
             exact(submitted.clone(), submitted.encode(), Submitted::get);
@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_promises_no_more_than_there_is() {
+    fn list_count_is_bounded_by_remaining_bytes() {
         let huge = put(|out| out.u32(u32::MAX));
         assert_eq!(read(huge, |input| input.addresses("voters")), Err(WireError::Short("voters")));
         assert_eq!(

@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_new_waits_for_all_nodes_and_for_the_operators() {
+    fn new_commands_wait_for_all_nodes_and_for_the_operator() {
         let register = |id: i32, endpoints| Command::RegisterBroker {
             id,
             rack: None,

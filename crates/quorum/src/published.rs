@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_image_that_is_there_twice_is_kept_once() {
+    fn duplicate_image_is_stored_once() {
         let published = PublishedImage::new(Box::new(|_| {}), Arc::default());
         let commands = [Command::AllocateProducerIds { count: 1 }];
         let before = published.image();

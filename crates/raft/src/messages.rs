@@ -352,7 +352,7 @@ mod tests {
         #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
         #[test]
-        fn no_bytes_bring_a_reader_down(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+        fn decoding_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
             let bytes = Bytes::from([&[VERSION], &bytes[..]].concat());
             let _ = VoteRequest::decode(bytes.clone());
             let _ = VoteResponse::decode(bytes.clone());

@@ -105,7 +105,7 @@ fn a_directory_that_was_not_known_is_none_that_was_wiped() {
 }
 
 #[test]
-fn what_a_former_registration_says_is_refused() {
+fn a_stale_broker_epoch_is_rejected() {
     let mut cluster = Cluster::new(1);
     let old = cluster.epoch(1);
     let new = cluster.register(1, 2, 1);
@@ -142,7 +142,7 @@ fn leaderships_of_the_dead_go_on_in_the_order_of_the_replicas() {
 }
 
 #[test]
-fn who_can_not_write_gives_its_leaderships_to_those_in_sync_and_stays_a_replica() {
+fn a_broker_that_cannot_write_yields_leadership_and_stays_a_replica() {
     let mut cluster = Cluster::with_topic(3, &[1, 2, 3], &[]);
     let yields = |cluster: &mut Cluster, id| {
         let epoch = cluster.epoch(id);
@@ -176,7 +176,7 @@ fn a_follower_that_dies_changes_no_leader_and_fencing_twice_changes_nothing() {
 }
 
 #[test]
-fn who_leaves_an_isr_below_the_minimum_can_still_lead() {
+fn a_replica_leaving_an_isr_below_the_minimum_stays_eligible() {
     let mut cluster = Cluster::with_topic(3, &[1, 2, 3], MIN_2);
     cluster.fence(3);
     assert_eq!(cluster.state(), (1, 0, vec![1, 2], vec![]), "two are enough: 3 falls behind from now on");
@@ -193,7 +193,7 @@ fn who_leaves_an_isr_below_the_minimum_can_still_lead() {
 }
 
 #[test]
-fn an_isr_without_anybody_alive_stays_whole() {
+fn an_isr_without_live_members_is_kept() {
     // Both are about to stop, so neither can take over from the other.
     let mut cluster = Cluster::with_topic(2, &[1, 2], MIN_2);
     cluster.shut_down(2);
@@ -248,7 +248,7 @@ fn before_it_stops_a_broker_gives_up_what_others_can_do() {
 }
 
 #[test]
-fn a_broker_that_nobody_can_stand_in_for_leads_to_the_end() {
+fn an_irreplaceable_leader_leads_until_it_stops() {
     let mut cluster = Cluster::with_topic(2, &[1, 2], &[]);
     cluster.fence(2);
     cluster.unfence(2);
@@ -257,7 +257,7 @@ fn a_broker_that_nobody_can_stand_in_for_leads_to_the_end() {
 }
 
 #[test]
-fn a_new_topic_begins_with_whoever_is_alive() {
+fn a_new_topic_starts_with_the_live_replicas_in_sync() {
     let mut cluster = Cluster::new(3);
     cluster.fence(2);
     cluster.create(&[2, 3, 1], MIN_2).unwrap();

@@ -24,7 +24,7 @@ proptest! {
 /// The histories would prove little if all commands were refused, nothing was acknowledged, or no interesting
 /// election happened.
 #[test]
-fn histories_reach_what_they_are_about() {
+fn random_histories_cover_all_scenarios() {
     let mut world = World::default();
     let mut random = 0x9E37_79B9_7F4A_7C15u64;
     for _ in 0..60_000 {

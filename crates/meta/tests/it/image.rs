@@ -43,7 +43,7 @@ proptest! {
     }
 
     #[test]
-    fn what_an_image_says_agrees(commands in commands(80)) {
+    fn image_accessors_are_consistent(commands in commands(80)) {
         let image = image_of(&commands);
         let mut partitions = 0;
         for topic in image.topics() {
@@ -121,7 +121,7 @@ fn refusals() {
 }
 
 #[test]
-fn a_new_leader_raises_its_epoch_and_old_thoughts_are_refused() {
+fn a_new_leader_raises_its_epoch_and_stale_changes_are_rejected() {
     let mut image = one_broker();
     image.apply(&topic("t", 7));
     let change =

@@ -28,7 +28,7 @@ fn a_proposal_changes_the_isr_and_the_partition_epoch_only() {
 }
 
 #[test]
-fn a_proposal_on_what_is_no_longer_so_is_refused() {
+fn a_stale_proposal_is_rejected() {
     let mut cluster = Cluster::with_topic(3, &[1, 2, 3], &[]);
     cluster.alter(&[1, 2, 3]);
     let good = cluster.proposal(&[1, 2]);
@@ -106,7 +106,7 @@ fn the_preferred_leader_takes_over_if_it_is_in_sync() {
 }
 
 #[test]
-fn an_unclean_election_needs_somebody_alive_and_nobody_leading() {
+fn an_unclean_election_needs_a_live_replica_and_no_leader() {
     let mut cluster = Cluster::with_topic(3, &[1, 2], &[]);
     assert_eq!(cluster.elect(true).unwrap_err().code(), ErrorCode::ElectionNotNeeded);
     cluster.fence(2);
@@ -146,7 +146,7 @@ fn a_leader_that_is_moved_away_hands_over() {
 }
 
 #[test]
-fn a_move_that_is_only_a_removal_or_an_order_is_done_at_once() {
+fn a_removal_or_reordering_completes_immediately() {
     let mut cluster = Cluster::with_topic(3, &[1, 2, 3], &[]);
     cluster.reassign(&[3, 2]).unwrap();
     assert_eq!(cluster.replicas(), (vec![3, 2], vec![], vec![]));
@@ -162,7 +162,7 @@ fn a_move_that_is_only_a_removal_or_an_order_is_done_at_once() {
 }
 
 #[test]
-fn a_move_is_taken_back() {
+fn a_reassignment_is_cancelled() {
     let mut cluster = Cluster::with_topic(4, &[1, 2], &[]);
     let none = MetaError::NoReassignment { topic: TOPIC, partition: 0 };
     assert_eq!(none.code(), ErrorCode::NoReassignmentInProgress);
@@ -177,7 +177,7 @@ fn a_move_is_taken_back() {
 }
 
 #[test]
-fn a_move_is_replaced_by_another() {
+fn a_reassignment_is_replaced_by_another() {
     let mut cluster = Cluster::with_topic(5, &[1, 2], &[]);
     cluster.reassign(&[3, 2]).unwrap();
     cluster.alter(&[1, 2, 3][..2]);
@@ -188,7 +188,7 @@ fn a_move_is_replaced_by_another() {
 }
 
 #[test]
-fn a_move_does_not_give_up_the_last_that_is_in_sync() {
+fn a_reassignment_keeps_the_last_in_sync_replica() {
     let mut cluster = Cluster::with_topic(4, &[1], &[]);
     cluster.reassign(&[2, 3]).unwrap();
     cluster.alter(&[1, 2]);
@@ -213,7 +213,7 @@ fn a_target_is_a_list_of_brokers() {
 }
 
 #[test]
-fn a_move_asks_for_no_more_in_sync_than_its_smaller_side_has() {
+fn min_isr_during_a_reassignment_is_capped_by_the_smaller_replica_set() {
     let mut cluster = Cluster::with_topic(3, &[1], MIN_2);
     assert_eq!(cluster.partition().needed_in_sync(2), 1);
     cluster.reassign(&[1, 2]).unwrap();

@@ -72,7 +72,7 @@ fn silence_ends_a_session() {
 }
 
 #[test]
-fn a_new_leader_gives_everybody_a_whole_session() {
+fn a_new_leader_gives_every_broker_a_full_session() {
     let mut watch = Watch::new(2);
     watch.sessions = Sessions::new(TIMEOUT, 10_000);
     watch.now = 10_000;
@@ -81,7 +81,7 @@ fn a_new_leader_gives_everybody_a_whole_session() {
 }
 
 #[test]
-fn a_broker_is_let_in_once_it_knows_of_its_registration_and_can_serve() {
+fn a_broker_is_unfenced_once_it_has_applied_its_registration_and_is_ready() {
     let mut watch = Watch::new(1);
     let epoch = watch.cluster.register(1, 2, 1);
     let early = Heartbeat { node: 1, epoch, offset: epoch as u64 - 1, ready: true };
@@ -97,7 +97,7 @@ fn a_broker_is_let_in_once_it_knows_of_its_registration_and_can_serve() {
 }
 
 #[test]
-fn who_is_not_registered_so_must_register() {
+fn an_unknown_broker_epoch_must_register_again() {
     let mut watch = Watch::new(1);
     let old = watch.beat_of(1);
     let current = watch.cluster.register(1, 2, 1);
@@ -108,7 +108,7 @@ fn who_is_not_registered_so_must_register() {
 }
 
 #[test]
-fn nobody_listening_means_dead_at_once() {
+fn a_refused_connection_fences_immediately() {
     let mut watch = Watch::new(2);
     watch.pass(1000, &[1, 2]);
     watch.sessions.on_refused(2);
@@ -167,7 +167,7 @@ fn one_that_was_about_to_stop_has_stopped_when_its_connection_ends() {
 }
 
 #[test]
-fn a_pause_of_the_leader_itself_is_nobodys_death() {
+fn a_leader_pause_fences_no_broker() {
     let mut watch = Watch::new(3);
     watch.pass(1000, &[1, 2, 3]);
     watch.now += 60_000;
@@ -178,7 +178,7 @@ fn a_pause_of_the_leader_itself_is_nobodys_death() {
 }
 
 #[test]
-fn a_command_that_gets_lost_is_asked_for_again() {
+fn a_lost_command_is_retried() {
     let watch = Watch::new(1);
     let mut sessions = Sessions::new(TIMEOUT, 0);
     let image = &watch.cluster.image;

@@ -82,7 +82,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 6, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_log_cut_at_any_byte_is_a_prefix(commands in commands(6)) {
+    fn a_log_truncated_at_any_byte_is_a_prefix(commands in commands(6)) {
         let directory = tempfile::tempdir().unwrap();
         let (mut store, _) = open(directory.path());
         let mut images = vec![((**store.image()).clone(), 0)];
@@ -107,7 +107,7 @@ proptest! {
     }
 
     #[test]
-    fn a_flipped_byte_is_refused_or_cuts_the_last_frame(commands in commands(12), seed in any::<u64>()) {
+    fn a_flipped_byte_is_rejected_or_truncates_the_last_frame(commands in commands(12), seed in any::<u64>()) {
         let directory = tempfile::tempdir().unwrap();
         let (mut store, _) = open(directory.path());
         let mut lengths = Vec::new();
@@ -246,7 +246,7 @@ fn an_empty_store_opens_at_once() {
 }
 
 #[test]
-fn submissions_share_commits_and_the_broker_hears_first() {
+fn submissions_share_commits_and_on_change_runs_first() {
     let directory = tempfile::tempdir().unwrap();
     let (store, _) = MetaStore::open(directory.path(), StoreOptions::default()).unwrap();
     let commits = Arc::new(AtomicUsize::new(0));
@@ -358,7 +358,7 @@ fn commands_from_elsewhere_keep_their_numbers() {
 }
 
 #[test]
-fn an_image_from_elsewhere_takes_the_place_of_everything() {
+fn an_installed_image_replaces_everything() {
     let directory = tempfile::tempdir().unwrap();
     let (mut store, _) = open(directory.path());
     store.commit(&some_commands());

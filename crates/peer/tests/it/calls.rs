@@ -15,7 +15,7 @@ async fn pair() -> (Node, Node) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_call_is_answered() {
+async fn a_call_gets_a_response() {
     let (a, _b) = pair().await;
     let response = a.peers.call(2, ECHO, Bytes::from_static(b"hello"), SOON).await;
     assert_eq!(response, Ok(Bytes::from_static(b"hello")));
@@ -30,7 +30,7 @@ async fn a_call_is_answered() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn later_calls_may_be_answered_first() {
+async fn later_calls_may_complete_first() {
     let (a, b) = pair().await;
     connected(&a, 2).await;
     let slow = tokio::spawn(a.peers.call(2, WAIT, Bytes::from_static(b"slow"), SOON));
@@ -44,7 +44,7 @@ async fn later_calls_may_be_answered_first() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn more_calls_than_run_at_once_are_all_answered() {
+async fn calls_beyond_the_concurrency_limit_all_complete() {
     let (a, b) = pair().await;
     connected(&a, 2).await;
     let calls: Vec<_> = (0..3_000u32)
@@ -99,7 +99,7 @@ async fn a_call_ends_at_once_when_the_connection_does() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_a_connection_a_call_fails_at_once_and_says_why() {
+async fn without_a_connection_a_call_fails_immediately_with_the_cause() {
     let unused = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = unused.local_addr().unwrap().to_string();
     drop(unused);
@@ -113,7 +113,7 @@ async fn without_a_connection_a_call_fails_at_once_and_says_why() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_given_up_leaves_nothing_behind() {
+async fn cancelled_calls_leak_nothing() {
     let (a, b) = pair().await;
     connected(&a, 2).await;
     for _ in 0..50 {
@@ -143,7 +143,7 @@ async fn a_node_is_called_by_its_address_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_connection_by_address_ends_when_nobody_uses_it() {
+async fn a_connection_by_address_closes_when_idle() {
     let quick = PeerSettings {
         heartbeat: Duration::from_millis(20),
         address_idle_max: Duration::from_millis(40),
@@ -157,7 +157,7 @@ async fn a_connection_by_address_ends_when_nobody_uses_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_joins_keeps_the_connection_on_which_it_is_answered() {
+async fn a_joining_node_keeps_the_connection_of_its_request() {
     let (a, b) = (node(1).await, node(1).await);
     a.peers.set_cluster_id(unique());
     let call = a.peers.call_address(&b.address, WAIT, Bytes::new(), SOON);

@@ -98,9 +98,9 @@ async fn a_cluster_moves_to_certificates_step_by_step() {
             let encrypts = (*a_has_secret || *a_has_certificate) && (*b_has_secret || *b_has_certificate);
             let expected = (is_authenticated || !a_requires && !b_requires).then_some(encrypts);
             let dialled = dial(a, b).await;
-            let who =
+            let case =
                 (a_has_secret, a_has_certificate, a_requires, b_has_secret, b_has_certificate, b_requires);
-            assert_eq!(dialled.clone().ok(), expected, "{who:?}: {dialled:?}");
+            assert_eq!(dialled.clone().ok(), expected, "{case:?}: {dialled:?}");
         }
     }
 }

@@ -57,7 +57,7 @@ async fn pass_all(mut a: TcpStream, mut b: TcpStream) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn somebody_who_takes_out_the_offer_is_noticed() {
+async fn a_stripped_encryption_offer_is_detected() {
     let stripped = dial_through(async |mut a, mut b| {
         pass(&mut a, &mut b, |greeting| greeting.truncate(greeting.len() - 1)).await;
         assert_eq!(pass(&mut b, &mut a, |_| ()).await, Some(PROOF), "node 2 goes on without encryption");
@@ -88,7 +88,7 @@ async fn somebody_who_takes_out_the_offer_is_noticed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn somebody_with_a_session_to_each_side_is_noticed() {
+async fn a_man_in_the_middle_is_detected() {
     let own = LinkTls::unnamed().unwrap();
     let between = dial_through(async move |mut a, mut b| {
         pass(&mut a, &mut b, |_| ()).await;
@@ -102,7 +102,7 @@ async fn somebody_with_a_session_to_each_side_is_noticed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn somebody_who_encrypts_and_proves_nothing_is_left() {
+async fn an_encrypted_but_unauthenticated_peer_is_disconnected() {
     let own = LinkTls::unnamed().unwrap();
     let between = dial_through(async move |mut a, _| {
         read_raw(&mut a).await.unwrap();
@@ -135,7 +135,7 @@ proptest! {
 
     /// `dial_through` fails if they talk without encryption.
     #[test]
-    fn whatever_is_changed_on_the_way_they_encrypt_or_part(
+    fn a_modified_handshake_encrypts_or_disconnects(
         frame in 0..4_usize, at in any::<prop::sample::Index>(), to in any::<u8>(), is_offer_kept in any::<bool>(),
     ) {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
@@ -165,7 +165,7 @@ proptest! {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_does_not_encrypt_after_it_said_so_is_left() {
+async fn a_peer_that_offers_tls_and_does_not_use_it_is_disconnected() {
     let impatient = PeerSettings { greeting_timeout: Duration::from_millis(300), ..settings() };
     let b = PREFERRED.node_with(2, impatient).await;
     let offer = [1, 1, 0, 4, b'y', b',', b',', b'n', 1];
@@ -191,7 +191,7 @@ async fn what_does_not_encrypt_after_it_said_so_is_left() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_acceptor_that_encrypts_unasked_is_left() {
+async fn an_acceptor_that_starts_tls_without_an_offer_is_disconnected() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let a = encrypts(&["one"], Encryption::Off).node(1).await;

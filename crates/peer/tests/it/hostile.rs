@@ -29,7 +29,7 @@ async fn refusal_of(bytes: &[u8]) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_greeted_peer_that_breaks_the_protocol_is_told_and_cut_off() {
+async fn a_protocol_violation_is_reported_and_disconnects_the_peer() {
     let mut damaged = raw_frame(CALL, ECHO, 1, b"payload");
     *damaged.last_mut().unwrap() ^= 1;
     assert!(refusal_of(&damaged).await.contains("checksum mismatch"));

@@ -115,7 +115,7 @@ async fn addresses_may_change_at_any_time() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_end_at_one_address_is_told_before_the_connection_at_the_next() {
+async fn a_disconnect_is_reported_before_connecting_to_the_next_address() {
     let (a, b, c) = (node(1).await, node(2).await, node(2).await);
     a.peers.set_addresses(vec![(2, b.address.clone())]);
     connected(&a, 2).await;
@@ -220,7 +220,7 @@ async fn a_later_connection_replaces_an_earlier_one_and_never_the_other_way() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_a_node_is_may_change() {
+async fn a_node_identity_may_change() {
     let (a, b) = (node(1).await, node(2).await);
     a.peers.set_addresses(vec![(2, b.address.clone())]);
     connected(&a, 2).await;

@@ -111,7 +111,7 @@ async fn single_messages_of_several_threads_arrive_whole_and_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_source_is_asked_until_it_has_nothing_and_again_when_woken() {
+async fn a_source_is_polled_until_empty_and_again_when_woken() {
     let (a, _b, link) = linked(settings()).await;
     let list = Arc::new(List::default());
     list.add(7, b"before");
@@ -262,7 +262,7 @@ impl Source for Endless {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn answers_go_before_bulk() {
+async fn responses_go_before_bulk() {
     let (a, _b, link) = linked(settings()).await;
     link.set_source(Arc::new(Endless {
         payload: Bytes::from(vec![1; BULK_FRAME_BYTES]),
@@ -288,7 +288,7 @@ async fn answers_go_before_bulk() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_does_not_read_holds_the_source_back_and_stays_connected() {
+async fn a_slow_reader_applies_backpressure_and_stays_connected() {
     let quick = PeerSettings {
         heartbeat: Duration::from_millis(50),
         silence_max: Duration::from_millis(1_500),
@@ -323,7 +323,7 @@ async fn who_does_not_read_holds_the_source_back_and_stays_connected() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_queue_refuses_and_says_so() {
+async fn a_full_queue_returns_an_error() {
     let small = PeerSettings { queued_bytes_max: 1 << 20, ..settings() };
     let (a, b, _link) = linked(small).await;
     b.recorder.is_held.store(true, Ordering::SeqCst);

@@ -38,7 +38,7 @@ where
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nobody_listens() {
+async fn connection_refused() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     drop(listener);
@@ -50,7 +50,7 @@ async fn nobody_listens() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_address_is_none() {
+async fn unresolvable_address() {
     let a = node(1).await;
     a.peers.set_addresses(vec![(2, "no-port".to_owned()), (3, "host.invalid:9092".to_owned())]);
     for peer in [2, 3] {
@@ -83,7 +83,7 @@ async fn something_else_listens() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_is_said() {
+async fn silent_listener() {
     let silent = listener(|mut socket| async move {
         let _ = socket.read_to_end(&mut Vec::new()).await;
     })
@@ -95,7 +95,7 @@ async fn nothing_is_said() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn another_node_answers() {
+async fn wrong_node() {
     let (a, b) = (node(1).await, node(3).await);
     a.peers.set_addresses(vec![(2, b.address.clone())]);
     let expected = DialError::WrongNode { address: b.address.clone(), expected: 2, found: 3 };
@@ -107,7 +107,7 @@ async fn another_node_answers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn another_cluster_answers() {
+async fn wrong_cluster() {
     let (a, b) = (node(1).await, node(2).await);
     let (ours, theirs) = (unique(), unique());
     a.peers.set_cluster_id(ours);
@@ -124,7 +124,7 @@ async fn another_cluster_answers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn this_node_answers() {
+async fn connection_to_self() {
     let a = node(1).await;
     a.peers.set_addresses(vec![(2, a.address.clone())]);
     assert_eq!(dial_error(&a, 2).await, DialError::Myself { address: a.address.clone() });
@@ -151,7 +151,7 @@ async fn two_nodes_have_one_id() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn another_version_answers() {
+async fn wrong_protocol_version() {
     // A node of the future: the same first bytes, then another version.
     let future = listener(|mut socket| async move {
         let mut bytes = MAGIC.to_vec();
@@ -176,7 +176,7 @@ async fn another_version_answers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn by_address_every_reason_is_told_too() {
+async fn calls_by_address_report_every_reason_too() {
     let a = node(1).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();

@@ -177,7 +177,7 @@ async fn dial(dialler: Knows, acceptor: Knows) -> Result<bool, String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_may_talk_to_whom() {
+async fn authentication_matrix() {
     for dialler in ALL {
         for acceptor in ALL {
             let dialled = dial(dialler, acceptor).await;
@@ -209,7 +209,7 @@ async fn a_secret_is_changed_while_nodes_talk() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_recorded_exchange_is_worth_nothing() {
+async fn a_replayed_exchange_is_rejected() {
     let b = knows(&["one"], true).node(2).await;
     // Somebody between the two records what the dialler says.
     let between = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -240,7 +240,7 @@ async fn a_recorded_exchange_is_worth_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_said_to_one_node_is_worth_nothing_at_another() {
+async fn a_proof_for_one_node_is_rejected_by_another() {
     let b = knows(&["one"], true).node(2).await;
     for expected in [4, 2] {
         // Node 1 looks for node 4, and finds somebody who passes everything on to node 2.
@@ -278,7 +278,7 @@ fn proof(message: &[u8]) -> Vec<u8> {
 const FIRST_MESSAGE: &[u8] = b"n,,n=node 1 to node 2,r=abcdef";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_is_taken_in_place_of_a_proof() {
+async fn only_a_proof_is_accepted_during_authentication() {
     let b = knows(&["one"], true).node(2).await;
     let me = hello(1);
     let too_long = raw_header(PROOF, 0, 0, 4096, b"");
@@ -327,7 +327,7 @@ async fn a_proof_is_not_waited_for_forever() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_acceptor_that_makes_up_its_proof_is_left() {
+async fn an_acceptor_with_a_forged_proof_is_disconnected() {
     let a = knows(&["one"], true).node(1).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -353,7 +353,7 @@ async fn an_acceptor_that_makes_up_its_proof_is_left() {
 }
 
 #[test]
-fn what_can_not_be_a_secret_is_refused() {
+fn invalid_secrets_are_rejected() {
     let made = |secrets: &[&str]| {
         let secrets: Vec<Secret> = secrets.iter().map(|secret| Secret::from(*secret)).collect();
         ClusterSecret::new(&secrets, true).map(drop)

@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_begins_beside_a_node_with_data() {
+    fn no_bootstrap_while_a_node_has_data() {
         let alone = ProbeResponse { role: QuorumRole::Voter, ..formed(1, 7).1 };
         assert!(waits(&step(2, None, [(1, alone), empty(3, &[1, 2, 3])]), "node 1 runs standalone"));
         let without_log = ProbeResponse { has_metadata: false, initialized: false, ..formed(1, 7).1 };
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_asks_an_existing_quorum_and_then_registers() {
+    fn a_node_requests_admission_and_then_registers() {
         assert_eq!(
             step(1, None, [empty(2, &[1, 2]), formed(3, 7)]),
             FormationStep::RequestAdmission(vec![3])
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_named() {
+    fn mismatches_are_reported() {
         let FormationStep::Blocked(problem) = step(1, Some(7), [formed(2, 8)]) else {
             panic!("it takes part")
         };

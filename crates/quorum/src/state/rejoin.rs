@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_reaches_nobody_waits_until_it_is_called() {
+    fn an_isolated_node_waits_until_it_is_called() {
         let mut rejoin = after(&[]);
         assert_eq!(rejoin.decide(60_000, 10), Participation::None);
         rejoin.on_called(60_000);

@@ -116,7 +116,7 @@ async fn a_standalone_node_becomes_a_cluster_and_standalone_again() {
 
 /// Whoever does not know it gets snapshots from the others, and no news.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_voter_hears_in_which_generation_the_quorum_began() {
+async fn every_voter_learns_the_initial_generation() {
     let net = Net::new();
     let cluster = net.start(1, Mode::Single).await.image().cluster_id();
     net.kill(1, false).await;
@@ -134,7 +134,7 @@ async fn every_voter_hears_in_which_generation_the_quorum_began() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_voter_of_three_does_not_go_its_own_way() {
+async fn a_voter_of_three_cannot_start_standalone() {
     let net = Net::new();
     let one = net.start(1, voters(&[1, 2])).await;
     let two = net.start(2, voters(&[1, 2])).await;
@@ -151,7 +151,7 @@ async fn a_voter_of_three_does_not_go_its_own_way() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_standalone_nodes_with_data_stay_apart_and_say_so() {
+async fn two_standalone_nodes_with_data_do_not_merge_and_report_it() {
     let net = Net::new();
     let mut ids = Vec::new();
     for node in [1, 2] {

@@ -55,7 +55,7 @@ async fn ids_are_given_once_for_each_directory() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_comes_back_with_an_empty_disk_takes_its_own_place_again() {
+async fn a_node_that_returns_with_an_empty_disk_gets_its_old_id() {
     let net = Net::new();
     let one = net.start(1, Mode::Single).await;
     let at = |address: NodeId, directory: u8| {
@@ -78,7 +78,7 @@ async fn a_node_that_comes_back_with_an_empty_disk_takes_its_own_place_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_asked_again_still_gets_its_id_with_its_next_disk() {
+async fn a_node_that_retried_its_join_keeps_its_id_with_a_new_disk() {
     let net = Net::new();
     let one = net.start(1, Mode::Single).await;
     // A voter that has followers asks for each of them every few seconds.
@@ -92,7 +92,7 @@ async fn a_node_that_asked_again_still_gets_its_id_with_its_next_disk() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn any_node_can_be_asked() {
+async fn any_node_accepts_a_join_request() {
     let net = Net::new();
     let one = net.start(1, Mode::Single).await;
     let two = net.start(2, observer(&[1])).await;

@@ -112,7 +112,7 @@ async fn a_voter_that_starts_again_repeats_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn settings_that_others_have_changed_are_looked_at_again() {
+async fn concurrently_changed_settings_are_recomputed() {
     let net = Net::new();
     let one = net.start(1, Mode::Single).await;
     let two = net.start(2, observer(&[1])).await;
@@ -144,7 +144,7 @@ async fn add(node: Quorum, word: String) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_several_nodes_add_to_a_list_is_all_there() {
+async fn concurrent_appends_to_a_list_setting_are_all_kept() {
     let net = Net::new();
     let mut nodes = Vec::new();
     for node in 1..=3 {

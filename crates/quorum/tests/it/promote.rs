@@ -56,7 +56,7 @@ async fn a_follower_takes_over_and_the_old_voter_steps_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_voter_that_was_only_cut_off_steps_back_too() {
+async fn a_partitioned_voter_steps_down_too() {
     let net = Net::new();
     let one = net.start(1, Mode::Single).await;
     let two = net.start(2, observer(&[1])).await;
@@ -163,7 +163,7 @@ async fn the_invitation_of_a_replaced_voter_is_no_problem_once_it_follows() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn voters_that_do_not_hear_of_each_other_give_different_epochs() {
+async fn isolated_voters_assign_different_epochs() {
     let net = Net::new();
     let one = net.start(1, Mode::Single).await;
     let two = net.start(2, observer(&[1])).await;
@@ -264,7 +264,7 @@ async fn observers_of_a_quorum_are_not_promoted() {
 
 /// Both remember the promotion when they get their votes. What they decide together counts from then on.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_was_promoted_before_a_quorum_follows_after_it() {
+async fn a_node_promoted_before_a_quorum_follows_after_it() {
     let net = Net::new();
     let one = net.start(1, Mode::Single).await;
     let two = net.start(2, observer(&[1])).await;

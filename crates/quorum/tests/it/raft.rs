@@ -44,7 +44,7 @@ async fn every_node_takes_changes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_asks_knows_what_another_one_was_told() {
+async fn catch_up_includes_changes_seen_by_other_nodes() {
     let net = Net::new();
     let mut nodes = three(&net).await;
     nodes.push(net.start(4, observer(&[1, 2, 3])).await);
@@ -61,7 +61,7 @@ async fn a_node_that_asks_knows_what_another_one_was_told() {
 
 /// The leader's own broker has many partitions to open, say. The others are faster.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_busy_leader_knows_what_other_nodes_were_told() {
+async fn a_busy_leader_catches_up_with_changes_seen_by_other_nodes() {
     let net = Net::new();
     let nodes = three(&net).await;
     let four = net.start(4, observer(&[1, 2, 3])).await;
@@ -116,7 +116,7 @@ async fn a_killed_leader_is_fenced_and_its_partitions_go_to_others_soon() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_an_earlier_version_does_not_know_is_not_even_written() {
+async fn commands_unknown_to_an_earlier_version_are_not_written() {
     let net = Net::new();
     // These nodes register as the first release does.
     let nodes = three(&net).await;
@@ -163,36 +163,36 @@ async fn a_silent_leader_is_replaced_and_learns_of_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_voter_that_only_the_leader_does_not_reach_hears_of_its_own_fall() {
+async fn a_voter_partitioned_from_the_leader_learns_that_it_is_fenced() {
     let net = Net::new();
     let nodes = three(&net).await;
     let first = leader(&nodes).unwrap();
-    let (cut, third) = ((first + 1) % 3, (first + 2) % 3);
-    let ids = [first, cut, third].map(|index| index as i32 + 1);
+    let (sever, third) = ((first + 1) % 3, (first + 2) % 3);
+    let ids = [first, sever, third].map(|index| index as i32 + 1);
     done(&nodes[first], vec![topic("a", 1, &[&[ids[1], ids[2]]])]).await;
     all_alike(&nodes.iter().collect::<Vec<_>>()).await;
-    net.cut(ids[0], ids[1]);
+    net.sever(ids[0], ids[1]);
     until("it knows that its partition has another leader", || {
-        leader_of(&nodes[cut].image(), "a", 0) == ids[2]
+        leader_of(&nodes[sever].image(), "a", 0) == ids[2]
     })
     .await;
-    assert!(nodes[cut].image().broker(ids[1]).unwrap().fenced);
+    assert!(nodes[sever].image().broker(ids[1]).unwrap().fenced);
     assert!(nodes[third].status().observers.is_empty());
     done(&nodes[first], vec![topic("b", 2, &[&[ids[0]]])]).await;
-    until("it knows of a new topic", || nodes[cut].image().topic("b").is_some()).await;
+    until("it knows of a new topic", || nodes[sever].image().topic("b").is_some()).await;
     net.heal();
-    until("it is let in again", || nodes[cut].not_ready().is_none()).await;
-    done(&nodes[cut], vec![topic("c", 3, &[&[ids[1]]])]).await;
+    until("it is let in again", || nodes[sever].not_ready().is_none()).await;
+    done(&nodes[sever], vec![topic("c", 3, &[&[ids[1]]])]).await;
     all_alike(&nodes.iter().collect::<Vec<_>>()).await;
     // Its owner heard of everything once, in order.
-    let heard = net.changes(ids[1]);
-    assert!(heard.iter().zip(heard.iter().skip(1)).all(|(one, next)| one.after == next.before), "{heard:?}");
+    let seen = net.changes(ids[1]);
+    assert!(seen.iter().zip(seen.iter().skip(1)).all(|(one, next)| one.after == next.before), "{seen:?}");
     net.close().await;
 }
 
 /// As where its disk is slow: Raft tells a voter of a decision only once the voter has flushed it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_voter_hears_of_decisions_before_its_own_part_of_raft_does() {
+async fn metadata_push_reaches_a_voter_before_raft_does() {
     let net = Net::new();
     let nodes = three(&net).await;
     let begun = Instant::now();
@@ -204,7 +204,7 @@ async fn a_voter_hears_of_decisions_before_its_own_part_of_raft_does() {
         let ids = [first, late, (first + 2) % 3].map(|index| index as i32 + 1);
         net.lose_calls(ids[0], ids[1], 2);
         // The third one would tell it, too, after a while.
-        net.cut(ids[1], ids[2]);
+        net.sever(ids[1], ids[2]);
         let name = format!("t{number}");
         // On a busy machine nodes may take the leader for gone meanwhile. Then nothing may be decided, or this one
         // listens to it no more.
@@ -356,7 +356,7 @@ async fn a_node_that_is_to_get_a_vote_waits_for_a_leader_that_does_not_reach_it(
     let how = How { cluster_id: Some(cluster), ..How::new(4) };
     let four = net.start_as(4, voters(&[1, 2, 3, 4]), how).await;
     until("the leader speaks to it", || four.leader().is_some()).await;
-    net.cut(id, 4);
+    net.sever(id, 4);
     tokio::time::sleep(Duration::from_secs(7)).await;
     assert_eq!(net.restarts().len(), 1, "{:?}", net.restarts());
     adding.abort();
@@ -389,7 +389,7 @@ async fn a_voter_that_has_moved_registers() {
 
 /// It was started with the same settings too, and so gives the same address.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_copy_of_a_voter_does_not_take_its_place() {
+async fn a_copy_of_a_voter_does_not_replace_it() {
     let net = Net::new();
     let nodes = three(&net).await;
     let cluster = nodes[0].image().cluster_id();

@@ -32,7 +32,7 @@ async fn a_broker_whose_process_is_gone_is_fenced_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_silent_broker_is_fenced_when_its_session_is_over_and_let_in_again() {
+async fn a_silent_broker_is_fenced_on_session_expiry_and_unfenced_again() {
     let net = Net::new();
     let [one, two, three] = standalone_with_followers(&net).await;
     let epoch = two.broker_epoch();
@@ -79,7 +79,7 @@ async fn a_broker_that_starts_again_gets_a_new_epoch() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broker_that_is_not_ready_is_not_let_in() {
+async fn a_broker_that_is_not_ready_stays_fenced() {
     let net = Net::new();
     let one = net.start(1, Mode::Single).await;
     let two = net.start_as(2, observer(&[1]), How { ready: false, ..How::new(2) }).await;
@@ -112,7 +112,7 @@ async fn leaders_move_before_a_broker_stops() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn leaderships_that_were_given_up_go_back_when_the_broker_asks() {
+async fn yielded_leaderships_return_on_request() {
     let net = Net::new();
     let [one, two, _] = standalone_with_followers(&net).await;
     // Its replica is needed, so that it stays in sync.
@@ -133,7 +133,7 @@ async fn leaderships_that_were_given_up_go_back_when_the_broker_asks() {
 
 /// So `kafka-reassign-partitions.sh` spreads leaderships without moving a replica.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_is_made_the_first_replica_leads_soon_if_leaderships_are_to_move() {
+async fn a_new_preferred_leader_is_elected_if_rebalancing_is_enabled() {
     let net = Net::new();
     let [one, _, three] = standalone_with_followers(&net).await;
     // What the brokers' start had the leader look at is over.
@@ -170,7 +170,7 @@ async fn a_broker_does_not_wait_for_voters_that_are_gone_before_it_stops() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn everything_is_put_on_every_broker_where_that_is_asked_for() {
+async fn replicate_everything_assigns_all_partitions_to_all_brokers() {
     let net = Net::new();
     let how = How { replicate_everything: true, ..How::new(1) };
     let one = net.start_as(1, Mode::Single, how).await;
@@ -203,7 +203,7 @@ async fn replicas_are_added_also_where_leaderships_never_go_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_second_process_with_a_taken_id_is_told() {
+async fn a_second_process_with_a_used_id_is_rejected() {
     let net = Net::new();
     let [one, two, _] = standalone_with_followers(&net).await;
     let epoch = two.broker_epoch();
@@ -226,7 +226,7 @@ async fn a_second_process_with_a_taken_id_is_told() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_copy_of_a_data_directory_does_not_take_the_place_of_a_live_node() {
+async fn a_copied_data_directory_does_not_replace_a_live_node() {
     let net = Net::new();
     let [one, two, _] = standalone_with_followers(&net).await;
     let epoch = two.broker_epoch();

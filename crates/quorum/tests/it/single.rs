@@ -8,7 +8,7 @@ use chronik_meta::{Command, MetaError};
 use chronik_quorum::{Mode, QuorumRole, kind};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lone_node_decides_at_once_and_keeps_it() {
+async fn a_standalone_node_commits_immediately_and_durably() {
     let net = Net::new();
     let begun = Instant::now();
     let one = net.start(1, Mode::Single).await;
@@ -94,7 +94,7 @@ async fn a_follower_has_changes_made_by_the_voter() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lost_answer_does_not_do_it_twice() {
+async fn a_lost_response_does_not_apply_a_change_twice() {
     let net = Net::new();
     let one = net.start(1, Mode::Single).await;
     let two = net.start(2, observer(&[1])).await;

@@ -202,7 +202,7 @@ fn a_missing_segment_is_damage_unless_the_snapshot_has_it() {
 }
 
 #[test]
-fn what_a_start_goes_on_from_is_flushed_first() {
+fn recovered_state_is_fsynced_at_startup() {
     let directory = TempDir::new().expect("a temporary directory");
     let options = StorageOptions { durable: true, ..StorageOptions::for_test(directory.path(), 4 << 20) };
     let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/v1");

@@ -282,7 +282,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_waits_for_a_snapshot_that_is_being_written() {
+    fn readers_do_not_block_on_a_snapshot_write() {
         let directory = tempfile::tempdir().unwrap();
         let options = StorageOptions::for_test(directory.path(), 300);
         let lock = Arc::new(super::super::lock(&options).unwrap());

@@ -134,7 +134,7 @@ async fn every_damaged_byte_of_the_log_is_found() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_torn_end_is_cut_and_reported() {
+async fn a_torn_tail_is_truncated_and_reported() {
     let (_directory, path) = written(3, false).await;
     let log = files(&path, "log-").remove(0);
     let name = log.file_name().expect("a name").to_owned();
@@ -183,7 +183,7 @@ async fn one_directory_serves_one_node() {
 }
 
 #[tokio::test]
-async fn options_that_cannot_be_are_refused_with_a_reason() {
+async fn invalid_options_are_rejected_with_a_reason() {
     let directory = TempDir::new().expect("a temporary directory");
     let mut options = RaftOptions::new(-1, directory.path(), Arc::new(NoTransport));
     let error = RaftNode::start(options).await.expect_err("a negative id").to_string();

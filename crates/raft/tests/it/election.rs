@@ -54,7 +54,7 @@ async fn a_lost_connection_to_the_leader_is_no_election_while_it_lives() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_was_cut_off_deposes_nobody_when_it_comes_back() {
+async fn a_healed_partition_does_not_depose_the_leader() {
     let cluster = Cluster::of([1, 2, 3]).await;
     let leader = cluster.leader().await;
     let term = cluster.nodes[&leader].status().term;
@@ -75,12 +75,12 @@ async fn a_node_that_was_cut_off_deposes_nobody_when_it_comes_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_hears_nothing_but_is_heard_deposes_nobody() {
+async fn a_one_way_partition_does_not_depose_the_leader() {
     let cluster = Cluster::of([1, 2, 3]).await;
     let leader = cluster.leader().await;
     let term = cluster.nodes[&leader].status().term;
     let deaf = (1..=3).find(|id| *id != leader).expect("a follower");
-    cluster.network.cut(leader, deaf);
+    cluster.network.block(leader, deaf);
     eventually("it misses its leader", || cluster.nodes[&deaf].leader().is_none()).await;
     let missed = Instant::now();
     eventually("time passes", || missed.elapsed() > Duration::from_secs(2)).await;
@@ -90,7 +90,7 @@ async fn a_node_that_hears_nothing_but_is_heard_deposes_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_is_cut_off_ends_serving_before_another_begins() {
+async fn a_partitioned_leader_stops_serving_before_another_starts() {
     let cluster = Cluster::of([1, 2, 3]).await;
     for round in 0..2 {
         let old = cluster.leader().await;
@@ -155,7 +155,7 @@ async fn a_single_voter_leads_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_leads_can_be_watched() {
+async fn leadership_can_be_watched() {
     let mut cluster = Cluster::of([1, 2, 3]).await;
     let leader = cluster.leader().await;
     let follower = (1..=3).find(|id| *id != leader).expect("a follower");

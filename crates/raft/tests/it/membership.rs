@@ -29,7 +29,7 @@ async fn voters_are_added_and_the_first_ones_may_go() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_removed_voter_disturbs_nobody_and_can_be_added_again() {
+async fn a_removed_voter_is_not_disruptive_and_can_be_added_again() {
     let cluster = Cluster::of([1, 2, 3]).await;
     let leader = cluster.leader().await;
     let term = cluster.nodes[&leader].status().term;
@@ -51,7 +51,7 @@ async fn a_removed_voter_disturbs_nobody_and_can_be_added_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_cannot_be_is_refused_with_a_reason() {
+async fn invalid_changes_are_rejected_with_a_reason() {
     let mut cluster = Cluster::of([1]).await;
     let node = cluster.nodes[&1].clone();
     assert_eq!(node.remove_voter(1).await, Err(ChangeError::LastVoter(1)));

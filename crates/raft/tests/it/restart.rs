@@ -75,7 +75,7 @@ async fn a_restarted_leader_serves_only_when_it_knows_everything() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_is_flushed_where_nothing_is_to_survive_and_it_works_all_the_same() {
+async fn non_durable_mode_works_without_fsync() {
     let mut cluster = Cluster::adjusted([1, 2, 3], |options| options.durable = false).await;
     cluster.write(vec![ids(1)]).await;
     let leader = cluster.leader().await;

@@ -8,7 +8,7 @@ use chronik_raft::WriteError;
 use tokio::task::JoinSet;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_command_has_its_answer_and_a_refused_one_changes_nothing() {
+async fn each_command_has_a_result_and_a_rejected_one_changes_nothing() {
     let cluster = Cluster::of([1, 2, 3]).await;
     let leader = cluster.leader().await;
     let results = cluster.nodes[&leader].write(vec![ids(5), refused(), ids(7)]).await.expect("written");
@@ -23,7 +23,7 @@ async fn each_command_has_its_answer_and_a_refused_one_changes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_writers_get_ranges_of_their_own_and_every_node_is_told_in_order() {
+async fn concurrent_writers_get_disjoint_ranges_and_every_node_is_notified_in_order() {
     let cluster = Cluster::of([1, 2, 3]).await;
     let leader = cluster.leader().await;
     let began = Instant::now();
@@ -101,8 +101,7 @@ async fn without_a_majority_writes_are_refused_at_once_and_go_on_when_it_is_back
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_write_under_way_when_the_leader_is_cut_off_is_refused_or_of_unknown_outcome_and_never_lost_if_answered()
- {
+async fn an_in_flight_write_on_a_partitioned_leader_is_never_lost_if_acknowledged() {
     let cluster = Cluster::adjusted([1, 2, 3], |options| {
         options.timing.write_timeout = Duration::from_millis(1500);
     })
@@ -151,7 +150,7 @@ async fn large_commands_travel() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_status_shows_what_is_going_on() {
+async fn the_status_reflects_the_quorum_state() {
     let mut cluster = Cluster::of([1, 2, 3]).await;
     let leader = cluster.leader().await;
     let away = (1..=3).find(|id| *id != leader).expect("a follower");
@@ -190,7 +189,7 @@ async fn the_status_shows_what_is_going_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn after_its_end_a_node_says_so() {
+async fn writes_fail_after_shutdown() {
     let cluster = Cluster::of([1]).await;
     cluster.nodes[&1].shutdown().await;
     assert_eq!(cluster.nodes[&1].write(vec![ids(1)]).await, Err(WriteError::Closed));

@@ -308,7 +308,7 @@ impl Net {
     }
 
     /// Calls between two nodes get no answer, in both directions.
-    pub fn cut(&self, one: NodeId, other: NodeId) {
+    pub fn sever(&self, one: NodeId, other: NodeId) {
         self.state().silent.extend([(one, other), (other, one)]);
     }
 

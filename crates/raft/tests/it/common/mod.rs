@@ -19,29 +19,29 @@ pub const TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Default)]
 pub struct Network {
     nodes: Mutex<BTreeMap<NodeId, RaftNode>>,
-    cut: Mutex<BTreeSet<(NodeId, NodeId)>>,
+    block: Mutex<BTreeSet<(NodeId, NodeId)>>,
 }
 
 impl Network {
     /// Cuts all links of a node, in both directions. Messages get lost without an error.
     pub fn isolate(&self, node: NodeId, others: impl IntoIterator<Item = NodeId>) {
         for other in others {
-            self.cut.lock().unwrap().extend([(node, other), (other, node)]);
+            self.block.lock().unwrap().extend([(node, other), (other, node)]);
         }
     }
 
     /// Cuts one direction.
-    pub fn cut(&self, from: NodeId, to: NodeId) {
-        self.cut.lock().unwrap().insert((from, to));
+    pub fn block(&self, from: NodeId, to: NodeId) {
+        self.block.lock().unwrap().insert((from, to));
     }
 
     /// Mends all links.
     pub fn heal(&self) {
-        self.cut.lock().unwrap().clear();
+        self.block.lock().unwrap().clear();
     }
 
     fn is_isolated(&self, from: NodeId, to: NodeId) -> bool {
-        self.cut.lock().unwrap().contains(&(from, to))
+        self.block.lock().unwrap().contains(&(from, to))
     }
 }
 
