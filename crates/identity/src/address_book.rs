@@ -19,7 +19,7 @@ use chronik_base::{NodeId, Uuid};
 use crate::Registration;
 use crate::address_record::{AddressRecord, Relocation};
 
-/// What the settings say about addresses. Addresses are `HOST:PORT`, and are compared as text.
+/// The configured addresses. Addresses are `HOST:PORT`, and are compared as text.
 #[derive(Clone, Debug, Default)]
 pub struct Configured {
     /// This node.
@@ -46,14 +46,14 @@ pub struct AddressBook {
 }
 
 impl AddressBook {
-    /// A book for a node that starts with these settings and this persisted record.
+    /// Creates the book from the node's settings and its persisted record.
     pub fn new(configured: Configured, record: AddressRecord) -> Self {
         Self { configured, record, registered: BTreeMap::new() }
     }
 
-    /// Takes all registrations of the current image, and the nodes whose registered process is connected
-    /// ([`Gate::connected_as_registered`](crate::Gate::connected_as_registered)). Call it when either changes.
-    /// Returns the record if it has changed: persist it before dialling.
+    /// Updates the book with all registrations of the current image and the nodes whose registered process is connected
+    /// ([`AdmissionControl::connected_as_registered`](crate::AdmissionControl::connected_as_registered)). Call it when
+    /// either changes. Returns the record if it has changed: persist it before dialling.
     pub fn update(&mut self, registrations: &[Registration], connected: &[NodeId]) -> Option<&AddressRecord> {
         let before = self.record.clone();
         let me = self.configured.node_id;

@@ -5,8 +5,8 @@ use std::fmt;
 
 use chronik_base::NodeId;
 
-/// What an [`AddressBook`](crate::AddressBook) keeps across restarts. `to_string` and [`AddressRecord::parse`]
-/// convert it to and from text, with one fact per line.
+/// The state that an [`AddressBook`](crate::AddressBook) persists across restarts. `to_string` and
+/// [`AddressRecord::parse`] convert it to and from text, with one fact per line.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AddressRecord {
     /// `peers` and the node's own address at the previous start.

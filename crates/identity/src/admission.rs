@@ -28,12 +28,12 @@ pub enum Mismatch {
     SameNodeId,
 }
 
-/// The gate's decision on a connection.
+/// The admission decision for a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
     /// The connection is admitted. Report its end with [`Gate::on_closed`].
     Admit {
-        /// Connections of another process of the node. Close them: the gate has already forgotten them.
+        /// Connections of another process of the node. The caller must close them; they are no longer tracked.
         evict: Vec<ConnectionId>,
     },
     /// Another process of the node is connected, and may be dead. Accept no frame, and retry after the next
@@ -41,7 +41,7 @@ pub enum Decision {
     Wait,
     /// The connection is rejected.
     Reject {
-        /// What the rejected process is told.
+        /// The conflict to report to the rejected process.
         conflict: Conflict,
         /// A connection of the live process that has the node id; `None` for a stale incarnation.
         incumbent: Option<ConnectionId>,
@@ -109,8 +109,8 @@ struct RegisteredNode {
 }
 
 impl Gate {
-    /// A gate without connections. An incumbent counts as alive if it is heard `confirm_ms` or more after a
-    /// newcomer arrived. Anything earlier may be data that a dead process left in the network or in a buffer.
+    /// Creates an instance without connections. An incumbent counts as alive if data arrives from it `confirm_ms` or
+    /// more after a newcomer arrived. Earlier data may have been left in the network or in a buffer by a dead process.
     pub fn new(confirm_ms: u64) -> Self {
         Self { confirm_ms, connected: BTreeMap::new(), registered: BTreeMap::new() }
     }
@@ -179,7 +179,7 @@ impl Gate {
         }
     }
 
-    /// Bytes arrived on a connection of `node`, at `at_ms` or later.
+    /// Records that bytes arrived on a connection of `node`, at `at_ms` or later.
     pub fn on_heard(&mut self, node: NodeId, connection: ConnectionId, at_ms: u64) {
         if let Some(incumbent) = self.connected.get_mut(&node)
             && incumbent.connections.contains(&connection)
@@ -188,7 +188,7 @@ impl Gate {
         }
     }
 
-    /// A connection of `node` has ended. Unknown and evicted connections are ignored.
+    /// Records that a connection of `node` has closed. Unknown and evicted connections are ignored.
     pub fn on_closed(&mut self, node: NodeId, connection: ConnectionId) {
         let Some(incumbent) = self.connected.get_mut(&node) else { return };
         incumbent.connections.retain(|other| *other != connection);
@@ -197,8 +197,8 @@ impl Gate {
         }
     }
 
-    /// Takes all registrations of a new image. Returns the connections of incarnations that became stale. Close
-    /// them: the gate has already forgotten them.
+    /// Updates the registrations from a new image. Returns the connections of incarnations that became stale. The
+    /// caller must close them; they are no longer tracked.
     pub fn on_image(&mut self, registrations: &[Registration]) -> Vec<ConnectionId> {
         let mut before = std::mem::take(&mut self.registered);
         let mut evict = Vec::new();

@@ -1,8 +1,8 @@
 //! Node identity, as state machines without I/O or a clock.
 //!
-//! A process is identified by its cluster id, node id, directory id and incarnation. The [`Gate`] admits one
-//! process per node id. The [`AddressBook`] keeps a restored copy of a cluster away from the addresses of the
-//! original. `chronik-peer` carries out their decisions, and the simulation drives the same code.
+//! A process is identified by its cluster id, node id, directory id and incarnation. [`AdmissionControl`] admits one
+//! process per node id. The [`AddressBook`] keeps a restored copy of a cluster away from the addresses of the original.
+//! `chronik-peer` executes their decisions, and the simulation drives the same code.
 
 mod address_book;
 mod address_record;

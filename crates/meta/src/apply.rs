@@ -1,4 +1,4 @@
-//! Checks a command against an image, and applies it. Both depend on nothing but the command and the image.
+//! Validates a command against an image and applies it. Both steps depend only on the command and the image.
 
 use std::sync::Arc;
 
@@ -157,8 +157,7 @@ impl Image {
         Ok(())
     }
 
-    /// Applies a command that [`Image::check`] accepts. Any other command changes nothing but the count of
-    /// commands.
+    /// Applies a command that [`Image::check`] accepts. Any other command only advances the offset.
     pub fn apply(&mut self, command: &Command) -> Reply {
         self.offset += 1;
         if command.level() > 1 {
@@ -238,7 +237,7 @@ impl Image {
             Command::AlterQuotas { entity, changes } => {
                 Arc::make_mut(&mut self.security).alter_quotas(entity, changes);
             }
-            // The level of the metadata themselves has risen above.
+            // The metadata level was already raised above.
             Command::UpdateFeatures { levels } => {
                 let others = levels.iter().filter(|(feature, _)| feature != METADATA_LEVEL).cloned();
                 Arc::make_mut(&mut self.features).extend(others);
@@ -273,8 +272,7 @@ impl Image {
         }
     }
 
-    /// If `changes` has settings that matter for elections, adapts the partitions of all topics for which
-    /// `concerned` is true.
+    /// Re-evaluates the partitions of all topics for which `concerned` is true, if `changes` affects leader elections.
     fn reconsider(&mut self, changes: &ConfigChanges, concerned: impl Fn(&Topic) -> bool) {
         if changes.iter().any(|(name, _)| name == MIN_IN_SYNC || name == UNCLEAN) {
             self.change_partitions(

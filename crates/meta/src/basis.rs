@@ -1,17 +1,17 @@
-//! What a change of settings is based on.
+//! Optimistic concurrency control for config changes.
 //!
-//! A node that adds to a list, or checks whether settings fit together, computes the new ones from those that it
-//! knows. Another node may change the same ones at that moment, and one of the two changes would be lost. So a
-//! change says which settings it is based on, and the metadata leader refuses it if they are others by then.
+//! A node that appends to a list setting, or validates settings together, computes the new values from those it knows.
+//! A concurrent change by another node would be lost. So a change carries a fingerprint of the settings it is based on,
+//! and the metadata leader rejects it if they have changed.
 //!
-//! It says so in its first entry, which removes a setting that nobody has. So it changes nothing where it is
-//! applied, and earlier versions take it.
+//! The fingerprint is the change's first entry, which removes a setting that cannot exist. Applying it is a no-op, so
+//! earlier versions accept it.
 
 use crate::command::Command;
 use crate::error::MetaError;
 use crate::image::{Configs, Image};
 
-/// What the name in such an entry begins with. No setting's name has a space.
+/// The name prefix of the fingerprint entry. No real setting name contains a space.
 const BASIS: &str = "based on ";
 
 impl Command {
@@ -22,8 +22,8 @@ impl Command {
 }
 
 impl Image {
-    /// Binds a change of settings to those in this image: it is refused once somebody has changed them. Other
-    /// commands stay as they are.
+    /// Binds a config change to the settings in this image, so that it is rejected if they change first. Other commands
+    /// are returned unchanged.
     pub fn bind(&self, mut command: Command) -> Command {
         let basis = self.basis(&command);
         if let Command::AlterTopicConfigs { changes, .. } | Command::AlterBrokerConfigs { changes, .. } =
@@ -34,8 +34,8 @@ impl Image {
         command
     }
 
-    /// Checks whether the settings are still those that a change is bound to. Only whoever decides may ask: nodes
-    /// of earlier versions apply a command without a look at this.
+    /// Checks that the settings a change is bound to are unchanged. Only the metadata leader may call this: earlier
+    /// versions apply a command without the check.
     ///
     /// # Errors
     /// [`MetaError::SettingsChanged`].
@@ -54,7 +54,7 @@ impl Image {
         }
     }
 
-    /// The name that stands for the settings that `command` changes, as they are now.
+    /// Returns the fingerprint entry name for the current values of the settings that `command` changes.
     fn basis(&self, command: &Command) -> String {
         let none = Configs::new();
         let configs = match command {
@@ -69,10 +69,10 @@ impl Image {
     }
 }
 
-/// FNV-1a. Nodes of all versions must come to the same number.
+/// FNV-1a. All versions must compute the same value.
 fn fingerprint(configs: &Configs) -> u64 {
     let texts = configs.iter().flat_map(|(name, value)| [name, value]);
-    // No text has this byte, so it shows where each one ends.
+    // This byte never occurs in UTF-8, so it works as a terminator.
     let bytes = texts.flat_map(|text| text.bytes().chain([0xff]));
     let next = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
     bytes.fold(0xcbf2_9ce4_8422_2325, next)

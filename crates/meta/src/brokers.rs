@@ -1,4 +1,4 @@
-//! Brokers register, are fenced, stop, and are removed.
+//! Broker registration, fencing, controlled shutdown and unregistration.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ pub(crate) struct RegistrationFields<'a> {
 }
 
 impl Image {
-    /// Whether a broker is registered with that epoch.
+    /// Checks that the broker is registered with this epoch.
     pub(crate) fn check_broker_epoch(&self, broker: NodeId, epoch: i64) -> Result<(), MetaError> {
         let current = self.broker(broker).map(|broker| broker.epoch);
         if current == Some(epoch) {
@@ -53,8 +53,8 @@ impl Image {
     /// Registers a broker. The image already has the offset of the command.
     pub(crate) fn register(&mut self, new: &RegistrationFields<'_>) -> Reply {
         let known = self.broker(new.id).cloned();
-        // A registration from before brokers were fenced. Epochs were counted then, and a registered broker
-        // was taken to be alive.
+        // A registration from before fencing existed: epochs were a counter, and a registered broker was assumed to be
+        // alive.
         let legacy = new.directory.is_zero();
         let fresh = Broker {
             id: new.id,

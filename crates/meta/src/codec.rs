@@ -1,24 +1,24 @@
-//! The bytes of commands and images: unsigned LEB128 numbers (zigzag if they may be negative), text with its
-//! length in front, and counts that are limited by the bytes that remain.
+//! Encoding primitives for commands and images: unsigned LEB128 numbers (zigzag if signed), length-prefixed strings,
+//! and counts that are bounded by the remaining bytes.
 
 use chronik_base::{NodeId, Uuid};
 
-/// Why bytes can't be read.
+/// A decoding error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
-    /// The bytes end too early.
+    /// The input ends too early.
     #[error("unexpected end of data while reading {0}")]
     Short(&'static str),
-    /// An impossible number, count, flag or text.
+    /// An invalid number, count, flag or string.
     #[error("cannot decode {0}")]
     Malformed(&'static str),
-    /// Bytes are left over.
+    /// The input has trailing bytes.
     #[error("{0} unexpected trailing bytes")]
     Trailing(usize),
     /// A kind of command or entry that this version of Chronik does not know.
     #[error("{what} kind {kind} is unknown: it was written by a newer version of Chronik; run that version")]
     UnknownKind {
-        /// Of what: "the command".
+        /// The item being decoded, such as "the command".
         what: &'static str,
         /// The kind.
         kind: u8,
@@ -33,7 +33,7 @@ pub enum CodecError {
         name: &'static str,
         /// Its version.
         version: u8,
-        /// The newest version known here.
+        /// The highest supported version.
         known: u8,
     },
 }
@@ -45,7 +45,7 @@ impl CodecError {
     }
 }
 
-/// Collects bytes.
+/// Appends encoded values to a buffer.
 #[derive(Default)]
 pub(crate) struct MetaEncoder {
     pub(crate) bytes: Vec<u8>,
@@ -110,7 +110,7 @@ impl MetaEncoder {
     }
 }
 
-/// Reads bytes.
+/// Decodes values from a byte slice.
 pub(crate) struct MetaDecoder<'a> {
     bytes: &'a [u8],
 }
@@ -159,7 +159,7 @@ impl<'a> MetaDecoder<'a> {
         T::try_from(self.signed(what)?).map_err(|_| CodecError::Malformed(what))
     }
 
-    /// A count of items that take at least one byte each.
+    /// Reads a count of items that take at least one byte each.
     pub(crate) fn count(&mut self, what: &'static str) -> Result<usize, CodecError> {
         let count = usize::try_from(self.unsigned(what)?).map_err(|_| CodecError::Malformed(what))?;
         if count > self.bytes.len() { Err(CodecError::Short(what)) } else { Ok(count) }
@@ -200,8 +200,7 @@ impl<'a> MetaDecoder<'a> {
         mut each: impl FnMut(&mut Self) -> Result<T, CodecError>,
     ) -> Result<Vec<T>, CodecError> {
         let count = self.count(what)?;
-        // An item may take far more memory than bytes, so the list grows only with the items that are
-        // really there.
+        // An item may need far more memory than encoded bytes, so grow the list only as items are decoded.
         let mut items = Vec::with_capacity(count.min(1024));
         for _ in 0..count {
             items.push(each(self)?);

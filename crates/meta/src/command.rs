@@ -14,124 +14,122 @@ pub type ConfigChanges = Vec<(String, Option<String>)>;
 /// The replicas of each new partition, the preferred leader first.
 pub type Assignments = Vec<Vec<NodeId>>;
 
-/// One change of the metadata.
+/// A single metadata change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
-    /// Gives a new cluster its identifier. Once.
+    /// Sets the id of a new cluster. Allowed only once.
     SetClusterId {
-        /// The identifier.
+        /// The cluster id.
         id: Uuid,
     },
-    /// Registers a broker, also after a restart. The answer is [`Reply::Registered`]. The broker begins
-    /// fenced, with an epoch that was never used before.
+    /// Registers a broker, including after a restart. The reply is [`Reply::Registered`]. The broker starts fenced,
+    /// with an epoch that was never used before.
     ///
-    /// - With another incarnation than the registered one, the effects of [`Command::FenceBroker`] come
-    ///   first.
-    /// - With another directory (the disk was wiped) the broker also leaves every ISR and is no longer an
-    ///   eligible leader, even if it was the last one.
-    /// - Repeated by the same incarnation, the command only updates rack and endpoints.
+    /// - If the incarnation differs from the registered one, the effects of [`Command::FenceBroker`] apply first.
+    /// - If the directory differs (the disk was wiped), the broker also leaves every ISR and is no longer an eligible
+    ///   leader, even if it was the last one.
+    /// - If the same incarnation repeats the command, only the rack and endpoints are updated.
     RegisterBroker {
-        /// Its identifier.
+        /// The broker id.
         id: NodeId,
         /// Its rack or zone.
         rack: Option<String>,
-        /// Where it can be reached.
+        /// The broker's listeners.
         endpoints: Vec<Endpoint>,
         /// New at each start of the process.
         incarnation: Uuid,
-        /// The identifier of its data directory: see [`Identity`](crate::Identity). It is [`Uuid::ZERO`] in
-        /// registrations that were written before brokers were fenced; such a broker is unfenced at once.
+        /// The id of its data directory: see [`NodeIdentity`](crate::NodeIdentity). It is [`Uuid::ZERO`] in
+        /// registrations written before fencing existed; such a broker is unfenced immediately.
         directory: Uuid,
     },
-    /// Lets a broker lead partitions and join in-sync sets. It becomes the leader of every partition that has
-    /// none and that it may lead.
+    /// Allows a broker to lead partitions and join ISRs. It becomes the leader of every leaderless partition that it
+    /// may lead.
     UnfenceBroker {
-        /// Its identifier.
+        /// The broker id.
         id: NodeId,
-        /// Its epoch: refused if it has registered again since.
+        /// The broker epoch. The command is rejected if it is stale.
         epoch: i64,
     },
-    /// Declares a broker dead. It leaves every ISR in which another replica can lead. Its leaderships go to
-    /// in-sync replicas, else to eligible leaders, else, if `unclean.leader.election.enable` is on, to any
-    /// replica that is not fenced. If no replica can lead, the partition has no leader and its ISR stays:
-    /// nothing can be acknowledged before one of its members leads again.
+    /// Fences a broker. It leaves every ISR in which another replica can lead. Its leaderships move to in-sync
+    /// replicas, else to eligible leaders, else, if `unclean.leader.election.enable` is on, to any unfenced replica. If
+    /// no replica can lead, the partition becomes leaderless and keeps its ISR: nothing can be acknowledged until one
+    /// of its members leads again.
     FenceBroker {
-        /// Its identifier.
+        /// The broker id.
         id: NodeId,
-        /// Its epoch: refused if it has registered again since.
+        /// The broker epoch. The command is rejected if it is stale.
         epoch: i64,
     },
-    /// A broker is about to stop. Its leaderships move to other in-sync replicas where there are any. It
-    /// leaves in-sync sets that keep `min.insync.replicas` without it. It gets no new leadership before it
-    /// registers again.
+    /// Starts a controlled shutdown. The broker's leaderships move to other in-sync replicas where possible. It leaves
+    /// ISRs that still satisfy `min.insync.replicas` without it, and gets no new leadership until it registers again.
     BeginShutdown {
-        /// Its identifier.
+        /// The broker id.
         id: NodeId,
-        /// Its epoch: refused if it has registered again since.
+        /// The broker epoch. The command is rejected if it is stale.
         epoch: i64,
     },
-    /// A broker can't write for now, because its disk is full. Its leaderships move to other in-sync replicas
-    /// where there are any, and it leaves the in-sync sets of these partitions if they keep
-    /// `min.insync.replicas` without it. Nothing else changes for it, and it comes back as any follower does.
+    /// Moves leaderships away from a broker that temporarily cannot write because its disk is full. They move to other
+    /// in-sync replicas where possible, and the broker leaves the ISRs of those partitions if they still satisfy
+    /// `min.insync.replicas` without it. Nothing else changes, and it rejoins like any follower.
     YieldLeaderships {
-        /// Its identifier.
+        /// The broker id.
         id: NodeId,
-        /// Its epoch: refused if it has registered again since.
+        /// The broker epoch. The command is rejected if it is stale.
         epoch: i64,
     },
-    /// Removes a broker that holds no partition.
+    /// Unregisters a broker that hosts no partitions.
     UnregisterBroker {
-        /// Its identifier.
+        /// The broker id.
         id: NodeId,
     },
-    /// Makes a topic.
+    /// Creates a topic.
     CreateTopic {
-        /// Its name.
+        /// The topic name.
         name: String,
-        /// Its identifier: random, never used before.
+        /// The topic id: random, never used before.
         id: TopicId,
-        /// When it is made, by the wall clock; milliseconds.
+        /// The wall-clock creation time, in milliseconds.
         created: Timestamp,
         /// The replicas of each of its partitions.
         assignments: Assignments,
-        /// The topic's own settings. The sender has checked them.
+        /// The topic's config overrides, already validated by the sender.
         configs: Configs,
     },
     /// Removes a topic with its partitions and settings.
     DeleteTopic {
-        /// Its identifier.
+        /// The topic id.
         id: TopicId,
     },
     /// Adds partitions to a topic.
     CreatePartitions {
         /// The topic.
         topic: TopicId,
-        /// The index of the first new partition, which is the number of existing ones. Refused if that has
-        /// changed.
+        /// The index of the first new partition, which is the current partition count. The command is rejected if the
+        /// count has changed.
         first: i32,
-        /// The replicas of each new one.
+        /// The replicas of each new partition.
         assignments: Assignments,
     },
     /// Changes a topic's settings.
     AlterTopicConfigs {
         /// The topic.
         topic: TopicId,
-        /// What changes.
+        /// The config changes.
         changes: ConfigChanges,
     },
     /// Changes settings of one broker, or of all.
     AlterBrokerConfigs {
         /// The broker; `None` for all.
         broker: Option<NodeId>,
-        /// What changes.
+        /// The config changes.
         changes: ConfigChanges,
     },
-    /// Reserves producer ids for the sender. The answer is [`Reply::ProducerIds`].
+    /// Reserves producer ids for the sender. The reply is [`Reply::ProducerIds`].
     AllocateProducerIds {
-        /// How many.
+        /// The number of ids.
         count: u32,
     },
-    /// What a partition's leader proposes as the ISR (KIP-497, KIP-841, KIP-903).
+    /// An ISR change proposed by a partition leader (KIP-497, KIP-841, KIP-903).
     AlterPartition(AlterPartition),
     /// Elects a partition's leader (KIP-460).
     ElectLeader {
@@ -139,40 +137,40 @@ pub enum Command {
         topic: TopicId,
         /// The partition's index.
         partition: i32,
-        /// False: the first replica takes over; it must be in sync. True: the partition has no leader, and
-        /// any replica that is not fenced may take over, in-sync and eligible ones first. Acknowledged
-        /// records may be lost then.
+        /// False: a preferred election; the preferred leader must be in sync. True: an unclean election for a
+        /// leaderless partition; any unfenced replica may lead, in-sync and eligible ones first, and acknowledged
+        /// records may be lost.
         unclean: bool,
     },
-    /// Moves a partition to other brokers (KIP-455). The move ends when all of them are in sync.
+    /// Reassigns a partition (KIP-455). The reassignment completes when all target replicas are in sync.
     Reassign {
         /// The topic.
         topic: TopicId,
         /// The partition's index.
         partition: i32,
-        /// The new brokers, the preferred leader first. `None` cancels the move that is under way.
+        /// The target replicas, preferred leader first. `None` cancels the ongoing reassignment.
         target: Option<Vec<NodeId>>,
     },
-    /// Adds access control lists. Those that are there already stay.
+    /// Adds ACLs. Existing ones are kept.
     CreateAcls {
-        /// The new ones.
+        /// The ACLs to add.
         acls: Vec<Acl>,
     },
-    /// Removes access control lists. Those that are not there are no error.
+    /// Removes ACLs. Missing ones are ignored.
     DeleteAcls {
-        /// Those to be removed.
+        /// The ACLs to remove.
         acls: Vec<Acl>,
     },
-    /// Sets a user's password for a mechanism.
+    /// Sets a user's SCRAM credential for a mechanism.
     PutCredential {
         /// The user's name.
         user: String,
         /// The mechanism.
         mechanism: ScramMechanism,
-        /// What is kept of the password.
+        /// The credential derived from the password.
         credential: ScramCredential,
     },
-    /// Removes a user's password for a mechanism.
+    /// Removes a user's SCRAM credential for a mechanism.
     DeleteCredential {
         /// The user's name.
         user: String,
@@ -181,31 +179,31 @@ pub enum Command {
     },
     /// Changes the quotas of an entity.
     AlterQuotas {
-        /// Whose quotas.
+        /// The quota entity.
         entity: QuotaEntity,
-        /// What changes; `None` removes a limit.
+        /// The changes; `None` removes a limit.
         changes: Vec<(QuotaKey, Option<Limit>)>,
     },
-    /// Sets features to levels, all or none. The sender has checked what each takes.
+    /// Sets feature levels atomically. The sender has validated their dependencies.
     UpdateFeatures {
         /// The features by name, each with its level.
         levels: Vec<(String, Level)>,
     },
-    /// Makes a delegation token.
+    /// Creates a delegation token.
     PutToken {
         /// The token.
         token: DelegationToken,
     },
-    /// Sets when a delegation token expires.
+    /// Sets the expiry time of a delegation token.
     RenewToken {
-        /// Its identifier.
+        /// The token id.
         id: Uuid,
-        /// When; milliseconds since 1970.
+        /// The expiry time, in milliseconds since the Unix epoch.
         expires_ms: Timestamp,
     },
-    /// Removes delegation tokens. Those that are not there are no error.
+    /// Removes delegation tokens. Missing ones are ignored.
     DeleteTokens {
-        /// Their identifiers.
+        /// The token ids.
         ids: Vec<Uuid>,
     },
     /// The first command of a metadata leader: see [`crate::Position`]. Repeating it changes nothing.
@@ -223,22 +221,22 @@ pub enum Command {
     ChangePartition(PartitionChange),
 }
 
-/// A leader's proposal of an ISR. Refused unless the partition is as the leader believes, and each member may
-/// be in sync.
+/// An ISR change proposed by a leader. Rejected unless the leader's view of the partition is current and every member
+/// is eligible for the ISR.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AlterPartition {
     /// The topic.
     pub topic: TopicId,
     /// The partition's index.
     pub partition: i32,
-    /// The broker that leads the partition and proposes this.
+    /// The proposing leader.
     pub leader: NodeId,
-    /// The leader epoch that it leads in.
+    /// The proposer's leader epoch.
     pub leader_epoch: i32,
     /// The partition epoch that the proposal is based on.
     pub partition_epoch: i32,
-    /// The proposed members, each with its broker epoch. A member that has restarted since the leader saw it
-    /// in sync is refused (KIP-903).
+    /// The proposed members with their broker epochs. A member that has restarted since the leader saw it in sync is
+    /// rejected (KIP-903).
     pub isr: Vec<(NodeId, i64)>,
 }
 
@@ -249,7 +247,7 @@ pub struct PartitionChange {
     pub topic: TopicId,
     /// The partition's index.
     pub partition: i32,
-    /// The partition epoch that the change is based on. Refused if the partition has another one by now.
+    /// The partition epoch that the change is based on. The change is rejected if it is stale.
     pub partition_epoch: i32,
     /// A new leader (-1: none). It raises the leader epoch, even if the leader stays the same.
     pub leader: Option<NodeId>,
@@ -265,21 +263,21 @@ pub struct PartitionChange {
     pub removing: Option<Vec<NodeId>>,
 }
 
-/// The answer to a command, once it is durable and applied.
+/// The result of a command that is durable and applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reply {
-    /// It is done.
+    /// Success without a value.
     Done,
     /// The broker is registered.
     Registered {
-        /// Its epoch, which it uses from now on.
+        /// The new broker epoch.
         epoch: i64,
     },
-    /// These producer ids belong to the sender.
+    /// The producer ids reserved for the sender.
     ProducerIds {
-        /// The first one.
+        /// The first id.
         first: i64,
-        /// How many.
+        /// The number of ids.
         count: u32,
     },
 }

@@ -1,5 +1,5 @@
-//! The bytes of a command: kind, version, fields. A new field takes a new version. Unknown kinds and versions
-//! are refused.
+//! The command encoding: kind, version, fields. A new field requires a new version. Unknown kinds and versions are
+//! rejected.
 
 use chronik_base::Uuid;
 
@@ -42,7 +42,7 @@ const DELETE_TOKENS: u8 = 26;
 const BEGIN_EPOCH: u8 = 27;
 const RAISE_EPOCHS: u8 = 28;
 
-/// The name of a kind, and its newest version.
+/// Returns the name and the highest version of a command kind.
 fn known(kind: u8) -> Option<(&'static str, u8)> {
     Some(match kind {
         SET_CLUSTER_ID => ("SetClusterId", 0),
@@ -78,7 +78,7 @@ fn known(kind: u8) -> Option<(&'static str, u8)> {
 }
 
 impl Command {
-    /// The command's bytes.
+    /// Encodes the command.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = MetaEncoder::default();
         out.u8(self.kind());
@@ -161,7 +161,7 @@ impl Command {
         out.bytes
     }
 
-    /// Reads what [`Command::encode`] wrote, in this version or an earlier one.
+    /// Decodes the output of [`Command::encode`] of this or an earlier version.
     pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
         let mut input = MetaDecoder::new(bytes);
         let kind = input.u8("a command's kind")?;
@@ -293,14 +293,14 @@ impl Command {
         }
     }
 
-    /// The bytes of several commands, as nodes send them to each other.
+    /// Encodes several commands for transfer between nodes.
     pub fn encode_all(commands: &[Command]) -> Vec<u8> {
         let mut out = MetaEncoder::default();
         put_commands(&mut out, commands.iter().map(Command::encode));
         out.bytes
     }
 
-    /// Reads what [`Command::encode_all`] wrote.
+    /// Decodes the output of [`Command::encode_all`].
     pub fn decode_all(bytes: &[u8]) -> Result<Vec<Self>, CodecError> {
         let mut input = MetaDecoder::new(bytes);
         let commands = get_commands(&mut input)?;
@@ -309,7 +309,7 @@ impl Command {
     }
 }
 
-/// A count, then each command with its length in front.
+/// Writes a count, then each command with a length prefix.
 pub(crate) fn put_commands(out: &mut MetaEncoder, commands: impl ExactSizeIterator<Item = impl AsRef<[u8]>>) {
     out.list(commands, |out, command| {
         out.unsigned(command.as_ref().len() as u64);

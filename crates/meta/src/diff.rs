@@ -1,5 +1,5 @@
-//! Finds the differences between two images. Shared parts are skipped, so the cost is that of the changes,
-//! not of the cluster.
+//! Computes the difference between two images. Shared parts are skipped, so the cost is proportional to the changes,
+//! not to the cluster size.
 
 use std::sync::Arc;
 
@@ -11,11 +11,11 @@ use crate::partitions::Partitions;
 /// A topic that differs between two images.
 #[derive(Clone, Debug)]
 pub struct TopicChange {
-    /// Its identifier.
+    /// The topic id.
     pub id: TopicId,
-    /// As it was; `None` if it is new.
+    /// The old state; `None` if the topic is new.
     pub before: Option<Arc<Topic>>,
-    /// As it is; `None` if it was deleted.
+    /// The new state; `None` if the topic was deleted.
     pub after: Option<Arc<Topic>>,
     /// The partitions of `after` that are new or differ, in order.
     pub partitions: Vec<i32>,
@@ -34,7 +34,7 @@ impl TopicChange {
 }
 
 impl Image {
-    /// The topics that differ, by identifier, each with the partitions that do.
+    /// Returns the changed topics, ordered by id, each with its changed partitions.
     pub fn changed_partitions(before: &Image, after: &Image) -> Vec<TopicChange> {
         let mut changes = Vec::new();
         before.topics_by_id.difference(&after.topics_by_id, Arc::ptr_eq, |id, old, new| {

@@ -1,12 +1,12 @@
-//! The rules for ISR and leader: how a partition goes from one state to the next. They depend on the
-//! partition, its topic's settings and the brokers alone, so every node gets the same result.
+//! The state transitions of a partition's leader and ISR. They depend only on the partition, its topic's settings and
+//! the brokers, so every node computes the same result.
 //!
 //! Why they are safe:
 //! - An acknowledgement needs every in-sync replica, so each of them holds all acknowledged records.
-//! - A replica that leaves an ISR which is then below `min.insync.replicas` still holds them all, because the
-//!   leader does not move the high watermark while the ISR is that small. So the replica stays an eligible
-//!   leader (KIP-966) until the ISR is large enough again.
-//! - A partition without a leader acknowledges nothing, so its ISR stays as it is.
+//! - A replica that leaves an ISR which is then below `min.insync.replicas` still holds them all, because the leader
+//!   does not advance the high watermark while the ISR is that small. The replica stays an eligible leader (KIP-966)
+//!   until the ISR is large enough again.
+//! - A leaderless partition acknowledges nothing, so its ISR is left unchanged.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::ordered::OrderedMap;
 pub(crate) const MIN_IN_SYNC: &str = "min.insync.replicas";
 pub(crate) const UNCLEAN: &str = "unclean.leader.election.enable";
 
-/// A setting: the topic's, else the one that was set for all brokers over the protocol.
+/// Returns the topic's value of a setting, else the dynamic cluster-wide default.
 fn setting<'a>(topic: &'a Topic, defaults: &'a Configs, name: &str) -> Option<&'a str> {
     topic.configs.get(name).or_else(|| defaults.get(name)).map(String::as_str)
 }
@@ -27,7 +27,7 @@ pub(crate) fn min_in_sync(topic: &Topic, defaults: &Configs) -> usize {
     setting(topic, defaults, MIN_IN_SYNC).and_then(|text| text.trim().parse().ok()).unwrap_or(1).max(1)
 }
 
-/// Everything that the rules need to know for the partitions of one topic.
+/// The inputs of the election rules for the partitions of one topic.
 pub(crate) struct ElectionRules<'a> {
     brokers: &'a OrderedMap<NodeId, Arc<Broker>>,
     min_in_sync: usize,
@@ -57,16 +57,16 @@ impl<'a> ElectionRules<'a> {
         partition.replicas.iter().copied().find(|id| members.contains(id) && self.may_lead(*id))
     }
 
-    /// A new partition. The replicas that are alive now are in sync, and the first of them leads. `None` if
-    /// none is alive.
+    /// Creates a partition. The live replicas form the ISR, and the first of them leads. Returns `None` if none is
+    /// alive.
     pub(crate) fn create(&self, replicas: &[NodeId]) -> Option<Partition> {
         let isr: Box<[NodeId]> = replicas.iter().copied().filter(|id| self.may_lead(*id)).collect();
         let leader = *isr.first()?;
         Some(Partition { leader, isr, ..Partition::new(replicas) })
     }
 
-    /// Makes the replicas for which `keep` is true the ISR. If that leaves too few, the removed ones become
-    /// eligible leaders.
+    /// Sets the ISR to the replicas for which `keep` is true. If too few remain, the removed ones become eligible
+    /// leaders.
     pub(crate) fn set_isr(&self, partition: &mut Partition, keep: impl Fn(NodeId) -> bool) {
         let isr: Box<[NodeId]> = partition.replicas.iter().copied().filter(|id| keep(*id)).collect();
         let eligible: Box<[NodeId]> = if isr.len() >= partition.needed_in_sync(self.min_in_sync) {
@@ -104,8 +104,8 @@ impl<'a> ElectionRules<'a> {
         }
     }
 
-    /// `broker` was fenced. With `wiped` its copy is gone too, so it no longer counts among the replicas that
-    /// hold everything.
+    /// Handles the fencing of `broker`. With `wiped`, its data is gone too, so it no longer counts as holding all
+    /// acknowledged records.
     pub(crate) fn fence(
         &self,
         partition: &mut Partition,
@@ -128,14 +128,14 @@ impl<'a> ElectionRules<'a> {
         }
     }
 
-    /// `broker` is unfenced now.
+    /// Handles the unfencing of `broker`.
     pub(crate) fn unfence(&self, partition: &mut Partition, broker: NodeId, tally: &mut ElectionCounts) {
         if partition.leader == -1 && partition.replicas.contains(&broker) {
             self.elect(partition, tally);
         }
     }
 
-    /// `broker` may not lead any more, but is alive. It leaves where that does no harm.
+    /// Handles the controlled shutdown of `broker`: it gives up leadership and leaves the ISR where that is safe.
     pub(crate) fn begin_shutdown(
         &self,
         partition: &mut Partition,
@@ -157,7 +157,7 @@ impl<'a> ElectionRules<'a> {
         }
     }
 
-    /// `broker` leads and can't write: another in-sync replica takes over, if there is one.
+    /// Moves leadership from `broker`, which cannot write, to another in-sync replica if there is one.
     pub(crate) fn yield_leadership(
         &self,
         partition: &mut Partition,
@@ -172,8 +172,8 @@ impl<'a> ElectionRules<'a> {
         lead(partition, leader, tally);
     }
 
-    /// The topic's settings changed. Eligible leaders are dropped if fewer replicas suffice now, and a
-    /// partition without a leader may get one if unclean elections are allowed now.
+    /// Handles a config change. Eligible leaders are dropped if fewer replicas now suffice, and a leaderless partition
+    /// may get a leader if unclean elections are now allowed.
     pub(crate) fn reconsider(&self, partition: &mut Partition, tally: &mut ElectionCounts) {
         let isr = partition.isr.clone();
         self.set_isr(partition, |id| isr.contains(&id));
@@ -182,8 +182,8 @@ impl<'a> ElectionRules<'a> {
         }
     }
 
-    /// Ends a reassignment if the new replicas are in sync and one of them can lead. Call this at the end of
-    /// each change.
+    /// Completes a reassignment if the new replicas are in sync and one of them can lead. Call this at the end of each
+    /// change.
     fn finish_reassignment(&self, partition: &mut Partition, tally: &mut ElectionCounts) {
         if !partition.is_reassigned() || partition.leader == -1 {
             return;
@@ -205,8 +205,8 @@ impl<'a> ElectionRules<'a> {
         lead(partition, leader, tally);
     }
 
-    /// The partition after `change` and its consequences. Raises the partition epoch if anything changed and
-    /// `change` did not raise it.
+    /// Returns the partition after `change` and its consequences. Bumps the partition epoch if anything changed and
+    /// `change` did not bump it.
     pub(crate) fn changed(
         &self,
         partition: &Partition,
@@ -223,7 +223,7 @@ impl<'a> ElectionRules<'a> {
     }
 }
 
-/// Gives the partition a leader, or none (-1). A new leader begins a new epoch.
+/// Sets the leader, or none (-1). A new leader starts a new leader epoch.
 pub(crate) fn lead(partition: &mut Partition, leader: NodeId, tally: &mut ElectionCounts) {
     if partition.leader == leader {
         return;
@@ -234,7 +234,7 @@ pub(crate) fn lead(partition: &mut Partition, leader: NodeId, tally: &mut Electi
 }
 
 impl Image {
-    /// The same metadata, with every partition `by` epochs further.
+    /// Returns a copy with the epochs of every partition raised by `by`.
     pub(crate) fn ahead_by(&self, by: i32) -> Self {
         let mut next = self.clone();
         for topic in self.topics() {

@@ -1,30 +1,30 @@
-//! Why a command is refused, and the error code for clients.
+//! Command errors and their Kafka error codes.
 
 use chronik_base::{ErrorCode, NodeId, TopicId, Uuid};
 
 use crate::image::MetaOffset;
 
-/// Why a command is not applied.
+/// The reason a command was not applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MetaError {
     /// The topic's name is not allowed. The text is Kafka's.
     #[error("{0}")]
     TopicName(String),
-    /// There is a topic of that name.
+    /// A topic with this name exists.
     #[error("Topic '{0}' already exists.")]
     TopicExists(String),
-    /// There is a topic whose name differs in `.` and `_` only.
+    /// A topic exists whose name differs only in `.` and `_`.
     #[error("Topic '{name}' collides with existing topic: {other}")]
     TopicCollides {
-        /// The name asked for.
+        /// The requested name.
         name: String,
-        /// The topic that exists.
+        /// The existing topic.
         other: String,
     },
-    /// The topic identifier is taken or reserved.
+    /// The topic id is in use or reserved.
     #[error("topic id {0} is in use or reserved: use a new random id")]
     TopicIdTaken(TopicId),
-    /// There is no topic with that identifier.
+    /// No topic has this id.
     #[error("This server does not host this topic ID: {0}")]
     UnknownTopic(TopicId),
     /// There is no such partition.
@@ -32,9 +32,9 @@ pub enum MetaError {
     UnknownPartition {
         /// The topic.
         topic: TopicId,
-        /// The partition asked for.
+        /// The requested partition.
         partition: i32,
-        /// How many there are.
+        /// The topic's partition count.
         count: usize,
     },
     /// The settings are no longer those that the change is based on: see [`Image::bind`](crate::Image::bind).
@@ -43,7 +43,7 @@ pub enum MetaError {
     /// A topic without partitions, or an addition of none.
     #[error("Number of partitions was set to an invalid non-positive value.")]
     NoPartitions,
-    /// The number of partitions has changed since the command was made.
+    /// The partition count has changed since the command was built.
     #[error(
         "topic {topic} has {actual} partitions, not {expected}: it was modified concurrently; describe \
          it again and retry"
@@ -53,7 +53,7 @@ pub enum MetaError {
         topic: TopicId,
         /// The number that the command is based on.
         expected: i32,
-        /// How many there are.
+        /// The current partition count.
         actual: usize,
     },
     /// A list of replicas is empty, names a broker twice, or contradicts another list.
@@ -63,7 +63,7 @@ pub enum MetaError {
         partition: i32,
         /// The list.
         replicas: Vec<NodeId>,
-        /// What is wrong with it.
+        /// The violated rule.
         problem: &'static str,
     },
     /// A broker that is not registered.
@@ -87,7 +87,7 @@ pub enum MetaError {
         topic: TopicId,
         /// The partition.
         partition: i32,
-        /// What the change expects.
+        /// The expected partition epoch.
         expected: i32,
         /// The actual value.
         actual: i32,
@@ -102,7 +102,7 @@ pub enum MetaError {
         topic: TopicId,
         /// The partition.
         partition: i32,
-        /// What the proposal says.
+        /// The leader epoch in the proposal.
         expected: i32,
         /// The actual value.
         actual: i32,
@@ -114,12 +114,12 @@ pub enum MetaError {
         topic: TopicId,
         /// The partition.
         partition: i32,
-        /// Who proposes.
+        /// The proposing broker.
         proposer: NodeId,
         /// The leader; -1 if there is none.
         leader: NodeId,
     },
-    /// A broker that may not be in sync is proposed for an ISR.
+    /// A proposed ISR member is ineligible.
     #[error("broker {broker} cannot join the ISR of partition {partition} of topic {topic}: {problem}")]
     IneligibleReplica {
         /// The topic.
@@ -128,7 +128,7 @@ pub enum MetaError {
         partition: i32,
         /// The broker.
         broker: NodeId,
-        /// What keeps it out.
+        /// The reason it is ineligible.
         problem: &'static str,
     },
     /// A broker of that id has registered again, or none is registered.
@@ -141,19 +141,19 @@ pub enum MetaError {
         /// The registered epoch, if the broker is registered.
         current: Option<i64>,
     },
-    /// A broker whose directory is known does not say which one it has now.
+    /// A broker that registered with a directory id now reports none.
     #[error(
         "broker {0} did not report its data directory id: run the version of Chronik that it last \
          registered with, or a newer one"
     )]
     NoDirectory(NodeId),
-    /// Some brokers are of a version that does not know the command.
+    /// Some brokers run a version that does not support the command.
     #[error("{}", older(brokers))]
     OlderBrokers {
         /// Their ids.
         brokers: Vec<NodeId>,
     },
-    /// A broker is of a version that does not know what the cluster uses.
+    /// A broker does not support the cluster's metadata level.
     #[error(
         "broker {broker} supports metadata level {level}, but the cluster uses level {needed}: run a \
          newer version of Chronik on it"
@@ -161,9 +161,9 @@ pub enum MetaError {
     TooOld {
         /// The broker.
         broker: NodeId,
-        /// What it understands.
+        /// The level that it supports.
         level: u16,
-        /// What it must understand.
+        /// The required level.
         needed: u16,
     },
     /// Some brokers don't support a feature at this level.
@@ -189,12 +189,12 @@ pub enum MetaError {
         broker: NodeId,
         /// The feature.
         feature: String,
-        /// What it supports.
+        /// The level that it supports.
         level: u16,
-        /// What it must support.
+        /// The required level.
         needed: u16,
     },
-    /// The operators of the cluster have not yet let it use this.
+    /// The command needs a metadata level that the operator has not enabled yet.
     #[error(
         "this operation requires metadata level {needed}, but the cluster is pinned at level {level} \
          (features.upgrade = manual): once no node of an earlier version needs to join, run \
@@ -202,15 +202,15 @@ pub enum MetaError {
          chronik.metadata.level={needed}`"
     )]
     Held {
-        /// The level of the metadata.
+        /// The current metadata level.
         level: u16,
-        /// What it takes.
+        /// The required level.
         needed: u16,
     },
     /// There is no delegation token with this identifier.
     #[error("delegation token {0} does not exist")]
     NoToken(Uuid),
-    /// The user has no password for the mechanism.
+    /// The user has no credential for the mechanism.
     #[error("Attempt to delete a user credential that does not exist: user {0}")]
     NoCredential(String),
     /// There is no reassignment to cancel.
@@ -241,7 +241,7 @@ pub enum MetaError {
         topic: TopicId,
         /// The partition.
         partition: i32,
-        /// Who leads it.
+        /// The current leader.
         leader: NodeId,
     },
     /// The preferred leader cannot lead.
@@ -267,7 +267,7 @@ pub enum MetaError {
         /// Its replicas.
         replicas: Vec<NodeId>,
     },
-    /// All brokers that a new partition is assigned to are fenced or about to stop.
+    /// All brokers assigned to a new partition are fenced or in controlled shutdown.
     #[error(
         "All brokers specified in the replica assignment for partition {partition} are fenced or in controlled shutdown: {replicas:?}"
     )]
@@ -277,57 +277,57 @@ pub enum MetaError {
         /// The brokers.
         replicas: Vec<NodeId>,
     },
-    /// The cluster has an identifier.
+    /// The cluster already has an id.
     #[error("the cluster id is already set to {0} and cannot be changed")]
     ClusterIdSet(Uuid),
-    /// The producer ids are used up, or the command asks for none.
+    /// The producer ids are exhausted, or the command requests none.
     #[error("cannot allocate {count} producer ids starting at {next}")]
     ProducerIds {
-        /// How many were asked for.
+        /// The number of ids requested.
         count: u32,
-        /// The first free one.
+        /// The next free id.
         next: i64,
     },
-    /// The command could not be made durable. Nothing of it is applied.
+    /// The command could not be persisted, and was not applied.
     #[error("failed to write metadata: {0}")]
     Storage(String),
-    /// This node does not lead the metadata.
+    /// This node is not the metadata leader.
     #[error("{}", not_leader(*leader))]
     NotLeader {
-        /// Who does, if it is known.
+        /// The leader, if known.
         leader: Option<NodeId>,
     },
-    /// This node leads the metadata, and doesn't take in what another one decided.
+    /// This node is the metadata leader, and rejects changes replicated from another node.
     #[error("this node is now the metadata leader and rejects changes replicated from another node")]
     Leads,
-    /// No majority of the voters answers, so nothing can be decided.
+    /// A majority of the voters is unreachable, so nothing can be committed.
     #[error(
         "a majority of the metadata voters is unreachable: metadata cannot be changed until the quorum \
          is restored"
     )]
     NoQuorum,
-    /// The command was not answered in time. It may still be carried out.
+    /// The command timed out. It may still be applied.
     #[error("the metadata quorum did not respond within {waited_ms} ms; the change may still be applied")]
     TimedOut {
-        /// The time that was given, in milliseconds.
+        /// The timeout, in milliseconds.
         waited_ms: u64,
     },
-    /// Commands from elsewhere don't follow directly on those that are here.
+    /// Replicated commands do not directly follow the local log.
     #[error(
         "gap in the metadata log: the commands start at offset {first}, but the last local offset is {have}"
     )]
     Gap {
-        /// The number of the last command here.
+        /// The last local offset.
         have: MetaOffset,
-        /// The number of the first one given.
+        /// The offset of the first replicated command.
         first: MetaOffset,
     },
-    /// Another node refused. This is its answer.
+    /// An error returned by another node.
     #[error("{message}")]
     Remote {
-        /// Its error code.
+        /// The error code.
         code: ErrorCode,
-        /// Its words.
+        /// The error message.
         message: String,
     },
     /// The writer has stopped.

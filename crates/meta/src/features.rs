@@ -1,8 +1,8 @@
-//! Features (KIP-584): what the cluster uses once all of its nodes can. A feature has a name and a level, and
-//! the level counts for the whole cluster.
+//! Feature flags (KIP-584): capabilities that the cluster enables once all of its nodes support them. A feature has a
+//! name and a cluster-wide level.
 //!
-//! Everything about them follows from [`FEATURES`]: what ApiVersions tells, what a node says of itself when
-//! it registers, what operators can change, and what the cluster begins to use by itself.
+//! [`FEATURES`] determines the ApiVersions response, the levels that a node advertises when it registers, the levels
+//! that operators can set, and the automatic upgrades.
 
 use std::ops::RangeInclusive;
 
@@ -13,7 +13,7 @@ use crate::error::MetaError;
 use crate::image::{Broker, Endpoint, Image};
 use crate::level::{LEVEL, Level};
 
-/// The feature whose level is that of the metadata themselves: see `level.rs`.
+/// The feature that represents the metadata level: see `level.rs`.
 pub const METADATA_LEVEL: &str = "chronik.metadata.level";
 
 /// A feature that this build knows.
@@ -21,45 +21,45 @@ pub const METADATA_LEVEL: &str = "chronik.metadata.level";
 pub struct Feature {
     /// Its name, as clients and tools know it.
     pub name: &'static str,
-    /// The levels that this build supports. A cluster begins with the lowest.
+    /// The levels that this build supports. A cluster starts at the lowest.
     pub levels: RangeInclusive<Level>,
-    /// The level that a cluster takes by itself as soon as all of its nodes support it: a new one at once, an
-    /// upgraded one with its last node.
+    /// The default level, enabled automatically once all nodes support it: immediately in a new cluster, and after the
+    /// last node in a rolling upgrade.
     pub usual: Level,
-    /// What it takes: from a level of this feature on, another feature at a level of its own.
+    /// Dependencies: from a given level of this feature on, another feature must have at least a given level.
     pub needs: &'static [(Level, &'static str, Level)],
 }
 
-/// Every feature, ordered by name. To let the cluster agree on something new, give it a row, or an existing
-/// row a higher level.
+/// All features, ordered by name. To add a cluster-wide capability, add a row or raise the highest level of an existing
+/// one.
 ///
-/// Clients that see `group.version` above 0 use the new groups, so it stays at 0 until these are served.
-/// Those with one level can't be changed: they say what is so here.
+/// Clients that see `group.version` above 0 use the new group protocol, so it stays at 0 until that is served. Features
+/// with a single level cannot be changed: they describe fixed behaviour.
 pub static FEATURES: &[Feature] = &[
-    // It rises by itself with the first command that takes more.
+    // Raised automatically by the first command that needs a higher level.
     Feature { name: METADATA_LEVEL, levels: 1..=LEVEL, usual: 1, needs: &[] },
-    // Leaders are eligible beyond the in-sync replicas (KIP-966).
+    // Eligible leader replicas (KIP-966).
     Feature { name: "eligible.leader.replicas.version", levels: 1..=1, usual: 1, needs: &[] },
     Feature { name: "group.version", levels: 0..=0, usual: 0, needs: &[] },
-    // The metadata's voters can change (KIP-853).
+    // Dynamic voter sets (KIP-853).
     Feature { name: "kraft.version", levels: 1..=1, usual: 1, needs: &[] },
-    // Tools tell by it which Kafka they have before them, and what it can do. 33 is Kafka 4.4, whose APIs are
-    // served. 29, of 4.2, is the highest that the releases of some tools know; with a higher one they offer less.
+    // Tools infer the Kafka version and its capabilities from this. 33 is Kafka 4.4, whose APIs are served. 29 (Kafka
+    // 4.2) is the highest that the releases of some tools know; with a higher level they offer less.
     Feature { name: "metadata.version", levels: 29..=33, usual: 29, needs: &[] },
     #[cfg(test)]
     Feature { name: "test.version", levels: 0..=3, usual: 2, needs: &[(3, METADATA_LEVEL, LEVEL)] },
-    // 2: a new epoch with each transaction, and partitions that join by being written to (KIP-890).
+    // 2: an epoch bump per transaction, and partitions are added implicitly by produce requests (KIP-890).
     Feature { name: "transaction.version", levels: 0..=2, usual: 2, needs: &[] },
 ];
 
 impl Feature {
-    /// The feature of that name.
+    /// Looks up a feature by name.
     pub fn find(name: &str) -> Option<&'static Self> {
         FEATURES.iter().find(|feature| feature.name == name)
     }
 
-    /// What keeps the feature from having this level, where `level_of` says the levels of the others: one
-    /// that it takes, and the level that this must have.
+    /// Returns an unmet dependency of this feature at `level`, as a feature name and its required level. `level_of`
+    /// returns the levels of the other features.
     pub fn lacks(&self, level: Level, level_of: impl Fn(&str) -> Level) -> Option<(&'static str, Level)> {
         let lacks =
             |(from, other, needed): &&(Level, &str, Level)| level >= *from && level_of(other) < *needed;
@@ -67,9 +67,9 @@ impl Feature {
     }
 }
 
-/// What this build says of itself when it registers: an endpoint for each feature that can change, whose
-/// listener is the feature's name and whose port is the highest level. The first release has no other place
-/// for it, and keeps it.
+/// Returns the endpoints by which this build advertises its features at registration: one per changeable feature, with
+/// the feature name as the listener and the highest level as the port. The first release has no other field for this,
+/// and preserves endpoints.
 pub fn feature_endpoints() -> impl Iterator<Item = Endpoint> {
     let can_change = FEATURES.iter().filter(|feature| feature.levels.start() < feature.levels.end());
     can_change.map(|feature| Endpoint {
@@ -79,14 +79,14 @@ pub fn feature_endpoints() -> impl Iterator<Item = Endpoint> {
     })
 }
 
-/// The metadata's own level had its endpoint before there were features.
+/// Returns the listener name of a feature. The metadata level's endpoint predates features.
 fn listener_of(feature: &str) -> &str {
     if feature == METADATA_LEVEL { "metadata-level" } else { feature }
 }
 
-/// The highest level of a feature that a node with these endpoints supports. A node that says nothing of it
-/// does not know it; the first release says nothing at all. This may not depend on [`FEATURES`]: nodes of two
-/// versions must decide alike.
+/// Returns the highest level of a feature that a node with these endpoints supports. A node without the endpoint does
+/// not support the feature; the first release advertises none. This must not depend on [`FEATURES`], because different
+/// versions must reach the same result.
 pub(crate) fn supported(endpoints: &[Endpoint], feature: &str) -> Level {
     let reported = endpoints.iter().find(|endpoint| endpoint.listener == listener_of(feature));
     reported.map_or(u16::from(feature == METADATA_LEVEL), |endpoint| endpoint.port)
@@ -100,7 +100,7 @@ impl Broker {
 }
 
 impl Image {
-    /// The level of a feature that the cluster has agreed on.
+    /// Returns the finalized level of a feature.
     pub fn feature(&self, name: &str) -> Level {
         if name == METADATA_LEVEL {
             return self.level();
@@ -109,7 +109,7 @@ impl Image {
         self.features.get(name).copied().unwrap_or_else(unset)
     }
 
-    /// Whether every registered broker supports these levels.
+    /// Checks that every registered broker supports these levels.
     pub(crate) fn check_features(&self, levels: &[(String, Level)]) -> Result<(), MetaError> {
         for (feature, level) in levels {
             let brokers = self.brokers_below(feature, *level);
@@ -128,7 +128,7 @@ impl Image {
         self.brokers().filter(|broker| broker.supports(feature) < level).map(|broker| broker.id).collect()
     }
 
-    /// What the cluster can begin to use by now: features that nobody has set yet, and whose usual level all
+    /// Returns the command for pending automatic upgrades: features that were never set, and whose default level all
     /// registered brokers support.
     pub fn due_features(&self) -> Option<Command> {
         let is_due = |feature: &&Feature| {

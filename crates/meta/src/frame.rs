@@ -1,7 +1,7 @@
-//! Frames of the metadata log: the commands that are written and flushed together. [`chronik_files::frame`]
-//! has the frame itself.
+//! Frames of the metadata log: commands that are written and fsynced together. [`chronik_files::frame`] defines the
+//! framing.
 //!
-//! A payload is the number of the first command, how many there are, and their bytes.
+//! A payload is the offset of the first command, a count, and the encoded commands.
 
 use chronik_files::frame::{self, Found, Marker};
 
@@ -10,17 +10,17 @@ use crate::command::Command;
 use crate::command_codec::{get_commands, put_commands};
 use crate::image::MetaOffset;
 
-/// What each frame begins with.
+/// The marker at the start of each frame.
 const MARKER: Marker = *b"cmf\x01";
 
-/// The commands of one frame, and the number of its first command.
+/// The commands of one frame, and the offset of the first.
 #[derive(Debug, PartialEq)]
 pub(crate) struct CommandFrame {
     pub(crate) first: MetaOffset,
     pub(crate) commands: Vec<Command>,
 }
 
-/// The bytes of a frame of encoded commands, the first of them with number `first`.
+/// Builds a frame from encoded commands, starting at offset `first`.
 pub(crate) fn encode(first: MetaOffset, commands: &[Vec<u8>]) -> Vec<u8> {
     frame::encode(MARKER, |bytes| {
         let mut payload = MetaEncoder { bytes: std::mem::take(bytes) };
@@ -30,15 +30,15 @@ pub(crate) fn encode(first: MetaOffset, commands: &[Vec<u8>]) -> Vec<u8> {
     })
 }
 
-/// The longest payload: its length must fit its field.
+/// The maximum payload size, which must fit the length field.
 pub(crate) const MAX_PAYLOAD: usize = 1 << 30;
 
-/// Reads what is at `position` of the log's `bytes`; [`decode`] reads the payload.
+/// Reads the frame at `position` of the log's `bytes`; [`decode`] decodes the payload.
 pub(crate) fn read(bytes: &[u8], position: usize) -> Found<'_> {
     frame::read(MARKER, bytes, position)
 }
 
-/// The commands that a payload holds.
+/// Decodes the commands in a payload.
 pub(crate) fn decode(payload: &[u8]) -> Result<CommandFrame, CodecError> {
     let mut input = MetaDecoder::new(payload);
     let first = input.unsigned("a frame's offset")?;

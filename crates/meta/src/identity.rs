@@ -13,36 +13,36 @@ const FILE: &str = "node.toml";
 /// The newest layout of a data directory that this version of Chronik knows.
 pub const FORMAT: u32 = 1;
 
-/// Who the node is.
+/// The persistent identity of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// The node's identifier in its cluster.
+    /// The node id.
     pub node_id: NodeId,
-    /// The cluster; `None` while the node has not heard from it.
+    /// The cluster id; `None` until the node has learned it.
     pub cluster_id: Option<Uuid>,
-    /// When the directory was made, by the wall clock; milliseconds.
+    /// The wall-clock creation time of the directory, in milliseconds.
     pub created: Timestamp,
-    /// A random identifier of the directory itself. A node that comes back with another one has lost its
-    /// data. [`Uuid::ZERO`] if an old version wrote the file: then choose one and write it.
+    /// A random id of the directory itself. A node that returns with a different one has lost its data. [`Uuid::ZERO`]
+    /// if an old version wrote the file: the caller then generates and persists one.
     pub directory: Uuid,
-    /// The node's part in the metadata of its cluster.
+    /// The node's metadata role.
     pub role: IdentityRole,
 }
 
-/// A node's part in the metadata of its cluster.
+/// A node's metadata role in its cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum IdentityRole {
-    /// It decides alone: a quorum of one.
+    /// The only voter: a quorum of one.
     #[default]
     Standalone,
-    /// It votes with others.
+    /// A voter of a Raft quorum.
     Voter,
-    /// It follows the decisions of others.
+    /// Replicates the metadata without voting.
     Observer,
 }
 
 impl IdentityRole {
-    /// The word for it in `node.toml`.
+    /// Returns the role's name in `node.toml`.
     pub fn name(self) -> &'static str {
         match self {
             IdentityRole::Standalone => "standalone",
@@ -58,7 +58,7 @@ impl IdentityRole {
     }
 }
 
-/// Why the node can't have the identity that it was started with.
+/// An error in reading, validating or writing `node.toml`.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     /// The directory belongs to another node.
@@ -81,17 +81,17 @@ pub enum IdentityError {
         /// The format found.
         found: u32,
     },
-    /// The file cannot be understood.
+    /// The file cannot be parsed.
     #[error("{} line {line}: {problem}; restore the file", path.display())]
     Malformed {
         /// The file.
         path: PathBuf,
-        /// Where; 0 for the file as a whole.
+        /// The line number; 0 for the file as a whole.
         line: usize,
-        /// What is wrong.
+        /// The cause.
         problem: String,
     },
-    /// The operating system refuses.
+    /// An I/O error.
     #[error(transparent)]
     Io(#[from] StoreError),
 }
@@ -142,11 +142,11 @@ impl Identity {
     }
 }
 
-/// Where and what is wrong.
+/// A line number and an error message.
 type ParseProblem = (usize, String);
 
-/// The format, and the identity as far as this version can read it. Unknown keys are ignored, as a newer
-/// format may have more.
+/// Parses the format version and, as far as this version can, the identity. Unknown keys are ignored, because a newer
+/// format may add some.
 fn parse(text: &str) -> Result<(u32, Result<Identity, ParseProblem>), ParseProblem> {
     let mut keys = BTreeMap::new();
     for (number, line) in (1..).zip(text.lines()) {

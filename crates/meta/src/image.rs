@@ -1,6 +1,6 @@
-//! The metadata image: everything that the cluster agrees on, as one immutable value.
+//! The metadata image: all replicated cluster state, as one immutable value.
 //!
-//! Readers hold an `Arc<Image>`. The writer makes the next image, which shares what did not change.
+//! Readers hold an `Arc<Image>`. The writer builds the next image, which shares all unchanged parts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,10 +18,10 @@ use crate::tokens::DelegationToken;
 /// Settings by name, as text in Kafka's form.
 pub type Configs = BTreeMap<String, String>;
 
-/// The number of a command in the metadata log, from 1; 0 is "before the first".
+/// The offset of a command in the metadata log, starting at 1; 0 means "before the first".
 pub type MetaOffset = u64;
 
-/// The metadata of the cluster after the command with number [`Image::offset`].
+/// The cluster metadata after the command at [`Image::offset`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Image {
     pub(crate) offset: MetaOffset,
@@ -29,8 +29,8 @@ pub struct Image {
     pub(crate) brokers: OrderedMap<NodeId, Arc<Broker>>,
     pub(crate) topics: OrderedMap<Arc<str>, Arc<Topic>>,
     pub(crate) topics_by_id: OrderedMap<TopicId, Arc<Topic>>,
-    /// The names that have a `.` or `_`, with both written as `_`. No two topics may have the same one,
-    /// because Kafka's metrics could not tell them apart.
+    /// Topic names that contain `.` or `_`, keyed with both normalized to `_`. Keys must be unique, because Kafka's
+    /// metrics could not distinguish the topics.
     pub(crate) alike: OrderedMap<Arc<str>, Arc<str>>,
     pub(crate) broker_configs: OrderedMap<NodeId, Arc<Configs>>,
     pub(crate) default_broker_configs: Arc<Configs>,
@@ -48,7 +48,7 @@ pub struct Image {
     pub(crate) epochs: Arc<Vec<crate::lineage::Epoch>>,
 }
 
-/// How often leaders were elected since the cluster exists.
+/// Leader election counts since the cluster was created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ElectionCounts {
     /// Elections of a leader, including unclean ones.
@@ -57,35 +57,35 @@ pub struct ElectionCounts {
     pub unclean: u64,
 }
 
-/// A broker that registered itself.
+/// A registered broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broker {
-    /// Its identifier.
+    /// The broker id.
     pub id: NodeId,
     /// Its rack or zone.
     pub rack: Option<String>,
-    /// Where it can be reached.
+    /// The broker's listeners.
     pub endpoints: Vec<Endpoint>,
-    /// New at each start of the process, so that two processes with one id can be told apart.
+    /// Random at each process start, to distinguish two processes with the same id.
     pub incarnation: Uuid,
-    /// The number of the command that registered it, so no epoch is used twice. Requests with an earlier
-    /// epoch are stale.
+    /// The offset of the command that registered the broker, so no epoch is reused. Requests with an earlier epoch are
+    /// stale.
     pub epoch: i64,
-    /// The identifier of its data directory; [`Uuid::ZERO`] if a version registered it that did not send one.
+    /// The id of its data directory; [`Uuid::ZERO`] if the registering version sent none.
     pub directory: Uuid,
-    /// True while it is not known to be alive: it leads nothing and joins no ISR.
+    /// True while the broker is not known to be alive: it leads nothing and joins no ISR.
     pub fenced: bool,
-    /// True since it said that it is about to stop: it gets no new leadership.
+    /// True during controlled shutdown: the broker gets no new leadership.
     pub in_shutdown: bool,
 }
 
 impl Broker {
-    /// Whether it may be made a leader, or a new member of an ISR.
+    /// Whether the broker may become a leader or join an ISR.
     pub fn may_lead(&self) -> bool {
         !self.fenced && !self.in_shutdown
     }
 
-    /// Where it listens under that name.
+    /// Returns the endpoint of a listener.
     pub fn endpoint(&self, listener: &str) -> Option<&Endpoint> {
         self.endpoints.iter().find(|endpoint| endpoint.listener == listener)
     }
@@ -96,7 +96,7 @@ impl Broker {
 pub struct Endpoint {
     /// The listener's name.
     pub listener: String,
-    /// The host that clients are told. Empty: the address by which a client reached the broker.
+    /// The advertised host. If empty, the address by which the client reached the broker is used.
     pub host: String,
     /// The port.
     pub port: u16,
@@ -107,9 +107,9 @@ pub struct Endpoint {
 pub struct Topic {
     /// Its name.
     pub name: Arc<str>,
-    /// Its identifier, which is never used again.
+    /// The topic id, which is never reused.
     pub id: TopicId,
-    /// When it was made, by the wall clock of the node that was asked; milliseconds.
+    /// The creation time in milliseconds, by the wall clock of the node that received the request.
     pub created: Timestamp,
     /// Its partitions by index.
     pub partitions: Partitions,
@@ -117,7 +117,7 @@ pub struct Topic {
     pub configs: Arc<Configs>,
 }
 
-/// The state of a partition that the cluster agrees on.
+/// The replicated state of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Partition {
     /// The broker that leads it; -1 if none does.
@@ -126,7 +126,7 @@ pub struct Partition {
     pub leader_epoch: i32,
     /// Raised with each change of these fields.
     pub partition_epoch: i32,
-    /// The brokers that hold it, the preferred leader first.
+    /// The replicas, preferred leader first.
     pub replicas: Box<[NodeId]>,
     /// The in-sync replicas, in the order of `replicas`. While there is a leader it is one of them, and none
     /// is fenced. Empty if the last one's disk was wiped.
@@ -155,18 +155,18 @@ impl Partition {
         }
     }
 
-    /// The replicas at the end of the reassignment that is under way; without one, all replicas.
+    /// Returns the target replicas of the ongoing reassignment, or all replicas if there is none.
     pub fn target(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.replicas.iter().copied().filter(|id| !self.removing.contains(id))
     }
 
-    /// Whether a reassignment is under way.
+    /// Whether a reassignment is in progress.
     pub fn is_reassigned(&self) -> bool {
         !self.adding.is_empty() || !self.removing.is_empty()
     }
 
-    /// How many replicas must be in sync for the high watermark to move, if `min.insync.replicas` is `min`:
-    /// at least 1, and no more than there are replicas, before or after the reassignment that is under way.
+    /// Returns the ISR size needed to advance the high watermark if `min.insync.replicas` is `min`: at least 1, and at
+    /// most the replica count before or after an ongoing reassignment.
     pub fn needed_in_sync(&self, min: usize) -> usize {
         let after = self.replicas.len().saturating_sub(self.removing.len());
         let before = self.replicas.len().saturating_sub(self.adding.len());
@@ -175,7 +175,7 @@ impl Partition {
 }
 
 impl Image {
-    /// The number of the last command that is in this image.
+    /// Returns the offset of the last command in this image.
     pub fn offset(&self) -> MetaOffset {
         self.offset
     }
@@ -215,12 +215,12 @@ impl Image {
         self.topics.iter_from(name).map(|(_, topic)| topic)
     }
 
-    /// Topics in all.
+    /// Returns the number of topics.
     pub fn topic_count(&self) -> usize {
         self.topics.len()
     }
 
-    /// Partitions of all topics.
+    /// Returns the total number of partitions.
     pub fn partition_count(&self) -> usize {
         self.partition_count
     }
@@ -230,40 +230,40 @@ impl Image {
         self.topic(topic)?.partitions.get(index)
     }
 
-    /// The brokers that may get new partitions: those that are neither fenced nor about to stop.
+    /// Returns the brokers that may get new partitions: those that are neither fenced nor in controlled shutdown.
     pub fn candidates(&self) -> Vec<PlacementCandidate> {
         let usable = self.brokers().filter(|broker| broker.may_lead());
         usable.map(|broker| PlacementCandidate { id: broker.id, rack: broker.rack.clone() }).collect()
     }
 
-    /// `min.insync.replicas` as the cluster agrees on it: the topic's, else the one that was set for all
-    /// brokers over the protocol, else 1. A leader must use this value for the high watermark, and not that
-    /// of its own configuration file: see [`Partition::needed_in_sync`].
+    /// Returns the effective `min.insync.replicas`: the topic's value, else the dynamic cluster-wide default, else 1. A
+    /// leader must use this value for the high watermark, not the one in its own configuration file: see
+    /// [`Partition::needed_in_sync`].
     pub fn min_in_sync(&self, topic: &Topic) -> usize {
         min_in_sync(topic, &self.default_broker_configs)
     }
 
-    /// How often leaders were elected.
+    /// Returns the leader election counts.
     pub fn tally(&self) -> ElectionCounts {
         self.tally
     }
 
-    /// Settings that were altered for one broker over the protocol.
+    /// Returns the dynamic settings of one broker.
     pub fn broker_configs(&self, id: NodeId) -> Option<&Arc<Configs>> {
         self.broker_configs.get(&id)
     }
 
-    /// Settings that were altered for all brokers over the protocol.
+    /// Returns the dynamic cluster-wide default settings.
     pub fn default_broker_configs(&self) -> &Arc<Configs> {
         &self.default_broker_configs
     }
 
-    /// The first producer id that was not given out.
+    /// Returns the first unallocated producer id.
     pub fn next_producer_id(&self) -> i64 {
         self.next_producer_id
     }
 
-    /// Access control lists, passwords and quotas.
+    /// Returns the ACLs, credentials and quotas.
     pub fn security(&self) -> &Arc<Security> {
         &self.security
     }

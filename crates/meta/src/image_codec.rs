@@ -1,4 +1,5 @@
-//! The bytes of a whole image, as in a snapshot. One version covers all of it; an unknown one is refused.
+//! The encoding of a whole image, as used in snapshots. One version covers the whole image; unknown versions are
+//! rejected.
 
 use std::sync::Arc;
 
@@ -15,12 +16,12 @@ use crate::partitions::Partitions;
 use crate::security_codec::{get_security, put_security};
 use crate::tokens::{get_token, put_token};
 
-/// The newest version of the bytes. Version 1 added what fencing and elections need, version 2 access control
-/// lists, passwords and quotas, version 3 features and delegation tokens, version 4 the epochs of the history.
+/// The latest encoding version. Version 1 added fencing and election state; 2 added ACLs, credentials and quotas; 3
+/// added features and delegation tokens; 4 added the history epochs.
 const VERSION: u8 = 4;
 
-/// The version in which an image of a level is written: the lowest that has everything, so that nodes of
-/// earlier releases can read it.
+/// Returns the encoding version for a metadata level: the lowest sufficient one, so that earlier releases can read the
+/// image.
 fn version_for(level: Level) -> u8 {
     match level {
         0 | 1 => 1,
@@ -31,7 +32,7 @@ fn version_for(level: Level) -> u8 {
 }
 
 impl Image {
-    /// The image's bytes. Equal images always have equal bytes.
+    /// Encodes the image. Equal images always have equal bytes.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = MetaEncoder::default();
         let version = version_for(self.level());
@@ -72,7 +73,7 @@ impl Image {
         out.bytes
     }
 
-    /// Reads what [`Image::encode`] wrote.
+    /// Decodes the output of [`Image::encode`].
     pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
         let mut input = MetaDecoder::new(bytes);
         let version = input.u8("the image's version")?;

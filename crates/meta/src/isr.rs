@@ -1,4 +1,4 @@
-//! The leader's proposal of an ISR (KIP-497), and elections that an administrator asks for (KIP-460).
+//! ISR changes proposed by a leader (KIP-497), and elections requested by an administrator (KIP-460).
 
 use std::collections::BTreeSet;
 
@@ -68,7 +68,7 @@ impl Image {
 
     pub(crate) fn alter(&mut self, proposal: &AlterPartition) {
         self.change_partition(&proposal.topic, proposal.partition, |rules, partition, _| {
-            // Raised even if nothing else changes: it tells the leader that its proposal is decided.
+            // Bumped even if nothing else changes, so that the leader sees that its proposal was committed.
             partition.partition_epoch = partition.partition_epoch.saturating_add(1);
             rules.set_isr(partition, |id| proposal.isr.iter().any(|(member, _)| *member == id));
         });

@@ -1,8 +1,8 @@
-//! Levels: what kinds of commands a node understands, and what the cluster uses.
+//! Metadata levels: the command kinds that a node supports, and those that the cluster uses.
 //!
-//! Nodes of two versions run side by side while a cluster is upgraded. Each says with its registration what
-//! it understands, and a command of a new level is refused until all of them understand it. Once one is
-//! decided, a node that does not is refused.
+//! Two versions run side by side during a rolling upgrade. Each node advertises its level when it registers, and a
+//! command of a new level is rejected until all nodes support it. Once such a command is committed, nodes of a lower
+//! level cannot register.
 
 use chronik_base::NodeId;
 
@@ -11,16 +11,15 @@ use crate::error::MetaError;
 use crate::features::{METADATA_LEVEL, supported};
 use crate::image::{Endpoint, Image};
 
-/// A level of the metadata, or of another feature. 1 is what the first release understands; 2 adds access
-/// control lists, passwords and quotas; 3 features and delegation tokens; 4 the epochs of the metadata
-/// history.
+/// A level of the metadata or of another feature. Metadata level 1 is the first release; 2 adds ACLs, credentials and
+/// quotas; 3 adds features and delegation tokens; 4 adds the history epochs.
 pub type Level = u16;
 
 /// The level of this build.
 pub const LEVEL: Level = 4;
 
 impl Command {
-    /// The lowest level whose nodes understand the command.
+    /// Returns the lowest metadata level that supports the command.
     pub fn level(&self) -> Level {
         match self {
             Command::CreateAcls { .. }
@@ -40,13 +39,13 @@ impl Command {
 }
 
 impl Image {
-    /// The level that a node must understand to read this image.
+    /// Returns the level that a node must support to read this image.
     pub fn level(&self) -> Level {
         self.level.max(1)
     }
 
-    /// Whether every registered broker understands `command`. One that does not could not go on once it has
-    /// been written.
+    /// Checks that every registered broker supports `command`. A broker that does not could not continue once the
+    /// command is written.
     ///
     /// # Errors
     /// [`MetaError::OlderBrokers`].
@@ -59,7 +58,7 @@ impl Image {
         if old.is_empty() { Ok(()) } else { Err(MetaError::OlderBrokers { brokers: old }) }
     }
 
-    /// Whether a broker that registers with these endpoints understands what the cluster uses.
+    /// Checks that a broker registering with these endpoints supports the cluster's levels.
     pub(crate) fn check_endpoints(&self, broker: NodeId, endpoints: &[Endpoint]) -> Result<(), MetaError> {
         let (level, needed) = (supported(endpoints, METADATA_LEVEL), self.level());
         if level < needed {

@@ -1,12 +1,12 @@
-//! The metadata of the cluster: an image, the commands that change it, and the log that makes them durable.
+//! Cluster metadata: an image, the commands that change it, and the log that makes them durable.
 //!
-//! - [`Image`] is an immutable value. Copies share their common parts: a reader's snapshot costs one
-//!   reference count, and a change copies one path, not the whole cluster. [`Image::check`] and
-//!   [`Image::apply`] depend on the image and the [`Command`] alone.
-//! - [`MetaStore`] keeps the image on disk: a log that is flushed before a command is applied, and a
-//!   snapshot. Only this module does I/O, and [`Identity`], which keeps the node's identity in a file.
-//! - [`MetaHandle`] is the metadata for the rest of the node: the image to read, and `submit` to change it.
-//!   One flush serves all commands that wait.
+//! - [`Image`] is an immutable value with structural sharing: a reader's snapshot costs one reference count, and a
+//!   change copies one path, not the whole cluster. [`Image::check`] and [`Image::apply`] depend only on the image and
+//!   the [`Command`].
+//! - [`MetaStore`] persists the image as a snapshot and a log, which is fsynced before a command is applied. Only it
+//!   and [`NodeIdentity`], which stores the node's identity in a file, do I/O.
+//! - [`MetaHandle`] is the interface for the rest of the node: the current image, and `submit` to change it. Pending
+//!   commands share one fsync.
 
 mod apply;
 mod basis;

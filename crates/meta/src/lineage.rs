@@ -1,8 +1,8 @@
-//! Tells whether two images belong to one history.
+//! Detects whether two images belong to the same history.
 //!
 //! Raft assumes that disks never go back in time. After a restore from a snapshot they do, and two nodes can have
 //! different commands at the same offset. So each metadata leader starts with [`Command::BeginEpoch`], and the image
-//! keeps the last epochs, as a partition's leader epoch cache does (KIP-101). Only one leader writes in an epoch.
+//! keeps the latest epochs, like a partition's leader epoch cache (KIP-101). Only one leader writes in an epoch.
 //!
 //! [`Command::BeginEpoch`]: crate::Command::BeginEpoch
 
@@ -50,7 +50,7 @@ pub enum Lineage {
 }
 
 impl Image {
-    /// Where this image is in its history; `None` before the first epoch.
+    /// Returns this image's position in its history; `None` before the first epoch.
     pub fn position(&self) -> Option<HistoryPosition> {
         let epoch = self.epochs.last()?;
         Some(HistoryPosition { offset: self.offset, epoch_start: epoch.start, digest: epoch.digest })
@@ -80,7 +80,7 @@ impl Image {
         }
     }
 
-    /// The same metadata under another cluster id, for a copy that must not be taken for the original.
+    /// Returns the same metadata under another cluster id, for a copy that must be distinguishable from the original.
     #[must_use]
     pub fn with_cluster_id(&self, cluster_id: Uuid) -> Self {
         Self { cluster_id, ..self.clone() }

@@ -1,9 +1,9 @@
-//! Names of topics: which ones Kafka allows, and which ones collide.
+//! Topic name validation and collision detection, as in Kafka.
 
-/// The longest name of a topic, in characters.
+/// The maximum length of a topic name, in characters.
 pub const MAX_TOPIC_NAME: usize = 249;
 
-/// The problem with a topic's name, in Kafka's words; `None` if it is valid.
+/// Validates a topic name. Returns Kafka's error message, or `None` if the name is valid.
 pub fn topic_name_problem(name: &str) -> Option<String> {
     if name.is_empty() {
         return Some("Topic name is invalid: the empty string is not allowed".to_owned());

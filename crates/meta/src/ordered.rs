@@ -1,8 +1,7 @@
-//! An ordered map whose copies share their common parts. A snapshot costs one reference count, and a change
-//! copies only the path to the entry: a few hundred entries in a map of a million. So readers keep their
-//! snapshot while the writer goes on.
+//! A persistent ordered map. A snapshot costs one reference count, and a change copies only the path to the entry: a
+//! few hundred entries in a map of a million. Readers keep their snapshot while the writer continues.
 //!
-//! It is a B+ tree: the leaves hold the values, and each inner node knows the first key of each child.
+//! It is a B+ tree: the leaves hold the values, and each inner node stores the first key of each child.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
@@ -10,10 +9,10 @@ use std::sync::Arc;
 
 use chronik_base::Capacity;
 
-/// The most entries in a node.
+/// The maximum number of entries in a node.
 const FULL: Capacity = Capacity::new(64, 4);
 
-/// See the module's documentation.
+/// A persistent ordered map with structural sharing.
 #[derive(Clone, Debug)]
 pub struct OrderedMap<K, V> {
     root: Arc<TreeNode<K, V>>,
@@ -33,17 +32,17 @@ impl<K, V> Default for OrderedMap<K, V> {
 }
 
 impl<K: Ord + Clone, V: Clone> OrderedMap<K, V> {
-    /// A map without entries.
+    /// Creates an empty map.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Entries in the map.
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// True if there are none.
+    /// Whether the map is empty.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -116,7 +115,7 @@ impl<K: Ord + Clone, V: Clone> OrderedMap<K, V> {
         iter
     }
 
-    /// The entries from the first key on that is not less than `from`.
+    /// Iterates from the first key that is not less than `from`.
     pub fn iter_from<Q>(&self, from: &Q) -> Iter<'_, K, V>
     where
         K: Borrow<Q>,
@@ -143,9 +142,9 @@ impl<K: Ord + Clone, V: Clone> OrderedMap<K, V> {
         }
     }
 
-    /// Calls `each` for every key at which this map and `other` differ, in order, with the value here and the
-    /// value there. `same` says whether two values count as equal. Shared nodes are skipped, so the cost is
-    /// that of the changes between two copies, not their size.
+    /// Calls `each` in key order for every key at which this map and `other` differ, with both values. `same` compares
+    /// two values. Shared nodes are skipped, so the cost is proportional to the changes between two copies, not to
+    /// their size.
     pub fn difference(
         &self,
         other: &Self,
@@ -244,7 +243,7 @@ fn expand<'a, K, V>(steps: &mut Vec<DiffStep<'a, K, V>>, node: &'a TreeNode<K, V
     }
 }
 
-/// Levels below a node.
+/// Returns the number of levels below a node.
 fn height<K, V>(node: &TreeNode<K, V>) -> usize {
     match node {
         TreeNode::Leaf(_) => 0,
@@ -260,7 +259,7 @@ fn lowest<K, V>(node: &TreeNode<K, V>) -> Option<&K> {
     }
 }
 
-/// The place of the child that `key` belongs to.
+/// Returns the index of the child that `key` belongs to.
 fn child_of<K, V, Q>(children: &[(K, Arc<TreeNode<K, V>>)], key: &Q) -> usize
 where
     K: Borrow<Q>,
@@ -278,7 +277,7 @@ fn first_key<K: Clone, V>(node: &TreeNode<K, V>) -> Option<K> {
 
 type Split<K, V> = Option<(K, Arc<TreeNode<K, V>>)>;
 
-/// Where to split a full node. A node that grew at its end is split there, so keys that come in order fill
+/// Returns the split point of a full node. A node that grew at its end is split there, so that sequential inserts fill
 /// their nodes.
 fn split_at(len: usize, grew_at: usize) -> usize {
     if grew_at + 1 == len { len - 1 } else { len / 2 }

@@ -1,5 +1,5 @@
-//! The partitions of one topic, in pieces that copies share. Changing one partition of ten thousand copies
-//! one small piece and the list of pieces.
+//! The partitions of one topic, stored in chunks that copies share. Changing one partition of ten thousand copies one
+//! small chunk and the chunk list.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use chronik_base::Capacity;
 
 use crate::image::Partition;
 
-/// Partitions in a piece.
+/// The number of partitions per chunk.
 const PIECE: Capacity = Capacity::new(32, 2);
 
 /// The partitions of a topic by index, from 0.
@@ -18,12 +18,12 @@ pub struct Partitions {
 }
 
 impl Partitions {
-    /// Partitions in the topic.
+    /// Returns the number of partitions.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// True if there are none.
+    /// Whether there are no partitions.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -34,7 +34,7 @@ impl Partitions {
         self.pieces.get(index / PIECE.get())?.get(index % PIECE.get())
     }
 
-    /// The partition with that index, for changes.
+    /// Returns the partition with that index, mutably.
     pub(crate) fn get_mut(&mut self, index: i32) -> Option<&mut Partition> {
         let index = usize::try_from(index).ok()?;
         Arc::make_mut(self.pieces.get_mut(index / PIECE.get())?).get_mut(index % PIECE.get())
@@ -49,8 +49,7 @@ impl Partitions {
         self.len += 1;
     }
 
-    /// A copy in which every partition for which `change` returns a new value has that value. `None` if there
-    /// is no new value.
+    /// Returns a copy with every partition replaced for which `change` returns a new value; `None` if nothing changed.
     pub(crate) fn map_some(&self, mut change: impl FnMut(&Partition) -> Option<Partition>) -> Option<Self> {
         let mut next: Option<Self> = None;
         for (at, piece) in self.pieces.iter().enumerate() {
@@ -66,8 +65,8 @@ impl Partitions {
         next
     }
 
-    /// The indices of the partitions in `after` that are new or differ from those in `before`. Shared pieces
-    /// are skipped.
+    /// Returns the indices of the partitions in `after` that are new or differ from `before`. Shared chunks are
+    /// skipped.
     pub(crate) fn changed(before: &Self, after: &Self) -> Vec<i32> {
         let mut changed = Vec::new();
         for (at, piece) in after.pieces.iter().enumerate() {

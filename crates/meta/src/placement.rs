@@ -1,11 +1,11 @@
-//! Chooses the brokers for a new topic's partitions.
+//! Replica placement for new partitions.
 
 use chronik_base::NodeId;
 
 /// A broker that may hold partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlacementCandidate {
-    /// Its identifier.
+    /// The broker id.
     pub id: NodeId,
     /// Its rack or zone.
     pub rack: Option<String>,
@@ -17,19 +17,18 @@ pub struct PlacementCandidate {
     "Unable to replicate the partition {replicas} time(s): The target replication factor of {replicas} cannot be reached because only {brokers} broker(s) are registered and not fenced."
 )]
 pub struct TooFewBrokers {
-    /// Replicas asked for.
+    /// The requested replication factor.
     pub replicas: usize,
-    /// Brokers there are.
+    /// The number of available brokers.
     pub brokers: usize,
 }
 
-/// Chooses `replicas` brokers for each of `partitions` partitions, the preferred leader first. Leaders and
-/// followers are spread evenly, and the replicas of a partition are in different racks as long as there are
-/// enough racks.
+/// Chooses `replicas` brokers for each of `partitions` partitions, preferred leader first. Leaders and followers are
+/// spread evenly, and the replicas of a partition are in different racks if there are enough racks.
 ///
-/// `first_partition` is the index of the first partition, so that partitions which are added later continue
-/// the pattern. `seed` moves the beginning, so that the first partitions of many topics don't all get the
-/// same broker. The same arguments always give the same result.
+/// `first_partition` is the index of the first partition, so that partitions added later continue the pattern. `seed`
+/// shifts the starting broker, so that the first partitions of many topics do not all land on one broker. The result is
+/// deterministic.
 pub fn place(
     candidates: &[PlacementCandidate],
     partitions: usize,
@@ -45,8 +44,8 @@ pub fn place(
     let start = usize::try_from(seed % brokers as u64).unwrap_or(0);
     let assignment = (first_partition..first_partition.saturating_add(partitions)).map(|partition| {
         let leader = (start + partition) % brokers;
-        // With each round the followers stand at another distance from the leader. So the load of a broker
-        // that fails is spread over all others.
+        // The followers' distance from the leader changes with each round, which spreads the load of a failed broker
+        // over all others.
         let shift = (seed as usize % brokers + partition / brokers) % brokers.saturating_sub(1).max(1);
         let others = (0..brokers - 1).map(|step| (leader + 1 + (shift + step) % (brokers - 1)) % brokers);
         choose(&ring, leader, others, replicas)
@@ -54,7 +53,7 @@ pub fn place(
     Ok(assignment.collect())
 }
 
-/// The brokers, ordered so that neighbours are in different racks, as far as the sizes of the racks allow.
+/// Orders the brokers so that adjacent ones are in different racks, as far as the rack sizes allow.
 fn interleave_racks(candidates: &[PlacementCandidate]) -> Vec<PlacementCandidate> {
     let mut sorted = candidates.to_vec();
     sorted.sort_by(|a, b| (&a.rack, a.id).cmp(&(&b.rack, b.id)));
@@ -72,8 +71,7 @@ fn interleave_racks(candidates: &[PlacementCandidate]) -> Vec<PlacementCandidate
     (0..longest).flat_map(|turn| racks.iter().filter_map(move |rack| rack.get(turn).cloned())).collect()
 }
 
-/// `replicas` brokers: `leader` first, then those of `others` in racks that are not used yet, then the rest
-/// in their order.
+/// Chooses `replicas` brokers: `leader` first, then those of `others` in unused racks, then the rest in order.
 fn choose(
     ring: &[PlacementCandidate],
     leader: usize,

@@ -1,4 +1,4 @@
-//! Moves a partition to other brokers (KIP-455), and cancels such moves.
+//! Starts and cancels partition reassignments (KIP-455).
 
 use std::collections::BTreeSet;
 
@@ -53,8 +53,8 @@ impl Image {
     }
 }
 
-/// Begins a move to `target`, or cancels the one that is under way. A replica that an earlier move was
-/// adding, and that is not in the new target, is removed at once.
+/// Starts a reassignment to `target`, or cancels the ongoing one. A replica that an earlier reassignment was adding,
+/// and that is not in the new target, is removed immediately.
 fn begin(
     rules: &ElectionRules<'_>,
     partition: &mut Partition,

@@ -1,5 +1,5 @@
-//! The bytes of results, as the metadata leader sends them to the node that forwarded the commands. Most
-//! errors travel as a code and a text. The few that a node reacts to travel as themselves.
+//! The encoding of command results, which the metadata leader returns to the forwarding node. Most errors are sent as a
+//! code and a message. The few that a node acts on keep their variant.
 
 use chronik_base::ErrorCode;
 
@@ -19,7 +19,7 @@ const NO_QUORUM: u8 = 18;
 const TIMED_OUT: u8 = 19;
 const STALE_BROKER_EPOCH: u8 = 20;
 
-/// The bytes of the results of some commands.
+/// Encodes command results.
 pub fn encode_results(results: &[Result<Reply, MetaError>]) -> Vec<u8> {
     let mut out = MetaEncoder::default();
     out.u8(VERSION);
@@ -67,8 +67,7 @@ fn put_error(out: &mut MetaEncoder, error: &MetaError) {
     }
 }
 
-/// Reads the output of [`encode_results`]. Most errors become [`MetaError::Remote`], with the same code and
-/// text.
+/// Decodes the output of [`encode_results`]. Most errors become [`MetaError::Remote`], with the same code and message.
 pub fn decode_results(bytes: &[u8]) -> Result<Results, CodecError> {
     let mut input = MetaDecoder::new(bytes);
     let version = input.u8("the results' version")?;

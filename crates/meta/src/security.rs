@@ -1,13 +1,13 @@
-//! Access control lists, passwords and quotas in the metadata.
+//! ACLs, SCRAM credentials and quotas in the metadata.
 
 use std::collections::BTreeMap;
 
 use chronik_access::{Acl, Acls, Limit, QuotaEntity, QuotaKey, Quotas, ScramCredential, ScramMechanism};
 
-/// A user's password for one mechanism.
+/// Identifies a credential: user name and mechanism.
 pub type CredentialKey = (String, ScramMechanism);
 
-/// What the cluster agrees on about who may do what.
+/// The replicated ACLs, credentials and quotas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Security {
     pub(crate) acls: Acls,
@@ -16,17 +16,17 @@ pub struct Security {
 }
 
 impl Security {
-    /// The access control lists.
+    /// Returns the ACLs.
     pub fn acls(&self) -> &Acls {
         &self.acls
     }
 
-    /// What is kept of a user's password for a mechanism.
+    /// Returns a user's SCRAM credential for a mechanism.
     pub fn credential(&self, user: &str, mechanism: ScramMechanism) -> Option<&ScramCredential> {
         self.credentials.get(&(user.to_owned(), mechanism))
     }
 
-    /// Every user with a password, once for each mechanism, ordered by name.
+    /// Iterates over all credentials, one per user and mechanism, ordered by name.
     pub fn credentials(&self) -> impl Iterator<Item = (&str, ScramMechanism, &ScramCredential)> {
         self.credentials.iter().map(|((user, mechanism), credential)| (&**user, *mechanism, credential))
     }

@@ -1,4 +1,4 @@
-//! The bytes of access control lists, passwords and quotas.
+//! The encoding of ACLs, credentials and quotas.
 
 use chronik_access::{
     Acl, EntityKind, Limit, Operation, Pattern, Permission, QuotaEntity, QuotaKey, ResourceKind,
@@ -85,7 +85,7 @@ pub(crate) fn get_credential(input: &mut MetaDecoder<'_>) -> Result<ScramCredent
     })
 }
 
-/// The number of one of `all`: its place among them.
+/// Returns the index of `one` in `all`, which is its encoding.
 fn index_of<T: PartialEq>(all: &[T], one: &T) -> u8 {
     all.iter().position(|other| other == one).and_then(|at| u8::try_from(at).ok()).unwrap_or(u8::MAX)
 }
@@ -125,7 +125,7 @@ pub(crate) fn get_limit(input: &mut MetaDecoder<'_>) -> Result<(QuotaKey, Option
     Ok((key, Some(Limit::from(f64::from_bits(u64::from_le_bytes(bytes))))))
 }
 
-/// All of it, as an image has it.
+/// Encodes the security section of an image.
 pub(crate) fn put_security(out: &mut MetaEncoder, security: &Security) {
     let acls: Vec<&Acl> = security.acls.iter().collect();
     put_acls(out, acls.into_iter());

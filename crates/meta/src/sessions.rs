@@ -1,5 +1,5 @@
-//! Decides which brokers are alive, on the node that leads the metadata. Pure: it takes heartbeats,
-//! connection events and the time, and returns the commands that should follow.
+//! Tracks broker liveness on the metadata leader. A pure state machine: it takes heartbeats, connection events and the
+//! time, and returns the commands to propose.
 
 use std::collections::BTreeMap;
 
@@ -9,15 +9,14 @@ use crate::command::Command;
 use crate::error::MetaError;
 use crate::image::{Broker, Image, MetaOffset};
 
-/// A heartbeat: a broker is alive.
+/// A broker heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Heartbeat {
     /// The broker.
     pub node: NodeId,
-    /// The epoch it was registered with.
+    /// The broker epoch.
     pub epoch: i64,
-    /// The number of the last command that it has applied. It is unfenced only after it has applied its own
-    /// registration.
+    /// The broker's last applied offset. It is unfenced only after it has applied its own registration.
     pub offset: MetaOffset,
     /// Whether it can serve. A broker that is still opening its logs is not ready and stays fenced.
     pub ready: bool,
@@ -28,18 +27,18 @@ pub struct Heartbeat {
 pub struct SessionStatus {
     /// The broker.
     pub node: NodeId,
-    /// The epoch it is registered with.
+    /// The broker epoch.
     pub epoch: i64,
     /// Milliseconds since its last heartbeat; `None` if there was none since this node became leader.
     pub heard_ms_ago: Option<u64>,
-    /// Milliseconds until it counts as dead; 0 if it does.
+    /// Milliseconds until the session expires; 0 if it has.
     pub left_ms: u64,
     /// False while the connection to it is broken.
     pub connected: bool,
 }
 
-/// The sessions of all brokers. Created when a node becomes the metadata leader: every broker then has a full
-/// session left.
+/// The sessions of all brokers. Created when a node becomes the metadata leader: every broker then starts with a full
+/// session.
 #[derive(Clone, Debug)]
 pub struct Sessions {
     timeout_ms: u64,
@@ -55,8 +54,8 @@ struct BrokerSession {
     connected: bool,
     /// Its address refused a connection.
     refused: bool,
-    /// It sent a heartbeat after it had been fenced for a refused connection. So refused connections prove
-    /// nothing about this broker.
+    /// The broker sent a heartbeat after being fenced for a refused connection, so refused connections are not evidence
+    /// of its death.
     ignores_refusals: bool,
     /// The last command that was sent (true: fence), and when.
     last_sent: Option<(bool, u64)>,
@@ -75,7 +74,7 @@ impl BrokerSession {
         }
     }
 
-    /// True if a command should be sent now, and not the same one is already on its way.
+    /// Whether a command should be sent now, because the same one is not already in flight.
     fn should_send(&mut self, fence: bool, now_ms: u64, again_after_ms: u64) -> bool {
         let on_its_way = self
             .last_sent
@@ -88,13 +87,12 @@ impl BrokerSession {
 }
 
 impl Sessions {
-    /// Creates sessions that end `timeout_ms` after the last heartbeat. `now_ms` is of a clock that never
-    /// goes back, here and below.
+    /// Creates sessions that expire `timeout_ms` after the last heartbeat. `now_ms` is monotonic time, here and below.
     pub fn new(timeout_ms: u64, now_ms: u64) -> Self {
         Self { timeout_ms, sessions: BTreeMap::new(), ticked_ms: now_ms }
     }
 
-    /// A heartbeat came. Returns the command that unfences the broker, if it is fenced and may be unfenced.
+    /// Handles a heartbeat. Returns the command that unfences the broker, if it is fenced and may be unfenced.
     ///
     /// # Errors
     /// [`MetaError::StaleBrokerEpoch`]: the broker must register (again).
@@ -109,8 +107,8 @@ impl Sessions {
         let timeout_ms = self.timeout_ms;
         let session = self.session(broker, now_ms);
         if session.refused && !broker.fenced {
-            // The heartbeat was sent before the address refused connections. The broker counts as dead
-            // until it is fenced and heard again.
+            // The heartbeat was sent before the connection was refused. The broker counts as dead until it is fenced
+            // and sends another one.
             return Ok(None);
         }
         session.ignores_refusals |= session.refused;
@@ -124,8 +122,8 @@ impl Sessions {
         Ok(should_send.then_some(Command::UnfenceBroker { id: beat.node, epoch: beat.epoch }))
     }
 
-    /// The connection to a broker broke. That proves nothing, but the broker must now be heard again within
-    /// half a session. If it was about to stop, it has stopped.
+    /// Handles a lost connection. That does not prove the broker dead, but its next heartbeat must arrive within half a
+    /// session. A broker in controlled shutdown counts as stopped.
     pub fn on_disconnected(&mut self, node: NodeId, now_ms: u64) {
         let half = now_ms.saturating_add(self.timeout_ms / 2);
         if let Some(session) = self.sessions.get_mut(&node) {
@@ -134,8 +132,8 @@ impl Sessions {
         }
     }
 
-    /// A broker's machine is reachable, but refuses connections: the process is dead. The next
-    /// [`Sessions::tick`] fences it.
+    /// Handles a refused connection: the host is reachable, but the process is dead. The next [`BrokerSessions::tick`]
+    /// fences it.
     pub fn on_refused(&mut self, node: NodeId) {
         if let Some(session) = self.sessions.get_mut(&node) {
             session.connected = false;
@@ -143,9 +141,8 @@ impl Sessions {
         }
     }
 
-    /// Time has passed. Returns the commands that fence silent brokers. Call this several times within a
-    /// session. If this node itself was paused for long, that time is not counted, because it could not hear
-    /// heartbeats.
+    /// Returns the commands that fence brokers with expired sessions. Call this several times per session. A long pause
+    /// of this node is not counted, because it could not receive heartbeats.
     pub fn tick(&mut self, image: &Image, now_ms: u64) -> Vec<Command> {
         let timeout_ms = self.timeout_ms;
         let passed = now_ms.saturating_sub(self.ticked_ms);
@@ -181,7 +178,7 @@ impl Sessions {
         self.sessions.iter().map(status).collect()
     }
 
-    /// The session of a broker; a new one if it has registered since.
+    /// Returns a broker's session, starting a new one if the broker has registered again.
     fn session(&mut self, broker: &Broker, now_ms: u64) -> &mut BrokerSession {
         let new = || BrokerSession::new(broker.epoch, now_ms, self.timeout_ms);
         let session = self.sessions.entry(broker.id).or_insert_with(new);

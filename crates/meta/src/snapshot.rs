@@ -1,11 +1,12 @@
-//! The bytes of a snapshot file: a head, the length of the image, its CRC-32C, the image.
+//! The snapshot file format: a header, the image length, its CRC-32C, and the image.
 
 use std::path::Path;
 
 use crate::image::Image;
 use crate::store::{StoreError, check_head};
 
-/// A name, and the version of what follows: length (8 bytes) and CRC-32C (4), little-endian, then the image.
+/// The magic and the format version. They are followed by the length (8 bytes) and CRC-32C (4), little-endian, and the
+/// image.
 const HEAD: [u8; 12] = *b"CHRONSNP\x01\0\0\0";
 
 pub(crate) fn encode(image: &Image) -> Vec<u8> {
@@ -18,7 +19,7 @@ pub(crate) fn encode(image: &Image) -> Vec<u8> {
     bytes
 }
 
-/// Reads what [`encode`] wrote from the file at `path`.
+/// Decodes the output of [`encode`], read from the file at `path`.
 pub(crate) fn decode(path: &Path, bytes: &[u8]) -> Result<Image, StoreError> {
     check_head(path, bytes, HEAD)?;
     let damaged = |problem: &str| StoreError::Damaged {

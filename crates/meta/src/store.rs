@@ -1,11 +1,10 @@
-//! The metadata on disk: a log of commands and a snapshot of the image, in one directory. Only this module
-//! touches files.
+//! On-disk metadata: a command log and an image snapshot in one directory. Only this module accesses the files.
 //!
-//! A commit appends one frame to `metadata.log` and flushes it. Only then it is applied and answered. When
-//! the log has grown, the image is written to `metadata.snapshot` (to a file beside it, flushed, renamed,
-//! directory flushed), and then the log is replaced by an empty one in the same way. After a crash between
-//! the two, the log has commands that are also in the snapshot: they are recognised by their number and
-//! skipped.
+//! - A commit appends one frame to `metadata.log` and fsyncs it before it is applied and acknowledged.
+//! - When the log has grown, the image is written to `metadata.snapshot` (temporary file, fsync, rename, directory
+//!   fsync). The log is then replaced by an empty one in the same way.
+//! - After a crash between the two steps, the log has commands that are also in the snapshot. They are skipped by
+//!   offset.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -27,13 +26,13 @@ const SNAPSHOT: &str = "metadata.snapshot";
 /// A snapshot from another node that is about to replace the snapshot and the log.
 const INSTALL: &str = "metadata.install";
 
-/// The first bytes of the log: a name and the version of its frames.
+/// The log header: a magic and the frame format version.
 const LOG_HEAD: [u8; 12] = *b"CHRONMET\x01\0\0\0";
 
-/// How the store works.
+/// Options of the metadata store.
 #[derive(Clone, Copy, Debug)]
 pub struct StoreOptions {
-    /// Flush each commit to disk. Off only if nothing has to survive the process (`ephemeral`).
+    /// Whether to fsync each commit. Off only if nothing has to survive the process (`ephemeral`).
     pub flush: bool,
     /// The directory has been used before (it has an identity). A missing log is then an error, not a first
     /// start.
@@ -49,20 +48,20 @@ impl Default for StoreOptions {
     }
 }
 
-/// Why the metadata can't be opened or written as a snapshot.
+/// An error in opening the metadata or writing a snapshot.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    /// The operating system refuses.
+    /// An I/O error.
     #[error("cannot {action} {}: {source}", path.display())]
     Io {
-        /// What was tried.
+        /// The failed operation.
         action: &'static str,
         /// The file.
         path: PathBuf,
-        /// What the system says.
+        /// The OS error.
         source: io::Error,
     },
-    /// The beginning of the file is not that of a metadata file.
+    /// The file does not have a metadata file header.
     #[error("{} does not have the header of a Chronik metadata file: it is corrupt, or belongs to another program", path.display())]
     Foreign {
         /// The file.
@@ -76,37 +75,37 @@ pub enum StoreError {
         path: PathBuf,
         /// Its version.
         version: u32,
-        /// The newest version known here.
+        /// The highest supported version.
         known: u32,
     },
-    /// Bytes before the end are damaged.
+    /// The file is corrupt before its end.
     #[error("{} is corrupt at byte {position}: {problem}; restore it from a copy of another node or from a backup", path.display())]
     Damaged {
         /// The file.
         path: PathBuf,
-        /// Where.
+        /// The byte position.
         position: u64,
-        /// What is wrong.
+        /// The cause.
         problem: String,
     },
-    /// A whole record cannot be read.
+    /// A complete record cannot be decoded.
     #[error("{} at byte {position}: {source}", path.display())]
     Unreadable {
         /// The file.
         path: PathBuf,
-        /// Where.
+        /// The byte position.
         position: u64,
-        /// Why.
+        /// The decoding error.
         source: CodecError,
     },
-    /// The snapshot is gone, and the log holds nothing, as it was emptied after the snapshot.
+    /// The snapshot is missing, and the log is empty because it was reset after that snapshot.
     #[error("{} is missing or empty, and the metadata log is empty too: starting would lose topics; restore \
          the file", path.display())]
     SnapshotMissing {
         /// The file.
         path: PathBuf,
     },
-    /// The log is gone, although it had content.
+    /// The log is missing, although it had content.
     #[error("{} is missing or empty, and this is not a new data directory: starting would lose topics; \
          restore the file", path.display())]
     LogMissing {
@@ -122,7 +121,7 @@ impl From<FileError> for StoreError {
 }
 
 impl StoreError {
-    /// True if a newer version of Chronik wrote what can't be read.
+    /// Whether the unreadable data was written by a newer version of Chronik.
     pub fn is_newer(&self) -> bool {
         match self {
             StoreError::Newer { .. } => true,
@@ -132,25 +131,25 @@ impl StoreError {
     }
 }
 
-/// What opening found.
+/// The result of recovery at startup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoreRecovery {
-    /// The number of the last command in the snapshot; 0 without one.
+    /// The last offset in the snapshot; 0 without a snapshot.
     pub snapshot_offset: MetaOffset,
-    /// Commands of the log that were applied.
+    /// The number of commands replayed from the log.
     pub replayed: usize,
-    /// The torn end of the log that was cut off, if there was one.
+    /// The torn tail that was truncated, if any.
     pub truncation: Option<MetaLogTruncation>,
 }
 
-/// The end of a log that was cut off. Its write had not finished, so it was never acknowledged.
+/// A truncated log tail. Its write was incomplete, so it was never acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetaLogTruncation {
     /// The file.
     pub path: PathBuf,
-    /// Where the cut is.
+    /// The byte position of the truncation.
     pub position: u64,
-    /// Bytes cut off.
+    /// The number of bytes removed.
     pub bytes: u64,
     /// Why the end could not be read.
     pub reason: &'static str,
@@ -165,11 +164,11 @@ pub struct MetaStore {
     snapshot_bytes: u64,
     image: Arc<Image>,
     options: StoreOptions,
-    /// False until this run has flushed the directories: the last run may have ended before it did.
+    /// False until this run has fsynced the directories: the previous run may have exited before it did.
     names_flushed: bool,
     /// The log's file was replaced, and the new one could not be opened yet.
     is_log_replaced: bool,
-    /// Set when a flush has failed. The content of the disk is unknown then, so no more commits are accepted.
+    /// Set after a failed fsync. The disk content is then unknown, so no more commits are accepted.
     poisoned: Option<String>,
 }
 
@@ -180,8 +179,7 @@ impl std::fmt::Debug for MetaStore {
 }
 
 impl MetaStore {
-    /// Opens the metadata in `directory`, or creates it there. A torn end is cut off and reported; damage is
-    /// an error.
+    /// Opens or creates the metadata in `directory`. A torn tail is truncated and reported; corruption is an error.
     pub fn open(directory: &Path, options: StoreOptions) -> Result<(Self, StoreRecovery), StoreError> {
         Self::open_on(Host::default(), directory, options)
     }
@@ -235,7 +233,8 @@ impl MetaStore {
         if recovery.truncation.is_some() {
             log.set_len(log_bytes).map_err(io("cut", &log_path))?;
         }
-        // The last run may have ended between a write and its flush. Other nodes can fetch what was read here.
+        // The previous run may have exited between a write and its fsync, and other nodes can fetch the recovered
+        // commands.
         if recovery.truncation.is_some() || (options.flush && recovery.replayed > 0) {
             log.sync_data().map_err(io("flush", &log_path))?;
         }
@@ -263,8 +262,8 @@ impl MetaStore {
         &self.image
     }
 
-    /// Checks each command against the image that the commands before it produce, writes those that pass with
-    /// one flush, and applies them. If the write fails none is applied, and each of them gets the error.
+    /// Validates each command against the image that the preceding ones produce, writes the valid ones with one fsync,
+    /// and applies them. If the write fails, none is applied and each gets the error.
     pub fn commit(&mut self, commands: &[Command]) -> Vec<Result<Reply, MetaError>> {
         let mut next = (*self.image).clone();
         let first = next.offset + 1;
@@ -292,12 +291,12 @@ impl MetaStore {
         results
     }
 
-    /// Takes commands that were decided elsewhere and are already numbered, beginning with `first`. Writes
-    /// them with one flush and applies them. Skips those that are already here.
+    /// Writes commands that another node committed, starting at offset `first`, with one fsync, and applies them. Skips
+    /// those that are already present.
     ///
     /// # Errors
-    /// [`MetaError::Gap`] if commands are missing in between; any other if one of them can't be applied or
-    /// written. None of them is applied then.
+    /// [`MetaError::Gap`] if commands are missing in between; any other error if one cannot be applied or written. None
+    /// is applied then.
     pub fn follow(&mut self, first: MetaOffset, commands: &[Command]) -> Result<(), MetaError> {
         let have = self.image.offset;
         if first > have + 1 {
@@ -340,9 +339,8 @@ impl MetaStore {
         let head: &[u8] = if self.log_bytes == 0 { &LOG_HEAD } else { &[] };
         let bytes = [head, frame].concat();
         if let Err(error) = self.log.write_all_at(&bytes, self.log_bytes) {
-            // Nothing was acknowledged yet. If the half-written frame can be removed, as on a full disk,
-            // the next commit may try again. If not, the content of the file is as unknown as after a failed
-            // flush.
+            // Nothing was acknowledged yet. If the partial frame can be removed, as on a full disk, the next commit may
+            // retry. Otherwise the file content is unknown, as after a failed fsync.
             if let Err(error) = self.log.set_len(self.log_bytes) {
                 self.poison(&error);
             }
@@ -363,8 +361,7 @@ impl MetaStore {
         self.poisoned = Some(error.to_string());
     }
 
-    /// Flushes the log. The first commit also flushes the directories, so that an empty start needs no flush
-    /// of its own.
+    /// Fsyncs the log. The first commit also fsyncs the directories, so that an empty start needs no fsync.
     fn flush(&mut self) -> Result<(), StoreError> {
         let path = self.directory.join(LOG);
         self.log.sync_data().map_err(io("flush", &path))?;
@@ -393,20 +390,19 @@ impl MetaStore {
         self.snapshot_bytes = bytes.len() as u64;
         let begun = replace(&self.host, &self.directory, LOG, &LOG_HEAD, self.options.flush);
         if begun.is_err() {
-            // The new log may be there without its name being durable. The next commit sees to that.
+            // The new log's directory entry may not be durable yet. The next commit fsyncs it.
             self.names_flushed = false;
         }
         self.reopen()?;
         begun
     }
 
-    /// Replaces everything here by `image`, which came from another node. After a crash there is either the
-    /// old state or `image`, complete: the image is first written to a file beside, and as soon as that
-    /// exists, an [`open`](Self::open) completes the exchange.
+    /// Replaces all metadata by `image` from another node, atomically with respect to crashes: the image is first
+    /// written to a separate file, and once that exists, [`open`](Self::open) completes the swap.
     ///
     /// # Errors
-    /// If the image could not be written, the old state stays in use. If the exchange could not be completed,
-    /// no further change is accepted until the store is opened again.
+    /// If the image could not be written, the old state stays in use. If the swap could not be completed, no further
+    /// change is accepted until the store is reopened.
     pub fn install(&mut self, image: Arc<Image>) -> Result<(), StoreError> {
         let bytes = snapshot::encode(&image);
         if let Err(error) = replace(&self.host, &self.directory, INSTALL, &bytes, self.options.flush) {
@@ -426,19 +422,19 @@ impl MetaStore {
         exchanged
     }
 
-    /// Removes what a failed installation may have left. The next start would complete it, and everything that is
-    /// committed from now on would be lost.
+    /// Removes the leftover of a failed installation. Otherwise the next start would complete it, and lose all later
+    /// commits.
     fn forget_install(&mut self) {
         match self.host.remove(&self.directory.join(INSTALL), false) {
             Err(error) => self.poison(&error),
-            // The next commit makes it durable that the file is gone.
+            // The next commit makes the removal durable.
             Ok(()) => self.names_flushed = false,
         }
     }
 
-    /// Opens the current log file. Needed also after a failure, which may have come before or after the old
-    /// log was replaced: a commit into the replaced file would be lost. If it can't be opened now, as when too
-    /// many files are open, the next commit tries again.
+    /// Opens the current log file. Also needed after a failure, which may have occurred before or after the old log was
+    /// replaced: a commit to the replaced file would be lost. If opening fails, for example with too many open files,
+    /// the next commit retries.
     fn reopen(&mut self) -> Result<(), StoreError> {
         let path = self.directory.join(LOG);
         let opened = self.host.disk().open(&path, OpenMode::Write);
@@ -461,25 +457,23 @@ fn io<'a>(action: &'static str, path: &'a Path) -> impl FnOnce(io::Error) -> Sto
     move |source| StoreError::Io { action, path: path.to_owned(), source }
 }
 
-/// Replaces the file `name` by one with `bytes`. After a crash there is the old file or the new one,
-/// complete.
+/// Atomically replaces the file `name` by one containing `bytes`.
 fn replace(host: &Host, directory: &Path, name: &str, bytes: &[u8], flush: bool) -> Result<(), StoreError> {
     Ok(host.replace(&directory.join(name), bytes, flush)?)
 }
 
-/// Completes an installation: first an empty log, then the snapshot. Repeating it after a crash has the same
-/// result.
+/// Completes an installation: first an empty log, then the snapshot. Idempotent, so it can be repeated after a crash.
 fn exchange(host: &Host, directory: &Path, flush: bool) -> Result<(), StoreError> {
     replace(host, directory, LOG, &LOG_HEAD, flush)?;
     Ok(host.rename(&directory.join(INSTALL), &directory.join(SNAPSHOT), flush)?)
 }
 
-/// True if the first write to this file was never flushed. Nothing in it was acknowledged.
+/// Whether the first write to this file was never fsynced. Nothing in it was acknowledged.
 fn is_blank(bytes: &[u8]) -> bool {
     bytes.len() < LOG_HEAD.len() || bytes.iter().all(|byte| *byte == 0)
 }
 
-/// Checks the head of a file: a name of 8 bytes and a version of 4.
+/// Validates a file header: an 8-byte magic and a 4-byte version.
 pub(crate) fn check_head(path: &Path, bytes: &[u8], head: [u8; 12]) -> Result<(), StoreError> {
     let (name, known) = head.split_at(8);
     let number = |bytes: &[u8]| bytes.try_into().map(u32::from_le_bytes).unwrap_or(0);

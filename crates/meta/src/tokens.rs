@@ -9,23 +9,23 @@ use crate::codec::{CodecError, MetaDecoder, MetaEncoder};
 use crate::error::MetaError;
 use crate::image::Image;
 
-/// A delegation token, without what it takes to sign in with it: that follows from its identifier and a key,
-/// which is not in the metadata. Who gets hold of these can't use any token.
+/// A delegation token without its HMAC, which is derived from the token id and a key that is not in the metadata.
+/// Access to the metadata alone does not allow using a token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DelegationToken {
-    /// Its identifier: random, never used before.
+    /// The token id: random, never used before.
     pub id: Uuid,
-    /// For whom it stands.
+    /// The principal that the token authenticates.
     pub owner: Principal,
-    /// Who asked for it.
+    /// The principal that requested the token.
     pub requester: Principal,
-    /// Who may renew it and let it expire, beside the owner.
+    /// The principals that may renew or expire the token, besides the owner.
     pub renewers: Vec<Principal>,
-    /// When it was made; milliseconds since 1970, like the others.
+    /// The issue time. All times are in milliseconds since the Unix epoch.
     pub issued_ms: Timestamp,
-    /// When it ends, if nobody renews it.
+    /// The expiry time, unless the token is renewed.
     pub expires_ms: Timestamp,
-    /// When it ends in any case.
+    /// The end of its maximum lifetime.
     pub max_ms: Timestamp,
 }
 
@@ -35,7 +35,7 @@ impl Image {
         self.tokens.get(id)
     }
 
-    /// Every delegation token, also those that have expired and are not removed yet.
+    /// Iterates over all delegation tokens, including expired ones that are not removed yet.
     pub fn tokens(&self) -> impl Iterator<Item = &Arc<DelegationToken>> {
         self.tokens.iter().map(|(_, token)| token)
     }

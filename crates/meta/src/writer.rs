@@ -1,5 +1,5 @@
-//! The thread that owns the store. It takes commands from all other threads, and flushes once for all that
-//! wait.
+//! The writer thread that owns the store. It takes commands from all other threads and group-commits them with one
+//! fsync.
 
 use std::sync::mpsc::{self, Receiver};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -26,7 +26,7 @@ pub struct ImageChange<'a> {
     pub commands: &'a [Command],
 }
 
-/// The most commands that share a flush. It limits the size of a frame, and so the wait for it.
+/// The maximum number of commands per fsync. This bounds the size and latency of a frame.
 const COMMIT_MAX: Capacity = Capacity::new(10_000, 2);
 
 struct StoreSubmission {
@@ -34,40 +34,40 @@ struct StoreSubmission {
     done: Box<dyn FnOnce(Results) + Send>,
 }
 
-/// Tells a node that follows other voters that what it was given is durable.
+/// Notifies an observer that replicated metadata is durable.
 type DurableCallback = Box<dyn FnOnce(Result<(), MetaError>) + Send>;
 
 enum WriterJob {
     Commit(StoreSubmission),
-    /// Commands that were decided on another node.
+    /// Commands committed by another node.
     Follow {
         first: MetaOffset,
         commands: Vec<Command>,
         done: DurableCallback,
     },
-    /// An image that came from another node.
+    /// An image from another node.
     Install {
         image: Image,
         done: DurableCallback,
     },
-    /// From here on, changes are decided on this node, in epochs that are so much further.
+    /// Makes this node the leader, and raises the partition epochs by the given amount.
     TakeOver {
         epochs: i32,
         done: DurableCallback,
     },
-    /// From here on, changes are decided on another node.
+    /// Makes this node a follower.
     StepBack,
 }
 
-/// The metadata for the rest of the node: the image to read, and a way to change it.
+/// The metadata interface for the rest of the node: reads the image and submits changes.
 pub struct MetaHandle {
     image: Arc<RwLock<Arc<Image>>>,
     worker: Worker<WriterJob>,
 }
 
 impl MetaHandle {
-    /// Starts the thread that owns `store`. It calls `on_change` after each commit, before the submitters get
-    /// their results. So the node can do what the change requires before a client is answered.
+    /// Starts the thread that owns `store`. It calls `on_change` after each commit, before the submitters get their
+    /// results, so the node can act on a change before it responds to a client.
     pub fn start(
         mut store: MetaStore,
         mut on_change: impl FnMut(ImageChange<'_>) + Send + 'static,
@@ -85,15 +85,14 @@ impl MetaHandle {
         Arc::clone(&self.image.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Lets the writer check `commands`, make them durable and apply them, in order. `done` gets the result
-    /// of each. It is called on the writer's thread (or on this one, if the writer has stopped) and must not
-    /// block.
+    /// Queues `commands` to be validated, persisted and applied in order. `done` gets the result of each. It is called
+    /// on the writer thread (or on this one, if the writer has stopped) and must not block.
     pub fn submit(&self, commands: Vec<Command>, done: impl FnOnce(Results) + Send + 'static) {
         self.give(WriterJob::Commit(StoreSubmission { commands, done: Box::new(done) }));
     }
 
-    /// Takes commands that were decided elsewhere and are already numbered: see [`MetaStore::follow`]. `done`
-    /// is called when they are durable and applied, or with the error.
+    /// Appends commands that another node committed: see [`MetaStore::follow`]. `done` is called when they are durable
+    /// and applied, or with the error.
     pub fn append(
         &self,
         first: MetaOffset,
@@ -103,16 +102,16 @@ impl MetaHandle {
         self.give(WriterJob::Follow { first, commands, done: Box::new(done) });
     }
 
-    /// From here on, this node decides: what another one decided is refused with [`MetaError::Leads`]. It is
-    /// so at the start. The epochs of all partitions are raised by `epochs`: the node that decided before may go
-    /// on for a while, and two leaders must never write in the same one. `done` is called when that is durable,
-    /// or with the error.
+    /// Makes this node the leader, which is also the initial state: replicated changes are rejected with
+    /// [`MetaError::Leads`]. The epochs of all partitions are raised by `epochs`, because the previous leader may
+    /// continue for a while and two partition leaders must never write in the same epoch. `done` is called when that is
+    /// durable, or with the error.
     pub fn take_over(&self, epochs: i32, done: impl FnOnce(Result<(), MetaError>) + Send + 'static) {
         self.give(WriterJob::TakeOver { epochs, done: Box::new(done) });
     }
 
-    /// From here on, another node decides: submissions are refused with [`MetaError::NotLeader`], also those
-    /// that were on their way here. Applied after that node's changes, they would never be undone.
+    /// Makes this node a follower: submissions, including those already queued, are rejected with
+    /// [`MetaError::NotLeader`]. If they were applied after the new leader's changes, they would never be undone.
     pub fn follow(&self) {
         self.give(WriterJob::StepBack);
     }
@@ -129,19 +128,18 @@ impl MetaHandle {
         }
     }
 
-    /// [`MetaHandle::submit`] that waits for the results. Don't call it on threads that serve connections.
+    /// A blocking [`MetaHandle::submit`]. Do not call it on threads that serve connections.
     pub fn commit(&self, commands: Vec<Command>) -> Results {
         let count = commands.len();
         let (sender, receiver) = mpsc::sync_channel(1);
         self.submit(commands, move |results| {
-            // The receiver is below, and waits.
+            // The receiver is waiting below.
             let _ = sender.send(results);
         });
         receiver.recv().unwrap_or_else(|_| vec![Err(MetaError::Closed); count])
     }
 
-    /// Stops the writer after the commands that were submitted so far. Later ones are refused with
-    /// [`MetaError::Closed`].
+    /// Stops the writer after the commands submitted so far. Later ones are rejected with [`MetaError::Closed`].
     pub fn close(&self) {
         if !self.worker.join() {
             tracing::error!("metadata writer thread panicked");
@@ -175,7 +173,7 @@ fn refuse(work: WriterJob) {
     }
 }
 
-/// Does `work`, and any work that it took from the queue while it collected submissions.
+/// Executes `work`, and any other job dequeued while batching submissions.
 fn run(
     store: &mut MetaStore,
     decides: &mut bool,

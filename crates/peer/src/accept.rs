@@ -1,4 +1,4 @@
-//! The accepting side: checks a greeting, and serves the link after it.
+//! The accepting side: performs the handshake, then serves the link.
 
 use std::io;
 use std::net::SocketAddr;
@@ -28,13 +28,13 @@ use crate::reader::{FrameReadError, PeerFrameReader};
 use crate::secret::ClusterSecret;
 use crate::socket_options;
 
-/// How long a refused connection stays open, so that the refusal arrives: 1 s.
+/// How long a rejected connection stays open, so that the rejection is delivered: 1 s.
 const LINGER: Duration = Duration::from_secs(1);
 
 /// How long a new link waits for the one that it replaces: 1 s.
 const REPLACE_WAIT: Duration = Duration::from_secs(1);
 
-/// Why a connection is refused, in one line, and the text for the other side.
+/// The reason for rejecting a connection, as one line, and the rejection code for the peer.
 struct HandshakeRejection {
     problem: String,
     refusal: Option<RejectionCode>,
@@ -50,7 +50,7 @@ impl HandshakeRejection {
     }
 }
 
-/// Serves a peer's connection to its end. `read` is what has already been read from it.
+/// Serves a peer connection until it closes. `read` holds the bytes already read from it.
 pub(crate) async fn serve(
     peers: Arc<PeersShared>,
     socket: TcpStream,
@@ -70,7 +70,7 @@ pub(crate) async fn serve(
         return reject(&peers, socket, address, rejected).await;
     }
     let shared = peers.new_link(greeting.hello.clone(), address, socket.is_encrypted());
-    // The node id on a passing connection is provisional, so the gate does not see it.
+    // The node id on a transient connection is provisional, so it bypasses admission control.
     let _ticket = match greeting.expected {
         None => None,
         Some(_) => match peers.admit(&shared).await {
@@ -86,8 +86,7 @@ pub(crate) async fn serve(
         Ok(registered) => registered,
         Err(rejected) => return reject(&peers, socket, address, rejected).await,
     };
-    // From here on the link ends if this node's identity changes. Before, the link had not told it to
-    // anybody.
+    // From here on, the link closes if this node's identity changes. Until now the link has not disclosed it.
     let me = peers.hello();
     if let Err(rejected) = judge(&me, &greeting) {
         drop(registered);
@@ -114,8 +113,8 @@ pub(crate) async fn serve(
     link.shared().end(end);
 }
 
-/// Greets the dialler. Only now this node proves that it knows the cluster's secret, because the proof says
-/// too that it is the node that the dialler expects.
+/// Sends this node's hello. Its own proof of the cluster secret is sent only now, because the proof also asserts that
+/// it is the node that the dialler expects.
 async fn greet(socket: &mut LinkSocket, proofs: Option<Bytes>, me: &Hello) -> io::Result<()> {
     if let Some(proofs) = proofs {
         write_frame(socket, FrameType::Proof, proofs).await?;
@@ -123,8 +122,8 @@ async fn greet(socket: &mut LinkSocket, proofs: Option<Bytes>, me: &Hello) -> io
     write_frame(socket, FrameType::Hello, me.encode()).await
 }
 
-/// Waits for the greeting, and for the proof that the other node knows the cluster's secret. Also gives this
-/// node's own proof. If both can, the connection is encrypted before that, and certificates may say the same.
+/// Reads the dialler's hello and authenticates it. Also returns this node's own proof. If both sides support TLS, the
+/// connection is encrypted first, and certificates may authenticate instead of the secret.
 async fn admit(
     peers: &PeersShared,
     socket: &mut LinkSocket,
@@ -167,7 +166,8 @@ async fn admit(
     Ok((greeting, None))
 }
 
-/// Encrypts the connection. The dialler then greets again: what it said before may have been changed.
+/// Upgrades the connection to TLS. The dialler then repeats its hello, because the plaintext one may have been tampered
+/// with.
 async fn encrypt(
     tls: &LinkTls,
     turns: &Semaphore,
@@ -193,7 +193,7 @@ async fn greeting(
         .map_err(|error| HandshakeRejection::with_code(RejectionCode::Protocol, error.to_string()))
 }
 
-/// Lets the dialler prove that it knows the secret. If it does, gives this node's own proof.
+/// Runs the SCRAM exchange. Returns this node's own proof if the dialler authenticates.
 async fn proofs(
     secret: &ClusterSecret,
     greeting: &Greeting,
@@ -211,8 +211,8 @@ async fn proofs(
     Ok(acceptor.check(&proofs).map(|own| proof::encode(&own)))
 }
 
-/// What is missing for an encrypted connection, if one of the two takes nothing else. Where a proof is
-/// missing, that is to be said first.
+/// Returns the error for an unencrypted connection if either side requires encryption. An authentication failure takes
+/// precedence.
 fn unencrypted(secret: &ClusterSecret, greeting: &Greeting, me: NodeId) -> Option<String> {
     let node = greeting.hello.node_id;
     if !secret.has_secret() || greeting.claim.first_messages.is_empty() {
@@ -233,7 +233,7 @@ fn unencrypted(secret: &ClusterSecret, greeting: &Greeting, me: NodeId) -> Optio
     })
 }
 
-/// What is missing for a proof. The operators of both nodes read this.
+/// Describes an authentication failure. The text is logged on both nodes.
 fn authentication_problem(
     secret: &ClusterSecret,
     greeting: &Greeting,
@@ -285,7 +285,7 @@ fn authentication_problem(
     }
 }
 
-/// The payload of the next frame, which must be of the type `expected_type`.
+/// Reads the payload of the next frame, which must be of type `expected_type`.
 async fn payload(
     expected_type: FrameType,
     what: &str,
@@ -352,7 +352,7 @@ async fn reject(
     rejected: HandshakeRejection,
 ) {
     let HandshakeRejection { problem, refusal } = rejected;
-    // The admission has reported a conflict itself.
+    // Admission control has already logged a conflict.
     if !matches!(refusal, Some(RejectionCode::IdInUse(_))) {
         peers.rejected(address, &problem);
     }
@@ -369,7 +369,7 @@ async fn reject(
         _ => peers.hello(),
     };
     let payload = RejectionFrame { code, hello, text: problem }.encode();
-    // Closing a socket with unread bytes would discard the refusal. So they are read for a while.
+    // Closing a socket with unread bytes would discard the rejection, so drain them for a while.
     let _ = timeout(LINGER, async {
         write_frame(&mut socket, FrameType::Refused, payload).await?;
         socket.shutdown().await?;

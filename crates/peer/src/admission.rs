@@ -1,4 +1,4 @@
-//! Carries out the decisions of the [`Gate`]: at most one process of each node is connected.
+//! Executes the decisions of [`AdmissionControl`]: at most one process of each node is connected.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,14 +14,14 @@ use crate::link_shared::LinkShared;
 use crate::log_limit::PeerLogLimiter;
 use crate::status::{RejectedConnection, Rejection};
 
-/// How often a waiting connection checks whether the incumbent was heard. Polling the byte counters keeps the
-/// gate off the read path.
+/// How often a waiting connection checks whether the incumbent has sent data. Polling the byte counters keeps admission
+/// control off the read path.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The number of rejected processes that are remembered for the status.
 const CONFLICTS_MAX: usize = 16;
 
-/// The gate, with the connections that it has admitted.
+/// The admission state machine and the connections that it has admitted.
 pub(crate) struct PeerAdmission {
     state: Mutex<AdmissionState>,
     /// Notified when a connection ends or the registrations change.
@@ -78,7 +78,7 @@ impl PeerAdmission {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits for the gate's decision on `link`, whose task has not started yet.
+    /// Waits for the admission decision on `link`, whose task has not started yet.
     pub(crate) async fn admit(&self, link: &Arc<LinkShared>) -> Result<Ticket<'_>, NotAdmitted> {
         let (node, arrived) = (link.node(), self.started.elapsed());
         let mut was_rejected = false;
@@ -151,7 +151,7 @@ impl PeerAdmission {
         problem
     }
 
-    /// Passes the registrations of a new image to the gate, and closes the connections of stale processes.
+    /// Updates the registrations from a new image, and closes the connections of stale processes.
     pub(crate) fn on_image(&self, registrations: &[Registration]) {
         let mut state = self.lock();
         let stale = state.control.on_image(registrations);

@@ -1,4 +1,4 @@
-//! Links to addresses whose nodes are not known, kept while they are used.
+//! Transient links to addresses whose node id is unknown. They stay open while in use.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -40,8 +40,8 @@ impl Addresses {
         let greeting = peers.greeting(None);
         let dialled = dial(address, &greeting, &peers.secret(), peers.settings.dial_times()).await;
         if dialled.is_err() {
-            // Tasks that wait for this entry still have it. The map must not keep addresses that are never
-            // asked for again.
+            // Tasks that wait for this entry still hold it. The map must not keep addresses that are never requested
+            // again.
             self.lock().remove(address);
         }
         let Dialled { socket, reader, address: peer, hello } = dialled?;
@@ -60,7 +60,7 @@ impl Addresses {
         }
         let (ended, peers, address) = (link.clone(), peers.clone(), address.to_owned());
         peers.runtime.clone().spawn(async move {
-            // In a task of its own: if a handler panics, the link must not stay behind as if it were open.
+            // Use a separate task, so that the link does not appear open after a handler panics.
             let end = peers.runtime.spawn(future).await.unwrap_or(LinkEnd::Stopped);
             tracing::debug!(%address, reason = %end, "transient peer connection closed");
             ended.end(end);
@@ -79,10 +79,10 @@ impl Addresses {
         }
     }
 
-    /// Ends every link.
+    /// Closes every link.
     pub(crate) fn close(&self, why: &'static str) {
         for (_, slot) in self.lock().drain() {
-            // If the lock is held, that task is dialling, and will see that the node stops.
+            // If the lock is held, that task is dialling and will notice the shutdown.
             if let Ok(place) = slot.try_lock()
                 && let Some(link) = place.as_ref()
             {

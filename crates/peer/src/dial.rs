@@ -1,4 +1,4 @@
-//! Connects to another node, up to the greeting.
+//! The dialling side: connects to another node and performs the handshake.
 
 use std::io;
 use std::net::SocketAddr;
@@ -22,23 +22,23 @@ use crate::secret::{ClusterSecret, Dialler};
 use crate::socket_options;
 use crate::status::Rejection;
 
-/// Bytes of a foreign answer that are shown.
+/// The number of bytes of a foreign protocol's response to show in errors.
 const SHOWN_BYTES: usize = 16;
 
-/// The text about a peer that closes the connection without an answer.
+/// The error text for a peer that closes the connection without a response.
 const CLOSES: &str = "closes the connection without a response (a Chronik node does so only if it has too many \
      connections)";
 
-/// How long the steps of a dial may take.
+/// The timeouts of a dial.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DialTimes {
-    /// Finding the host's addresses, and connecting to each.
+    /// For the DNS lookup, and for connecting to each address.
     pub(crate) connect: Duration,
-    /// From there to the other node's greeting.
+    /// From the connect to the peer's hello.
     pub(crate) greeting: Duration,
 }
 
-/// A connection on which both sides have greeted.
+/// A connection with a completed handshake.
 pub(crate) struct Dialled {
     pub(crate) socket: LinkSocket,
     pub(crate) reader: PeerFrameReader,
@@ -46,8 +46,8 @@ pub(crate) struct Dialled {
     pub(crate) hello: Hello,
 }
 
-/// Connects to `address` and exchanges greetings. `me` has this node's greeting, and the node that it
-/// expects. Both sides prove that they know `secret`, unless it is not required, and encrypt if both can.
+/// Connects to `address` and exchanges hellos. `me` has this node's hello and the expected node. Both sides
+/// authenticate with `secret`, unless that is not required, and use TLS if both support it.
 pub(crate) async fn dial(
     address: &str,
     me: &Greeting,
@@ -156,8 +156,7 @@ async fn greet(
     }
 }
 
-/// The greeting, with the first messages about the secret. `is_authenticated` says that this node already knows who
-/// the other one is.
+/// Builds the hello with the first SCRAM messages. `is_authenticated` means that the peer is already authenticated.
 fn begin(
     me: &Greeting,
     secret: &ClusterSecret,
@@ -169,7 +168,7 @@ fn begin(
     (dialler, Greeting { claim, ..me.clone() }.encode())
 }
 
-/// Encrypts the connection. What was said before counts for nothing.
+/// Upgrades the connection to TLS. Everything exchanged before is discarded.
 async fn encrypt(
     socket: &mut LinkSocket,
     reader: &mut PeerFrameReader,
@@ -184,7 +183,7 @@ async fn encrypt(
     socket.encrypt_dialled(tls).await
 }
 
-/// The acceptor's next frame.
+/// Reads the acceptor's next frame.
 async fn response(
     socket: &mut LinkSocket,
     reader: &mut PeerFrameReader,
@@ -207,7 +206,7 @@ async fn response(
     }
 }
 
-/// Answers the acceptor's challenges. It says how long that takes, so this must not hold up other links.
+/// Responds to the acceptor's challenges. The acceptor chooses the iteration count, so this must not block other links.
 async fn prove(mut dialler: Dialler, challenges: Vec<Vec<u8>>) -> (Option<Dialler>, Vec<Vec<u8>>) {
     let computed = tokio::task::spawn_blocking(move || {
         let proofs = dialler.prove(&challenges);
@@ -216,7 +215,7 @@ async fn prove(mut dialler: Dialler, challenges: Vec<Vec<u8>>) -> (Option<Dialle
     computed.await.unwrap_or_default()
 }
 
-/// Judges who answered.
+/// Validates the acceptor's identity.
 fn check(address: &str, me: &Greeting, found: &Hello) -> Result<(), DialError> {
     let address = address.to_owned();
     let ours = &me.hello;
@@ -230,7 +229,7 @@ fn check(address: &str, me: &Greeting, found: &Hello) -> Result<(), DialError> {
     })
 }
 
-/// The error for the other node's refusal.
+/// Converts the peer's rejection into an error.
 fn refused(address: &str, me: &Greeting, refusal: RejectionFrame) -> DialError {
     let RejectionFrame { code, hello, text } = refusal;
     let address = address.to_owned();
@@ -250,8 +249,8 @@ fn refused(address: &str, me: &Greeting, refusal: RejectionFrame) -> DialError {
     }
 }
 
-/// The error for a connection that breaks before the greeting. Programs that don't know the protocol often
-/// reset it.
+/// Builds the error for a connection that fails before the hello. Programs that do not know the protocol often reset
+/// it.
 fn broken(address: &str, error: &io::Error) -> DialError {
     let address = address.to_owned();
     match error.kind() {

@@ -1,4 +1,4 @@
-//! The errors between nodes, with one clear line for each.
+//! Errors of inter-broker connections, each with a one-line message.
 
 use chronik_base::{CallError, NodeId, Uuid};
 
@@ -13,10 +13,10 @@ pub enum DialError {
     Unresolved {
         /// The address.
         address: String,
-        /// What the resolver said.
+        /// The resolver's error.
         problem: String,
     },
-    /// Nothing listens there.
+    /// No process is listening at the address.
     #[error(
         "no process is listening at {address} (connection refused): start the node there, or correct \
          the address"
@@ -25,12 +25,12 @@ pub enum DialError {
         /// The address.
         address: String,
     },
-    /// There is no connection, for another reason.
+    /// The connection failed for another reason.
     #[error("{address} is unreachable ({problem}): check the network, firewalls and the address")]
     Unreachable {
         /// The address.
         address: String,
-        /// The system's error, or how long this node waited.
+        /// The OS error, or the timeout.
         problem: String,
     },
     /// The program there does not speak this protocol.
@@ -38,10 +38,10 @@ pub enum DialError {
     NotChronik {
         /// The address.
         address: String,
-        /// What it did instead.
+        /// The observed behaviour.
         what: String,
     },
-    /// The connection was accepted, but no greeting came.
+    /// The connection was accepted, but no hello arrived.
     #[error(
         "{address} accepted the connection but sent nothing for {waited_ms} ms: check whether the \
          process is paused or overloaded"
@@ -49,17 +49,17 @@ pub enum DialError {
     Silent {
         /// The address.
         address: String,
-        /// The time it was given, in milliseconds.
+        /// The timeout, in milliseconds.
         waited_ms: u64,
     },
-    /// Another node answered than the expected one.
+    /// The peer is not the expected node.
     #[error("{address} is node {found}, not node {expected}: correct the address or the node's id")]
     WrongNode {
         /// The address.
         address: String,
-        /// The node that was meant.
+        /// The expected node.
         expected: NodeId,
-        /// The node that answered.
+        /// The node that responded.
         found: NodeId,
     },
     /// A node of another cluster.
@@ -71,7 +71,7 @@ pub enum DialError {
     OtherCluster {
         /// The address.
         address: String,
-        /// The cluster of the node that answered.
+        /// The peer's cluster.
         theirs: Uuid,
         /// The cluster of this node.
         ours: Uuid,
@@ -87,7 +87,7 @@ pub enum DialError {
         /// The version that the other node speaks.
         theirs: u8,
     },
-    /// This very node.
+    /// The address leads to this node itself.
     #[error("{address} is this node itself: correct the address, or remove it")]
     Myself {
         /// The address.
@@ -103,7 +103,7 @@ pub enum DialError {
         /// The id of both.
         node: NodeId,
     },
-    /// A node that did not prove that it knows the cluster's secret.
+    /// The peer did not authenticate with the cluster secret.
     #[error(
         "the node at {address} did not authenticate with the cluster secret: upgrade it if it runs an \
          earlier version, and set cluster.secret.file on it"
@@ -112,14 +112,14 @@ pub enum DialError {
         /// The address.
         address: String,
     },
-    /// A node that is not known by its certificate, where there is no secret.
+    /// The peer's certificate was not accepted, and there is no secret.
     #[error(
         "the node at {address} {problem}: check tls.certificate there, and ssl.truststore.location and cluster.principals here"
     )]
     Uncertified {
         /// The address.
         address: String,
-        /// What is wrong with its certificate.
+        /// The certificate error.
         problem: String,
     },
     /// A node that does not encrypt.
@@ -135,7 +135,7 @@ pub enum DialError {
     /// The other node is connected to a different process with this node's id.
     #[error("the node at {} rejected this process: {}", .0.address, .0.problem)]
     Rejected(Rejection),
-    /// The process that answered is not admitted, because a different one has its node id.
+    /// The responding process is not admitted, because a different one has its node id.
     #[error("the process at {address} is not admitted: {problem}")]
     NotAdmitted {
         /// The address.
@@ -148,12 +148,12 @@ pub enum DialError {
         "its stored address is from before the cluster was copied or moved, and is not dialled: start it with an address of this cluster in peers or join, or add its address to peers or join here"
     )]
     FormerAddress,
-    /// The other node refused this connection.
+    /// The peer rejected this connection.
     #[error("the node at {address} rejected the connection: {problem}")]
     Declined {
         /// The address.
         address: String,
-        /// Its words.
+        /// The peer's error message.
         problem: String,
     },
 }
@@ -166,23 +166,23 @@ pub enum SendError {
     Disconnected {
         /// The node.
         node: NodeId,
-        /// What is wrong with the connection.
+        /// The connection error.
         problem: String,
     },
-    /// Too many bytes wait to be sent. The message was dropped; the connection stays. Whoever can't repeat the
-    /// message, and has the other side count on it, ends the connection.
+    /// The send queue is full. The message was dropped, and the connection stays open. A sender that cannot resend a
+    /// message that the peer relies on must close the connection.
     #[error(
         "the send queue for node {node} is full: {queued_bytes} bytes are queued, and the limit is {limit}"
     )]
     QueueFull {
         /// The node.
         node: NodeId,
-        /// Bytes that wait.
+        /// The queued bytes.
         queued_bytes: usize,
-        /// The most bytes that may wait ([`PeersOptions::queued_bytes_max`](crate::PeersOptions)).
+        /// The queue limit ([`PeersOptions::queued_bytes_max`](crate::PeersOptions)).
         limit: usize,
     },
-    /// It is larger than the other side accepts.
+    /// The message is larger than the peer accepts.
     #[error("a message of {bytes} bytes exceeds the limit of {PAYLOAD_BYTES_MAX}")]
     TooLarge {
         /// Bytes of the payload.
@@ -207,13 +207,13 @@ pub enum LinkEnd {
         "no data received for {silent_ms} ms: the network is partitioned, or the remote process is paused"
     )]
     Silent {
-        /// For how long, in milliseconds.
+        /// The duration of the silence, in milliseconds.
         silent_ms: u64,
     },
     /// The other side sent bytes that are not a valid frame.
     #[error(transparent)]
     Frame(#[from] FrameError),
-    /// The other side sent a frame that is not allowed there.
+    /// The peer sent a frame that is not allowed in this state or direction.
     #[error("the other node sent an unexpected frame: {0}")]
     UnexpectedFrame(String),
     /// A later connection of the same node replaced it.
@@ -233,13 +233,13 @@ pub enum LinkEnd {
     Stopped,
 }
 
-/// Why a call to an address gave no answer.
+/// The error of a call by address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AddressCallError {
-    /// No connection came about.
+    /// The connection failed.
     #[error(transparent)]
     Dial(#[from] DialError),
-    /// The node there gave no answer.
+    /// The call failed.
     #[error(transparent)]
     Call(#[from] CallError),
     /// There was no connection within the time limit.
@@ -247,7 +247,7 @@ pub enum AddressCallError {
     TimedOut {
         /// The address.
         address: String,
-        /// The time that was given, in milliseconds.
+        /// The timeout, in milliseconds.
         waited_ms: u64,
     },
 }

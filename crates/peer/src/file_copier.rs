@@ -1,4 +1,4 @@
-//! Sends pieces of files to a stream that changes their bytes on the way, as TLS does.
+//! Sends file ranges to a stream that transforms the bytes, such as TLS.
 
 use std::io;
 use std::pin::Pin;
@@ -10,18 +10,17 @@ use tokio::io::AsyncWrite;
 
 use crate::file_sender::FileSender;
 
-/// Bytes of a file that are read at a time: four records of TLS.
+/// The read size: four TLS records.
 const PIECE_BYTES: usize = 64 << 10;
 
-/// Sends pieces of files to one stream by reading them. Where the bytes go out as they are, [`FileSender`] is
-/// faster.
+/// Sends file ranges to one stream by copying them through memory. For plaintext sockets, [`FileSender`] is faster.
 #[derive(Debug, Default)]
 pub struct FileCopier {
     files: FileSender,
     piece: Option<ReadPiece>,
 }
 
-/// Bytes of a file that are read and not yet taken by the stream.
+/// File bytes that were read but not yet written to the stream.
 #[derive(Debug)]
 struct ReadPiece {
     range: FileRange,
@@ -29,7 +28,7 @@ struct ReadPiece {
 }
 
 impl ReadPiece {
-    /// What was read of the start of `range`, if that is where this goes on.
+    /// Returns the buffered bytes at the start of `range`, if the buffer continues there.
     fn at(&self, range: &FileRange) -> Option<&[u8]> {
         let skipped = range.position.checked_sub(self.range.position)?;
         let rest = self.bytes.get(usize::try_from(skipped).ok()?..)?;
@@ -62,7 +61,7 @@ impl FileCopier {
         let rest = rest.get(..length).unwrap_or(rest);
         let written = ready!(Pin::new(stream).poll_write(cx, rest))? as u64;
         if written == range.length {
-            // Idle connections keep no memory for it.
+            // Idle connections do not keep the buffer.
             self.piece = None;
         }
         Poll::Ready(Ok(written))

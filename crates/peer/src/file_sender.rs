@@ -1,4 +1,4 @@
-//! Sends pieces of files from the system's cache to a socket, without copying them.
+//! Sends file ranges from the page cache to a socket with zero copies.
 
 use std::io::{self, IoSliceMut};
 use std::os::fd::AsFd;
@@ -12,21 +12,21 @@ use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
-/// The most bytes of a file in one system call, so that one connection can't keep a worker busy: 512 KiB.
+/// The maximum bytes per system call, so that one connection cannot monopolize a worker: 512 KiB.
 const PIECE_BYTES_MAX: u64 = 512 << 10;
 
-/// Bytes that one read takes while a piece is brought into the cache: 64 KiB.
+/// The read size for warming the page cache: 64 KiB.
 const WARMING_READ_BYTES: usize = 64 << 10;
 
-/// Sends pieces of files to one socket.
+/// Sends file ranges to one socket.
 ///
-/// What is not in the cache is read first, on a thread that may wait for the disk. `sendfile` itself would
-/// wait on a thread that other connections share.
+/// Uncached data is read first, on a thread that may block on the disk. `sendfile` itself would block a thread that
+/// other connections share.
 #[derive(Debug, Default)]
 pub struct FileSender {
-    /// The piece that is known to be in the cache.
+    /// The span that is known to be cached.
     warm: FileSpan,
-    /// The piece that is being read into it.
+    /// The span that is being read into the cache.
     warming: Option<(FileSpan, JoinHandle<()>)>,
 }
 
@@ -72,8 +72,7 @@ impl FileSender {
         }
     }
 
-    /// Reads the start of `range` into `target`, as much as fits. For a socket that has to change the bytes on
-    /// their way.
+    /// Reads as much of the start of `range` as fits into `target`. Used for sockets that transform the bytes.
     ///
     /// # Errors
     /// The file's; `UnexpectedEof` if it ends before the range does.
@@ -121,8 +120,7 @@ impl FileSender {
     }
 }
 
-/// Whether both ends of a piece can be read without waiting for the disk. If the system can't tell, the
-/// answer is yes.
+/// Whether both ends of a span can be read without blocking on the disk. True if the OS cannot determine it.
 fn is_cached(range: &FileRange, piece: FileSpan) -> bool {
     let is_there = |position| {
         let mut byte = [0];

@@ -1,4 +1,4 @@
-//! The bytes of a frame: a header of fixed size, then the payload. `docs/internals/peer-protocol.md` has the table.
+//! The frame format: a fixed-size header, then the payload. See `docs/internals/peer-protocol.md`.
 
 use bytes::Bytes;
 
@@ -14,7 +14,7 @@ pub const HEADER_BYTES: usize = 32;
 /// The largest payload: 128 MiB.
 pub const PAYLOAD_BYTES_MAX: usize = 128 << 20;
 
-/// The largest payload before both sides have greeted: 64 KiB.
+/// The largest payload before the handshake completes: 64 KiB.
 pub const GREETING_BYTES_MAX: usize = 64 << 10;
 
 /// The most payload bytes that a frame from a [`Source`](crate::Source) should have: 256 KiB. A heartbeat
@@ -24,7 +24,7 @@ pub const BULK_FRAME_BYTES: usize = 256 << 10;
 /// Bytes of the header that its own checksum covers.
 const HEADER_CHECKED: usize = HEADER_BYTES - 4;
 
-/// What a frame is for.
+/// The type of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FrameType {
     /// The first frame in each direction: the greeting.
@@ -35,15 +35,15 @@ pub(crate) enum FrameType {
     Heartbeat,
     /// A request.
     Call,
-    /// The answer to the call with the same request id.
+    /// The response to the call with the same request id.
     Response,
-    /// The refusal of the call with the same request id; the payload is its text.
+    /// The rejection of the call with the same request id; the payload is the error message.
     CallRefused,
-    /// One way, not answered.
+    /// A one-way message.
     Message,
-    /// Before the acceptor greets: proves that the sender knows the cluster's secret.
+    /// A SCRAM message, sent before the acceptor's hello.
     Proof,
-    /// The acceptor's answer to a dialler that can encrypt: TLS begins.
+    /// The acceptor's response to an encryption offer: the TLS handshake follows.
     Encrypt,
 }
 
@@ -84,7 +84,7 @@ pub(crate) struct PeerFrameHeader {
     pub(crate) frame_type: FrameType,
     /// The kind of a call or a message; 0 in other frames.
     pub(crate) kind: u8,
-    /// Links an answer to its call; 0 in other frames.
+    /// Matches a response to its call; 0 in other frames.
     pub(crate) request: u64,
     /// Bytes of the payload.
     pub(crate) length: u32,
@@ -94,7 +94,7 @@ pub(crate) struct PeerFrameHeader {
     pub(crate) payload_crc: u32,
 }
 
-/// A frame that arrived.
+/// A received frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PeerFrame {
     pub(crate) frame_type: FrameType,
@@ -103,16 +103,16 @@ pub(crate) struct PeerFrame {
     pub(crate) payload: Bytes,
 }
 
-/// Why bytes are not a valid frame.
+/// A frame decoding error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
-    /// They don't begin like a frame.
+    /// The magic bytes are missing.
     #[error("frame starts with \"{}\" instead of the magic bytes of Chronik's peer protocol", .0.escape_ascii())]
     Magic([u8; 4]),
     /// The frame is of another version of the protocol.
     #[error("frame has version {0} of the peer protocol; this node uses version {PROTOCOL_VERSION}")]
     Version(u8),
-    /// The header was damaged on its way.
+    /// The header is corrupt.
     #[error("frame header checksum mismatch")]
     HeaderChecksum,
     /// Flags that this version does not have.
@@ -137,13 +137,13 @@ pub enum FrameError {
         /// Bytes of the payload.
         length: u32,
     },
-    /// The payload was damaged on its way.
+    /// The payload is corrupt.
     #[error("frame payload checksum mismatch")]
     PayloadChecksum,
 }
 
 impl PeerFrameHeader {
-    /// The header's bytes.
+    /// Encodes the header.
     pub(crate) fn encode(&self) -> [u8; HEADER_BYTES] {
         let mut bytes = [0; HEADER_BYTES];
         let mut at = 0;
@@ -166,7 +166,7 @@ impl PeerFrameHeader {
         bytes
     }
 
-    /// Reads a header. Payloads of more than `payload_bytes_max` are refused.
+    /// Decodes a header. Payloads above `payload_bytes_max` are rejected.
     pub(crate) fn decode(bytes: &[u8; HEADER_BYTES], payload_bytes_max: usize) -> Result<Self, FrameError> {
         let [
             m0,

@@ -17,9 +17,9 @@ pub struct PeerInfo {
     pub hello: Hello,
     /// The address of its socket. For an accepted link that is not where it listens.
     pub address: SocketAddr,
-    /// Whether others on the way can read what both say.
+    /// Whether the connection uses TLS.
     pub is_encrypted: bool,
-    /// Tells links of this process apart; a later link has a larger number.
+    /// The link id, unique within this process and increasing.
     pub link: u64,
 }
 
@@ -33,19 +33,19 @@ impl PeerInfo {
 /// A change of the link that this node dials.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PeerEvent {
-    /// There is a connection, and both sides have greeted.
+    /// The handshake has completed.
     Connected,
     /// The connection is gone.
     Disconnected,
-    /// The node's address refuses connections: its process is not running. Reported at each try.
+    /// The node's address refuses connections: its process is not running. Reported at each attempt.
     Refused,
 }
 
-/// The owner of the connections. All methods run on a link's task and must be quick; only the future that
-/// [`Handler::call`] returns may take its time.
+/// The owner of the connections. All methods run on a link's task and must not block; only the future that
+/// [`PeerHandler::call`] returns may be slow.
 pub trait Handler: Send + Sync + 'static {
-    /// Answers a call of node `from`. Several run at once, and answers go out as they are ready. The caller
-    /// gets an error as [`CallError::Refused`](chronik_base::CallError). Return one also for an unknown kind.
+    /// Handles a call from node `from`. Calls run concurrently, and responses are sent as they complete. The caller
+    /// receives an error as [`CallError::Refused`](chronik_base::CallError). Return an error for an unknown kind too.
     fn call(&self, from: &PeerInfo, kind: u8, payload: Bytes) -> BoxFuture<Result<Bytes, String>>;
 
     /// A message from a node, on the link that it dialled.
@@ -60,25 +60,24 @@ pub trait Handler: Send + Sync + 'static {
         drop(payload);
     }
 
-    /// Whether a message of this kind can be taken now. If not, nothing more is read from that link until the
-    /// waker of `cx` is called, so TCP slows the other side down. Calls and answers behind the message wait
-    /// too.
+    /// Polls whether a message of this kind can be accepted. If not, reading from that link pauses until the waker of
+    /// `cx` is called, which applies TCP backpressure. Calls and responses behind the message wait too.
     fn poll_ready(&self, from: &PeerInfo, kind: u8, cx: &mut Context<'_>) -> Poll<()> {
         let _ = (from, kind, cx);
         Poll::Ready(())
     }
 
-    /// All messages of one read have been passed on.
+    /// Called after all messages of one read have been delivered.
     fn end_of_read(&self, from: &PeerInfo) {
         let _ = from;
     }
 
-    /// A node has connected and greeted. Its messages follow.
+    /// Called when an inbound handshake has completed. The node's messages follow.
     fn accepted(&self, link: &InboundLink) {
         let _ = link;
     }
 
-    /// The link of a connected node is gone. Nothing more of it will come.
+    /// Called when an inbound link has closed. It delivers nothing more.
     fn closed(&self, link: &InboundLink) {
         let _ = link;
     }
@@ -89,11 +88,10 @@ pub trait Handler: Send + Sync + 'static {
     }
 }
 
-/// Bulk data for an accepted link. The link asks for it when its socket can take more and no small message
-/// waits.
+/// Bulk data for an accepted link. The link polls it when its socket has room and no small message is queued.
 pub trait Source: Send + Sync + 'static {
-    /// The next message, or `None` if there is none now; after that, [`InboundLink::wake`] makes the link ask
-    /// again. Runs on the link's task and must be quick: return bytes on disk as a range of a file. A payload
-    /// should not exceed [`BULK_FRAME_BYTES`](crate::BULK_FRAME_BYTES).
+    /// Returns the next message, or `None` if there is none now; [`InboundLink::wake`] then makes the link poll again.
+    /// Runs on the link's task and must not block: return on-disk data as a file range. A payload should not exceed
+    /// [`BULK_FRAME_BYTES`](crate::BULK_FRAME_BYTES).
     fn next(&self) -> Option<OutFrame>;
 }

@@ -1,4 +1,4 @@
-//! The greeting that two nodes exchange first, and the refusal.
+//! The handshake messages: the hello and the rejection.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use chronik_base::{NodeId, Uuid};
@@ -6,24 +6,24 @@ use chronik_identity::{Conflict, ConflictKind, Process};
 
 use crate::proof::AuthClaim;
 
-/// The longest software version in a greeting, in bytes. A longer one is cut.
+/// The maximum length of the software version in a hello, in bytes. Longer ones are truncated.
 const VERSION_BYTES_MAX: usize = 64;
 
-/// The longest text of a refusal, in bytes. A longer one is cut.
+/// The maximum length of a rejection message, in bytes. Longer ones are truncated.
 const TEXT_BYTES_MAX: usize = 1024;
 
-/// Who a node is.
+/// A node's identity, as sent in the handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
     /// The cluster that the node belongs to; [`Uuid::ZERO`] if it belongs to none yet.
     pub cluster_id: Uuid,
     /// Its id.
     pub node_id: NodeId,
-    /// This run of its process.
+    /// Identifies this run of its process.
     pub incarnation: Uuid,
     /// The id of its data directory. It changes when the disk was wiped.
     pub directory: Uuid,
-    /// The version of its software, for people to read; 64 bytes at most.
+    /// The human-readable software version; at most 64 bytes.
     pub version: String,
     /// Whether it has metadata of the cluster yet.
     pub has_metadata: bool,
@@ -38,10 +38,9 @@ pub(crate) struct Greeting {
     pub(crate) hello: Hello,
     /// The node that it expects; `None` if only the address is known.
     pub(crate) expected: Option<NodeId>,
-    /// Counts the dials of this run of the process. So a later connection replaces an earlier one, and never
-    /// the other way round.
+    /// Counts the dials of this incarnation, so that a newer connection replaces an older one and never the reverse.
     pub(crate) dial: u64,
-    /// Begins to prove that the node knows the cluster's secret.
+    /// The first step of authentication with the cluster secret.
     pub(crate) claim: AuthClaim,
 }
 
@@ -65,18 +64,18 @@ pub(crate) enum RejectionCode {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RejectionFrame {
     pub(crate) code: RejectionCode,
-    /// Who refuses.
+    /// The identity of the rejecting node.
     pub(crate) hello: Hello,
     pub(crate) text: String,
 }
 
-/// A greeting or refusal that can't be read.
+/// A hello or rejection that cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot decode the peer's {0}")]
 pub(crate) struct MalformedField(pub(crate) &'static str);
 
 impl Hello {
-    /// For those who must not learn who this is.
+    /// Returns an anonymous hello, for peers that must not learn this node's identity.
     pub(crate) fn unknown() -> Self {
         Self {
             cluster_id: Uuid::ZERO,
@@ -175,7 +174,7 @@ impl RejectionCode {
         }
     }
 
-    /// `rest` follows the text of the refusal.
+    /// Decodes a rejection code. `rest` holds the bytes after the rejection message.
     fn from_code(code: u8, rest: &mut Bytes) -> Self {
         match code {
             1 => RejectionCode::Version,
@@ -242,7 +241,7 @@ fn take_uuid(input: &mut Bytes, what: &'static str) -> Result<Uuid, MalformedFie
     Ok(Uuid(id))
 }
 
-/// The start of `text` that fits into `bytes_max` bytes.
+/// Returns the longest prefix of `text` that fits into `bytes_max` bytes.
 fn truncated(text: &str, bytes_max: usize) -> &str {
     let end = (0..=bytes_max.min(text.len())).rev().find(|end| text.is_char_boundary(*end));
     text.get(..end.unwrap_or(0)).unwrap_or_default()

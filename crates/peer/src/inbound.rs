@@ -10,7 +10,7 @@ use crate::handler::{PeerInfo, Source};
 use crate::link_shared::LinkShared;
 use crate::out_frame::OutFrame;
 
-/// A link that another node dialled. Copies are handles of the same link. They don't keep it open.
+/// A link that another node dialled. Clones are handles of the same link, and do not keep it open.
 #[derive(Clone)]
 pub struct InboundLink {
     shared: Arc<LinkShared>,
@@ -26,7 +26,7 @@ impl InboundLink {
         &self.shared
     }
 
-    /// Tells links of this process apart; a later link has a larger number.
+    /// Returns the link id, which is unique within this process and increasing.
     pub fn id(&self) -> u64 {
         self.shared.peer.link
     }
@@ -36,8 +36,8 @@ impl InboundLink {
         &self.shared.peer
     }
 
-    /// True for the one link that a node keeps open to this node. False for a link that comes and goes, of a
-    /// node that knows only this node's address ([`Peers::call_address`](crate::Peers::call_address)).
+    /// True for the one persistent link that a node keeps open to this node. False for a transient link from a node
+    /// that knows only this node's address ([`Peers::call_address`](crate::Peers::call_address)).
     pub fn is_lasting(&self) -> bool {
         self.is_lasting
     }
@@ -51,24 +51,23 @@ impl InboundLink {
         self.shared.send(OutFrame::new(kind, chunks).into_outgoing())
     }
 
-    /// Sets the source of bulk data, in place of an earlier one, and asks it. The link drops it when it ends.
+    /// Sets or replaces the bulk source, and polls it. The link drops the source when it closes.
     pub fn set_source(&self, source: Arc<dyn Source>) {
         self.shared.set_source(source);
     }
 
-    /// Makes the link ask its source again. Cheap, and callable from any thread. Many calls at once count as
-    /// one.
+    /// Makes the link poll its source again. Cheap, and callable from any thread. Concurrent calls are coalesced.
     pub fn wake(&self) {
         self.shared.wake_source();
     }
 
-    /// Ends the link. The other node will dial again.
+    /// Closes the link. The other node will dial again.
     pub fn close(&self, reason: &'static str) {
         self.shared.close(LinkEnd::Ours(reason));
     }
 
-    /// If the link ended because of silence: how long that lasted, in milliseconds. 0 while it is open, and
-    /// if it ended for another reason.
+    /// Returns the duration of the silence in milliseconds if the link timed out. Returns 0 while it is open, or if it
+    /// closed for another reason.
     pub fn silent_ms(&self) -> u64 {
         self.shared.silent_ms()
     }

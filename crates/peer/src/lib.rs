@@ -1,20 +1,20 @@
-//! Connections between nodes: one for each direction of a pair, on the one port.
+//! Inter-broker connections: one per direction for each pair of nodes, on the client port.
 //!
-//! Node A dials B. The connection A→B carries A's calls and their answers, A's messages to B, and B's replies
-//! to those. For its own calls B dials A. [`Peers`] keeps these connections, dials again when they break, and
-//! reports the problem of each. `docs/internals/peer-protocol.md` has the bytes.
+//! Node A dials B. The connection A→B carries A's calls and their responses, A's messages to B, and B's replies to
+//! those. For its own calls, B dials A. [`Peers`] maintains these connections, reconnects when they fail, and reports
+//! their errors. `docs/internals/peer-protocol.md` specifies the wire format.
 //!
 //! ```text
-//!  Transport::call, send ──► LinkShared (queue) ──►┐            ┌──► Handler::call, message, reply_message
-//!  InboundLink::send, wake ─► Source::next ───────►┴ Link: task ┴──► answers to who waits
+//!  Transport::call, send ──► LinkShared (queue) ──►┐                ┌──► PeerHandler::call, message, reply_message
+//!  InboundLink::send, wake ─► BulkSource::next ───►┴ PeerLink: task ┴──► responses to waiting callers
 //! ```
 //!
-//! Queued frames (calls, answers, messages, heartbeats) go before bulk from a [`Source`]. The source is asked
-//! only when the socket can take more. So memory is bounded by what is being written, and bulk delays a
-//! heartbeat by one frame at most.
+//! Queued frames (calls, responses, messages, heartbeats) have priority over bulk data from a [`BulkSource`]. The
+//! source is polled only when the socket has room. So memory is bounded by the data being written, and bulk data delays
+//! a heartbeat by at most one frame.
 //!
-//! Where the cluster has a secret ([`ClusterSecret`]), both sides prove that they know it before the acceptor
-//! greets. Nothing else is taken from a node before that. If both can, they encrypt the connection first.
+//! If the cluster has a secret ([`ClusterSecret`]), both sides authenticate before the acceptor sends its hello or
+//! accepts any other frame. If both support TLS, they encrypt the connection first.
 
 mod accept;
 mod admission;

@@ -1,10 +1,10 @@
-//! One connection between two nodes: one task, one loop, both directions.
+//! One connection between two nodes: a single task and loop for both directions.
 //!
-//! Each turn takes the queued frames, asks the source if little is unsent, sends, and then reads. Queued
-//! frames go before those of the source, so a heartbeat or an answer waits for one frame of bulk at most.
+//! Each iteration takes the queued frames, polls the source if little is unsent, writes, and then reads. Queued frames
+//! have priority over the source, so a heartbeat or response waits for at most one bulk frame.
 //!
-//! While the task sleeps and owes the socket nothing, a thread may send a single small message itself
-//! ([`LinkShared::send_single`]): that is less work than to wake the task.
+//! While the task sleeps with nothing left to write, a thread may write a single small message directly
+//! ([`LinkShared::send_single`]), which is cheaper than waking the task.
 
 use std::io;
 use std::pin::Pin;
@@ -30,30 +30,27 @@ use crate::reader::{FillResult, PeerFrameReader};
 /// With more unsent bytes than this, nothing is taken from the queue: 1 MiB.
 const UNSENT_BYTES_MAX: usize = 1 << 20;
 
-/// After this many bytes in one turn, the task lets others run on its thread: 1 MiB.
+/// After this many bytes in one iteration, the task yields: 1 MiB.
 const TURN_BYTES_MAX: u64 = 1 << 20;
 
-/// The most calls of one link that are answered at the same time. With more, nothing is read until one is
-/// done.
+/// The maximum number of concurrent calls per link. At the limit, reading pauses until one completes.
 const CALLS_MAX: usize = 1024;
 
-/// The most payload bytes of calls that one link answers at the same time: 64 MiB. A single call may be
-/// larger.
+/// The maximum payload bytes of concurrent calls per link: 64 MiB. A single call may be larger.
 const CALL_BYTES_MAX: usize = 64 << 20;
 
-/// While so many bytes of answers and all else wait for the other side to take them, no more of its calls are read:
-/// 64 MiB.
+/// While this many bytes of responses and other frames are unsent, no more calls are read from the peer: 64 MiB.
 const UNREAD_BYTES_MAX: usize = 64 << 20;
 
 /// Which end of the connection this is.
 pub(crate) enum LinkSide {
-    /// It dialled: it asks.
+    /// The dialling side, which makes calls.
     Dialler,
-    /// It accepted: it answers.
+    /// The accepting side, which responds to calls.
     Acceptor(InboundLink),
 }
 
-/// How a link is kept.
+/// The heartbeat interval and timeouts of a link.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LinkTimeouts {
     /// A link that has sent nothing for this long sends a heartbeat.
@@ -64,14 +61,14 @@ pub(crate) struct LinkTimeouts {
     pub(crate) idle_max: Option<Duration>,
 }
 
-/// The future of a link. It ends with the reason.
+/// The future that drives a link. It resolves to the reason for closing.
 pub(crate) struct PeerLink {
     socket: LinkSocket,
     reader: PeerFrameReader,
     output: FrameOutput,
     /// False while a sender writes to the socket: nothing is added to the output then.
     may_write: bool,
-    /// The socket, for senders. They have it for as long as the link lasts.
+    /// The socket, for direct writes by senders while the link is open.
     for_senders: Option<Arc<std::net::TcpStream>>,
     shared: Arc<LinkShared>,
     handler: Arc<dyn Handler>,
@@ -85,24 +82,24 @@ pub(crate) struct PeerLink {
     received_at: Instant,
     used_at: Instant,
     is_tick_silent: bool,
-    /// Kept for its memory.
+    /// Kept to reuse its allocation.
     taken: Vec<Outgoing>,
 }
 
-/// Calls that are being answered.
+/// Calls that are in progress.
 #[derive(Default)]
 struct RunningCalls {
     count: AtomicUsize,
     bytes: AtomicUsize,
 }
 
-/// What reading came to.
+/// The outcome of a read step.
 enum ReadOutcome {
     Bytes(u64),
     Nothing,
-    /// Something else must happen first, which wakes the task.
+    /// Reading is blocked by backpressure. The task is woken when that ends.
     HeldUp,
-    /// The other side must first take what waits for it.
+    /// The peer must first read the pending output.
     Unread,
 }
 
@@ -121,7 +118,7 @@ impl PeerLink {
         let now = Instant::now();
         let for_senders = match side {
             LinkSide::Dialler => socket.second_handle().map(Arc::new),
-            // Its answers and bulk don't go through the queue, and must not get into the middle of a frame.
+            // The acceptor's responses and bulk data bypass the queue, and must not interleave with a partial frame.
             LinkSide::Acceptor(_) => None,
         };
         if let Some(socket) = &for_senders {
@@ -163,7 +160,7 @@ impl PeerLink {
                 ReadOutcome::Bytes(bytes) => (bytes, false),
                 ReadOutcome::Nothing => (0, false),
                 ReadOutcome::HeldUp => (0, true),
-                // A side that takes bytes is alive.
+                // A peer that accepts bytes is alive.
                 ReadOutcome::Unread => (0, sent_bytes > 0),
             };
             if received_bytes > 0 || is_held_up {
@@ -174,7 +171,7 @@ impl PeerLink {
             while self.ticks.poll_tick(cx).is_ready() {
                 self.tick()?;
             }
-            // What found no room behind a large frame has it now, and nobody else wakes the task for it.
+            // Frames queued behind a large one now have room, and nothing else would wake the task for them.
             let has_more = !has_taken || !self.output.is_empty() || self.shared.is_source_pending();
             let can_send = is_writable && has_more;
             if received_bytes == 0 && !can_send {
@@ -187,7 +184,7 @@ impl PeerLink {
         }
     }
 
-    /// Takes the queued frames if there is room for them, and says whether there was.
+    /// Takes the queued frames if there is room for them. Returns whether there was.
     fn take_queued(&mut self, cx: &mut Context<'_>) -> Result<bool, LinkEnd> {
         let has_room = self.output.unsent_bytes() < UNSENT_BYTES_MAX;
         let LinkPoll { may_write, begun, closing } =
@@ -200,7 +197,8 @@ impl PeerLink {
         closing.map_or(Ok(has_room), Err)
     }
 
-    /// Sends until the output is empty or the socket is full. A sender that is at it wakes the task afterwards.
+    /// Writes until the output is empty or the socket is full. A sender that is writing directly wakes the task
+    /// afterwards.
     fn poll_send(&mut self, cx: &mut Context<'_>, sent_bytes: &mut u64) -> Poll<io::Result<()>> {
         if !self.may_write {
             return Poll::Pending;
@@ -208,7 +206,7 @@ impl PeerLink {
         self.output.poll_send(&mut self.socket, cx, sent_bytes)
     }
 
-    /// Asks the source for as many frames as should wait for the socket.
+    /// Polls the source until enough frames are pending for the socket.
     fn pull_from_source(&mut self) -> Result<(), LinkEnd> {
         if self.output.unsent_bytes() >= BULK_FRAME_BYTES {
             return Ok(());
@@ -228,7 +226,7 @@ impl PeerLink {
         Ok(())
     }
 
-    /// Passes on the frames that have arrived, then reads once.
+    /// Dispatches the received frames, then reads once.
     fn read(&mut self, cx: &mut Context<'_>) -> Result<ReadOutcome, LinkEnd> {
         let mut any_message = false;
         let outcome = loop {
@@ -263,8 +261,8 @@ impl PeerLink {
         outcome
     }
 
-    /// Whether too much waits for a side that asks and does not take the answers. Only who answers looks at this:
-    /// if both sides did, each could wait for the other.
+    /// Whether too much output is pending for a peer that makes calls but does not read the responses. Only the
+    /// acceptor checks this: if both sides did, they could deadlock.
     fn is_unread(&self) -> bool {
         let unsent_bytes = self.output.unsent_bytes();
         // With less than this, the queue is about to be taken.
@@ -316,7 +314,7 @@ impl PeerLink {
         Ok(())
     }
 
-    /// Most calls are answered at once. A call that waits gets its own task.
+    /// Starts a call. Most complete immediately; one that has to wait gets its own task.
     fn take_call(&mut self, kind: u8, request: u64, payload: Bytes, cx: &mut Context<'_>) {
         let bytes = payload.len();
         let mut future = self.handler.call(&self.shared.peer, kind, payload);
@@ -328,7 +326,7 @@ impl PeerLink {
         tokio::spawn(async move { running.finish(future.await) });
     }
 
-    /// Time has passed: sends a heartbeat if needed, and checks whether the other side is alive.
+    /// Sends a heartbeat if one is due, and checks the peer's liveness.
     fn tick(&mut self) -> Result<(), LinkEnd> {
         if std::mem::replace(&mut self.is_tick_silent, true) && self.output.is_empty() && self.may_write {
             self.output.push(Outgoing::empty(FrameType::Heartbeat));
@@ -340,7 +338,7 @@ impl PeerLink {
         }
         let left = self.settings.silence_max - silent;
         if left < self.settings.heartbeat {
-            // The limit may be over before the next heartbeat.
+            // The timeout may expire before the next heartbeat.
             self.ticks.reset_after(left);
         }
         if let Some(idle_max) = self.settings.idle_max {
@@ -353,7 +351,7 @@ impl PeerLink {
         Ok(())
     }
 
-    /// Tells the other side why, if the socket takes it at once.
+    /// Sends the close reason to the peer, if that is possible without blocking.
     fn send_close_reason(&mut self, why: &LinkEnd, cx: &mut Context<'_>) {
         if !self.may_write {
             return;
@@ -399,7 +397,7 @@ impl RunningCalls {
     }
 }
 
-/// A call that is being answered. Its answer is sent when this is dropped, so also if its task panics.
+/// A call in progress. Its response is sent on drop, so even if its task panics.
 struct RunningCall {
     calls: Arc<RunningCalls>,
     link: Arc<LinkShared>,

@@ -17,12 +17,12 @@ use crate::frame::FrameType;
 use crate::handler::{PeerInfo, Source};
 use crate::out_frame::Outgoing;
 
-/// One link.
+/// The shared state of one link.
 pub(crate) struct LinkShared {
     pub(crate) peer: PeerInfo,
     pub(crate) opened_at: Instant,
     queued_bytes_max: usize,
-    /// Set while the source has to be asked.
+    /// Set while the source has to be polled.
     source_pending: AtomicBool,
     received_bytes: AtomicU64,
     sent_bytes: AtomicU64,
@@ -33,7 +33,7 @@ pub(crate) struct LinkShared {
 struct LinkState {
     queued: Vec<Outgoing>,
     queued_bytes: usize,
-    /// Those of messages among them.
+    /// The part of the queued bytes that belongs to messages.
     queued_message_bytes: usize,
     /// The link's task, if it sleeps.
     waker: Option<Waker>,
@@ -43,7 +43,7 @@ struct LinkState {
     writer: SocketWriter,
     /// The socket, if senders may write to it.
     socket: Weak<TcpStream>,
-    /// What the socket did not take of a sender's frame. It goes out before all else.
+    /// The unwritten remainder of a sender's frame. It is sent before anything else.
     begun: Bytes,
     /// Why this node wants the link to end.
     closing: Option<LinkEnd>,
@@ -51,19 +51,19 @@ struct LinkState {
     ended: Option<LinkEnd>,
 }
 
-/// Who writes to the socket.
+/// The current owner of the socket's write side.
 #[derive(Debug, Default)]
 enum SocketWriter {
     /// The link's task: it runs, or has something left to send.
     #[default]
     Task,
-    /// Nobody: the task has sent everything, and sleeps.
+    /// No writer: the task has sent everything and is asleep.
     Idle,
-    /// A sender, for a moment. If the task comes by meanwhile, it is to be woken.
+    /// A sender, briefly. If the task runs meanwhile, the sender must wake it afterwards.
     Sender { is_awaited: bool },
 }
 
-/// What the link's task finds when it looks.
+/// The shared state as polled by the link's task.
 pub(crate) struct LinkPoll {
     /// False while a sender writes to the socket. It wakes the task afterwards.
     pub(crate) may_write: bool,
@@ -94,8 +94,8 @@ impl LinkShared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Queues a message. Only other messages may take its place: the owner can't repeat all of them, and calls and
-    /// answers may be large.
+    /// Queues a message. Only other messages count against its limit, because the owner cannot resend every message,
+    /// and calls and responses may be large.
     pub(crate) fn send(&self, frame: Outgoing) -> Result<(), SendError> {
         if frame.is_too_large() {
             return Err(SendError::TooLarge { bytes: frame.payload_bytes() });
@@ -108,8 +108,8 @@ impl LinkShared {
         Ok(())
     }
 
-    /// Sends a message that no others follow at once. If the task sleeps, it is not woken: that would take longer,
-    /// and more of the processor, than to send a small frame from here.
+    /// Sends a message that is not part of a burst. A sleeping task is not woken, because writing a small frame
+    /// directly has lower latency and CPU cost.
     pub(crate) fn send_single(&self, frame: Outgoing) -> Result<(), SendError> {
         let socket = {
             let mut state = self.lock();
@@ -118,7 +118,7 @@ impl LinkShared {
         };
         let Some(socket) = socket else { return self.send(frame) };
         let mut bytes = frame.copied();
-        // After an error the task tries it again, and ends the link.
+        // After an error, the task retries the write and closes the link.
         let sent = (&*socket).write(&bytes).unwrap_or(0).min(bytes.len());
         bytes.advance(sent);
         self.count(0, sent as u64);
@@ -126,7 +126,7 @@ impl LinkShared {
         Ok(())
     }
 
-    /// A sender has written its frame, except for `rest`.
+    /// Returns the socket after a sender has written its frame, except for `rest`.
     fn return_socket(&self, rest: Bytes) {
         let mut state = self.lock();
         let is_awaited = matches!(state.writer, SocketWriter::Sender { is_awaited: true });
@@ -145,12 +145,12 @@ impl LinkShared {
         self.lock().socket = Arc::downgrade(socket);
     }
 
-    /// The task, which may write, has sent everything and will sleep.
+    /// Marks the socket as idle: the task has sent everything and will sleep.
     pub(crate) fn rest(&self) {
         self.lock().writer = SocketWriter::Idle;
     }
 
-    /// Queues an answer. Its number is limited by that of calls, and not by the queue.
+    /// Queues a response. Responses are bounded by the number of calls, not by the queue limit.
     pub(crate) fn response(&self, frame: Outgoing) {
         let mut state = self.lock();
         if state.ended.is_none() {
@@ -171,7 +171,7 @@ impl LinkShared {
         Ok(())
     }
 
-    /// Calls the other node and waits for the answer. Must be polled on a tokio runtime.
+    /// Calls the peer and waits for the response. Must be polled on a tokio runtime.
     pub(crate) async fn call(
         self: &Arc<Self>,
         kind: u8,
@@ -211,7 +211,7 @@ impl LinkShared {
         }
     }
 
-    /// Gives an answer to the caller that waits for it. An answer that comes too late is dropped.
+    /// Delivers a response to its waiting caller. A late response is dropped.
     pub(crate) fn complete(&self, request: u64, response: Result<Bytes, String>) {
         let waiting = self.lock().calls.remove(&request);
         if let Some(waiting) = waiting {
@@ -219,7 +219,7 @@ impl LinkShared {
         }
     }
 
-    /// Whether a call waits for its answer.
+    /// Whether any call is waiting for its response.
     pub(crate) fn has_calls(&self) -> bool {
         !self.lock().calls.is_empty()
     }
@@ -234,7 +234,7 @@ impl LinkShared {
         }
         if let SocketWriter::Sender { is_awaited } = &mut state.writer {
             *is_awaited = true;
-            // A link that has to end does so when the socket is free: the other side is to hear why.
+            // A closing link waits until the socket is free, so that the peer receives the reason.
             return LinkPoll { may_write: false, begun: Bytes::new(), closing: None };
         }
         state.writer = SocketWriter::Task;
@@ -255,7 +255,7 @@ impl LinkShared {
         self.wake_source();
     }
 
-    /// Makes the task ask the source. Cheap if it already has to.
+    /// Makes the task poll the source. Cheap if a poll is already pending.
     pub(crate) fn wake_source(&self) {
         if !self.source_pending.swap(true, Ordering::AcqRel) {
             let waker = self.lock().waker.take();
@@ -263,7 +263,7 @@ impl LinkShared {
         }
     }
 
-    /// The source, if it has to be asked. A wake after this call counts again.
+    /// Returns the source if a poll is pending, and clears the flag so that a later wake counts again.
     pub(crate) fn take_pending_source(&self) -> Option<Arc<dyn Source>> {
         if !self.source_pending.swap(false, Ordering::AcqRel) {
             return None;
@@ -271,17 +271,17 @@ impl LinkShared {
         self.lock().source.clone()
     }
 
-    /// Asks the source again without waking the task, which is running.
+    /// Keeps the poll pending without waking the task, which is running.
     pub(crate) fn keep_source_pending(&self) {
         self.source_pending.store(true, Ordering::Release);
     }
 
-    /// Whether the source has to be asked.
+    /// Whether the source has to be polled.
     pub(crate) fn is_source_pending(&self) -> bool {
         self.source_pending.load(Ordering::Acquire)
     }
 
-    /// Asks the task to end the link.
+    /// Requests that the task close the link.
     pub(crate) fn close(&self, why: LinkEnd) {
         let mut state = self.lock();
         state.closing.get_or_insert(why);
@@ -290,8 +290,7 @@ impl LinkShared {
         wake(waker);
     }
 
-    /// The link is over: callers that wait get an error, and so do later ones. Returns false if it was over
-    /// before.
+    /// Marks the link as closed: waiting and future callers get an error. Returns false if it was already closed.
     pub(crate) fn end(&self, why: LinkEnd) -> bool {
         let mut state = self.lock();
         if state.ended.is_some() {
@@ -314,7 +313,7 @@ impl LinkShared {
         state.ended.is_none() && state.closing.is_none()
     }
 
-    /// If the link ended because of silence: how long that lasted, in milliseconds. Else 0.
+    /// Returns the duration of the silence in milliseconds if the link timed out, otherwise 0.
     pub(crate) fn silent_ms(&self) -> u64 {
         match self.lock().ended {
             Some(LinkEnd::Silent { silent_ms }) => silent_ms,
@@ -356,7 +355,7 @@ impl LinkState {
         self.waker.take()
     }
 
-    /// The socket of an open link, if nothing else is being sent. [`LinkShared::return_socket`] must follow.
+    /// Lends out the socket of an open link, if nothing else is being sent. [`LinkShared::return_socket`] must follow.
     fn lend_socket(&mut self, frame: &Outgoing) -> Option<Arc<TcpStream>> {
         let is_idle = matches!(self.writer, SocketWriter::Idle) && self.queued.is_empty();
         if !is_idle || !frame.is_small() {
@@ -374,7 +373,7 @@ fn wake(waker: Option<Waker>) {
     }
 }
 
-/// Removes a call that the caller gave up.
+/// Removes a call when its caller cancels it.
 struct WaitingCall<'a> {
     link: &'a Arc<LinkShared>,
     request: u64,

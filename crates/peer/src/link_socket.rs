@@ -21,11 +21,11 @@ use crate::read_ahead::ReadAhead;
 
 /// A socket between two nodes.
 pub(crate) enum LinkSocket {
-    /// Pieces of files go from the system's cache to the socket, without being copied.
+    /// Plaintext: file ranges go from the page cache to the socket with zero copies.
     Plain(TcpStream, FileSender),
-    /// They are read and encrypted.
+    /// TLS: file ranges are read and encrypted.
     Encrypted(Box<(TlsStream<ReadAhead<TcpStream>>, FileCopier)>),
-    /// It could not be encrypted, and nothing can be said on it any more.
+    /// The TLS handshake failed, and the socket is unusable.
     Broken,
 }
 
@@ -46,9 +46,8 @@ impl LinkSocket {
         }
     }
 
-    /// Encrypts the connection, as the side that accepted it. Nearly all work is in the answer to the dialler's
-    /// first message, so those who come at once take `turns` at it. Otherwise everybody else would wait for all
-    /// of them.
+    /// Performs the server side of the TLS handshake. Nearly all CPU time goes into the response to the ClientHello, so
+    /// concurrent handshakes are serialized by `turns`. Otherwise they would starve all other tasks.
     pub(crate) async fn encrypt_accepted(&mut self, tls: &LinkTls, turns: &Semaphore) -> io::Result<Binding> {
         let begun = LazyConfigAcceptor::new(Acceptor::default(), ahead(self.take_plain()?)).await?;
         let turn = turns.acquire().await;
@@ -61,10 +60,10 @@ impl LinkSocket {
         Ok(binding)
     }
 
-    /// Encrypts the connection, as the side that dialled.
+    /// Performs the client side of the TLS handshake.
     pub(crate) async fn encrypt_dialled(&mut self, tls: &LinkTls) -> io::Result<Binding> {
         let stream = self.take_plain()?;
-        // Nobody looks at the name, but there must be one.
+        // The server name is required but never verified.
         let name = stream.peer_addr()?.ip().into();
         let stream = TlsConnector::from(tls.client.clone()).connect(name, ahead(stream)).await?;
         let binding = Binding::to(stream.get_ref().1).map_err(io::Error::other)?;
@@ -72,7 +71,7 @@ impl LinkSocket {
         Ok(binding)
     }
 
-    /// What the other side has shown: its certificate, and those that vouch for it.
+    /// Returns the peer's certificate chain.
     pub(crate) fn certificates(&self) -> &[CertificateDer<'static>] {
         let Self::Encrypted(encrypted) = self else { return &[] };
         encrypted.0.get_ref().1.peer_certificates().unwrap_or_default()
@@ -115,8 +114,7 @@ impl AsyncRead for LinkSocket {
         match self.get_mut() {
             Self::Plain(stream, _) => Pin::new(stream).poll_read(cx, target),
             Self::Encrypted(encrypted) => match Pin::new(&mut encrypted.0).poll_read(cx, target) {
-                // Nodes close without TLS's farewell. Frames have lengths, so nothing can be cut off
-                // unnoticed.
+                // Nodes close without a TLS close_notify. Frames are length-prefixed, so truncation is always detected.
                 Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
                     Poll::Ready(Ok(()))
                 }

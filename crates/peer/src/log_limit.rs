@@ -1,14 +1,13 @@
-//! Limits log lines about peers: one when something changes, then one every 30 seconds while it stays the
-//! same.
+//! Rate-limits log lines about peers: one when the message changes, then one every 30 seconds while it stays the same.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// How long the same line about the same subject is left out: 30 s.
+/// How long a repeated line about the same subject is suppressed: 30 s.
 const INTERVAL: Duration = Duration::from_secs(30);
 
-/// How many subjects are remembered. With more, the oldest is forgotten.
+/// The maximum number of tracked subjects. Beyond it, the oldest is evicted.
 const SUBJECTS_MAX: usize = 256;
 
 /// Decides which lines are written.
@@ -25,8 +24,8 @@ struct Logged {
 }
 
 impl PeerLogLimiter {
-    /// Whether `line` may be written about `subject` at `now`. If so, returns how often it was left out since
-    /// the last time.
+    /// Decides whether `line` may be logged for `subject` at `now`. If so, returns how many repeats were suppressed
+    /// since the last time.
     pub(crate) fn admit(&self, subject: &str, line: &str, now: Instant) -> Option<u64> {
         let mut subjects = self.subjects.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(logged) = subjects.get_mut(subject) {
@@ -49,7 +48,7 @@ impl PeerLogLimiter {
         Some(0)
     }
 
-    /// Writes `line` about `subject` as a warning, if it may be written.
+    /// Logs `line` for `subject` as a warning, unless it is suppressed.
     pub(crate) fn warn(&self, subject: &str, line: &str) {
         match self.admit(subject, line, Instant::now()) {
             Some(0) => tracing::warn!(cause = %line, "{subject}"),
@@ -60,7 +59,7 @@ impl PeerLogLimiter {
         }
     }
 
-    /// `subject` has no problem any more. The next one is written at once.
+    /// Resets `subject`, so that its next problem is logged immediately.
     pub(crate) fn forget(&self, subject: &str) {
         self.subjects.lock().unwrap_or_else(PoisonError::into_inner).remove(subject);
     }

@@ -1,11 +1,11 @@
-//! A frame on its way out.
+//! Outgoing frames.
 
 use bytes::{Bytes, BytesMut};
 use chronik_base::Chunk;
 
 use crate::frame::{FrameType, HEADER_BYTES, PAYLOAD_BYTES_MAX, PeerFrameHeader};
 
-/// A small frame has at most so much payload: 16 KiB.
+/// The maximum payload of a small frame: 16 KiB.
 const SMALL_BYTES_MAX: usize = 16 << 10;
 
 /// A message from a [`Source`](crate::Source).
@@ -91,7 +91,7 @@ impl Outgoing {
         self.payload_bytes() > PAYLOAD_BYTES_MAX
     }
 
-    /// Whether it is quickly copied: it is small, and nothing of it is in a file.
+    /// Whether the frame is cheap to copy: it is small and contains no file range.
     pub(crate) fn is_small(&self) -> bool {
         let is_in_memory = match &self.payload {
             FramePayload::One(_) => true,

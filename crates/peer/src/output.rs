@@ -12,8 +12,7 @@ use crate::link_socket::LinkSocket;
 use crate::out_frame::{FramePayload, Outgoing};
 use crate::send_queue::SendQueue;
 
-/// At this size the copied bytes become a piece of their own, so that one buffer does not grow without end:
-/// 128 KiB.
+/// At this size the copied bytes are sealed into their own chunk, which bounds the buffer's growth: 128 KiB.
 const COPIED_BYTES_MAX: usize = 128 << 10;
 
 /// Frames that are being sent, in order.
@@ -42,7 +41,7 @@ impl FrameOutput {
         }
     }
 
-    /// Adds the rest of a frame that a sender has begun. Nothing may be here yet.
+    /// Adds the remainder of a frame that a sender has partly written. The output must be empty.
     pub(crate) fn push_rest(&mut self, rest: Bytes) {
         if !rest.is_empty() {
             self.push_chunk(Chunk::Bytes(rest));
@@ -64,7 +63,7 @@ impl FrameOutput {
         sent_bytes: &mut u64,
     ) -> Poll<io::Result<()>> {
         ready!(self.queue.poll_send(socket, cx, LinkSocket::poll_send_file, sent_bytes))?;
-        // TLS may still hold some of it.
+        // TLS may still have buffered data.
         Pin::new(socket).poll_flush(cx)
     }
 

@@ -31,32 +31,33 @@ use crate::secret::ClusterSecret;
 use crate::status::{InboundStatus, PeerLinkStatus, RejectedConnection, Rejection};
 use crate::target::DialTarget;
 
-/// How many handshakes of TLS are computed at the same time. Few nodes connect, but anybody may try.
+/// The maximum number of TLS handshakes computed concurrently. Few nodes connect, but unauthenticated clients can start
+/// a handshake too.
 const HANDSHAKES_MAX: usize = 1;
 
-/// How many refused connections are remembered.
+/// The number of rejected connections that are remembered.
 const REJECTED_MAX: usize = 16;
 
 /// The options of the connections between nodes.
 #[derive(Clone)]
 pub struct PeersOptions {
-    /// Who this node is.
+    /// This node's identity.
     pub me: Hello,
-    /// Who is asked and told.
+    /// Receives calls, messages and events.
     pub handler: Arc<dyn Handler>,
-    /// Where the tasks run.
+    /// The runtime for the connection tasks.
     pub runtime: Handle,
-    /// Times and sizes.
+    /// Timeouts and limits.
     pub settings: PeerSettings,
-    /// What the nodes prove to each other.
+    /// The inter-broker authentication settings.
     pub secret: ClusterSecret,
 }
 
-/// Times and sizes of connections between nodes.
+/// Timeouts and limits of inter-broker connections.
 #[derive(Clone, Copy, Debug)]
 pub struct PeerSettings {
-    /// The most bytes of messages that may wait on one link (16 MiB). Further ones are refused, and so are calls
-    /// while so much of anything waits. Bulk from a [`Source`](crate::Source) never waits here.
+    /// The maximum bytes of queued messages per link (16 MiB). Further messages are rejected, and so are calls while
+    /// this much of any kind is queued. Bulk data from a [`BulkSource`](crate::BulkSource) is never queued here.
     pub queued_bytes_max: usize,
     /// A link that has sent nothing for this long sends a heartbeat (400 ms).
     pub heartbeat: Duration,
@@ -64,13 +65,13 @@ pub struct PeerSettings {
     pub silence_max: Duration,
     /// How long to wait for a connection, and before that for the lookup of the host's address (2 s each).
     pub connect_timeout: Duration,
-    /// How long the other side's greeting may take (5 s).
+    /// The timeout for the peer's hello (5 s).
     pub greeting_timeout: Duration,
-    /// The wait after the first failed dial (50 ms). It doubles with each further one.
+    /// The backoff after the first failed dial (50 ms). It doubles with each further failure.
     pub backoff_min: Duration,
-    /// The longest wait (2 s).
+    /// The maximum backoff (2 s).
     pub backoff_max: Duration,
-    /// A connection to an address without a known node ends when it was not used for this long (10 s).
+    /// The idle timeout of a transient connection (10 s).
     pub address_idle_max: Duration,
 }
 
@@ -99,7 +100,7 @@ impl PeerSettings {
     }
 }
 
-/// The connections of a node to other nodes. Copies are handles of the same connections.
+/// A node's connections to other nodes. Clones are handles of the same connections.
 #[derive(Clone)]
 pub struct Peers {
     shared: Arc<PeersShared>,
@@ -112,7 +113,7 @@ pub(crate) struct PeersShared {
     pub(crate) log: PeerLogLimiter,
     /// Notified when an inbound link is gone.
     pub(crate) inbound_changed: Notify,
-    /// One for each handshake of TLS that may be computed at the same time.
+    /// One permit for each TLS handshake that may be computed concurrently.
     pub(crate) turns: Semaphore,
     pub(crate) admission: PeerAdmission,
     pub(crate) routes: PeerRoutes,
@@ -130,9 +131,9 @@ pub(crate) struct PeersShared {
 
 #[derive(Default)]
 struct Inbound {
-    /// The one link of each node, with the number of its dial.
+    /// The persistent link of each node, with its dial number.
     lasting: HashMap<NodeId, (InboundLink, u64)>,
-    /// Links of nodes that know only the address, by their numbers.
+    /// Transient links, by link id.
     passing: HashMap<u64, InboundLink>,
 }
 
@@ -164,9 +165,9 @@ impl Peers {
         }
     }
 
-    /// Sets which nodes to dial, and where (`HOST:PORT`; the host is resolved at each try). Nodes that are no
-    /// longer in the list, or have another address, are disconnected. This node's own id is ignored. A node
-    /// with an empty address is looked for only at the second addresses.
+    /// Sets the nodes to dial and their addresses (`HOST:PORT`; the host is resolved at each attempt). Nodes that are
+    /// no longer listed, or whose address changed, are disconnected. This node's own id is ignored. A node with an
+    /// empty address is tried only at the fallback addresses.
     pub fn set_addresses(&self, addresses: Vec<(NodeId, String)>) {
         self.shared.set_addresses(addresses);
     }
@@ -216,8 +217,8 @@ impl Peers {
         dial(address, &shared.greeting(Some(node)), &secret, times).await.map(drop)
     }
 
-    /// Sets where to look for nodes that don't answer at their addresses. Where no id is given, whoever
-    /// answers is asked for it.
+    /// Sets the fallback addresses for nodes that do not respond at their own. If an entry has no id, the id is taken
+    /// from the hello of the node there.
     pub fn set_second_addresses(&self, addresses: Vec<(Option<NodeId>, String)>) {
         *lock(&self.shared.second_addresses) = addresses;
     }
@@ -233,14 +234,14 @@ impl Peers {
         self.update_hello(|hello| hello.cluster_id = cluster_id);
     }
 
-    /// This node's present greeting.
+    /// Returns this node's current hello.
     pub fn hello(&self) -> Hello {
         self.shared.hello()
     }
 
-    /// Changes this node's greeting. If that changes its identity (its id, or its cluster unless it had
-    /// none), the lasting links end, so that both sides greet again. A node that joins a cluster keeps its
-    /// links, except those to nodes of other clusters.
+    /// Updates this node's hello. If its identity changes (its id, or its cluster unless it had none), the persistent
+    /// links are closed, so that both sides repeat the handshake. A node that joins a cluster keeps its links, except
+    /// those to nodes of other clusters.
     pub fn update_hello(&self, change: impl FnOnce(&mut Hello)) {
         let shared = &self.shared;
         let (before, after) = {
@@ -261,25 +262,25 @@ impl Peers {
         }
     }
 
-    /// The cluster's secret as it is now.
+    /// Returns the current cluster secret.
     pub fn secret(&self) -> Arc<ClusterSecret> {
         self.shared.secret()
     }
 
-    /// Sets the cluster's secret, for all connections from now on. Open ones stay.
+    /// Sets the cluster secret for new connections. Open connections are not affected.
     pub fn set_secret(&self, secret: ClusterSecret) {
         *lock(&self.shared.secret) = Arc::new(secret);
     }
 
-    /// Serves a peer's connection to its end. The node's listener has recognised it by its first bytes,
-    /// `read` ([`MAGIC`](crate::MAGIC)).
+    /// Serves a peer connection until it closes. The node's listener has recognised it by its first bytes, `read`
+    /// ([`MAGIC`](crate::MAGIC)).
     pub async fn serve(&self, socket: TcpStream, read: Bytes) {
         let Ok(address) = socket.peer_addr() else { return };
         self.serve_with(socket, address, read, || {}).await;
     }
 
-    /// Like [`Peers::serve`], and calls `on_authenticated` when the other node has been accepted. `address` is
-    /// where that node connects from, which behind a proxy is not what the socket says.
+    /// Like [`Peers::serve`], and calls `on_authenticated` once the peer is accepted. `address` is the peer's source
+    /// address, which differs from the socket's behind a proxy.
     pub async fn serve_with(
         &self,
         socket: TcpStream,
@@ -293,13 +294,13 @@ impl Peers {
     /// Sends a one-way message on the link that this node dials. Messages to one node keep their order.
     ///
     /// # Errors
-    /// See [`SendError`]. No error does not mean that the message arrived.
+    /// See [`SendError`]. Success does not guarantee delivery.
     pub fn send(&self, node: NodeId, kind: u8, chunks: Vec<Chunk>) -> Result<(), SendError> {
         self.link_to(node)?.send(OutFrame::new(kind, chunks).into_outgoing())
     }
 
-    /// The same for a message that no others follow at once. If it is small and the link has nothing else to send,
-    /// it is written to the socket before this returns, which saves waking a task. This never waits.
+    /// Sends a message that is not part of a burst. If it is small and the link is idle, it is written to the socket
+    /// before this returns, which saves waking a task. Never blocks.
     ///
     /// # Errors
     /// See [`Peers::send`].
@@ -315,7 +316,7 @@ impl Peers {
         target.link_now()
     }
 
-    /// Ends the link that this node dialled to `node`, if there is one. Another one follows.
+    /// Closes the outbound link to `node`, if there is one. The node is then dialled again.
     pub fn close_link(&self, node: NodeId, reason: &'static str) {
         if let Some(target) = self.target(node) {
             target.close(reason);
@@ -327,8 +328,8 @@ impl Peers {
         self.target(node).is_some_and(|target| target.open_link().is_some())
     }
 
-    /// Calls the node at `address` (`HOST:PORT`), when its id is not known. The connection stays open for
-    /// further calls. Returns the answer, and the node's greeting on that connection.
+    /// Calls the node at `address` (`HOST:PORT`), whose id is unknown. The connection stays open for further calls.
+    /// Returns the response and the node's hello on that connection.
     ///
     /// # Errors
     /// See [`AddressCallError`].
@@ -349,8 +350,7 @@ impl Peers {
         Ok((response, link.peer.hello.clone()))
     }
 
-    /// Asks the node at `address` (`HOST:PORT`) for its greeting, on a new connection. Further calls use that
-    /// connection.
+    /// Fetches the hello of the node at `address` (`HOST:PORT`) on a new connection, which further calls reuse.
     ///
     /// # Errors
     /// See [`AddressCallError`].
@@ -402,12 +402,12 @@ impl Peers {
         lasting.chain(inbound.passing.values()).cloned().collect()
     }
 
-    /// The lasting link that `node` dialled.
+    /// Returns the persistent link that `node` dialled.
     pub fn inbound_link(&self, node: NodeId) -> Option<InboundLink> {
         lock(&self.shared.inbound).lasting.get(&node).map(|(link, _)| link.clone())
     }
 
-    /// The last connections that were refused, the latest first.
+    /// Returns the most recently rejected connections, latest first.
     pub fn rejected(&self) -> Vec<RejectedConnection> {
         let list = lock(&self.shared.rejected);
         let rejected = |(address, problem, at): &(SocketAddr, String, Instant)| RejectedConnection {
@@ -418,7 +418,7 @@ impl Peers {
         list.iter().rev().map(rejected).collect()
     }
 
-    /// Ends every connection, and tells the other sides that the node stops. No new ones are made.
+    /// Closes every connection, notifying the peers of the shutdown. No new connections are made.
     pub fn close(&self) {
         let shared = &self.shared;
         shared.is_closed.store(true, Ordering::SeqCst);
@@ -436,7 +436,7 @@ impl Peers {
     }
 }
 
-/// The reason for other nodes when this one stops.
+/// The close reason sent to peers at shutdown.
 const STOPS: &str = "the node is shutting down";
 
 impl Transport for Peers {
@@ -488,7 +488,7 @@ impl PeersShared {
         }
     }
 
-    /// Waits until the gate admits the process at the other end of `link`.
+    /// Waits until the process at the other end of `link` is admitted.
     pub(crate) async fn admit(self: &Arc<Self>, link: &Arc<LinkShared>) -> Result<Ticket<'_>, NotAdmitted> {
         let ticket = self.admission.admit(link).await?;
         self.routes.on_admitted(self);
@@ -499,12 +499,12 @@ impl PeersShared {
         lock(&self.me).clone()
     }
 
-    /// What the nodes prove to each other.
+    /// Returns the inter-broker authentication settings.
     pub(crate) fn secret(&self) -> Arc<ClusterSecret> {
         lock(&self.secret).clone()
     }
 
-    /// Where `node` may be, if it is not at its own `address`.
+    /// Returns a fallback address for `node` other than its own `address`.
     pub(crate) async fn second_address(self: &Arc<Self>, node: NodeId, address: &str) -> Option<String> {
         let others = lock(&self.second_addresses).clone();
         for (id, other) in others.into_iter().filter(|(_, other)| other != address) {
@@ -528,8 +528,7 @@ impl PeersShared {
         Greeting { hello: self.hello(), expected, dial, claim: AuthClaim::default() }
     }
 
-    /// Whether a link on which this node sent the greeting `sent` must end, because the greeting would be
-    /// another one now.
+    /// Whether a link on which this node sent the hello `sent` must close, because this node's identity has changed.
     pub(crate) fn contradicts(&self, sent: &Hello, theirs: &Hello) -> bool {
         contradicts(sent, &self.hello(), theirs)
     }
@@ -581,14 +580,14 @@ impl PeersShared {
         self.inbound_changed.notify_waiters();
     }
 
-    /// A node has connected, so a dial to it will probably succeed now.
+    /// Dials `node` immediately: it has connected to this node, so the dial will probably succeed.
     pub(crate) fn nudge(&self, node: NodeId) {
         if let Some(target) = lock(&self.targets).get(&node) {
             target.nudge();
         }
     }
 
-    /// A link to an address has ended.
+    /// Removes a closed transient link.
     pub(crate) async fn forget_address(&self, address: &str, link: &Arc<LinkShared>) {
         self.addresses.forget(address, link).await;
     }
@@ -604,8 +603,8 @@ impl PeersShared {
     }
 }
 
-/// Whether a link must end: this node greeted the other one (`theirs`) as `sent`, but is `now` another node,
-/// or belongs to another cluster.
+/// Whether a link must close: this node presented itself to the peer (`theirs`) as `sent`, but is `now` a different
+/// node or in a different cluster.
 fn contradicts(sent: &Hello, now: &Hello, theirs: &Hello) -> bool {
     let is_another = sent.node_id != now.node_id || sent.directory != now.directory;
     let left_cluster = !sent.cluster_id.is_zero() && sent.cluster_id != now.cluster_id;

@@ -1,20 +1,20 @@
-//! The bytes by which nodes prove to each other that they know the cluster's secret.
+//! The wire format of the SCRAM exchange for inter-broker authentication.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::hello::MalformedField;
 use crate::secret::SECRETS_MAX;
 
-/// The longest message of SCRAM between nodes, in bytes. They need about 160.
+/// The maximum size of a SCRAM message between nodes, in bytes. They need about 160.
 const MESSAGE_BYTES_MAX: usize = 512;
 
 /// The largest payload of a frame with messages.
 pub(crate) const PROOF_BYTES_MAX: usize = 1 + SECRETS_MAX * (2 + MESSAGE_BYTES_MAX);
 
-/// What a dialler adds to its greeting if its cluster has a secret. Earlier versions ignore it.
+/// The authentication data that a dialler with a cluster secret appends to its hello. Earlier versions ignore it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct AuthClaim {
-    /// It takes only acceptors that prove that they know the secret.
+    /// The dialler requires the acceptor to authenticate.
     pub(crate) wants_proof: bool,
     /// The first message of each conversation.
     pub(crate) first_messages: Vec<Vec<u8>>,
@@ -25,23 +25,23 @@ pub(crate) struct AuthClaim {
 /// Whether a dialler can encrypt the connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum EncryptionOffer {
-    /// It can't, or must not.
+    /// Encryption is unsupported or disabled.
     #[default]
     None,
-    /// It can.
+    /// Encryption is supported.
     Possible,
-    /// It talks to nobody without.
+    /// Encryption is required.
     Required,
 }
 
 impl AuthClaim {
-    /// A cluster without a secret greets as in earlier versions.
+    /// Encodes the claim. Without a secret, the hello is the same as in earlier versions.
     pub(crate) fn put(&self, out: &mut BytesMut) {
         if self.wants_proof || !self.first_messages.is_empty() || self.encryption != EncryptionOffer::None {
             out.put_u8(u8::from(self.wants_proof));
             out.put_slice(&encode(&self.first_messages));
             match self.encryption {
-                // As in versions that can't.
+                // The same bytes as in versions without encryption.
                 EncryptionOffer::None => {}
                 EncryptionOffer::Possible => out.put_u8(1),
                 EncryptionOffer::Required => out.put_u8(2),
@@ -61,7 +61,7 @@ impl AuthClaim {
     }
 }
 
-/// The payload of a frame with one message for each conversation. An empty message ends its conversation.
+/// Encodes a proof payload with one message per conversation. An empty message ends its conversation.
 pub(crate) fn encode(messages: &[Vec<u8>]) -> Bytes {
     let mut out = BytesMut::with_capacity(PROOF_BYTES_MAX);
     out.put_u8(u8::try_from(messages.len()).unwrap_or(0));
@@ -72,7 +72,7 @@ pub(crate) fn encode(messages: &[Vec<u8>]) -> Bytes {
     out.freeze()
 }
 
-/// Reads such a payload.
+/// Decodes a proof payload.
 pub(crate) fn decode(mut bytes: Bytes) -> Result<Vec<Vec<u8>>, MalformedField> {
     take(&mut bytes)
 }

@@ -1,4 +1,4 @@
-//! A stream that is read in large pieces, whatever its reader asks for.
+//! A stream adapter that reads in large chunks, whatever size its reader requests.
 
 use std::io;
 use std::pin::{Pin, pin};
@@ -7,29 +7,29 @@ use std::task::{Context, Poll, ready};
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
-/// How much is read at once while more keeps coming: 64 KiB.
+/// The read size under sustained load: 64 KiB.
 const PIECE_BYTES: usize = 64 << 10;
 
-/// A reader with room for this much is given the bytes without a detour: 8 KiB.
+/// Reads into a buffer of at least this size bypass the read-ahead buffer: 8 KiB.
 const DIRECT_BYTES_MIN: usize = 8 << 10;
 
-/// Reads ahead for rustls, which asks for 4 KiB at a time: under load, that would be four system calls for each
-/// record of TLS. A stream that brings little at a time, or nothing, has no memory of its own.
+/// Reads ahead for rustls, which reads 4 KiB at a time: under load, that would be four system calls per TLS record. An
+/// idle or slow stream allocates no buffer.
 #[derive(Debug)]
 pub struct ReadAhead<S> {
     stream: S,
     ahead: BytesMut,
-    /// Whether the last read was filled, so that more may wait.
+    /// Whether the last read filled its buffer, so that more data may be pending.
     is_filled: bool,
 }
 
 impl<S> ReadAhead<S> {
-    /// Gives out `read` first, and then what comes from `stream`.
+    /// Creates a stream that yields `read` first, and then the data from `stream`.
     pub fn new(read: Bytes, stream: S) -> Self {
         Self { stream, ahead: read.into(), is_filled: false }
     }
 
-    /// The stream itself.
+    /// Returns the underlying stream.
     pub fn get_ref(&self) -> &S {
         &self.stream
     }

@@ -35,18 +35,18 @@ pub(crate) struct PeerFrameReader {
     payload_bytes_max: usize,
 }
 
-/// What one read brought.
+/// The result of one read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FillResult {
-    /// The other side sends nothing more.
+    /// End of stream.
     End,
     /// This many bytes, at least one.
     Bytes(usize),
 }
 
 impl PeerFrameReader {
-    /// A reader that refuses payloads of more than `payload_bytes_max` bytes. `read` has already been read
-    /// from the socket.
+    /// Creates a reader that rejects payloads above `payload_bytes_max` bytes. `read` holds bytes already read from the
+    /// socket.
     pub(crate) fn new(payload_bytes_max: usize, read: &[u8]) -> Self {
         Self { buffer: BytesMut::from(read), header: None, payload_bytes_max }
     }
@@ -150,7 +150,7 @@ impl PeerFrameReader {
     }
 }
 
-/// Why no frame came.
+/// An error in reading a frame.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FrameReadError {
     #[error(transparent)]

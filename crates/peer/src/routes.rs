@@ -1,4 +1,4 @@
-//! Carries out the decisions of the [`AddressBook`]: where each node is dialled.
+//! Executes the decisions of the [`AddressBook`]: where each node is dialled.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};

@@ -1,7 +1,7 @@
-//! The secret of a cluster, and how both ends of a connection prove that they know it. Nothing here does I/O.
+//! Mutual inter-broker authentication with the cluster secret. This module does no I/O.
 //!
-//! While the secret is changed, a node accepts two. The dialler uses one, and doesn't know which of the
-//! acceptor's that is. So it begins as many conversations of SCRAM as there may be, and one must succeed.
+//! During a rotation, a node accepts two secrets. The dialler uses one, and does not know which of the acceptor's it
+//! matches. So it starts one SCRAM conversation per possible secret, and one must succeed.
 
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -16,20 +16,20 @@ use crate::hello::Greeting;
 use crate::link_socket::LinkSocket;
 use crate::proof::{AuthClaim, EncryptionOffer};
 
-/// Secrets that a node accepts at most: 2.
+/// The maximum number of secrets that a node accepts: 2.
 pub(crate) const SECRETS_MAX: usize = 2;
 
 const MECHANISM: ScramMechanism = ScramMechanism::Sha512;
 
-/// The secret that the nodes of a cluster share, and what is asked of those who may not know it. The default
-/// is a cluster without a secret: everybody is let in.
+/// The shared secret of a cluster, and the authentication and encryption policy for peers. The default has no secret
+/// and accepts every peer.
 #[derive(Clone, Default)]
 pub struct ClusterSecret {
     /// The first is used for dialling. All are accepted.
     accepted: Vec<AcceptedSecret>,
     is_required: bool,
     encryption: Option<Encryption>,
-    /// Whose certificates prove the same as the secret.
+    /// The principals whose certificates authenticate a node without the secret.
     nodes: Vec<Principal>,
 }
 
@@ -46,14 +46,14 @@ struct AcceptedSecret {
     credential: ScramCredential,
 }
 
-/// A text that can't be a cluster's secret.
+/// An invalid cluster secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("expected one or two cluster secrets, each non-empty and without NUL characters")]
 pub struct UnusableSecret;
 
 impl ClusterSecret {
-    /// The first secret is used for dialling, and a second one only accepted. `is_required` refuses nodes
-    /// that prove neither. Takes milliseconds.
+    /// Creates the settings from one or two secrets. The first is used for dialling; a second is only accepted.
+    /// `is_required` rejects peers that authenticate with neither. Takes milliseconds.
     ///
     /// # Errors
     /// No or too many secrets, or one that is empty or has a NUL character.
@@ -65,70 +65,71 @@ impl ClusterSecret {
         Ok(Self { accepted, is_required, ..Self::default() })
     }
 
-    /// A cluster without a secret. `is_required` lets in only nodes that are known by their certificates.
+    /// Creates the settings for a cluster without a secret. `is_required` accepts only peers that authenticate by
+    /// certificate.
     pub fn none(is_required: bool) -> Self {
         Self { is_required, ..Self::default() }
     }
 
-    /// Also encrypts connections with nodes that can do the same. `is_required` refuses the others, and those
-    /// that don't prove who they are: nobody would know who reads what was encrypted for them.
+    /// Enables TLS with peers that support it. `is_required` rejects the others, and also unauthenticated peers,
+    /// because encrypting to an unknown party protects nothing.
     #[must_use]
     pub fn encrypted(self, tls: Arc<LinkTls>, is_required: bool) -> Self {
         let encryption = Some(Encryption { tls, is_required });
         Self { is_required: self.is_required || is_required, encryption, ..self }
     }
 
-    /// Also takes those for nodes whose certificates name one of these, without a secret.
+    /// Also accepts peers whose certificate maps to one of these principals (mTLS), without a secret.
     #[must_use]
     pub fn known_as(self, nodes: Vec<Principal>) -> Self {
         Self { nodes, ..self }
     }
 
-    /// Whether no node is let in, because there is nothing that it could prove.
+    /// Whether every peer is rejected, because authentication is required but no method is configured.
     pub fn is_nobody(&self) -> bool {
         self.is_required && !self.is_set()
     }
 
-    /// Whether it was made of these secrets.
+    /// Whether this was created from these secrets.
     pub fn is_made_of(&self, secrets: &[Secret]) -> bool {
         self.accepted.iter().map(|accepted| &accepted.secret).eq(secrets)
     }
 
-    /// A key that all nodes with this secret have, and nobody else: another one for each purpose. `None` without a
-    /// secret. While the secret is changed, nodes may differ for a while.
+    /// Derives a key for `purpose` that only nodes with this secret have. Returns `None` without a secret. During a
+    /// rotation, nodes may temporarily derive different keys.
     pub fn key_for(&self, purpose: &str) -> Option<[u8; 32]> {
         self.accepted.first().map(|accepted| accepted.secret.key_for(purpose))
     }
 
-    /// Whether nodes without proof are refused.
+    /// Whether unauthenticated peers are rejected.
     pub(crate) fn is_required(&self) -> bool {
         self.is_required
     }
 
-    /// Whether there is a secret that others can prove to know.
+    /// Whether a secret is configured.
     pub(crate) fn has_secret(&self) -> bool {
         !self.accepted.is_empty()
     }
 
-    /// Whether others can prove in any way that they are nodes.
+    /// Whether any authentication method is configured.
     pub(crate) fn is_set(&self) -> bool {
         self.has_secret() || !self.nodes.is_empty()
     }
 
-    /// Whether certificates are all by which others can prove it.
+    /// Whether certificates are the only authentication method.
     pub(crate) fn wants_certificates(&self) -> bool {
         !self.nodes.is_empty() && !self.has_secret()
     }
 
-    /// What connections are encrypted with, if they are.
+    /// Returns the TLS configuration, if encryption is enabled.
     pub(crate) fn tls(&self) -> Option<&LinkTls> {
         self.encryption.as_ref().map(|encryption| &*encryption.tls)
     }
 
-    /// Whether the other side has shown the certificate of a node.
+    /// Checks that the peer presented a node certificate.
     ///
     /// # Errors
-    /// Why it has not, in words that follow "the other side".
+    /// The reason, phrased to follow the peer's name.
     pub(crate) fn check(&self, socket: &LinkSocket) -> Result<(), String> {
         let Some(tls) = self.tls() else { return Err("presented no certificate".to_owned()) };
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -140,17 +141,17 @@ impl ClusterSecret {
         Err(format!("presented the certificate of {principal}, which is not in cluster.principals"))
     }
 
-    /// Whether nodes that don't encrypt are refused.
+    /// Whether peers that do not encrypt are rejected.
     pub(crate) fn is_encryption_required(&self) -> bool {
         self.encryption.as_ref().is_some_and(|encryption| encryption.is_required)
     }
 
-    /// What the proofs say of a connection that is not encrypted.
+    /// Returns the SCRAM channel binding for an unencrypted connection.
     pub(crate) fn unencrypted(&self) -> Binding {
         if self.encryption.is_some() { Binding::Possible } else { Binding::Unsupported }
     }
 
-    /// Begins the dialler's side, for its greeting.
+    /// Starts the dialler's side of the exchange, for its hello.
     pub(crate) fn dial(&self, greeting: &Greeting, binding: Binding) -> (Dialler, AuthClaim) {
         let user = user_of(greeting);
         let begin = |secret| SaslClient::with_bound_password(MECHANISM, &user, secret, binding).ok();
@@ -165,7 +166,7 @@ impl ClusterSecret {
         (Dialler(clients), AuthClaim { wants_proof: self.is_required, first_messages, encryption })
     }
 
-    /// Begins the acceptor's side. Gives what to answer, or `None` if one of the two has no secret.
+    /// Starts the acceptor's side of the exchange. Returns the challenges, or `None` if either side has no secret.
     pub(crate) fn accept(&self, greeting: &Greeting, binding: Binding) -> Option<(Acceptor, Vec<Vec<u8>>)> {
         let user = user_of(greeting);
         let begin = |accepted: &AcceptedSecret| {
@@ -181,8 +182,8 @@ impl ClusterSecret {
     }
 }
 
-/// The name that SCRAM wants, which both proofs are about. It says who dials whom, so that what is said to
-/// one node can't be passed on to another.
+/// Returns the SCRAM user name, which both proofs cover. It names the dialler and the expected acceptor, so that an
+/// exchange cannot be relayed to another node.
 fn user_of(greeting: &Greeting) -> String {
     let node = greeting.hello.node_id;
     match greeting.expected {
@@ -193,7 +194,7 @@ fn user_of(greeting: &Greeting) -> String {
 
 impl AcceptedSecret {
     fn new(secret: &Secret) -> Result<Self, UnusableSecret> {
-        // This also refuses what could not be used for dialling.
+        // This also rejects secrets that could not be used for dialling.
         SaslClient::with_password(Mechanism::Scram(MECHANISM), "node", secret).map_err(|_| UnusableSecret)?;
         let credential = credential_of(secret.expose(), MECHANISM, DEFAULT_ITERATIONS, &random_salt())
             .map_err(|_| UnusableSecret)?;
@@ -201,7 +202,7 @@ impl AcceptedSecret {
     }
 }
 
-/// The only one who can prove anything in a conversation.
+/// The only user and credential that a conversation accepts.
 struct ExpectedCredential {
     user: String,
     credential: ScramCredential,
@@ -218,7 +219,7 @@ impl Credentials for ExpectedCredential {
 pub(crate) struct Dialler(Vec<SaslClient>);
 
 impl Dialler {
-    /// Proves that this node knows the secret. Takes milliseconds, and more if the acceptor wants it.
+    /// Computes the client proofs. Takes milliseconds, or longer if the acceptor demands more iterations.
     pub(crate) fn prove(&mut self, challenges: &[Vec<u8>]) -> Vec<Vec<u8>> {
         let conversations = self.0.iter_mut().zip(challenges);
         conversations
@@ -226,7 +227,7 @@ impl Dialler {
             .collect()
     }
 
-    /// Whether the acceptor has proven that it knows the secret.
+    /// Verifies the acceptor's proofs.
     pub(crate) fn check(mut self, proofs: &[Vec<u8>]) -> bool {
         self.0.iter_mut().zip(proofs).any(|(client, proof)| client.step(proof) == Ok(None))
     }
@@ -236,7 +237,7 @@ impl Dialler {
 pub(crate) struct Acceptor(Vec<(SaslServer, ExpectedCredential)>);
 
 impl Acceptor {
-    /// If the dialler has proven that it knows one of the secrets: the proof that this node does.
+    /// Verifies the dialler's proofs. Returns this node's own proofs if one of the secrets matches.
     pub(crate) fn check(mut self, proofs: &[Vec<u8>]) -> Option<Vec<Vec<u8>>> {
         let responses = self.step(proofs, |step| match step {
             Step::Done(done) => Some(done.answer),

@@ -1,5 +1,5 @@
-//! A queue for a socket that takes bytes in portions. Small pieces are copied together, large ones are sent
-//! from where they are, files by `sendfile`.
+//! A send queue for a socket with partial writes. Small chunks are coalesced by copying, large ones are sent in place,
+//! and files by `sendfile`.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -11,10 +11,10 @@ use bytes::{Buf, BytesMut};
 use chronik_base::{Chunk, FileRange};
 use tokio::io::AsyncWrite;
 
-/// Up to this size a piece is copied next to its neighbours; a larger one is sent from where it is: 2 KiB.
+/// Chunks up to this size are coalesced by copying; larger ones are sent in place: 2 KiB.
 const COPIED_BYTES_MAX: usize = 2 << 10;
 
-/// Pieces that one `writev` takes.
+/// The maximum number of chunks per `writev`.
 const SLICES_MAX: usize = 64;
 
 /// An empty queue keeps the memory for this many pieces, and frees more than that.
@@ -24,8 +24,7 @@ const PIECES_KEPT: usize = 2 * SLICES_MAX;
 const SHARED_BYTES_MAX: usize = 256 << 10;
 
 thread_local! {
-    // Lent to a connection while its task runs. A connection keeps the buffer only while the other side
-    // doesn't take its bytes.
+    // Lent to a connection while its task runs. A connection keeps the buffer only while it has unsent bytes.
     static SHARED: RefCell<BytesMut> = RefCell::new(BytesMut::new());
 }
 
@@ -53,7 +52,7 @@ impl SendQueue {
         self.piece_bytes + self.tail.len()
     }
 
-    /// Bytes that are not sent yet, those in files too.
+    /// Returns the unsent bytes, including file ranges.
     pub fn unsent_bytes(&self) -> usize {
         self.memory_bytes().saturating_add(self.file_bytes)
     }
@@ -73,7 +72,7 @@ impl SendQueue {
         self.tail.extend_from_slice(bytes);
     }
 
-    /// Adds a piece: a small one by copying it, any other without.
+    /// Adds a chunk, copying it only if it is small.
     #[inline]
     pub fn push(&mut self, chunk: Chunk) {
         match &chunk {
@@ -85,7 +84,7 @@ impl SendQueue {
         self.pieces.push_back(chunk);
     }
 
-    /// Makes the copied bytes a piece of their own. Further copies go into another buffer.
+    /// Seals the copied bytes into their own chunk. Further copies go into another buffer.
     pub fn seal(&mut self) {
         if !self.tail.is_empty() {
             self.piece_bytes += self.tail.len();
@@ -208,7 +207,7 @@ impl SendQueue {
     }
 }
 
-/// A socket that takes nothing although it is writable never will.
+/// Fails on a zero-length write: a writable socket that accepts nothing never will.
 fn checked(sent: usize) -> io::Result<usize> {
     if sent == 0 { Err(io::ErrorKind::WriteZero.into()) } else { Ok(sent) }
 }

@@ -14,9 +14,9 @@ use crate::hello::Hello;
 pub enum PeerState {
     /// A connection is being made.
     Dialling,
-    /// There is a connection, and both sides have greeted.
+    /// The handshake has completed.
     Connected,
-    /// The last try failed or the connection broke; the next try follows soon.
+    /// The last attempt or connection failed; a retry follows soon.
     Waiting,
 }
 
@@ -33,11 +33,11 @@ pub struct PeerLinkStatus {
     pub state_for: Duration,
     /// Why the last try failed or the last connection broke, in one line; `None` while connected.
     pub problem: Option<String>,
-    /// The same, if a dial has failed.
+    /// The error of the last dial, if it failed.
     pub dial_error: Option<DialError>,
     /// Whether the connection is encrypted; `None` if there is none.
     pub is_encrypted: Option<bool>,
-    /// Tries that failed since the last connection.
+    /// Failed attempts since the last connection.
     pub failed_dials: u64,
     /// The node's last greeting.
     pub hello: Option<Hello>,
@@ -64,14 +64,14 @@ pub struct InboundStatus {
     pub sent_bytes: u64,
 }
 
-/// A connection that this node refused.
+/// A connection that this node rejected.
 #[derive(Clone, Debug)]
 pub struct RejectedConnection {
-    /// Where it came from.
+    /// The source address.
     pub address: SocketAddr,
-    /// Why, in one line.
+    /// The reason, in one line.
     pub problem: String,
-    /// How long ago.
+    /// The time since the rejection.
     pub ago: Duration,
 }
 
@@ -80,7 +80,7 @@ pub struct RejectedConnection {
 pub struct Rejection {
     /// The address of the rejecting node.
     pub address: String,
-    /// What that node knows of the node id.
+    /// That node's view of the id conflict.
     pub conflict: Conflict,
     /// The cause and the remedy, in one line.
     pub problem: String,

@@ -1,4 +1,4 @@
-//! A node that this node dials, again and again until it is stopped.
+//! The outbound connection to one node, which is redialled until it is stopped.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,8 +25,8 @@ const DIAL_WAIT: Duration = Duration::from_millis(200);
 /// restarts: 1 s.
 const SUCCESS: Duration = Duration::from_secs(1);
 
-/// What a node's targets share when its address changes. The end of the old connection must not be told after the
-/// beginning of the new one: the owner would take that for gone.
+/// A lock shared by a node's successive targets when its address changes. The old connection's close must not be
+/// reported after the new one opens, or the owner would consider the node disconnected.
 pub(crate) type DialLock = Arc<tokio::sync::Mutex<()>>;
 
 /// One node that is dialled.
@@ -38,7 +38,7 @@ pub(crate) struct DialTarget {
     state: Mutex<DialTargetState>,
     /// Counts changes of the link's state.
     changes: watch::Sender<u64>,
-    /// Cuts a wait short.
+    /// Interrupts the backoff.
     nudge: Notify,
     is_stopped: AtomicBool,
 }
@@ -58,7 +58,7 @@ struct DialTargetState {
 }
 
 impl DialTarget {
-    /// `turn` is that of the node's last target, if there was one.
+    /// Creates a target. `turn` is the lock of the node's previous target, if there was one.
     pub(crate) fn new(node: NodeId, address: String, turn: DialLock) -> Arc<Self> {
         let now = Instant::now();
         Arc::new(Self {
@@ -87,7 +87,7 @@ impl DialTarget {
         &self.address
     }
 
-    /// For the node's next target.
+    /// Returns the lock to pass to the node's next target.
     pub(crate) fn turn(&self) -> DialLock {
         self.turn.clone()
     }
@@ -133,7 +133,7 @@ impl DialTarget {
         CallError::Disconnected { node: self.node, problem: problem(state) }
     }
 
-    /// Dials at once, if it is waiting.
+    /// Skips the current backoff.
     pub(crate) fn nudge(&self) {
         if self.lock().state == PeerState::Waiting {
             self.nudge.notify_one();
@@ -147,7 +147,7 @@ impl DialTarget {
         self.nudge.notify_one();
     }
 
-    /// Ends the connection. Another one follows.
+    /// Closes the connection. The node is then dialled again.
     pub(crate) fn close(&self, why: &'static str) {
         if let Some(link) = self.open_link() {
             link.close(LinkEnd::Ours(why));
@@ -203,7 +203,7 @@ impl DialTarget {
                     self.failed(error, &peers);
                     tokio::select! {
                         dialled = self.dial_elsewhere(&greeting, &peers) => dialled,
-                        // It has connected to this node, or this was stopped.
+                        // The peer has connected to this node, or this target was stopped.
                         () = self.nudge.notified() => continue,
                     }
                 }
@@ -228,8 +228,7 @@ impl DialTarget {
         }
     }
 
-    /// Connects to the node where it may be as well. If all nodes have moved, none can tell the others where
-    /// it is now.
+    /// Dials the node at a fallback address. If all nodes have moved, none can publish its new address to the others.
     async fn dial_elsewhere<'a>(
         &self,
         greeting: &Greeting,
@@ -239,7 +238,7 @@ impl DialTarget {
         Some((connect(&address, greeting, peers).await.ok()?, address))
     }
 
-    /// Serves a connection to its end. The node was dialled `at` this address.
+    /// Serves a connection until it closes. `at` is the dialled address.
     async fn serve(&self, connection: AdmittedConnection<'_>, at: &str, me: Hello, peers: &Arc<PeersShared>) {
         let AdmittedConnection { dialled: Dialled { socket, reader, hello, .. }, link, ticket } = connection;
         let future = PeerLink::new(
@@ -270,7 +269,7 @@ impl DialTarget {
         if self.is_stopped() || peers.contradicts(&me, &link.peer.hello) {
             link.close(LinkEnd::Ours("reconnecting after an identity change"));
         }
-        // In a task of its own: if a handler panics, that ends the connection, but not the dialling.
+        // Use a separate task, so that a handler panic closes the connection without ending the dial loop.
         let end = peers.runtime.spawn(future).await.unwrap_or(LinkEnd::Stopped);
         link.end(end.clone());
         let (received, sent) = link.counted();
@@ -316,7 +315,7 @@ struct AdmittedConnection<'a> {
     ticket: Ticket<'a>,
 }
 
-/// Dials `address`, and waits until the gate admits the process there.
+/// Dials `address`, and waits until the process there is admitted.
 async fn connect<'a>(
     address: &str,
     greeting: &Greeting,
