@@ -500,7 +500,7 @@ impl<'a> Replay<'a> {
         let unspilled = || house.shared.counters.unspilled.load(Relaxed);
         if unspilled() > self.relieve_at.max(house.journal.memory_limit() / 2) {
             house.spill_those(|log| {
-                self.last_truncations.get(&log.key()).is_none_or(|cut| *truncation < read_to)
+                self.last_truncations.get(&log.key()).is_none_or(|truncation| *truncation < read_to)
             });
             // Nobody reads yet: no cache is kept.
             for partition in house.partitions.changed() {
