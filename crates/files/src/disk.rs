@@ -1,5 +1,5 @@
-//! The file system as two traits. Logs and metadata use only these, so that tests can substitute a disk that
-//! loses unflushed writes, fills up, or fails.
+//! File system abstraction. Logs and metadata use only these two traits, so tests can substitute a disk that loses
+//! unsynced writes, fills up or fails.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice};
@@ -8,40 +8,40 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-/// How [`Disk::open`] treats a file that is or is not there.
+/// How [`Disk::open`] handles an existing or missing file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenMode {
     /// Must exist; opened for reading only.
     Read,
     /// Must exist; opened for reading and writing.
     Write,
-    /// Made if missing, kept if not; opened for reading and writing.
+    /// Created if missing, preserved otherwise; opened for reading and writing.
     Create,
 }
 
-/// An open file. Positions are given with each call: nothing here has a cursor, so handles are shared freely.
+/// An open file. All I/O is positional, so handles can be shared freely.
 #[allow(clippy::len_without_is_empty, reason = "no caller needs `is_empty`")]
 pub trait DiskFile: Send + Sync + 'static {
     /// Reads up to `buf.len()` bytes at `position`; fewer only at the end of the file.
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize>;
 
-    /// Writes all the slices, one after the other, starting at `position`.
+    /// Writes all slices contiguously, starting at `position`.
     fn write_at(&self, slices: &mut [IoSlice<'_>], position: u64) -> io::Result<()>;
 
-    /// Returns once what was written is on the disk and would survive a power loss (`fdatasync`).
+    /// Blocks until all written data is durable (`fdatasync`).
     fn sync_data(&self) -> io::Result<()>;
 
-    /// The file's length in bytes.
+    /// Returns the file's length in bytes.
     fn len(&self) -> io::Result<u64>;
 
-    /// Cuts the file, or extends it with zeros, to `length` bytes.
+    /// Truncates or zero-extends the file to `length` bytes.
     fn set_len(&self, length: u64) -> io::Result<()>;
 
-    /// Reserves space, so that the file has `length` bytes, new ones zero: a flush of what is then written
-    /// there is cheaper than one of a file that grows.
+    /// Preallocates the file to `length` bytes, zero-filled. An fsync of preallocated space is cheaper than one of a
+    /// growing file.
     fn allocate(&self, length: u64) -> io::Result<()>;
 
-    /// The operating system's file, where there is one, for sending it to a socket without copying.
+    /// Returns the underlying OS file, if any, for zero-copy sends.
     fn os_file(&self) -> Option<&Arc<File>>;
 }
 
@@ -49,7 +49,7 @@ impl dyn DiskFile {
     /// Writes `bytes` at `position`.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// Any I/O error.
     pub fn write_all_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
         self.write_at(&mut [IoSlice::new(bytes)], position)
     }
@@ -59,38 +59,38 @@ impl dyn DiskFile {
 pub trait Disk: Send + Sync + 'static {
     /// Opens a file.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>>;
-    /// Moves a file or folder, replacing a file that is in the way.
+    /// Renames a file or directory, replacing an existing file.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
-    /// Removes a file; one that is not there is not an error.
+    /// Removes a file. A missing file is not an error.
     fn remove(&self, path: &Path) -> io::Result<()>;
-    /// Removes a folder and all below it; one that is not there is not an error.
+    /// Removes a directory recursively. A missing directory is not an error.
     fn remove_dir_all(&self, path: &Path) -> io::Result<()>;
-    /// Makes a folder and those above it.
+    /// Creates a directory and its missing parents.
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;
-    /// Makes what was created, renamed or removed in a folder survive a power loss.
+    /// Fsyncs a directory, making creations, renames and removals in it durable.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
-    /// The names in a folder, sorted; none where the folder is missing.
+    /// Returns the sorted names in a directory, or none if it is missing.
     fn list(&self, path: &Path) -> io::Result<Vec<String>>;
-    /// True if there is such a file or folder.
+    /// Returns whether the file or directory exists.
     ///
     /// # Errors
-    /// The operating system can't tell.
+    /// The operating system cannot determine this.
     fn exists(&self, path: &Path) -> io::Result<bool>;
-    /// A file's length in bytes.
+    /// Returns a file's length in bytes.
     fn file_len(&self, path: &Path) -> io::Result<u64>;
-    /// When a file was last written to, in milliseconds since the Unix epoch.
+    /// Returns a file's modification time in milliseconds since the Unix epoch.
     fn modified_ms(&self, path: &Path) -> io::Result<i64>;
-    /// Has a file count as last written to then.
+    /// Sets a file's modification time.
     fn set_modified_ms(&self, path: &Path, ms: i64) -> io::Result<()>;
-    /// Bytes that can still be written, as far as the file system tells.
+    /// Returns the free space that the file system reports, in bytes.
     fn free_bytes(&self, path: &Path) -> io::Result<u64>;
-    /// Files and folders that can still be created; `None` if the file system has no limit or doesn't report it.
+    /// Returns the number of free inodes, or `None` if the file system has no limit or does not report it.
     fn free_inodes(&self, _path: &Path) -> Option<u64> {
         None
     }
 }
 
-/// The machine's own file system.
+/// The operating system's file system.
 #[derive(Debug, Default, Clone, Copy)]
 pub struct OsDisk;
 
@@ -185,7 +185,7 @@ fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
     }
 }
 
-/// `writev` takes at most this many slices on Linux.
+/// Maximum number of slices per `writev` on Linux.
 const MAX_SLICES: usize = 1024;
 
 impl DiskFile for OsFile {
@@ -251,7 +251,7 @@ impl DiskFile for OsFile {
 
 impl crate::Steps for &dyn Disk {
     fn write(&self, path: &Path, bytes: &[u8], flush: bool) -> io::Result<()> {
-        // What an earlier try left may be longer.
+        // An earlier attempt may have left a longer file.
         self.remove(path)?;
         let file = self.open(path, OpenMode::Create)?;
         file.write_at(&mut [IoSlice::new(bytes)], 0)?;

@@ -1,23 +1,25 @@
-//! Flushing a file that is written to again and again.
+//! Fsync for files that are written repeatedly.
 
 use std::fs::File;
 use std::io;
 
 use rustix::fs::{Advice, fadvise};
 
-/// Returns once what was written to `file` would survive a power loss (`fdatasync`).
+/// Blocks until all data written to `file` is durable (`fdatasync`).
 ///
 /// # Errors
-/// The disk did not take all of it. Whoever reads the file from then on gets what the disk holds.
+/// The fsync failed. Later reads of the file return what is actually on disk.
 pub fn flush_data(file: &File) -> io::Result<()> {
     forget_unless_flushed(file, file.sync_data())
 }
 
-/// Linux keeps pages that it could not write, counts them as written, and tells of the failure only once. The next start
-/// would read them, flush the file without an error, and go on behind a hole.
+/// Drops the file's page cache after a failed fsync.
+///
+/// Linux keeps pages that it failed to write, marks them clean, and reports the failure only once. The next startup
+/// would read them, fsync the file successfully, and append after a hole.
 fn forget_unless_flushed(file: &File, flushed: io::Result<()>) -> io::Result<()> {
     if flushed.is_err() {
-        // The error that counts is the flush's.
+        // The fsync error takes precedence.
         let _ = fadvise(file, 0, None, Advice::DontNeed);
     }
     flushed
@@ -32,13 +34,13 @@ mod tests {
 
     use super::*;
 
-    /// Whether a read would have to wait for the disk.
+    /// Returns whether a read would miss the page cache.
     fn is_on_disk_only(file: &File) -> bool {
         let mut page = [0; 4096];
         preadv2(file, &mut [IoSliceMut::new(&mut page)], 0, ReadWriteFlags::NOWAIT) == Err(Errno::AGAIN)
     }
 
-    /// Whether a flush that ends so is ever followed by that. A quick disk may answer the read in time.
+    /// Returns whether `flushed` ever evicts the file from the page cache. A fast disk may serve the read in time.
     fn leaves_memory(flushed: impl Fn(&File)) -> bool {
         (0..20).any(|_| {
             let mut file = tempfile::tempfile().unwrap();
@@ -51,7 +53,7 @@ mod tests {
 
     #[test]
     fn after_a_failed_flush_the_file_is_read_from_the_disk() {
-        // Not so where temporary files are in memory anyway.
+        // Eviction is not observable if temporary files live in memory.
         let is_observable = leaves_memory(|file| fadvise(file, 0, None, Advice::DontNeed).unwrap());
         let fails = |file: &File| assert!(forget_unless_flushed(file, Err(Errno::IO.into())).is_err());
         assert_eq!(leaves_memory(fails), is_observable);

@@ -1,63 +1,63 @@
-//! Frames of an append-only log: what is written and flushed together. Reading them back tells a torn end
-//! from damage.
+//! Framing for append-only logs. A frame is written and fsynced as a unit, which lets a reader distinguish a torn tail
+//! from corruption.
 //!
-//! | bytes | what |
+//! | bytes | field |
 //! |---|---|
-//! | 4 | marker: the log's own, so that a frame can be found again behind damage |
+//! | 4 | marker: specific to the log, used to find the next frame after corruption |
 //! | 4 | length of the payload, little-endian |
 //! | 4 | CRC-32C of the payload, little-endian |
 //! | length | payload, at least one byte |
 //!
-//! A frame is begun only after the one before it was flushed. So a broken frame at the very end is a write
-//! that a crash cut short: nobody was told that it succeeded, and it may be dropped. A broken frame with a
-//! whole one behind it was flushed once, and is damage.
+//! A frame is only started after the previous one was fsynced. So an invalid last frame is a write that a crash
+//! interrupted: it was never acknowledged and may be dropped. An invalid frame followed by a valid one was once
+//! durable, and is corrupt.
 
-/// What each frame of a log begins with.
+/// The magic bytes that start each frame of a log.
 pub type Marker = [u8; 4];
 
-/// Bytes in front of the payload.
+/// Size of the frame header.
 const HEAD_BYTES: usize = 12;
 
-/// What is at a position of a log.
+/// The result of reading at a position of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Found<'a> {
-    /// A whole frame.
+    /// A valid frame.
     Frame {
-        /// Its content.
+        /// The frame's payload.
         payload: &'a [u8],
-        /// The position behind it.
+        /// The position after the frame.
         end: usize,
     },
     /// The end of the log.
     End,
-    /// A write that was cut short: no whole frame follows.
+    /// A torn write: no valid frame follows.
     Torn(Broken),
-    /// Damage: a whole frame follows.
+    /// Corruption: a valid frame follows.
     Damaged {
-        /// What is wrong at the position.
+        /// The defect at the position.
         broken: Broken,
-        /// The position of the next whole frame.
+        /// The position of the next valid frame.
         next: usize,
     },
 }
 
-/// Why bytes are not a frame.
+/// Why bytes are not a valid frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Broken {
-    /// The bytes end inside the head.
+    /// The header is incomplete.
     Head,
-    /// The bytes don't begin with the marker.
+    /// The marker is missing.
     Marker,
-    /// The head says that the payload has no bytes: only the marker reached the disk, and zeros follow.
+    /// The payload length is zero: only the marker reached the disk, followed by zeros.
     Empty,
-    /// The bytes end inside the payload.
+    /// The payload is incomplete.
     Payload,
-    /// The payload is not what was written.
+    /// The payload fails its CRC check.
     Crc,
 }
 
 impl Broken {
-    /// In words, for a message.
+    /// Returns a description for error messages.
     pub const fn reason(self) -> &'static str {
         match self {
             Broken::Head => "incomplete frame header",
@@ -69,8 +69,7 @@ impl Broken {
     }
 }
 
-/// The bytes of a frame. `fill` appends the payload to the buffer that it gets. The payload must be smaller
-/// than 4 GiB.
+/// Encodes a frame. `fill` appends the payload, which must be smaller than 4 GiB, to the given buffer.
 pub fn encode(marker: Marker, fill: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     let mut bytes = vec![0; HEAD_BYTES];
     fill(&mut bytes);
@@ -85,7 +84,7 @@ pub fn encode(marker: Marker, fill: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     bytes
 }
 
-/// Reads what is at `position` of a log's `bytes`.
+/// Reads the frame at `position` of a log's `bytes`.
 pub fn read(marker: Marker, bytes: &[u8], position: usize) -> Found<'_> {
     let rest = bytes.get(position..).unwrap_or(&[]);
     if rest.is_empty() {
@@ -100,7 +99,7 @@ pub fn read(marker: Marker, bytes: &[u8], position: usize) -> Found<'_> {
     }
 }
 
-/// The position of the first whole frame behind `position`, if there is one.
+/// Returns the position of the first valid frame after `position`, if any.
 pub fn next_whole(marker: Marker, bytes: &[u8], position: usize) -> Option<usize> {
     let mut at = position + 1;
     loop {
@@ -113,7 +112,7 @@ pub fn next_whole(marker: Marker, bytes: &[u8], position: usize) -> Option<usize
     }
 }
 
-/// The payload of the frame that `bytes` begin with.
+/// Returns the payload of the frame at the start of `bytes`.
 fn whole(marker: Marker, bytes: &[u8]) -> Result<&[u8], Broken> {
     let (start, rest) = bytes.split_first_chunk().ok_or(Broken::Head)?;
     if *start != marker {
@@ -122,7 +121,7 @@ fn whole(marker: Marker, bytes: &[u8]) -> Result<&[u8], Broken> {
     let (length, rest) = rest.split_first_chunk().ok_or(Broken::Head)?;
     let (crc, rest) = rest.split_first_chunk().ok_or(Broken::Head)?;
     let length = usize::try_from(u32::from_le_bytes(*length)).unwrap_or(usize::MAX);
-    // A marker before zeros would pass for a frame: the CRC of nothing is 0.
+    // A marker followed by zeros would look valid, because the CRC of no bytes is 0.
     if length == 0 {
         return Err(Broken::Empty);
     }

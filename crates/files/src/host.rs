@@ -1,4 +1,4 @@
-//! The disk and the threads that the metadata use: those of the operating system, or those of a simulation.
+//! The disk and threads used by the metadata layer: either the operating system's or simulated ones.
 
 use std::fmt;
 use std::io;
@@ -13,7 +13,7 @@ use crate::{FileError, error, folder_of, is_blank, replace_on};
 /// Runs a job later, on the simulation's only thread.
 pub type Scheduler = Arc<dyn Fn(Box<dyn FnOnce() + Send>) + Send + Sync>;
 
-/// A disk, and a way to run work that waits for it. The default is the operating system.
+/// A disk and a way to run blocking I/O. Defaults to the operating system.
 #[derive(Clone)]
 pub struct Host {
     disk: Arc<dyn Disk>,
@@ -33,25 +33,25 @@ impl fmt::Debug for Host {
 }
 
 impl Host {
-    /// A host that starts no thread. `disk` must never block.
+    /// Creates a host that starts no threads. `disk` must never block.
     pub fn simulated(disk: Arc<dyn Disk>, scheduler: Scheduler) -> Self {
         Self { disk, scheduler: Some(scheduler) }
     }
 
-    /// True if work must stay on the calling thread.
+    /// Returns whether work must stay on the calling thread.
     pub fn is_simulated(&self) -> bool {
         self.scheduler.is_some()
     }
 
-    /// The disk.
+    /// Returns the disk.
     pub fn disk(&self) -> &dyn Disk {
         &*self.disk
     }
 
-    /// Whether a file or directory exists.
+    /// Returns whether a file or directory exists.
     ///
     /// # Errors
-    /// The disk can't tell.
+    /// The disk cannot determine this.
     pub fn exists(&self, path: &Path) -> Result<bool, FileError> {
         self.disk.exists(path).map_err(error("stat", path))
     }
@@ -85,41 +85,41 @@ impl Host {
     /// [`replace`](crate::replace) on this host.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// Any I/O error.
     pub fn replace(&self, path: &Path, bytes: &[u8], flush: bool) -> Result<(), FileError> {
         replace_on(&self.disk(), path, bytes, flush)
     }
 
-    /// Renames a file or directory within its directory. With `flush` the new name is durable.
+    /// Renames a file or directory within its directory. With `flush`, the new name is durable.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// Any I/O error.
     pub fn rename(&self, from: &Path, to: &Path, flush: bool) -> Result<(), FileError> {
         self.disk.rename(from, to).map_err(error("rename to", to))?;
         folder_of(to).filter(|_| flush).map_or(Ok(()), |folder| self.flush_folder(folder))
     }
 
-    /// Removes a directory with its content, if it exists.
+    /// Removes a directory recursively, if it exists.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// Any I/O error.
     pub fn remove_folder(&self, path: &Path) -> Result<(), FileError> {
         self.disk.remove_dir_all(path).map_err(error("remove", path))
     }
 
-    /// Removes a file, if it exists. With `flush` the removal is durable.
+    /// Removes a file, if it exists. With `flush`, the removal is durable.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// Any I/O error.
     pub fn remove(&self, path: &Path, flush: bool) -> Result<(), FileError> {
         self.disk.remove(path).map_err(error("remove", path))?;
         folder_of(path).filter(|_| flush).map_or(Ok(()), |folder| self.flush_folder(folder))
     }
 
-    /// Creates a directory in an existing or new parent. With `flush` its name is durable.
+    /// Creates a directory and any missing parent. With `flush`, its name is durable.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// Any I/O error.
     pub fn make_folder(&self, path: &Path, flush: bool) -> Result<(), FileError> {
         self.disk.create_dir_all(path).map_err(error("create", path))?;
         folder_of(path).filter(|_| flush).map_or(Ok(()), |folder| self.flush_folder(folder))
@@ -128,16 +128,16 @@ impl Host {
     /// [`flush_folder`](crate::flush_folder) on this host.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// Any I/O error.
     pub fn flush_folder(&self, folder: &Path) -> Result<(), FileError> {
         self.disk.sync_dir(folder).map_err(error("fsync", folder))
     }
 
-    /// Starts a worker that passes its jobs to `handle`, in order. `handle` may take further jobs from the queue
-    /// to batch them, without waiting. It is dropped when the worker ends.
+    /// Starts a worker that passes its jobs to `handle`, in order. `handle` may take further jobs from the queue to
+    /// batch them, without blocking. It is dropped when the worker exits.
     ///
     /// # Errors
-    /// No thread can be started.
+    /// The thread cannot be spawned.
     pub fn worker<J: Send + 'static>(
         &self,
         name: &str,
@@ -158,7 +158,7 @@ impl Host {
     }
 }
 
-/// Handles the next job. False if there is none.
+/// Handles the next job. Returns false if there is none.
 type WorkerStep = Box<dyn FnMut() -> bool + Send>;
 
 enum Runner {
@@ -193,10 +193,10 @@ impl<J> Worker<J> {
         Ok(())
     }
 
-    /// Rejects further jobs. The worker ends after those in the queue.
+    /// Rejects further jobs. The worker exits after draining its queue.
     pub fn stop(&self) {
         drop(self.sender.lock().unwrap_or_else(PoisonError::into_inner).take());
-        // The lock is taken if a job stops its own worker.
+        // The lock is already held if a job stops its own worker.
         if let Runner::Scheduled(_, step) = &self.runner
             && let Some(mut step) = step.try_lock().ok().and_then(|mut step| step.take())
         {
@@ -204,7 +204,8 @@ impl<J> Worker<J> {
         }
     }
 
-    /// [`Worker::stop`], and waits for the end unless a job calls this. False if a job panicked.
+    /// Calls [`Worker::stop`] and waits for the worker to exit, unless called from a job. Returns false if a job
+    /// panicked.
     pub fn join(&self) -> bool {
         self.stop();
         let Runner::Thread(thread) = &self.runner else { return true };

@@ -1,11 +1,10 @@
-//! Files that a start reads, safe against crashes and power cuts.
+//! Crash-safe handling of the files that are read at startup.
 //!
-//! - **Small files** are written whole or not at all. [`replace`] writes beside the old file, flushes,
-//!   renames, and flushes the folder. [`read`] takes a file without content for a missing one: that is what a
-//!   power cut makes of a file that was never flushed.
-//! - **Logs of the metadata** are made of frames: [`frame`] tells a write that was cut short from damage.
-//! - **All logs** are flushed with [`flush_data`], so that no start reads what the disk refused.
-//! - A [`Host`] supplies the disk and the threads of the metadata, so that a simulation can replace both.
+//! - **Small files** are replaced atomically. [`replace`] writes a temporary file, fsyncs it, renames it and fsyncs the
+//!   directory. [`read`] treats a blank file as missing, because a power loss leaves an unsynced file blank.
+//! - **Metadata logs** consist of frames: [`frame`] distinguishes a torn write from corruption.
+//! - **All logs** are fsynced with [`flush_data`], so that recovery never reads data that failed to reach the disk.
+//! - A [`Host`] supplies the metadata layer's disk and threads, so that a simulation can replace both.
 
 pub mod disk;
 mod flush;
@@ -20,17 +19,17 @@ use std::path::{Path, PathBuf};
 pub use flush::flush_data;
 pub use host::{Host, Scheduler, Worker};
 
-/// The end of a temporary file's name.
+/// Suffix of temporary files.
 const TEMP_SUFFIX: &str = ".new";
 
-/// What could not be done with a file.
+/// A failed file operation.
 #[derive(Debug)]
 pub struct FileError {
-    /// What was tried: "write", "flush", "rename to".
+    /// The operation, such as "write", "fsync" or "rename to".
     pub action: &'static str,
-    /// The file or folder.
+    /// The file or directory.
     pub path: PathBuf,
-    /// What the operating system says.
+    /// The underlying error.
     pub source: io::Error,
 }
 
@@ -46,28 +45,28 @@ impl std::error::Error for FileError {
     }
 }
 
-/// The steps of [`replace`], for other disks than the operating system's.
+/// The steps of [`replace`], for disks other than the operating system's.
 pub trait Steps {
-    /// Writes a file with this content, replaces an existing one, and flushes it if `flush` is set.
+    /// Creates or overwrites a file, and fsyncs it if `flush` is set.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// Any I/O error.
     fn write(&self, path: &Path, bytes: &[u8], flush: bool) -> io::Result<()>;
 
-    /// Renames a file, and replaces the file that has the new name.
+    /// Renames a file, replacing any file with the new name.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// Any I/O error.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
-    /// Flushes a folder, so that the names in it survive a power cut.
+    /// Fsyncs a directory, making its entries durable.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// Any I/O error.
     fn flush_folder(&self, folder: &Path) -> io::Result<()>;
 }
 
-/// The disks of the operating system.
+/// The operating system's file system.
 struct System;
 
 impl Steps for System {
@@ -86,11 +85,11 @@ impl Steps for System {
     }
 }
 
-/// Replaces `path` by a file with `bytes`. After a crash there is the old file or the new one, complete. With
-/// `flush` that is also true after a power cut, and the new file is durable when this returns.
+/// Atomically replaces `path` with a file containing `bytes`. A crash leaves either the complete old file or the
+/// complete new one. With `flush`, the same holds for a power loss, and the new file is durable on return.
 ///
 /// # Errors
-/// Those of the operating system. Either the old file or the new one is there then.
+/// Any I/O error. Either the old file or the new one remains.
 pub fn replace(path: &Path, bytes: &[u8], flush: bool) -> Result<(), FileError> {
     replace_on(&System, path, bytes, flush)
 }
@@ -98,7 +97,7 @@ pub fn replace(path: &Path, bytes: &[u8], flush: bool) -> Result<(), FileError> 
 /// [`replace`] on another disk.
 ///
 /// # Errors
-/// Those of [`replace`].
+/// As [`replace`].
 pub fn replace_on(disk: &dyn Steps, path: &Path, bytes: &[u8], flush: bool) -> Result<(), FileError> {
     let beside = beside(path);
     disk.write(&beside, bytes, flush).map_err(error("write", &beside))?;
@@ -109,11 +108,10 @@ pub fn replace_on(disk: &dyn Steps, path: &Path, bytes: &[u8], flush: bool) -> R
     }
 }
 
-/// Reads a file. `None` if it is missing, empty or full of zeros: a power cut leaves such a file if it was
-/// never flushed.
+/// Reads a file. Returns `None` if it is missing, empty or all zeros, as a power loss can leave an unsynced file.
 ///
 /// # Errors
-/// The file exists and can't be read.
+/// The file exists and cannot be read.
 pub fn read(path: &Path) -> Result<Option<Vec<u8>>, FileError> {
     match fs::read(path) {
         Ok(bytes) => Ok(Some(bytes).filter(|bytes| !is_blank(bytes))),
@@ -122,16 +120,16 @@ pub fn read(path: &Path) -> Result<Option<Vec<u8>>, FileError> {
     }
 }
 
-/// True for what a power cut leaves of a file that was never flushed: nothing, or zeros.
+/// Returns whether `bytes` is empty or all zeros, as a power loss can leave an unsynced file.
 pub fn is_blank(bytes: &[u8]) -> bool {
     bytes.iter().all(|byte| *byte == 0)
 }
 
-/// Creates a folder and all missing ones above it. With `flush` their names survive a power cut. Without
-/// that, flushed files in them could still be lost.
+/// Creates a directory and its missing parents. With `flush`, their names are durable; otherwise even fsynced files
+/// inside them can be lost.
 ///
 /// # Errors
-/// Those of the operating system.
+/// Any I/O error.
 pub fn make_folder(path: &Path, flush: bool) -> Result<(), FileError> {
     let missing = path.ancestors().take_while(|folder| !folder.as_os_str().is_empty() && !folder.exists());
     let missing: Vec<&Path> = missing.collect();
@@ -142,10 +140,10 @@ pub fn make_folder(path: &Path, flush: bool) -> Result<(), FileError> {
     Ok(())
 }
 
-/// Flushes a folder, so that the names in it survive a power cut.
+/// Fsyncs a directory, making its entries durable.
 ///
 /// # Errors
-/// Those of the operating system.
+/// Any I/O error.
 pub fn flush_folder(folder: &Path) -> Result<(), FileError> {
     System.flush_folder(folder).map_err(error("fsync", folder))
 }
@@ -161,7 +159,7 @@ fn beside(path: &Path) -> PathBuf {
     PathBuf::from(name)
 }
 
-/// The folder that a name is in; a bare name is in the working directory.
+/// Returns the parent directory, which is the working directory for a bare file name.
 fn folder_of(path: &Path) -> Option<&Path> {
     path.parent().map(|folder| if folder.as_os_str().is_empty() { Path::new(".") } else { folder })
 }

@@ -1,8 +1,7 @@
-//! The checkpoint: how each partition stood, so that a start reads neither segments nor the journal before
-//! it.
+//! The checkpoint file: the state of each partition, so that recovery reads neither segments nor older journal files.
 //!
-//! The file is a list of blocks, each with what changed since the one before; when it has grown to twice its
-//! size, it is written anew and replaced at once. A block counts if it is whole.
+//! The file is a sequence of blocks, each holding the changes since the previous one. Incomplete blocks are ignored.
+//! When the file has doubled in size, it is rewritten and replaced atomically.
 
 use std::cell::Cell;
 use std::collections::HashMap;
@@ -24,21 +23,20 @@ use crate::producers::transactions::{CompletedTransaction, PartitionTransactions
 
 const MAGIC: [u8; 8] = *b"CHRCKPT1";
 const BLOCK_MAGIC: u32 = 0x4b4c_4243;
-/// Bytes before a block's payload: magic, length, CRC.
+/// Size of a block header: magic, length, CRC.
 const BLOCK_HEADER: usize = 12;
-/// A block that has so many bytes gets no further record: its length has 32 bits.
+/// A block takes no further records at this size, because its length field has 32 bits.
 const BLOCK_BYTES: Capacity = Capacity::new(1 << 30, 1);
-/// What a record begins with: the partition was deleted, it stands so, or it stands so and has something to
-/// say of transactions.
+/// Record tags: the partition is deleted, present, or present with transaction state.
 const DELETED: u8 = 0;
 const PRESENT: u8 = 1;
 const HAS_TRANSACTIONS: u8 = 2;
-/// The file is written anew when it has grown by its size and so much more.
+/// The file is rewritten once it has grown by its initial size plus this many bytes.
 const SLACK: Capacity<u64> = Capacity::new(1 << 20, 500);
 /// A block is written in pieces of about this many bytes.
 const WRITE_BYTES: Capacity = Capacity::new(256 << 10, 100);
 
-/// How a partition stood.
+/// The checkpointed state of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PartitionCheckpoint {
     pub(crate) log_start: i64,
@@ -58,18 +56,18 @@ pub(crate) struct PartitionCheckpoint {
     pub(crate) offline: Option<String>,
 }
 
-/// One block.
+/// One block of the checkpoint file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Block {
-    /// The first journal file that a start has to read.
+    /// The first journal file that recovery must replay.
     pub(crate) replay_from: u64,
-    /// The log was closed with it.
+    /// Whether the block was written by a clean shutdown.
     pub(crate) clean: bool,
-    /// How partitions stand; `None` for one that was deleted.
+    /// The state of each partition; `None` if it was deleted.
     pub(crate) records: Vec<(PartitionKey, Option<PartitionCheckpoint>)>,
 }
 
-/// Takes encoded bytes, a few at a time.
+/// Receives encoded bytes incrementally.
 type Sink<'a> = &'a mut dyn FnMut(&[u8]);
 
 fn write_record(sink: Sink<'_>, key: &PartitionKey, record: Option<&PartitionCheckpoint>) {
@@ -85,7 +83,7 @@ fn write_record(sink: Sink<'_>, key: &PartitionKey, record: Option<&PartitionChe
     }
 }
 
-/// The part of a record before its producers.
+/// Encodes the part of a record that precedes its producers.
 fn put_record(out: &mut Vec<u8>, key: &PartitionKey, record: Option<&PartitionCheckpoint>) {
     out.push(match record {
         None => DELETED,
@@ -151,7 +149,7 @@ impl PartitionCheckpoint {
     }
 }
 
-/// Takes fixed-size numbers off the front of bytes.
+/// Decodes fixed-size numbers from the front of a slice.
 struct CheckpointDecoder<'a>(&'a [u8]);
 
 impl CheckpointDecoder<'_> {
@@ -198,7 +196,7 @@ impl CheckpointDecoder<'_> {
         let (text, rest) = self.0.split_at_checked(length)?;
         self.0 = rest;
         let offline = (length > 0).then(|| String::from_utf8_lossy(text).into_owned());
-        // The counts are not trusted with memory: what they promise has to be there.
+        // Counts are untrusted, so nothing is preallocated from them.
         let mut epochs = Vec::new();
         for _ in 0..self.u32()? {
             epochs.push((self.i32()?, self.i64()?));
@@ -263,9 +261,10 @@ impl CheckpointDecoder<'_> {
 }
 
 impl Block {
-    /// Its bytes. Where the records take more than `most`, they are in several blocks. Those before the last one
-    /// have a start read the journal from file `replay_before` on, as the block before this one does: where a
-    /// crash tore the last one, what that would have said is found there.
+    /// Encodes the block, splitting it into several if the records exceed `most` bytes.
+    ///
+    /// All but the last of these keep the previous block's replay position, `replay_before`. If a crash tears the last
+    /// one, recovery finds its changes in the journal.
     fn encode(&self, replay_before: u64, most: usize, sink: Sink<'_>) {
         let mut rest = &self.records[..];
         loop {
@@ -322,12 +321,12 @@ impl Block {
     }
 }
 
-/// A checkpoint file is read one block at a time, so that superseded blocks don't pile up in memory.
+/// Reads a checkpoint file one block at a time, so that superseded blocks do not accumulate in memory.
 trait CheckpointSource {
-    /// `count` bytes at `position`, or fewer at the end.
+    /// Reads `count` bytes at `position`, or fewer at the end of the file.
     fn read(&self, position: u64, count: usize) -> io::Result<Vec<u8>>;
 
-    /// The payload of the block at `position`, if it is whole.
+    /// Returns the payload of the block at `position`, if the block is valid.
     fn payload(&self, position: u64) -> io::Result<Option<Vec<u8>>> {
         let header = self.read(position, BLOCK_HEADER)?;
         let mut header = CheckpointDecoder(&header);
@@ -362,7 +361,7 @@ struct WithBlock<'a> {
 
 impl Steps for WithBlock<'_> {
     fn write(&self, path: &Path, first: &[u8], flush: bool) -> io::Result<()> {
-        // What an earlier attempt left may be longer.
+        // An earlier attempt may have left a longer file.
         self.disk.remove(path)?;
         let file = self.disk.open(path, OpenMode::Create)?;
         self.length.set(self.block.write_at(&*file, 0, first, self.replay_before)?);
@@ -378,35 +377,35 @@ impl Steps for WithBlock<'_> {
     }
 }
 
-/// What a checkpoint file says.
+/// The contents of a checkpoint file.
 #[derive(Debug, Default)]
 pub(crate) struct LoadedCheckpoint {
     pub(crate) records: HashMap<PartitionKey, PartitionCheckpoint>,
     pub(crate) replay_from: u64,
     pub(crate) clean: bool,
-    /// There is something behind the last whole block.
+    /// Whether bytes follow the last valid block.
     pub(crate) broken: bool,
-    /// There is at least one whole block.
+    /// Whether there is at least one valid block.
     pub(crate) found: bool,
 }
 
-/// The file that blocks are added to.
+/// The checkpoint file, open for appending blocks.
 pub(crate) struct CheckpointFile {
     path: PathBuf,
     file: Option<Arc<dyn DiskFile>>,
     length: u64,
-    /// Its length when it was written anew.
+    /// The file's length when it was last rewritten.
     first_length: u64,
-    /// What its last block says of the journal.
+    /// The replay position in the last block.
     replay_from: u64,
 }
 
 impl CheckpointFile {
-    /// Reads what is there. The first block that is written replaces the file, so that nothing follows a
-    /// broken one.
+    /// Loads the checkpoint. The first block written afterwards replaces the file, so that nothing follows an invalid
+    /// block.
     ///
     /// # Errors
-    /// The operating system says no, or a later version wrote it.
+    /// An I/O error occurred, or a newer version wrote the file.
     pub(crate) fn load(disk: &dyn Disk, root: &Path) -> Result<(Self, LoadedCheckpoint), LogError> {
         let path = root.join("checkpoint");
         let mut loaded = LoadedCheckpoint::default();
@@ -425,17 +424,17 @@ impl CheckpointFile {
         Ok((Self { path, file: None, length: 0, first_length: 0, replay_from }, loaded))
     }
 
-    /// True if the next block has to name all partitions: it begins the file anew.
+    /// Returns whether the next block rewrites the file, and so must contain all partitions.
     pub(crate) fn wants_all(&self) -> bool {
         self.file.is_none() || self.length > 2 * self.first_length + SLACK.get()
     }
 
-    /// The first journal file that a start has to read, as the last block says.
+    /// Returns the first journal file that recovery must replay, according to the last block.
     pub(crate) fn replay_from(&self) -> u64 {
         self.replay_from
     }
 
-    /// Writes a block and flushes it; gives its bytes.
+    /// Writes and fsyncs a block. Returns its size in bytes.
     pub(crate) fn write(&mut self, disk: &dyn Disk, block: &Block, all: bool) -> io::Result<u64> {
         if all {
             self.file = None;
@@ -448,7 +447,7 @@ impl CheckpointFile {
             return Ok(self.length);
         }
         let Some(file) = &self.file else { return Ok(0) };
-        // After an error the file is written anew: what of the block is in it then doesn't matter.
+        // After an error the file is rewritten, so a partial block does no harm.
         let written = block.write_at(&**file, self.length, &[], self.replay_from);
         let end = written.and_then(|end| file.sync_data().map(|()| end)).inspect_err(|_| self.file = None)?;
         let length = end - self.length;
@@ -458,7 +457,7 @@ impl CheckpointFile {
     }
 }
 
-/// What is there is whole and has a form that a later version brought; where.
+/// The position of valid data in a newer format.
 #[derive(Debug, PartialEq, Eq)]
 struct NewerFormat(usize);
 
@@ -468,7 +467,7 @@ impl LoadedCheckpoint {
         if magic[..] != MAGIC {
             self.broken = true;
             let name = MAGIC.split_last().map_or(&[][..], |(_, name)| name);
-            // A power loss leaves zeros, and no other version.
+            // A power loss leaves zeros, never another version number.
             let version = magic.strip_prefix(name).and_then(<[u8]>::first);
             return Ok(if version.is_some_and(u8::is_ascii_digit) { Err(NewerFormat(0)) } else { Ok(()) });
         }

@@ -1,8 +1,8 @@
-//! What the log counts.
+//! Storage counters.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Figures since the start, and what is in memory now.
+/// Totals since startup, and current memory usage.
 #[derive(Debug, Default)]
 pub(crate) struct LogCounters {
     pub(crate) journal_bytes: AtomicU64,
@@ -19,20 +19,20 @@ pub(crate) struct LogCounters {
     pub(crate) scrubbed_bytes: AtomicU64,
     pub(crate) scrub_passes: AtomicU64,
     pub(crate) scrub_damaged_ranges: AtomicU64,
-    /// Logs that the cleaner leaves alone, as of its last look.
+    /// Logs that the cleaner skipped in its last check.
     pub(crate) uncleanable: AtomicU64,
-    /// Bytes in memory that are not in their segment yet.
+    /// Bytes in memory that are not yet in their segment.
     pub(crate) unspilled: AtomicU64,
-    /// Bytes in the logs' tails in memory, in their segment or not.
+    /// Bytes in the in-memory tails of all logs, spilled or not.
     pub(crate) tail_bytes: AtomicU64,
 }
 
-/// Adds to a figure.
+/// Increments a counter.
 pub(crate) fn count(counter: &AtomicU64, by: u64) {
     counter.fetch_add(by, Ordering::Relaxed);
 }
 
-/// Takes from a figure, not below zero.
+/// Decrements a counter, saturating at zero.
 pub(crate) fn uncount(counter: &AtomicU64, by: u64) {
     let _ = counter.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| Some(n.saturating_sub(by)));
 }

@@ -1,61 +1,61 @@
-//! What a start does about each thing that it finds. docs/internals/storage-format.md has the same table.
+//! The recovery decision table. docs/internals/storage-format.md has the same table.
 
-/// What is not as it should be.
+/// An inconsistency found during recovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RecoveryFinding {
-    /// The file of a log's last segment goes on behind the log's end.
+    /// The last segment file extends past the log end.
     MoreBytes,
-    /// Something in the journal is no entry, or an entry doesn't follow the one before it.
+    /// A journal entry is unreadable or does not follow its predecessor.
     Entry,
-    /// The journal has the marker of a batch, and the segment doesn't have the batch.
+    /// The journal has a marker for a batch that is missing from the segment.
     MarkedBatch,
-    /// The last segment ends too early, or holds something that is no batch.
+    /// The last segment is too short or contains an invalid batch.
     LastSegment,
-    /// A segment before the last one does.
+    /// An earlier segment is too short or contains an invalid batch.
     EarlierSegment,
 }
 
-/// How far the log reaches, by the checkpoint and the journal after it.
+/// Whether the log covers the affected position, according to the checkpoint and the journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LogCoverage {
-    /// Over the place.
+    /// The log covers the position.
     Inside,
-    /// It begins behind the place, or was cut back before it since.
+    /// The log starts after the position, or has since been truncated before it.
     Outside,
     /// The checkpoint is lost.
     Unknown,
 }
 
-/// What is done.
+/// How recovery handles a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RecoveryAction {
-    /// The log stays as it is.
+    /// Leave the log unchanged.
     Keep,
-    /// The log ends before the place, and what is behind it goes.
+    /// Truncate the log at the position.
     Cut,
-    /// The log keeps everything that it has, and is neither read nor written before somebody looks after it.
+    /// Preserve all data, and reject reads and writes until the log is repaired.
     Offline,
 }
 
-/// Decides what is done. `flushed` says whether the place had been flushed, as far as the journal tells.
+/// Chooses the recovery action. `flushed` is whether the journal records the position as fsynced.
 pub(crate) fn decide(flaw: RecoveryFinding, extent: LogCoverage, flushed: bool) -> RecoveryAction {
     match (flaw, extent, flushed) {
-        // An earlier run wrote them, and they were lost or taken back.
+        // An earlier run wrote these bytes, and they were lost or rolled back.
         (RecoveryFinding::MoreBytes, _, _) => RecoveryAction::Cut,
-        // Nobody misses what is there no more.
+        // The data is no longer part of the log.
         (_, LogCoverage::Outside, _) => RecoveryAction::Keep,
-        // The end was torn: nobody was told that it is safe.
+        // A torn tail, which was never acknowledged.
         (RecoveryFinding::Entry, _, false) => RecoveryAction::Cut,
-        // It was on the disk for good, and acknowledged: this is damage.
+        // The entry was durable and acknowledged, so this is corruption.
         (RecoveryFinding::Entry, _, true) => RecoveryAction::Offline,
-        // The same: a marker counts as much as the batch itself would.
+        // A marker is treated like the batch itself.
         (RecoveryFinding::MarkedBatch, _, false) => RecoveryAction::Cut,
         (RecoveryFinding::MarkedBatch, _, true) => RecoveryAction::Offline,
-        // A checkpoint speaks only of what was flushed, and what the journal has was written there just now.
+        // A checkpoint covers only fsynced data, and the journal's batches were just rewritten.
         (RecoveryFinding::LastSegment, LogCoverage::Inside, _) => RecoveryAction::Offline,
-        // Nobody knows of more.
+        // There is no evidence of further data.
         (RecoveryFinding::LastSegment, LogCoverage::Unknown, _) => RecoveryAction::Cut,
-        // It was whole before the next one began.
+        // The segment was complete before the next one was created.
         (RecoveryFinding::EarlierSegment, _, _) => RecoveryAction::Offline,
     }
 }

@@ -1,4 +1,4 @@
-//! The log's use of the disk. The traits are in [`chronik_files::disk`].
+//! Disk helpers for the log. The traits are in [`chronik_files::disk`].
 
 use std::fs::File;
 use std::io::{self, IoSlice};
@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 pub use chronik_files::disk::{Disk, DiskFile, OpenMode, OsDisk};
 
-/// A file that holds nothing: the index of a segment too short to have one.
+/// An empty file, standing in for the index of a segment too short to have one.
 pub(crate) struct NoFile;
 
 impl DiskFile for NoFile {
@@ -40,13 +40,12 @@ impl DiskFile for NoFile {
     }
 }
 
-/// Replaces `path` by a file that holds `contents`, so that after a crash either the old or the new one is
-/// there, whole.
+/// Atomically replaces `path` with a file containing `contents`: a crash leaves either the old or the new file.
 pub fn replace_file(disk: &dyn Disk, path: &Path, contents: &[u8], flush: bool) -> io::Result<()> {
     chronik_files::replace_on(&disk, path, contents, flush).map_err(|error| error.source)
 }
 
-/// Reads a whole file, refusing one larger than `limit` bytes.
+/// Reads a whole file, rejecting one larger than `limit` bytes.
 pub fn read_file(disk: &dyn Disk, path: &Path, limit: u64) -> io::Result<Vec<u8>> {
     let file = disk.open(path, OpenMode::Read)?;
     let length = file.len()?;
@@ -62,20 +61,20 @@ pub fn read_file(disk: &dyn Disk, path: &Path, limit: u64) -> io::Result<Vec<u8>
     Ok(contents)
 }
 
-/// Flushes a file. A failure never passes as [`is_full`] says, whatever the operating system calls it: what
-/// was written before may be lost, and a later flush would not tell.
+/// Fsyncs a file. A failure is never transient according to [`is_full`], whatever its error code: earlier writes may be
+/// lost, and a later fsync would not report that.
 pub fn flush(file: &dyn DiskFile) -> io::Result<()> {
     file.sync_data().map_err(|e| io::Error::other(format!("fsync failed: {e}")))
 }
 
-/// True for errors that pass: no space is left, or no file can be opened because too many are. What was
-/// refused then can succeed later, and nothing that was written before is in doubt.
+/// Returns whether the error is transient: out of space or out of file descriptors. The operation can succeed later,
+/// and earlier writes are unaffected.
 pub fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
         || are_too_many_open(error)
 }
 
-/// True if no file can be opened because too many are.
+/// Returns whether the error means that too many files are open.
 pub(crate) fn are_too_many_open(error: &io::Error) -> bool {
     let too_many_files = [rustix::io::Errno::MFILE, rustix::io::Errno::NFILE];
     too_many_files.iter().any(|e| error.raw_os_error() == Some(e.raw_os_error()))

@@ -1,48 +1,48 @@
-//! Entries of the journal: a header of 12 bytes, then a payload. `docs/internals/storage-format.md` draws them.
+//! Journal entries: a 12-byte header followed by a payload. See `docs/internals/storage-format.md`.
 
 use chronik_base::Uuid;
 use chronik_records::HEADER_SIZE;
 
 use crate::ids::PartitionKey;
 
-/// Bytes before an entry's payload.
+/// Size of an entry header.
 pub(crate) const ENTRY_HEADER: usize = 12;
-/// Largest payload: its length has 24 bits.
+/// Maximum payload size: the length field has 24 bits.
 pub(crate) const MAX_PAYLOAD: usize = (1 << 24) - 1;
 /// Bytes of a batch that the entry's CRC covers; the batch's own CRC covers the rest.
 const BATCH_PREFIX: usize = 21;
-/// Payload of [`JournalEntryKind::Define`].
+/// Payload size of [`JournalEntryKind::Define`].
 pub(crate) const DEFINE_SIZE: usize = 68;
-/// Payload of [`JournalEntryKind::Truncate`].
+/// Payload size of [`JournalEntryKind::Truncate`].
 pub(crate) const TRUNCATE_SIZE: usize = 24;
 
-/// What an entry says. A build that doesn't know a kind refuses the journal, so a new one takes a new
-/// [`DATA_FORMAT_VERSION`](chronik_base::DATA_FORMAT_VERSION); the CRC of all but the first two covers the
-/// whole payload.
+/// The type of a journal entry. The CRC covers the whole payload for all kinds but the first two.
+///
+/// Recovery rejects a journal with an unknown kind, so adding one requires a new
+/// [`DATA_FORMAT_VERSION`](chronik_base::DATA_FORMAT_VERSION).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum JournalEntryKind {
     /// The payload is a record batch.
     Batch,
-    /// The same, and it begins a new segment.
+    /// A record batch that starts a new segment.
     BatchRoll,
-    /// The payload is the header of a record batch that was written straight to its segment.
+    /// The payload is the header of a record batch that was written directly to its segment.
     Marker,
-    /// The same, and it begins a new segment.
+    /// A marker for a batch that starts a new segment.
     MarkerRoll,
-    /// Gives a partition a number, for the rest of this file, and says how its log stands.
+    /// Assigns a partition a slot number for the rest of this file, and records the state of its log.
     Define,
-    /// The log's start moves up.
+    /// Advances the log start offset.
     LogStart,
-    /// The log's end moves back.
+    /// Truncates the log.
     Truncate,
-    /// The partition is deleted.
+    /// Deletes the partition.
     Delete,
-    /// The journal up to a place has been flushed; in place of a partition's number, it says how many files
-    /// back that is.
+    /// Records how far the journal has been fsynced. The slot field holds how many files back that position is.
     Flushed,
-    /// The whole log is thrown away; it begins anew at an offset.
+    /// Discards the whole log and restarts it at an offset.
     Reset,
-    /// Nothing follows: what stands behind is of the file's former life. The next write replaces it.
+    /// Ends the valid entries of a recycled file; stale data follows. The next write overwrites this entry.
     End,
 }
 
@@ -80,20 +80,20 @@ impl JournalEntryKind {
         })
     }
 
-    /// True for the kinds that hold a whole batch.
+    /// Returns whether the payload is a whole batch.
     fn is_batch(self) -> bool {
         matches!(self, JournalEntryKind::Batch | JournalEntryKind::BatchRoll)
     }
 }
 
-/// A place in the journal: a file's number, and bytes from that file's start.
+/// A position in the journal: a file number and a byte offset in that file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct JournalPosition {
     pub(crate) file: u64,
     pub(crate) position: u64,
 }
 
-/// How a partition's log stood when it got its number.
+/// The state of a partition's log when it was assigned its slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PartitionDefinition {
     pub(crate) key: PartitionKey,
@@ -141,8 +141,8 @@ impl PartitionDefinition {
     }
 }
 
-/// Where a log is cut: what the journal says of it names the place, because what a later start finds in the
-/// files may have been written after the cut.
+/// Where a log is truncated. The journal records the exact position, because the files that recovery finds may have
+/// been written after the truncation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TruncationPoint {
     pub(crate) end: i64,
@@ -171,9 +171,10 @@ impl TruncationPoint {
     }
 }
 
-/// The header of an entry. `file` is the number of the journal file that it goes to: an entry that a file's
-/// former life left behind doesn't pass for one of this life. `first` is the payload's beginning, at least as
-/// much of it as the CRC covers.
+/// Encodes an entry header.
+///
+/// The CRC includes the journal file number `file`, so stale entries in a recycled file are invalid. `first` is the
+/// start of the payload, at least as much as the CRC covers.
 pub(crate) fn encode_header(
     file: u64,
     kind: JournalEntryKind,
@@ -202,7 +203,7 @@ fn crc(file: u64, header: &[u8], payload: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c_append(crc, header), payload)
 }
 
-/// An entry as it was found.
+/// A decoded entry header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct EntryHeader {
     pub(crate) kind: JournalEntryKind,
@@ -210,20 +211,20 @@ pub(crate) struct EntryHeader {
     pub(crate) length: usize,
 }
 
-/// What stands at a place in a journal file.
+/// The result of decoding at a position in a journal file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DecodedEntry {
-    /// An entry, whose payload may or may not be what was written: a batch has its own CRC.
+    /// An entry. A batch payload may still be corrupt, because it is covered by its own CRC.
     Entry(EntryHeader),
-    /// An entry whose checksum is right and whose kind, which this is, a later version brought.
+    /// An entry with a valid checksum and this unknown kind, written by a newer version.
     Newer(u8),
-    /// More bytes are needed to tell: so many in all.
+    /// Decoding needs this many bytes in total.
     Need(usize),
-    /// Nothing that belongs to this file.
+    /// No valid entry of this file.
     Nothing,
 }
 
-/// Looks at the bytes of a place in journal file `file`.
+/// Decodes the entry at the start of `bytes`, which are from journal file `file`.
 pub(crate) fn decode_header(file: u64, bytes: &[u8]) -> DecodedEntry {
     let Some(header) = bytes.first_chunk::<ENTRY_HEADER>() else { return DecodedEntry::Need(ENTRY_HEADER) };
     let [c0, c1, c2, c3, s0, s1, s2, s3, w0, w1, w2, w3] = *header;
@@ -233,7 +234,7 @@ pub(crate) fn decode_header(file: u64, bytes: &[u8]) -> DecodedEntry {
     let stated = u32::from_le_bytes([c0, c1, c2, c3]);
     let Some(kind) = JournalEntryKind::from_code(code) else {
         return match bytes.get(ENTRY_HEADER..ENTRY_HEADER + length) {
-            // Zeros are no entry of any version.
+            // Zeros are not an entry in any version.
             _ if code == 0 => DecodedEntry::Nothing,
             None => DecodedEntry::Need(ENTRY_HEADER + length),
             Some(payload) if crc(file, &header[4..], payload) == stated => DecodedEntry::Newer(code),
@@ -261,12 +262,12 @@ pub(crate) fn decode_header(file: u64, bytes: &[u8]) -> DecodedEntry {
     DecodedEntry::Entry(EntryHeader { kind, slot: u32::from_le_bytes([s0, s1, s2, s3]), length })
 }
 
-/// Magic number that opens a journal file; its last byte is the version of the file's form.
+/// Magic number of a journal file. The last byte is the format version.
 const MAGIC: [u8; 8] = *b"CHRJRNL1";
-/// Bytes before a journal file's first entry.
+/// Size of a journal file header.
 pub(crate) const FILE_HEADER: usize = 20;
 
-/// The bytes that open journal file `file`.
+/// Encodes the header of journal file `file`.
 pub(crate) fn encode_file_header(file: u64) -> [u8; FILE_HEADER] {
     file_header(MAGIC, file)
 }
@@ -280,18 +281,18 @@ fn file_header(magic: [u8; 8], file: u64) -> [u8; FILE_HEADER] {
     out
 }
 
-/// What opens a journal file.
+/// A decoded journal file header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum JournalFileHeader {
     /// The file's number.
     Number(u64),
-    /// The file is of a form that a later version brought.
+    /// The file has a newer format.
     Newer,
-    /// Nothing that was written as a whole.
+    /// The header is incomplete or invalid.
     Nothing,
 }
 
-/// Looks at the bytes that open a journal file.
+/// Decodes the header of a journal file.
 pub(crate) fn decode_file_header(bytes: &[u8]) -> JournalFileHeader {
     let Some(header) = bytes.first_chunk::<FILE_HEADER>() else { return JournalFileHeader::Nothing };
     let (Some(magic), Some(number)) = (header.first_chunk::<8>(), header[8..].first_chunk::<8>()) else {

@@ -1,4 +1,4 @@
-//! What can go wrong, by operation.
+//! Error types, by operation.
 
 use std::io;
 use std::path::PathBuf;
@@ -9,20 +9,20 @@ use chronik_records::BatchError;
 use crate::producers::SequenceError;
 use crate::producers::transactions::TransactionError;
 
-/// Why something on the disk could not be read, written or understood.
+/// A failure to read, write or decode data on disk.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
-    /// The operating system said no.
+    /// An I/O error.
     #[error("cannot {action} {path}: {source}")]
     Io {
-        /// What was tried.
+        /// The operation.
         action: &'static str,
-        /// On which file.
+        /// The file.
         path: PathBuf,
-        /// What came back.
+        /// The underlying error.
         source: io::Error,
     },
-    /// A file holds what nobody wrote.
+    /// A file is corrupt.
     #[error(
         "{path} is corrupt at byte {position}: {what}; the partition stays offline until the file is \
          restored from a replica or a backup, or the topic is deleted"
@@ -30,12 +30,12 @@ pub enum LogError {
     Damaged {
         /// The file.
         path: PathBuf,
-        /// Where in it.
+        /// The byte position in the file.
         position: u64,
-        /// What is wrong there.
+        /// A description of the corruption.
         what: String,
     },
-    /// The scrubber found these records damaged. The rest of the log is readable.
+    /// The scrubber found these records corrupt. The rest of the log is readable.
     #[error(
         "corrupt records from offset {first} up to {next} in {path}; unless another replica repairs \
          them, seek to offset {next}"
@@ -43,12 +43,12 @@ pub enum LogError {
     Corrupt {
         /// The segment's file.
         path: PathBuf,
-        /// The first damaged offset.
+        /// The first corrupt offset.
         first: i64,
-        /// The first offset after the damage.
+        /// The first offset after the corrupt range.
         next: i64,
     },
-    /// A file holds what a later version wrote.
+    /// A file was written by a newer version.
     #[error(
         "{path}, byte {position}: {what}; this version supports data formats up to \
          {DATA_FORMAT_VERSION}: run the version that wrote the file, or a newer one"
@@ -56,29 +56,29 @@ pub enum LogError {
     Newer {
         /// The file.
         path: PathBuf,
-        /// Where in it.
+        /// The byte position in the file.
         position: u64,
-        /// What is there.
+        /// A description of the unsupported data.
         what: String,
     },
-    /// A batch's CRC is right, and yet it can't be read.
+    /// A batch has a valid CRC but cannot be decoded.
     #[error("cannot decode a batch of partition {partition}: {what}")]
     Undecodable {
         /// The partition.
         partition: crate::ids::PartitionKey,
-        /// What is wrong.
+        /// The cause.
         what: String,
     },
-    /// An earlier failure, remembered.
+    /// The partition is offline because of an earlier failure.
     #[error("the partition is offline: {0}")]
     Offline(String),
     /// The partition was deleted.
     #[error("the partition was deleted")]
     Deleted,
-    /// Batches can't be read for the repair of another replica, or are not those that a repair needs.
+    /// Batches cannot be read to repair another replica, or do not match the range being repaired.
     #[error("{0}")]
     Repair(String),
-    /// No space on the disk, or an earlier failure.
+    /// The disk is full, or storage has failed.
     #[error("storage is rejecting writes: {0}")]
     Refused(String),
 }
@@ -93,19 +93,19 @@ impl LogError {
         Self::Newer { path: path.into(), position, what: what.into() }
     }
 
-    /// True if there was no space left.
+    /// Returns whether the disk was full.
     pub fn is_full(&self) -> bool {
         matches!(self, LogError::Io { source, .. } if crate::disk::is_full(source))
     }
 }
 
-/// Why an append was refused. Nothing of it was written.
+/// Why an append was rejected. Nothing was written.
 #[derive(Debug, thiserror::Error)]
 pub enum AppendError {
-    /// An idempotent producer's epoch or sequence doesn't fit.
+    /// An idempotent producer's epoch or sequence is invalid.
     #[error(transparent)]
     Sequence(#[from] SequenceError),
-    /// It doesn't fit the transactions of its producer.
+    /// The batch conflicts with its producer's transaction state.
     #[error(transparent)]
     Transaction(#[from] TransactionError),
     /// The batch would add a producer id while the node is at its limit.
@@ -118,10 +118,10 @@ pub enum AppendError {
         /// The limit.
         limit: u64,
     },
-    /// The batch is larger than a segment may be.
+    /// The batch exceeds the segment size.
     #[error("batch of {size} bytes exceeds segment.bytes ({limit})")]
     LargerThanSegment {
-        /// Bytes of the batch.
+        /// The batch size in bytes.
         size: u64,
         /// The limit.
         limit: u64,
@@ -134,7 +134,7 @@ pub enum AppendError {
         /// The batch's base offset.
         found: i64,
     },
-    /// A follower was sent a batch of a later leader epoch than its leader's.
+    /// A follower received a batch with a newer leader epoch than its leader's.
     #[error(
         "batch at offset {base_offset} has leader epoch {found}, which is newer than the leader's epoch \
          {leaders}"
@@ -150,30 +150,30 @@ pub enum AppendError {
     /// The bytes are not a whole record batch of format v2.
     #[error(transparent)]
     Batch(#[from] BatchError),
-    /// The bytes are not one batch.
+    /// The bytes are not exactly one batch.
     #[error("record batch declares {stated} bytes but has {found}")]
     Length {
-        /// Bytes that its header states.
+        /// The size declared in the header.
         stated: usize,
-        /// Bytes that were given.
+        /// The actual size.
         found: usize,
     },
     /// There is no batch.
     #[error("no record batch to append")]
     Empty,
-    /// An offset that the log does not reach.
+    /// The offset is out of range.
     #[error(transparent)]
     OutOfRange(OffsetOutOfRange),
-    /// No space on the disk, or an earlier failure.
+    /// The disk is full, or storage has failed.
     #[error("storage is rejecting writes: {0}")]
     Storage(String),
-    /// The partition itself can't be used.
+    /// The partition is unusable.
     #[error(transparent)]
     Log(#[from] LogError),
 }
 
 impl AppendError {
-    /// The code that a producer is answered with.
+    /// Returns the error code for the Produce response.
     pub fn error_code(&self) -> ErrorCode {
         match self {
             AppendError::Sequence(e) => e.error_code(),
@@ -190,11 +190,11 @@ impl AppendError {
     }
 }
 
-/// The offset asked for is not in the log.
+/// The requested offset is not in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("offset {offset} is out of range: the log covers {log_start} to {log_end}")]
 pub struct OffsetOutOfRange {
-    /// What was asked for.
+    /// The requested offset.
     pub offset: i64,
     /// The log start offset.
     pub log_start: i64,
@@ -208,13 +208,13 @@ pub enum ReadError {
     /// See [`OffsetOutOfRange`].
     #[error(transparent)]
     OutOfRange(#[from] OffsetOutOfRange),
-    /// The partition can't be used.
+    /// The partition is unusable.
     #[error(transparent)]
     Log(#[from] LogError),
 }
 
 impl ReadError {
-    /// The code that a consumer is answered with.
+    /// Returns the error code for the Fetch response.
     pub fn error_code(&self) -> ErrorCode {
         match self {
             ReadError::OutOfRange(_) => ErrorCode::OffsetOutOfRange,

@@ -1,5 +1,4 @@
-//! Open segment and index files: opened when touched, bounded in number, the least recently used closed
-//! first.
+//! A bounded LRU cache of open segment and index files, which are opened on demand.
 
 use std::collections::HashMap;
 use std::io;
@@ -9,14 +8,14 @@ use std::sync::{Arc, Mutex};
 use crate::disk::{Disk, DiskFile, OpenMode, are_too_many_open};
 use crate::sync::Lock;
 
-/// What a file is to its partition.
+/// The role of a file in its partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum FileKind {
     Log,
     Index,
 }
 
-/// Names a file: the partition's serial number in this process, the segment, and which of its files.
+/// Identifies a file by the partition's serial number in this process, the segment and the file kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct FileKey {
     pub(crate) partition: u64,
@@ -34,12 +33,11 @@ struct Cached {
 struct OpenFiles {
     files: HashMap<FileKey, Cached>,
     clock: u64,
-    /// Rises when files are forgotten: what was opened meanwhile may be one that is gone from its folder.
+    /// Incremented on invalidation, because a file opened concurrently may already be unlinked.
     forgotten: u64,
 }
 
-/// The open files. A file that somebody still holds stays open until that is dropped, even if it left the
-/// cache.
+/// The cache of open files. An evicted file stays open until its last handle is dropped.
 pub(crate) struct FileCache {
     open: Mutex<OpenFiles>,
     limit: usize,
@@ -50,7 +48,7 @@ impl FileCache {
         Self { open: Mutex::default(), limit: limit.max(8) }
     }
 
-    /// The file, from the cache or opened at the path that `path` gives.
+    /// Returns the cached file, or opens it at the path that `path` returns.
     pub(crate) fn get(
         &self,
         disk: &dyn Disk,
@@ -68,14 +66,14 @@ impl FileCache {
             }
             cache.forgotten
         };
-        // A file found for reading may later be written: there is one handle for both. A folder or file
-        // system that has become read-only still serves readers.
+        // Reads and writes share one handle. Fall back to read-only, so that a directory or file system that has become
+        // read-only still serves readers.
         let path = path()?;
         let file = match open(disk, &path, mode) {
             Err(e) if mode == OpenMode::Read && e.kind() != io::ErrorKind::NotFound => {
                 let file = disk.open(&path, OpenMode::Read)?;
                 if are_too_many_open(&e) {
-                    // The folder takes writes, and this handle would not: it is not kept.
+                    // The directory is writable but this handle is not, so do not cache it.
                     return Ok(file);
                 }
                 file
@@ -93,21 +91,21 @@ impl FileCache {
         Ok(cache.files.entry(key).or_insert(Cached { file, used }).file.clone())
     }
 
-    /// Forgets a file, before it is replaced or removed.
+    /// Invalidates a file before it is replaced or removed.
     pub(crate) fn forget(&self, key: FileKey) {
         let mut cache = self.open.hold();
         cache.forgotten += 1;
         cache.files.remove(&key);
     }
 
-    /// Forgets all files of a partition.
+    /// Invalidates all files of a partition.
     pub(crate) fn forget_partition(&self, partition: u64) {
         let mut cache = self.open.hold();
         cache.forgotten += 1;
         cache.files.retain(|key, _| key.partition != partition);
     }
 
-    /// Files open through the cache.
+    /// Returns the number of cached files.
     #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
         self.open.hold().files.len()

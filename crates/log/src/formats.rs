@@ -1,15 +1,15 @@
-//! What each data format brought, for tests that fail when something new comes without a new number.
+//! The features of each data format, for tests that fail if the format changes without a new version number.
 
 use std::fs;
 use std::path::Path;
 
 use chronik_base::DATA_FORMAT_VERSION;
 
-/// What to do when such a test fails.
+/// The failure message of those tests.
 pub(crate) const HOW: &str =
     "a change that older versions cannot read requires a new data format: see CONTRIBUTING.md";
 
-/// What the formats up to today's brought of some sort, in the order of `fixtures/format-*/brought.txt`.
+/// Returns the features of one category in all formats so far, in the order of `fixtures/format-*/brought.txt`.
 pub(crate) fn brought(sort: &str) -> Vec<String> {
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fixtures");
     let lists = (1..=DATA_FORMAT_VERSION).map(|format| {

@@ -1,10 +1,10 @@
-//! What a log is called.
+//! Log identifiers.
 
 use std::fmt;
 
 use chronik_base::TopicId;
 
-/// One partition of one topic, by id: names can be used again, ids never are.
+/// Identifies a partition by topic id. Unlike names, ids are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PartitionKey {
     /// The topic.

@@ -1,7 +1,6 @@
-//! A segment's index: which batch begins where, by offset and by time, every `index.interval.bytes`.
+//! The sparse segment index: maps offsets and timestamps to positions, with an entry every `index.interval.bytes`.
 //!
-//! Each entry carries its own check, so that a damaged index is noticed where it is used, and then made
-//! again.
+//! Each entry has its own checksum, so corruption is detected on use and the index is rebuilt.
 
 use std::io::{self, IoSlice};
 
@@ -10,13 +9,12 @@ use chronik_records::{BatchHeader, HEADER_SIZE};
 use crate::disk::DiskFile;
 use crate::segment::{ScanFault, Scanner};
 
-/// Bytes of an entry.
+/// Size of an entry.
 pub(crate) const ENTRY_SIZE: u64 = 16;
-/// Times have 48 bits here: they reach to the year 6429. It stands for every later one, too.
+/// The largest timestamp that fits in 48 bits, in the year 6429. Later timestamps are clamped to it.
 pub(crate) const TIME_MAX: i64 = (1 << 47) - 1;
 
-/// One entry: the batch with offset `offset` (or, in a sealed segment's last entry, the segment's end) is at
-/// `position`.
+/// Maps the batch at `offset` to `position`. The last entry of a sealed segment marks the segment's end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct IndexEntry {
     pub(crate) offset: i64,
@@ -43,7 +41,7 @@ impl IndexEntry {
         if check(base, bytes.get(..14)?) != u16::from_le_bytes([c0, c1]) {
             return None;
         }
-        // The sign of the 48 bits is carried on.
+        // Sign-extend the 48 bits.
         let time = i64::from_le_bytes([0, 0, t0, t1, t2, t3, t4, t5]) >> 16;
         Some(Self {
             offset: base.checked_add(i64::from(u32::from_le_bytes([o0, o1, o2, o3])))?,
@@ -57,15 +55,15 @@ fn check(base: i64, bytes: &[u8]) -> u16 {
     crc32c::crc32c_append(crc32c::crc32c(&base.to_le_bytes()), bytes) as u16
 }
 
-/// Why an index doesn't answer.
+/// Why an index lookup failed.
 #[derive(Debug)]
 pub(crate) enum IndexFault {
     Io(io::Error),
-    /// An entry is not what was written.
+    /// An entry is corrupt.
     Bad,
 }
 
-/// Entries of an index file.
+/// A view of an index file.
 pub(crate) struct SegmentIndex<'a> {
     file: &'a dyn DiskFile,
     base: i64,
@@ -73,7 +71,7 @@ pub(crate) struct SegmentIndex<'a> {
 }
 
 impl<'a> SegmentIndex<'a> {
-    /// The first `count` entries of the index of segment `base`.
+    /// Creates a view of the first `count` entries of the index of segment `base`.
     pub(crate) fn new(file: &'a dyn DiskFile, base: i64, count: u64) -> Self {
         Self { file, base, count }
     }
@@ -87,7 +85,7 @@ impl<'a> SegmentIndex<'a> {
         IndexEntry::decode(self.base, &bytes).ok_or(IndexFault::Bad)
     }
 
-    /// The last entry that satisfies `holds`, which must hold for none after the first for which it doesn't.
+    /// Returns the last entry that satisfies `holds`, which must be true for a prefix of the entries.
     fn last_that(&self, holds: impl Fn(&IndexEntry) -> bool) -> Result<Option<IndexEntry>, IndexFault> {
         let (mut low, mut high, mut found) = (0, self.count, None);
         while low < high {
@@ -103,22 +101,22 @@ impl<'a> SegmentIndex<'a> {
         Ok(found)
     }
 
-    /// The last entry at or before `offset`.
+    /// Returns the last entry at or before `offset`.
     pub(crate) fn by_offset(&self, offset: i64) -> Result<Option<IndexEntry>, IndexFault> {
         self.last_that(|e| e.offset <= offset)
     }
 
-    /// The last place at or before `position` where a batch begins or the segment ends.
+    /// Returns the last entry at or before `position`.
     pub(crate) fn by_position(&self, position: u64) -> Result<Option<IndexEntry>, IndexFault> {
         self.last_that(|e| e.position <= position)
     }
 
-    /// The entry from which a search for the first batch with a timestamp of at least `timestamp` may begin.
+    /// Returns the entry from which to search for the first batch with a timestamp of at least `timestamp`.
     pub(crate) fn by_timestamp(&self, timestamp: i64) -> Result<Option<IndexEntry>, IndexFault> {
         self.last_that(|e| e.max_timestamp_before < timestamp.min(TIME_MAX))
     }
 
-    /// The entry that ends a sealed segment's index.
+    /// Returns the final entry of a sealed segment's index.
     pub(crate) fn last(&self) -> Result<Option<IndexEntry>, IndexFault> {
         match self.count {
             0 => Ok(None),
@@ -127,8 +125,8 @@ impl<'a> SegmentIndex<'a> {
     }
 }
 
-/// Whether the batch that an entry names is in the segment, where it says. The index is not flushed, so a
-/// power loss may bring entries back that an earlier run wrote.
+/// Verifies that the entry's batch is at the stated position. The index is not fsynced, so a power loss may restore
+/// stale entries from an earlier run.
 pub(crate) fn confirm(log: &dyn DiskFile, entry: &IndexEntry) -> Result<(), IndexFault> {
     let mut header = [0; HEADER_SIZE];
     let read = log.read_at(&mut header, entry.position).map_err(IndexFault::Io)?;
@@ -138,14 +136,14 @@ pub(crate) fn confirm(log: &dyn DiskFile, entry: &IndexEntry) -> Result<(), Inde
     }
 }
 
-/// Decides which batches get an entry, while a segment grows.
+/// Decides which batches get an index entry as a segment grows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct IndexCursor {
     /// Entries so far.
     pub(crate) count: u64,
-    /// Position of the last one.
+    /// Position of the last entry.
     pub(crate) last_position: u64,
-    /// Largest timestamp so far; -1 at the start.
+    /// Largest timestamp so far; initially -1.
     pub(crate) max_timestamp: i64,
 }
 
@@ -156,7 +154,7 @@ impl Default for IndexCursor {
 }
 
 impl IndexCursor {
-    /// Takes note of a batch; adds its entry to `out` if it is due.
+    /// Accounts for a batch, and appends an entry to `out` if one is due.
     pub(crate) fn batch(
         &mut self,
         base: i64,
@@ -172,7 +170,7 @@ impl IndexCursor {
         self.max_timestamp = self.max_timestamp.max(max_timestamp);
     }
 
-    /// Adds the entry that ends the index of a sealed segment.
+    /// Appends the final entry of a sealed segment's index.
     pub(crate) fn seal(&mut self, base: i64, next_offset: i64, size: u64, out: &mut Vec<u8>) {
         self.put(base, next_offset, size, out);
     }
@@ -185,8 +183,8 @@ impl IndexCursor {
     }
 }
 
-/// Makes the index of the first `size` bytes of a segment again, whose batches lie below offset `end`. Gives
-/// its bytes and where it stands; `sealed` adds the entry that ends it.
+/// Rebuilds the index for the first `size` bytes of a segment whose batches are below offset `end`. Returns the index
+/// bytes and the cursor. `sealed` adds the final entry.
 pub(crate) fn rebuild(
     log: &dyn DiskFile,
     base: i64,

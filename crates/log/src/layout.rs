@@ -1,4 +1,4 @@
-//! The data directory: its lock, the version of its format, and where everything is in it.
+//! The data directory: its lock, format version and layout.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Seek, Write};
@@ -8,23 +8,23 @@ use chronik_base::DATA_FORMAT_VERSION;
 use chronik_files::FileError;
 use rustix::fs::{FlockOperation, flock};
 
-/// The file that says the format.
+/// The file that holds the format version.
 const FORMAT: &str = "format";
 
 /// Why a data directory can't be used.
 #[derive(Debug, thiserror::Error)]
 pub enum LayoutError {
-    /// Another process holds it.
+    /// Another process holds the lock.
     #[error(
         "data directory {path} is in use by process {pid}; stop it, or give this node another --data-dir"
     )]
     InUse {
         /// The directory.
         path: PathBuf,
-        /// The process that holds the lock, as it wrote into the lock file; "unknown" if it didn't.
+        /// The process id in the lock file, or "unknown" if there is none.
         pid: String,
     },
-    /// A newer version wrote it.
+    /// A newer version wrote the directory.
     #[error(
         "data directory {path} has storage format {found}; this version supports formats up to \
          {DATA_FORMAT_VERSION}: use the version that wrote it, or a newer one"
@@ -35,26 +35,26 @@ pub enum LayoutError {
         /// The format found.
         found: String,
     },
-    /// The operating system said no.
+    /// An I/O error.
     #[error(
         "cannot {action} {path}: {source}; check that the directory exists, is writable by this user, \
          and has free space"
     )]
     Io {
-        /// What was tried.
+        /// The operation.
         action: &'static str,
-        /// On what.
+        /// The file or directory.
         path: PathBuf,
-        /// What came back.
+        /// The underlying error.
         source: io::Error,
     },
 }
 
-/// A data directory that this process holds the lock of, until it is dropped.
+/// A data directory, locked by this process until dropped.
 #[derive(Debug)]
 pub struct DataDir {
     path: PathBuf,
-    /// `None` where nobody else can come.
+    /// `None` if no other process can access the directory.
     _lock: Option<File>,
 }
 
@@ -65,16 +65,16 @@ impl From<FileError> for LayoutError {
 }
 
 impl DataDir {
-    /// Makes the directory if it is missing, takes its lock, checks its format, and raises that to today's.
-    /// From then on earlier builds refuse it.
+    /// Creates the directory if necessary, locks it, checks its format version, and upgrades that to the current one.
+    /// Older versions reject the directory afterwards.
     ///
     /// # Errors
-    /// Another process holds it, a newer version wrote it, or the operating system says no.
+    /// Another process holds the lock, a newer version wrote the directory, or an I/O error occurred.
     pub fn open(path: impl Into<PathBuf>) -> Result<Self, LayoutError> {
         Self::make(path.into(), true)
     }
 
-    /// The same for data that go with the process: nothing is flushed.
+    /// Opens a directory for data that does not outlive the process, without any fsync.
     ///
     /// # Errors
     /// As [`DataDir::open`].
@@ -82,11 +82,10 @@ impl DataDir {
         Self::make(path.into(), false)
     }
 
-    /// Takes the lock of a directory that is only looked at, and checks its format. The directory stays as it
-    /// is.
+    /// Locks a directory for inspection and checks its format, without modifying it.
     ///
     /// # Errors
-    /// As [`DataDir::open`]; also if there is no directory.
+    /// As [`DataDir::open`]; also if the directory does not exist.
     pub fn look(path: impl Into<PathBuf>) -> Result<Self, LayoutError> {
         let path = path.into();
         let lock = take_lock(&path)?;
@@ -97,8 +96,8 @@ impl DataDir {
     fn make(path: PathBuf, flush: bool) -> Result<Self, LayoutError> {
         chronik_files::make_folder(&path, flush)?;
         let lock = take_lock(&path)?;
-        // Raised before anything is written: what an earlier build can't read is never in a directory that it
-        // would open.
+        // Upgrade before writing anything, so that an older version never opens a directory with data that it cannot
+        // read.
         if format_of(&path)? != Some(DATA_FORMAT_VERSION) {
             let text = format!("{DATA_FORMAT_VERSION}\n");
             chronik_files::replace(&path.join(FORMAT), text.as_bytes(), flush)?;
@@ -106,12 +105,12 @@ impl DataDir {
         Ok(Self { path, _lock: Some(lock) })
     }
 
-    /// A directory that nobody else can have, so that it needs no lock: one of a disk in memory.
+    /// Wraps a directory on an in-memory disk, which needs no lock.
     pub fn unlocked(path: impl Into<PathBuf>) -> Self {
         Self { path: path.into(), _lock: None }
     }
 
-    /// The directory.
+    /// Returns the directory's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -122,8 +121,8 @@ fn io_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Layo
     move |source| LayoutError::Io { action, path, source }
 }
 
-/// The lock is the operating system's, so that it goes with the process however that ends; the number in the
-/// file only serves the error message.
+/// Takes an OS file lock, which is released however the process exits. The pid in the file is only for the error
+/// message.
 fn take_lock(dir: &Path) -> Result<File, LayoutError> {
     let path = dir.join("lock");
     let mut file = OpenOptions::new()
@@ -144,14 +143,14 @@ fn take_lock(dir: &Path) -> Result<File, LayoutError> {
         }
         Err(e) => return Err(io_error("lock", &path)(e.into())),
     }
-    // A full disk must not keep the node from starting, so failing to note the number is not an error.
+    // A full disk must not prevent startup, so failing to write the pid is not an error.
     let _ =
         file.set_len(0).and_then(|()| file.rewind()).and_then(|()| writeln!(file, "{}", std::process::id()));
     Ok(file)
 }
 
-/// The format that the directory says it has; `None` if it doesn't say, because it is new, or of format 1 and
-/// a power cut took the file: later formats have it flushed before anything else.
+/// Reads the directory's format version. Returns `None` if the directory is new, or has format 1 and lost the file in a
+/// power loss. Later formats fsync the file before anything else.
 fn format_of(dir: &Path) -> Result<Option<u32>, LayoutError> {
     let Some(bytes) = chronik_files::read(&dir.join(FORMAT))? else { return Ok(None) };
     let text = String::from_utf8_lossy(&bytes);

@@ -1,13 +1,19 @@
-//! The log of a node: a journal that one flush makes durable for every partition, and the segments behind it.
+//! A node's storage engine: a write-ahead log (the journal) that one fsync makes durable for all partitions, and the
+//! segments behind it.
 //!
-//! A small append is copied once, into the group that the next journal write carries; a checkpoint later
-//! moves it into its segment, in order, at the position that it was given when it was appended. A large
-//! append goes straight to its segment, and the journal gets a marker of it. `docs/internals/storage-format.md`
-//! describes every byte on disk.
+//! A small append is copied once, into the group for the next journal write. A checkpoint later spills it to its
+//! segment, in order, at the position assigned when it was appended. A large append is written directly to its segment,
+//! and the journal gets a marker. `docs/internals/storage-format.md` describes the on-disk format.
 //!
-//! Each part knows only those before it: `storage` (full, failed or fine), `queue` (what is to be written),
-//! `partition` (one log), `journal` (writes and flushes the queue), `housekeeping` (owns the logs:
-//! checkpoints, retention, compaction), `recovery` (the start), and `manager`, which is the door.
+//! Each module depends only on those listed before it:
+//!
+//! - `storage`: whether the disk is writable, full or failed
+//! - `queue`: entries waiting to be written
+//! - `partition`: one log
+//! - `journal`: writes and flushes the queue
+//! - `housekeeping`: owns the logs; checkpoints, retention and compaction
+//! - `recovery`: startup
+//! - `manager`: the public entry point
 
 mod checkpoint;
 mod counters;

@@ -1,4 +1,4 @@
-//! What the log tells its owner, from its own threads.
+//! Callbacks from the log's threads to its owner.
 
 use std::sync::Arc;
 
@@ -6,44 +6,43 @@ use crate::ids::PartitionKey;
 use crate::partition::PartitionLog;
 use crate::storage::StorageState;
 
-/// A partition, and the offset after the last record that the news is about.
+/// A partition, and the offset after the last record that a notification covers.
 pub type Progress = (Arc<PartitionLog>, i64);
 
-/// Hears what became of appends. Called from the log's threads: an implementation answers quickly and never
-/// waits.
+/// Receives the outcome of appends. Called from the log's threads, so implementations must be fast and never block.
 ///
-/// Each call names a partition at most once. [`PartitionLog::owner`] finds the listener's own state of a
-/// partition.
+/// Each call lists a partition at most once. [`PartitionLog::owner`] returns the listener's own state for a partition.
 pub trait LogListener: Send + Sync + 'static {
-    /// Everything below these offsets is written: it survives a kill of the process.
+    /// Reports that everything below these offsets is written, and survives a process crash.
     fn on_written(&self, progress: &[Progress]);
 
-    /// Everything below these offsets is flushed: it survives a power loss. With `flush=os` this follows
-    /// [`LogListener::on_written`] at once.
+    /// Reports that everything below these offsets is fsynced, and survives a power loss. With `flush=os` this
+    /// immediately follows [`LogListener::on_written`].
     fn on_flushed(&self, progress: &[Progress]);
 
-    /// What was appended at these offsets and above is not acknowledged and never will be. Where the disk was
-    /// full, it is no longer in the log (the log end went back to the offset given here); after a failed
-    /// write or flush it may or may not be there when the node starts again.
+    /// Reports that appends at and above these offsets will never be acknowledged. If the disk was full, the log end
+    /// was rolled back to the given offset. After a failed write or fsync, the records may or may not survive a
+    /// restart.
     fn on_failed(&self, from: &[Progress], error: &str);
 
-    /// [`LogManager::pressure`](crate::LogManager::pressure) or
-    /// [`LogManager::copy_pressure`](crate::LogManager::copy_pressure) is false again, or a part of
-    /// [the backlog](crate::LogManager::has_backlog) is written.
+    /// Reports that [`LogManager::pressure`](crate::LogManager::pressure) or
+    /// [`LogManager::copy_pressure`](crate::LogManager::copy_pressure) is false again, or that part of [the
+    /// backlog](crate::LogManager::has_backlog) is written.
     fn on_pressure_relieved(&self) {}
 
-    /// Before compaction takes tombstones away whose time is over: the lowest offset that a replica which
-    /// copies the log has still to get. Tombstones from there on stay for now, because the replica may have
-    /// got the values that they delete. It has to begin anew where it asks for less than
-    /// [`PartitionLog::deletions_forgotten_to`] later.
+    /// Returns the lowest offset that a catching-up replica has yet to copy. Called before compaction removes expired
+    /// tombstones.
+    ///
+    /// Tombstones from that offset on are retained, because the replica may hold the values that they delete. A replica
+    /// that later fetches below [`PartitionLog::deletions_forgotten_to`] must reset its log.
     fn copied_from(&self, _partition: &Arc<PartitionLog>) -> i64 {
         i64::MAX
     }
 
-    /// A partition went offline because of damage, or the scrubber found
-    /// [damaged ranges](PartitionLog::damaged_ranges) in it. The caller may hold its locks.
+    /// Reports that a partition went offline because of corruption, or that the scrubber found [corrupt
+    /// ranges](PartitionLog::damaged_ranges) in it. The caller may hold the partition's locks.
     fn on_damage(&self, _partition: PartitionKey) {}
 
-    /// The storage takes writes again, or takes none any more.
+    /// Reports that storage resumed or stopped accepting writes.
     fn on_state(&self, _state: &StorageState) {}
 }

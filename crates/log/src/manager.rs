@@ -1,4 +1,4 @@
-//! The node's storage as a whole: the door to everything here.
+//! The entry point to a node's storage.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -26,7 +26,7 @@ pub struct LogManager {
     cleaner: Arc<Cleaner>,
     scrubber: Arc<Scrubber>,
     threads: Mutex<Threads>,
-    /// Holds the lock of the data directory, until the log is closed.
+    /// Holds the data directory's lock until the log is closed.
     dir: Mutex<Option<DataDir>>,
 }
 
@@ -34,17 +34,15 @@ pub struct LogManager {
 struct Threads {
     writer: Option<JoinHandle<()>>,
     flushers: Vec<JoinHandle<()>>,
-    /// The keeper, the cleaner and the scrubber.
+    /// The checkpointer, the cleaner and the scrubber.
     background: Vec<JoinHandle<()>>,
 }
 
 impl LogManager {
-    /// Opens what is in a data directory, and recovers it where the last run did not end by
-    /// [`LogManager::close`].
+    /// Opens the logs in a data directory, and recovers them unless the last run ended with [`LogManager::close`].
     ///
     /// # Errors
-    /// The operating system says no. Torn ends are no error, and damage takes partitions offline, not the
-    /// node.
+    /// An I/O error occurred. Torn tails are not errors, and corruption takes partitions offline instead of the node.
     pub fn open(
         dir: DataDir,
         disk: Arc<dyn Disk>,
@@ -75,12 +73,11 @@ impl LogManager {
         Ok((Arc::new(Self { house, cleaner, scrubber, threads, dir }), summary))
     }
 
-    /// The log of a partition, made if it is not there yet. Options given for one that is there replace its
-    /// own. Where the same partition was deleted just before, this waits for a checkpoint, and for its files
-    /// to be gone.
+    /// Returns the log of a partition, creating it if necessary. The options replace those of an existing log. If the
+    /// partition was just deleted, this waits for a checkpoint and for its files to be removed.
     ///
     /// # Errors
-    /// It is not there, and the storage takes no writes.
+    /// The log does not exist and storage is rejecting writes.
     pub fn create_partition(
         &self,
         key: PartitionKey,
@@ -91,20 +88,20 @@ impl LogManager {
         Ok(partition)
     }
 
-    /// The log of a partition.
+    /// Returns the log of a partition.
     pub fn partition(&self, key: &PartitionKey) -> Option<Arc<PartitionLog>> {
         self.house.partitions.get(key)
     }
 
-    /// All partitions, by key.
+    /// Returns all partitions, ordered by key.
     pub fn partitions(&self) -> Vec<Arc<PartitionLog>> {
         self.house.partitions.all()
     }
 
-    /// Deletes a partition and gives its space back. False if it is not there.
+    /// Deletes a partition and frees its space. Returns false if it does not exist.
     ///
     /// # Errors
-    /// The operating system says no.
+    /// An I/O error occurred.
     pub fn delete_partition(&self, key: &PartitionKey) -> Result<bool, LogError> {
         let deleted = self.house.delete_partition(key)?;
         if deleted {
@@ -114,52 +111,52 @@ impl LogManager {
         Ok(deleted)
     }
 
-    /// The same as [`LogManager::kick`], but little is written before this returns, which saves waking a thread.
-    /// For callers that hold no lock, and can wait for the operating system to copy 64 KiB.
+    /// Like [`LogManager::kick`], but writes small amounts inline to avoid waking a thread. The caller must hold no
+    /// lock, and tolerate a write of up to 64 KiB.
     pub fn write_little(&self) {
         self.house.journal.write_little();
     }
 
-    /// Starts writing what was appended. Cheap; called once after a burst of appends.
+    /// Starts writing pending appends. Cheap; call it once after a burst of appends.
     pub fn kick(&self) {
         self.house.journal.kick();
     }
 
-    /// Asks that everything appended so far is flushed soon. [`LogManager::kick`] must follow (it may serve
-    /// several).
+    /// Requests a flush of everything appended so far. [`LogManager::kick`] must follow, and may serve several
+    /// requests.
     pub fn request_flush(&self) {
         self.house.journal.request_flush();
     }
 
-    /// True while so much memory waits for the disk that connections should read no further;
-    /// [`LogListener::on_pressure_relieved`] tells the end of it.
+    /// Returns whether connections should stop reading because too much memory waits for the disk.
+    /// [`LogListener::on_pressure_relieved`] signals the end of the backpressure.
     pub fn pressure(&self) -> bool {
         self.house.journal.pressure()
     }
 
-    /// True while the disk is behind with the history that [`PartitionLog::append_sent`] brought: connections that
-    /// bring more of it should read no further. The end is told as that of [`LogManager::pressure`].
+    /// Returns whether connections that deliver history for [`PartitionLog::append_sent`] should stop reading because
+    /// the disk lags behind. Relief is signalled as for [`LogManager::pressure`].
     pub fn copy_pressure(&self) -> bool {
         self.house.journal.copy_pressure()
     }
 
-    /// True while so much waits to be written that a connection which brings records in bulk should read no further
-    /// until [`LogListener::on_pressure_relieved`] tells of the next write.
+    /// Returns whether the write queue is so long that bulk producers' connections should stop reading until
+    /// [`LogListener::on_pressure_relieved`] signals the next write.
     pub fn has_backlog(&self) -> bool {
         self.house.journal.has_backlog()
     }
 
-    /// Whether writes are taken.
+    /// Returns whether storage accepts writes.
     pub fn state(&self) -> StorageState {
         self.house.storage.state()
     }
 
-    /// What the disk has run out of, while it is [full](StorageState::Full).
+    /// Returns the exhausted resource while the disk is [full](StorageState::Full).
     pub fn shortage(&self) -> Option<Shortage> {
         self.house.storage.is_full().then(|| self.house.storage.shortage().0)
     }
 
-    /// Figures since the start.
+    /// Returns statistics since startup.
     pub fn stats(&self) -> LogStats {
         let c = &self.house.shared.counters;
         let get = |n: &AtomicU64| n.load(Ordering::Relaxed);
@@ -185,7 +182,7 @@ impl LogManager {
         }
     }
 
-    /// Applies retention as of wall clock time `now_ms`. The log's own thread calls it at intervals.
+    /// Applies retention as of wall clock time `now_ms`. The checkpointer also does this periodically.
     pub fn maintain(&self, now_ms: i64) {
         self.house.retain(now_ms);
     }
@@ -196,13 +193,13 @@ impl LogManager {
         self.house.shared.max_producer_ids.store(limit, Ordering::Relaxed);
     }
 
-    /// Sets the cleaner's options, in force from its next pass on.
+    /// Sets the cleaner's options, effective from its next pass.
     pub fn set_cleaner(&self, options: CleanerOptions) {
         self.cleaner.set_options(options);
     }
 
-    /// Compacts the log that needs it most, as of wall clock time `now_ms`. False if none does. The cleaner's
-    /// own thread does it at intervals.
+    /// Compacts the dirtiest log as of wall clock time `now_ms`. Returns false if none needs it. The cleaner thread
+    /// also does this periodically.
     pub fn clean(&self, now_ms: i64) -> bool {
         self.cleaner.clean_dirtiest(now_ms)
     }
@@ -212,32 +209,31 @@ impl LogManager {
         self.scrubber.set_options(options);
     }
 
-    /// Checks all segments now, unthrottled. The scrubber's own thread does it at intervals.
+    /// Checks all segments now, unthrottled. The scrubber thread also does this periodically.
     pub fn scrub(&self) {
         self.scrubber.scrub_all(&|_| true);
     }
 
-    /// Makes a checkpoint now.
+    /// Writes a checkpoint now.
     ///
     /// # Errors
-    /// The disk can't take it.
+    /// The write failed.
     pub fn checkpoint(&self) -> Result<(), LogError> {
         self.house.checkpoint(false)
     }
 
-    /// Flushes everything, makes a checkpoint, and ends the threads. The next start then reads no log. Writes
-    /// are refused from now on.
+    /// Flushes everything, writes a checkpoint and stops the threads, so that the next startup reads no log. Further
+    /// writes are rejected.
     ///
     /// # Errors
-    /// The disk can't take it; the next start recovers.
+    /// A write failed. The next startup runs recovery.
     pub fn close(&self) -> Result<(), LogError> {
         self.house.shared.queue.refuse_new("the log is closed".into(), false);
         let flushed = self.house.journal.flush_and_wait();
-        // Nothing may follow the checkpoint that says that the log was closed: neither another one nor
-        // cleaned segments.
+        // Neither another checkpoint nor a compaction may follow the clean shutdown checkpoint.
         self.stop_background();
         if self.house.storage.is_full() {
-            // The checkpoint must not use up what the next run needs to delete data.
+            // The checkpoint must not consume the space that the next run needs to delete data.
             let _ = self.house.storage.claim_reserve();
         }
         let result = if flushed {
@@ -246,7 +242,7 @@ impl LogManager {
             Err(LogError::Refused("failed to fsync pending appends".to_owned()))
         };
         self.end();
-        // Whoever still has a handle of a closed log keeps nobody from opening the directory.
+        // Remaining handles to a closed log must not keep the directory locked.
         drop(self.dir.hold().take());
         result
     }
@@ -261,18 +257,18 @@ impl LogManager {
         }
     }
 
-    /// Ends the threads without a checkpoint; the next start recovers, as after a kill of the process.
+    /// Stops the threads without a checkpoint. The next startup recovers as after a crash.
     fn end(&self) {
         let (writer, flushers) = {
             let mut threads = self.threads.hold();
             (threads.writer.take(), std::mem::take(&mut threads.flushers))
         };
         self.house.shared.queue.stop();
-        // The writer first: what it still writes, the others may have to flush.
+        // Stop the writer first, because the flushers may have to flush its last writes.
         if let Some(writer) = writer {
             let _ = writer.join();
         }
-        // Who waits for a flush, waits no longer.
+        // This also releases threads waiting for a flush.
         self.house.journal.stop_flushers();
         for flusher in flushers {
             let _ = flusher.join();
@@ -287,7 +283,7 @@ impl Drop for LogManager {
     }
 }
 
-/// Starts a thread that runs a part of the log until it is stopped.
+/// Spawns a thread that runs a storage component until it is stopped.
 fn start<T: Send + Sync + 'static>(
     name: &str,
     dir: &DataDir,

@@ -1,5 +1,4 @@
-//! Looking at a data directory while no node runs on it. Nothing in it is changed: what a start would recover
-//! is recovered in memory.
+//! Read-only inspection of a stopped node's data directory. Recovery runs in memory and changes no files.
 
 use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
@@ -31,16 +30,16 @@ pub struct OfflineLogs {
     _dir: DataDir,
 }
 
-/// Why a data directory can't be looked at.
+/// Why a data directory cannot be inspected.
 #[derive(Debug, thiserror::Error)]
 pub enum OfflineError {
-    /// No node ever used it, so that it is another directory than was meant.
+    /// No node has used the directory, so the path is probably wrong.
     #[error("{0} is not a data directory: it contains neither a `format` file nor a `journal` directory")]
     NoDataDir(PathBuf),
-    /// There is no such directory, a node holds it, or a newer version wrote it.
+    /// The directory is missing, locked by a node, or was written by a newer version.
     #[error(transparent)]
     Layout(#[from] LayoutError),
-    /// It can't be read.
+    /// The directory cannot be read.
     #[error(transparent)]
     Log(#[from] LogError),
     /// A partition can't be read.
@@ -51,36 +50,36 @@ pub enum OfflineError {
     NoPartition(PartitionKey),
 }
 
-/// What [`OfflineLogs::verify`] found.
+/// The result of [`OfflineLogs::verify`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Verified {
     /// Offset of the first record.
     pub log_start_offset: i64,
     /// Offset after the last record.
     pub log_end_offset: i64,
-    /// Whole batches whose CRC is right and whose records can be decoded.
+    /// Number of batches with a valid CRC and decodable records.
     pub batches: u64,
-    /// Records in them.
+    /// Number of records in those batches.
     pub records: u64,
-    /// Bytes in them.
+    /// Size of those batches in bytes.
     pub bytes: u64,
-    /// What is wrong, if something is. Reading ends there.
+    /// The first error, at which verification stopped.
     pub fault: Option<String>,
 }
 
-/// What [`OfflineLogs::digest`] computed.
+/// The result of [`OfflineLogs::digest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Digest {
-    /// Base offset of the first batch that it covers; the log's end if there is none.
+    /// Base offset of the first batch covered, or the log end offset if there is none.
     pub from: i64,
-    /// Offset after the last batch that it covers.
+    /// Offset after the last batch covered.
     pub to: i64,
-    /// Batches that it covers.
+    /// Number of batches covered.
     pub batches: u64,
-    /// Records in them.
+    /// Number of records in those batches.
     pub records: u64,
-    /// 24 hexadecimal digits: CRC-32C and FNV-1a (64 bits) over the batches' bytes in the order of their
-    /// offsets. The same for the same batches, however segments and journal hold them.
+    /// 24 hexadecimal digits: CRC-32C and 64-bit FNV-1a of the batches in offset order. It does not depend on how the
+    /// batches are distributed over segments and the journal.
     pub digest: String,
 }
 
@@ -94,16 +93,16 @@ impl LogListener for NoopListener {
 }
 
 impl OfflineLogs {
-    /// Opens a data directory. The summary says what a start would recover.
+    /// Opens a data directory. The summary describes what recovery would do.
     ///
     /// # Errors
-    /// It is missing, a node runs on it, a newer version wrote it, or it can't be read.
+    /// The directory is missing, in use, written by a newer version, or unreadable.
     pub fn open(path: &Path) -> Result<(Self, RecoverySummary), OfflineError> {
         if let Err(source) = std::fs::metadata(path) {
             return Err(LayoutError::Io { action: "open", path: path.to_owned(), source }.into());
         }
-        // Taking its lock would leave a file in it. A power cut may have taken the format, and not the
-        // journal's folder.
+        // Check before locking, which would leave a file behind. A power loss may have lost the format file but kept
+        // the journal directory.
         if !["format", "journal"].iter().any(|name| path.join(name).exists()) {
             return Err(OfflineError::NoDataDir(path.to_owned()));
         }
@@ -115,24 +114,24 @@ impl OfflineLogs {
         Ok((Self { house, _dir: dir }, summary))
     }
 
-    /// The partitions that have a log, in order.
+    /// Returns the partitions that have a log, in order.
     pub fn partitions(&self) -> Vec<PartitionKey> {
         self.house.partitions.all().iter().map(|p| p.key()).collect()
     }
 
-    /// The log of a partition, for reading.
+    /// Returns the log of a partition, for reading.
     ///
     /// # Errors
-    /// There is none.
+    /// The partition has no log.
     pub fn log(&self, key: &PartitionKey) -> Result<Arc<PartitionLog>, OfflineError> {
         self.house.partitions.get(key).ok_or(OfflineError::NoPartition(*key))
     }
 
-    /// Shows `visit` every batch that has offsets in `range`, in order, with its CRC checked. Ends early,
-    /// with what that breaks with.
+    /// Calls `visit` for every batch with offsets in `range`, in order, after checking its CRC. Stops early and returns
+    /// the value if `visit` breaks.
     ///
     /// # Errors
-    /// There is no such partition, it is offline, or it can't be read to the end.
+    /// The partition does not exist, is offline, or cannot be read to the end.
     pub fn walk<B>(
         &self,
         key: &PartitionKey,
@@ -151,7 +150,7 @@ impl OfflineLogs {
                 break;
             }
             for chunk in &plan.chunks {
-                // The overlay has no files of the operating system, so there are bytes only.
+                // The overlay has no OS files, so every chunk is in memory.
                 let Chunk::Bytes(bytes) = chunk else { continue };
                 let mut rest: Bytes = bytes.clone();
                 while !rest.is_empty() {
@@ -180,7 +179,7 @@ impl OfflineLogs {
     /// Reads a partition's log, checks every CRC and decodes every record.
     ///
     /// # Errors
-    /// There is no such partition. Damage is in the answer.
+    /// The partition does not exist. Corruption is reported in the result.
     pub fn verify(&self, key: &PartitionKey) -> Result<Verified, OfflineError> {
         let log = self.log(key)?;
         let mut verified = Verified {
@@ -204,11 +203,11 @@ impl OfflineLogs {
         Ok(verified)
     }
 
-    /// A digest of the batches of a partition that lie within `from..to` (within the whole log if they are
-    /// `None`).
+    /// Computes a digest of a partition's batches within `from..to`. A bound of `None` means the start or end of the
+    /// log.
     ///
     /// # Errors
-    /// There is no such partition, or it can't be read.
+    /// The partition does not exist or cannot be read.
     pub fn digest(
         &self,
         key: &PartitionKey,
@@ -241,7 +240,7 @@ impl OfflineLogs {
     }
 }
 
-/// The records of a batch, each decoded.
+/// Decodes and counts the records of a batch.
 fn count_records(batch: &Batch<'_>) -> Result<u64, RecordsError> {
     let mut count = 0;
     for record in &batch.records(DEFAULT_MAX_DECOMPRESSED_BYTES)? {

@@ -1,5 +1,4 @@
-//! What the log is told about itself. The broker fills these from its settings; names in the docs are the
-//! settings'.
+//! Storage options. The broker fills them from the settings named below.
 
 use chronik_base::Capacity;
 use chronik_records::DEFAULT_MAX_DECOMPRESSED_BYTES;
@@ -10,7 +9,7 @@ pub enum FlushMode {
     /// After `fdatasync` (setting `flush=disk`).
     #[default]
     Disk,
-    /// When the operating system has it (`flush=os`): it survives a kill of the process, not a power loss.
+    /// Once it is in the page cache (`flush=os`). It survives a process crash, but not a power loss.
     Os,
 }
 
@@ -19,35 +18,34 @@ pub enum FlushMode {
 pub struct LogOptions {
     /// Setting `flush`.
     pub flush: FlushMode,
-    /// Setting `flush.ms`: what nobody waits for is flushed after so many milliseconds.
+    /// Setting `flush.ms`: data that no request waits for is flushed after this many milliseconds.
     pub flush_ms: u64,
-    /// Setting `journal.segment.bytes`: a journal file is left for the next one at this size.
+    /// Setting `journal.segment.bytes`: the journal rolls to a new file at this size.
     pub journal_segment_bytes: u64,
-    /// Setting `journal.memory.bytes`: memory for what is in the journal and not yet in its segment. A
-    /// checkpoint begins at half of it; at the whole, appends wait. A replica copies no more than this ahead of the
-    /// disk.
+    /// Setting `journal.memory.bytes`: memory for batches that are in the journal but not yet in their segment. A
+    /// checkpoint starts at half of it, and appends wait at the limit. It also bounds how far a replica copies ahead of
+    /// the disk.
     pub journal_memory_bytes: u64,
-    /// Setting `checkpoint.interval.ms`: a checkpoint is made at least so often while there is something to
-    /// do.
+    /// Setting `checkpoint.interval.ms`: the maximum interval between checkpoints while there are changes.
     pub checkpoint_interval_ms: u64,
-    /// Setting `log.retention.check.interval.ms`: retention is applied so often.
+    /// Setting `log.retention.check.interval.ms`: how often retention is applied.
     pub retention_check_ms: u64,
-    /// Setting `max.open.files`: segment files held open at once.
+    /// Setting `max.open.files`: the maximum number of open segment files.
     pub max_open_files: usize,
-    /// Appends of at least so many bytes go straight to their segment (setting `journal.direct.bytes`).
+    /// Setting `journal.direct.bytes`: appends of at least this size are written directly to their segment.
     pub direct_bytes: usize,
     /// Setting `producer.id.expiration.ms`.
     pub producer_id_expiration_ms: i64,
-    /// Aborted transactions of a partition that are kept in memory and in each checkpoint. Where there are
-    /// more, the earlier ones go to files.
+    /// Number of aborted transactions per partition that are kept in memory and in checkpoints. Older ones are spilled
+    /// to files.
     pub aborted_in_memory: usize,
-    /// Others hold replicas: of what a start finds, nothing counts as settled before
-    /// [`PartitionLog::set_high_watermark`](crate::PartitionLog::set_high_watermark) says so. Else everything
-    /// does that is flushed.
+    /// Whether other nodes hold replicas. If so, recovered records count as committed only after
+    /// [`PartitionLog::set_high_watermark`](crate::PartitionLog::set_high_watermark) covers them. Otherwise all flushed
+    /// records do.
     pub is_replicated: bool,
-    /// Keep up to 4 MiB and 16 inodes in the folder `reserve`, and release them when the disk is full: for deletions,
-    /// and for the logs of [`PartitionLog::allow_reserve`](crate::PartitionLog::allow_reserve). Free space is then
-    /// checked every second, and on a full disk retention is applied every second.
+    /// Keeps up to 4 MiB and 16 inodes in the `reserve` directory, and releases them when the disk is full: for
+    /// deletions, and for logs with [`PartitionLog::allow_reserve`](crate::PartitionLog::allow_reserve). Free space is
+    /// then checked every second, and on a full disk retention is applied every second.
     pub keeps_reserve: bool,
 }
 
@@ -70,7 +68,7 @@ impl Default for LogOptions {
     }
 }
 
-/// Who sets a record's timestamp (`message.timestamp.type`).
+/// The source of a record's timestamp (`message.timestamp.type`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum TimestampType {
     /// The producer.
@@ -94,13 +92,13 @@ pub struct CleanupPolicy {
 pub struct PartitionOptions {
     /// `segment.bytes`.
     pub segment_bytes: u64,
-    /// `segment.ms`, with the jitter already drawn.
+    /// `segment.ms`, with the jitter already applied.
     pub segment_ms: i64,
     /// `index.interval.bytes`.
     pub index_interval_bytes: u64,
-    /// `retention.ms`; negative is for ever.
+    /// `retention.ms`; negative means unlimited.
     pub retention_ms: i64,
-    /// `retention.bytes`; negative is without limit.
+    /// `retention.bytes`; negative means unlimited.
     pub retention_bytes: i64,
     /// `cleanup.policy`.
     pub cleanup: CleanupPolicy,
@@ -114,8 +112,7 @@ pub struct PartitionOptions {
     pub max_compaction_lag_ms: i64,
     /// `min.cleanable.dirty.ratio`.
     pub min_cleanable_dirty_ratio: f64,
-    /// What the records of a batch may decompress to where the log looks into it, in bytes: what
-    /// `max.decompressed.bytes` lets in, or more.
+    /// Maximum decompressed size of a batch that the log inspects, in bytes. At least `max.decompressed.bytes`.
     pub max_decompressed_bytes: usize,
 }
 

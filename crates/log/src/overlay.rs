@@ -1,5 +1,5 @@
-//! A disk that is only read: what is written stays in memory. With it, the offline commands recover a data
-//! directory without changing it.
+//! A copy-on-write disk that keeps all writes in memory, so that offline commands can recover a data directory without
+//! changing it.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fs::File;
@@ -12,13 +12,13 @@ use crate::sync::Lock;
 
 const PAGE: u64 = 4096;
 
-/// See the module's description.
+/// A read-only disk with an in-memory overlay.
 #[derive(Default)]
 pub(crate) struct OverlayDisk {
     tree: Mutex<OverlayTree>,
 }
 
-/// What became of files and folders.
+/// Changes to the directory tree.
 #[derive(Default)]
 struct OverlayTree {
     files: HashMap<PathBuf, Arc<OverlayFile>>,
@@ -31,12 +31,12 @@ struct OverlayFile {
     changes: Mutex<FileChanges>,
 }
 
-/// What became of the contents of a file.
+/// Changes to the contents of a file.
 #[derive(Default)]
 struct FileChanges {
     pages: HashMap<u64, Vec<u8>>,
     length: Option<u64>,
-    /// How much of the file below still shows, if it was cut; what lies behind reads as zeros.
+    /// The visible length of the underlying file, if it was truncated. Bytes beyond it read as zeros.
     shown: Option<u64>,
 }
 
@@ -126,7 +126,7 @@ impl Disk for OverlayDisk {
         OsDisk.modified_ms(path)
     }
 
-    /// Nobody asks a copy in memory how old it is.
+    /// Does nothing: modification times are not used offline.
     fn set_modified_ms(&self, _: &Path, _: i64) -> io::Result<()> {
         Ok(())
     }
@@ -201,7 +201,7 @@ impl DiskFile for OverlayFile {
 
     fn set_len(&self, length: u64) -> io::Result<()> {
         let mut changes = self.changes.hold();
-        // What lies behind the new end reads as zeros if the file grows again.
+        // Bytes past the new end read as zeros if the file grows again.
         changes.shown = Some(changes.shown.map_or(length, |shown| shown.min(length)));
         changes.pages.retain(|page, _| page * PAGE < length);
         if let Some(last) = changes.pages.get_mut(&(length / PAGE)) {

@@ -1,18 +1,18 @@
-//! The thread that keeps house: moves batches from memory to their segments, makes checkpoints, watches the
-//! space, and applies retention.
+//! The checkpointer thread: spills batches to their segments, writes checkpoints, monitors free space and applies
+//! retention.
 
 use std::time::Duration;
 
 use super::full_disk::FullDisk;
 use super::{DELETED, Housekeeping};
 
-/// How often the keeper looks around without being asked.
+/// How often the checkpointer wakes without a request.
 const TICK: Duration = Duration::from_millis(200);
 /// Free space is checked at this interval in milliseconds, because other processes may fill the disk.
 const SPACE_CHECK_MS: u64 = 1_000;
 
 impl Housekeeping {
-    /// Keeps house until stopped.
+    /// Runs the checkpointer until stopped.
     pub(crate) fn run_checkpointer(&self) {
         self.remove_deleted();
         let mut last_checkpoint = self.shared.clock.monotonic_ms();
@@ -53,16 +53,16 @@ impl Housekeeping {
         }
     }
 
-    /// Removes the folders of deleted partitions without waiting for a checkpoint. True if there were any.
+    /// Removes the directories of deleted partitions without waiting for a checkpoint. Returns whether there were any.
     pub(super) fn remove_deleted(&self) -> bool {
         let folder = self.shared.root.join("partitions");
         let mut names = self.shared.disk.list(&folder).unwrap_or_default();
         names.retain(|name| name.ends_with(DELETED));
-        // A power loss must not bring a folder back under its old name with some of its files missing.
+        // A power loss must not restore a directory under its old name with some of its files missing.
         if names.is_empty() || self.shared.disk.sync_dir(&folder).is_err() {
             return false;
         }
-        // Without the deletion in the journal, the next start would take the missing files for damage.
+        // Unless the deletion is durable in the journal, recovery would treat the missing files as corruption.
         self.journal.flush_and_wait();
         names.iter().for_each(|name| self.remove_folder(name));
         true

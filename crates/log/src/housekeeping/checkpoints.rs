@@ -1,4 +1,4 @@
-//! Making checkpoints: afterwards no start reads the journal before.
+//! Checkpointing. Recovery does not read the journal that precedes a checkpoint.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,21 +14,21 @@ use crate::partition::PartitionLog;
 use crate::shares::in_shares;
 use crate::sync::Lock;
 
-/// Threads that flush segments for a checkpoint.
+/// Number of threads that fsync segments for a checkpoint.
 const FLUSHERS: usize = 4;
 
-/// How a partition stood.
+/// A partition and its checkpointed state.
 type CheckpointEntry = (PartitionKey, Option<PartitionCheckpoint>);
 
-/// A partition that is to be noted apart from the others.
+/// A partition waiting for a checkpoint of its own.
 pub(super) struct PendingCheckpoint {
     partition: Arc<PartitionLog>,
     is_noted: AtomicBool,
 }
 
 impl Housekeeping {
-    /// Moves everything written so far to its segments, flushes them, notes how each changed partition
-    /// stands, and lets the journal before go.
+    /// Spills all written batches to their segments, fsyncs them, persists the state of each changed partition, and
+    /// releases the older journal files.
     pub(crate) fn checkpoint(&self, clean: bool) -> Result<(), LogError> {
         self.checkpoint_all(&mut self.checkpoint.hold(), clean)
     }
@@ -37,25 +37,25 @@ impl Housekeeping {
         if self.storage.is_poisoned() {
             return Err(LogError::Refused("an earlier write or fsync failed".to_owned()));
         }
-        // All that was ever appended to these is written below, and the folders that it may make again can go. Where
-        // one is deleted from here on, more may come.
+        // All appends to these partitions are written below, so any directories that they recreate can then be removed.
+        // Partitions deleted after this point may still have pending appends.
         let silent = self.partitions.deleted();
         let replay_from = self.journal.begin_checkpoint();
         if !self.journal.write_and_wait() {
             return Err(LogError::Refused("failed to write pending appends".to_owned()));
         }
         let all = self.wants_all(file);
-        // They stay on the list until their folders are gone: one that comes back has to wait for that.
+        // Deleted partitions stay listed until their directories are gone, because recreating one must wait for that.
         let deleted = self.partitions.deleted();
         let dirty = self.partitions.take_changed();
-        // Put back if it fails, so that the next attempt takes them up.
+        // Restored on failure, so that the next attempt includes them.
         let changed = dirty.clone();
         let partitions = if all { self.partitions.all() } else { dirty };
         let written = self.write_checkpoint(file, replay_from, clean, all, &deleted, partitions);
         if let Err(e) = written {
             for partition in &changed {
                 let mut state = partition.lock();
-                // Also of those that it did not come to, which are no longer on the list.
+                // This includes partitions that the attempt did not reach, which are no longer listed.
                 state.dirty = false;
                 partition.mark_dirty(&mut state);
             }
@@ -69,7 +69,7 @@ impl Housekeeping {
         count(&self.shared.counters.checkpoints, 1);
         self.journal.end_checkpoint(replay_from, clean);
         for key in &silent {
-            // Under its own name it is there only if the last run ended before it was renamed.
+            // The directory has its original name only if the last run stopped before renaming it.
             for name in [key.to_string(), format!("{key}{DELETED}")] {
                 self.remove_folder(&name);
             }
@@ -81,9 +81,11 @@ impl Housekeeping {
         Ok(())
     }
 
-    /// Whether the next block names all partitions, and the file is replaced. One that is added may be torn. The
-    /// next start then knows by the journal file that the block before names that nothing is missing; without it,
-    /// it would take the checkpoint for lost. So that file is made if nothing was written to it.
+    /// Returns whether the next block must contain all partitions and replace the file.
+    ///
+    /// An appended block may be torn. Recovery then relies on the journal file named by the previous block to confirm
+    /// that nothing is missing, and would otherwise consider the checkpoint lost. So this creates that file if nothing
+    /// was written to it.
     fn wants_all(&self, file: &CheckpointFile) -> bool {
         file.wants_all() || self.journal.ensure_there(file.replay_from()).is_err()
     }
@@ -113,7 +115,7 @@ impl Housekeeping {
         Ok(())
     }
 
-    /// Segments were not written or flushed. Unless there was no room, nobody knows what they hold now.
+    /// Handles a failure to write or fsync segments. Unless the disk was full, their contents are now unknown.
     fn not_stored(&self, error: LogError) -> LogError {
         if matches!(error, LogError::Io { .. }) && !error.is_full() {
             self.journal.poison(&error.to_string());
@@ -121,11 +123,10 @@ impl Housekeeping {
         error
     }
 
-    /// Notes how one partition stands, so that no start replays what was before.
+    /// Checkpoints one partition, so that recovery does not replay its earlier entries.
     ///
-    /// Where a node that led many partitions ends, its followers may have to cut the logs of all of them at the same
-    /// time, and producers wait for that. So those that come together flush their segments side by side, and share a
-    /// block.
+    /// When a node that led many partitions stops, its followers may have to truncate all those logs at once while
+    /// producers wait. So concurrent callers fsync their segments in parallel and share one block.
     pub(crate) fn checkpoint_one(&self, partition: &Arc<PartitionLog>) -> Result<(), LogError> {
         partition.settle_segments().map_err(|e| self.not_stored(e))?;
         let own =
@@ -136,12 +137,12 @@ impl Housekeeping {
             return Ok(());
         }
         let mut together = std::mem::take(&mut *self.to_note.hold());
-        // Somebody may have taken it along in vain.
+        // Another caller may have included this partition in a failed attempt.
         if !together.iter().any(|one| Arc::ptr_eq(one, &own)) {
             together.push(own.clone());
         }
         match self.note(&mut file, &together) {
-            // It may have failed because of another one.
+            // Another partition may have caused the failure.
             Err(_) if together.len() > 1 && !self.storage.is_poisoned() => self.note(&mut file, &[own]),
             noted => noted,
         }

@@ -1,6 +1,6 @@
-//! Housekeeping while the disk is full: free what was deleted, and accept writes again once there is room.
+//! Housekeeping while the disk is full: frees deleted data, and resumes writes once there is space.
 //!
-//! A checkpoint moves records from memory to segments, which can use up any amount of space. So it runs only while
+//! A checkpoint spills records from memory to segments, which can consume any amount of space. So it runs only while
 //! the reserve is claimed. At all other times the reserve is released, for deletions and consumer offsets.
 
 use std::time::{Duration, Instant};
@@ -11,13 +11,13 @@ use crate::sync::Lock;
 
 /// Retention is applied at this interval, so that deleting records takes effect at once.
 const RETENTION_INTERVAL: Duration = Duration::from_secs(1);
-/// Shortest and longest wait between two attempts to resume writes.
+/// Minimum and maximum backoff between attempts to resume writes.
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
-/// A disk that fills up again and again is logged once in this time.
+/// A disk that fills up repeatedly is logged at most once per interval.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What the checkpointer remembers about a full disk.
+/// The checkpointer's state for a full disk.
 #[derive(Default)]
 pub(super) struct FullDisk {
     outage: Option<Outage>,
@@ -37,7 +37,7 @@ struct Outage {
 }
 
 impl Housekeeping {
-    /// One round of the checkpointer while the disk is full.
+    /// Runs one iteration of the checkpointer while the disk is full.
     pub(super) fn handle_full_disk(&self, full: &mut FullDisk, wants_checkpoint: bool) {
         let now = Instant::now();
         let is_new = full.outage.is_none();
@@ -75,11 +75,11 @@ impl Housekeeping {
         self.journal.open_reserve();
     }
 
-    /// Removes deleted partitions and records. True if a checkpoint has a better chance now.
+    /// Removes deleted partitions and records. Returns whether a checkpoint is now more likely to succeed.
     fn free_deleted(&self, outage: &mut Outage, was_woken: bool, now: Instant) -> bool {
         let deleted = self.partitions.deleted().len();
         let mut has_freed = deleted > std::mem::replace(&mut outage.deleted, deleted);
-        // A deletion wakes this thread once the folder is renamed.
+        // A deletion wakes this thread once the directory is renamed.
         if deleted > 0 && (has_freed || was_woken) {
             let _no_checkpoint = self.checkpoint.hold();
             has_freed |= self.remove_deleted();
@@ -91,7 +91,7 @@ impl Housekeeping {
         has_freed
     }
 
-    /// Claims the reserve, and makes a checkpoint if one is due. True if writes can resume.
+    /// Claims the reserve, and checkpoints if one is due. Returns whether writes can resume.
     fn has_recovered(&self, outage: &mut Outage, checkpoint_now: bool) -> bool {
         let storage = &self.storage;
         let has_room = || {

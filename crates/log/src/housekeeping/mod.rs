@@ -1,4 +1,4 @@
-//! What is done for the logs of a node while others append and read: checkpoints, retention, compaction.
+//! Background maintenance of a node's logs: checkpoints, retention and compaction.
 
 mod checkpointer;
 mod checkpoints;
@@ -32,26 +32,25 @@ pub(crate) use partitions::PartitionLogs;
 pub(crate) use scrubber::Scrubber;
 pub use scrubber::ScrubberOptions;
 
-/// What the folder of a partition that was deleted ends with.
+/// Suffix of a deleted partition's directory.
 const DELETED: &str = ".deleted";
 
-/// The logs of a node, and what keeps them. It owns the logs; they know it as their [`Housekeeper`], and do
-/// not own it.
+/// Owns and maintains the logs of a node. The logs hold a weak reference to it as their [`Housekeeper`].
 pub(crate) struct Housekeeping {
     pub(crate) shared: Arc<LogShared>,
     pub(crate) storage: Arc<NodeStorage>,
     pub(crate) journal: Arc<Journal>,
     pub(crate) partitions: Arc<PartitionLogs>,
-    /// Held while a checkpoint is made.
+    /// Held during a checkpoint.
     checkpoint: Mutex<CheckpointFile>,
-    /// Partitions that wait for that, to be noted apart from the others.
+    /// Partitions waiting for that lock to get a checkpoint of their own.
     to_note: Mutex<Vec<Arc<PendingCheckpoint>>>,
-    /// Bytes that had been appended when busy logs were last looked for. Held while they are spilled.
+    /// Total bytes appended at the last check for busy logs. Held while those logs are spilled.
     busy_looked_at: Mutex<u64>,
 }
 
 impl Housekeeping {
-    /// With no partitions yet. The journal begins with file number `first_file`.
+    /// Creates an instance without partitions. The journal starts at file number `first_file`.
     pub(crate) fn new(
         root: PathBuf,
         disk: Arc<dyn Disk>,
@@ -77,9 +76,10 @@ impl Housekeeping {
         })
     }
 
-    /// The log of a partition, made if it is not there yet. Where the same partition was deleted just before,
-    /// this waits for a checkpoint, and for its files to be gone: a replica that was moved away and comes
-    /// back must not meet what is left of its former life.
+    /// Returns the log of a partition, creating it if necessary.
+    ///
+    /// If the partition was just deleted, this waits for a checkpoint and for its files to be removed: a replica that
+    /// is reassigned away and back must not see its old data.
     pub(crate) fn create_partition(
         &self,
         key: PartitionKey,
@@ -91,7 +91,7 @@ impl Housekeeping {
         self.partitions.create(&self.shared, key, options)
     }
 
-    /// Deletes a partition. Its files go with the next checkpoint. False if it is not there.
+    /// Deletes a partition. The next checkpoint removes its files. Returns false if it does not exist.
     pub(crate) fn delete_partition(&self, key: &PartitionKey) -> Result<bool, LogError> {
         let Some(partition) = self.partitions.get(key) else { return Ok(false) };
         partition.delete();

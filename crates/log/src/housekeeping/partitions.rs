@@ -1,4 +1,4 @@
-//! The logs of a node, and which of them the next checkpoint has to take up.
+//! The registry of a node's logs, and of those that the next checkpoint must cover.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockWriteGuard};
@@ -9,13 +9,13 @@ use crate::options::PartitionOptions;
 use crate::partition::{LogShared, PartitionLog};
 use crate::sync::Lock;
 
-/// See the module's description.
+/// All logs of a node, with the changed and deleted ones.
 #[derive(Default)]
 pub(crate) struct PartitionLogs {
     logs: RwLock<HashMap<PartitionKey, Arc<PartitionLog>>>,
-    /// Those that changed since their last checkpoint.
+    /// Logs that changed since their last checkpoint.
     changed: Mutex<Vec<Arc<PartitionLog>>>,
-    /// Those deleted since the last checkpoint, and those whose folders are not gone yet.
+    /// Partitions deleted since the last checkpoint, or whose directories still exist.
     deleted: Mutex<Vec<PartitionKey>>,
 }
 
@@ -24,7 +24,7 @@ impl PartitionLogs {
         self.logs.read().unwrap_or_else(PoisonError::into_inner).get(key).cloned()
     }
 
-    /// All of them, by key.
+    /// Returns all logs, ordered by key.
     pub(crate) fn all(&self) -> Vec<Arc<PartitionLog>> {
         let logs = self.logs.read().unwrap_or_else(PoisonError::into_inner);
         let mut all: Vec<_> = logs.values().cloned().collect();
@@ -32,13 +32,13 @@ impl PartitionLogs {
         all
     }
 
-    /// Those that `is_selected` picks, in any order.
+    /// Returns the logs that match `is_selected`, in any order.
     pub(super) fn those(&self, is_selected: impl Fn(&PartitionLog) -> bool) -> Vec<Arc<PartitionLog>> {
         let logs = self.logs.read().unwrap_or_else(PoisonError::into_inner);
         logs.values().filter(|log| is_selected(log)).cloned().collect()
     }
 
-    /// How many there are.
+    /// Returns the number of logs.
     pub(crate) fn count(&self) -> usize {
         self.logs.read().unwrap_or_else(PoisonError::into_inner).len()
     }
@@ -47,12 +47,12 @@ impl PartitionLogs {
         self.logs.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// These are all that a start found.
+    /// Installs the logs that recovery found.
     pub(crate) fn found(&self, logs: HashMap<PartitionKey, Arc<PartitionLog>>) {
         *self.write() = logs;
     }
 
-    /// The log of a partition, made if it is not there. Options given for one that is there replace its own.
+    /// Returns the log of a partition, creating it if necessary. The options replace those of an existing log.
     pub(super) fn create(
         &self,
         shared: &Arc<LogShared>,
@@ -69,18 +69,18 @@ impl PartitionLogs {
         Ok(log)
     }
 
-    /// Forgets a partition that is deleted. False if it is not there.
+    /// Removes a deleted partition. Returns false if it does not exist.
     pub(super) fn remove(&self, key: &PartitionKey) -> bool {
         let mut logs = self.write();
         if logs.remove(key).is_none() {
             return false;
         }
-        // Under the same lock: whoever makes the partition again sees either the log or this.
+        // Under the same lock, so that a concurrent creation sees either the log or the deletion.
         self.note_deleted(*key);
         true
     }
 
-    /// Notes that a partition changed since its last checkpoint.
+    /// Marks a partition as changed since its last checkpoint.
     pub(crate) fn note_changed(&self, log: &Arc<PartitionLog>) {
         self.changed.hold().push(log.clone());
     }
@@ -89,12 +89,12 @@ impl PartitionLogs {
         self.changed.hold().clone()
     }
 
-    /// Takes them off the list. Gives each once.
+    /// Drains the list of changed logs, without duplicates.
     pub(super) fn take_changed(&self) -> Vec<Arc<PartitionLog>> {
         each_once(std::mem::take(&mut *self.changed.hold()))
     }
 
-    /// Notes that a partition was deleted, and may have files still.
+    /// Marks a partition as deleted. Its files may still exist.
     pub(crate) fn note_deleted(&self, key: PartitionKey) {
         self.deleted.hold().push(key);
     }
@@ -103,19 +103,18 @@ impl PartitionLogs {
         self.deleted.hold().clone()
     }
 
-    /// The files of these are gone, and a checkpoint says so.
+    /// Forgets deleted partitions whose files are gone and whose deletion is checkpointed.
     pub(super) fn forget_deleted(&self, gone: &[PartitionKey]) {
         self.deleted.hold().retain(|key| !gone.contains(key));
     }
 
-    /// True if a checkpoint would have something to say.
+    /// Returns whether there are changes to checkpoint.
     pub(super) fn has_changes(&self) -> bool {
         !self.changed.hold().is_empty() || !self.deleted.hold().is_empty()
     }
 }
 
-/// Each of these logs once: a checkpoint with two records of one log has them in any order, and a start believes
-/// the last one.
+/// Removes duplicates. Two records of one log in a checkpoint could be in either order, and recovery uses the last.
 pub(super) fn each_once(mut logs: Vec<Arc<PartitionLog>>) -> Vec<Arc<PartitionLog>> {
     logs.sort_unstable_by_key(|log| log.serial());
     logs.dedup_by_key(|log| log.serial());

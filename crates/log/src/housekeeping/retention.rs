@@ -5,7 +5,7 @@ use crate::error::LogError;
 use crate::partition::PartitionLog;
 
 impl Housekeeping {
-    /// Moves the starts of logs up as retention demands, and removes segments that lie below them. True if any were
+    /// Advances log start offsets according to retention, and removes the segments below them. Returns whether any were
     /// removed.
     pub(crate) fn retain(&self, now_ms: i64) -> bool {
         let is_full = self.storage.is_full();
@@ -25,12 +25,12 @@ impl Housekeeping {
                 Err(error) => report(&partition, error),
             }
         }
-        // Files go only once the journal says for good that the logs begin behind them.
+        // Remove files only once the new log start offsets are durable in the journal.
         if waiting.is_empty() || !self.journal.flush_and_wait() {
             return false;
         }
-        // Also while others are removed, which takes long, there may be room again for what was refused. Then it is
-        // written, and not flushed yet.
+        // Removal is slow, and space may free up meanwhile for a rolled-back entry. That entry would then be written
+        // but not yet fsynced.
         waiting.retain(|(partition, _)| !partition.lock().rolled_back);
         let mut has_removed = false;
         for (partition, start) in waiting {

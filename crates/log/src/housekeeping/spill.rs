@@ -1,4 +1,4 @@
-//! Moving batches from memory to their segments.
+//! Spilling: writing batches from memory to their segments.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -8,30 +8,30 @@ use crate::disk::is_full;
 use crate::partition::PartitionLog;
 use crate::sync::Lock;
 
-/// A pass over many logs looks for busy ones after every so many.
+/// A pass over many logs checks for busy logs each time it has processed this many.
 pub(super) const BUSY_CHECK_INTERVAL: usize = 32;
 
 impl Housekeeping {
-    /// True if so much is in memory that some of it has to go. What checkpoints have moved to the segments
-    /// counts as well: it stays in the tails until it is taken out there.
+    /// Returns whether memory usage requires a spill. Batches that a checkpoint has already spilled count too, because
+    /// they stay in the tails until evicted.
     pub(super) fn holds_much(&self) -> bool {
         let (counters, limit) = (&self.shared.counters, self.journal.memory_limit());
         counters.unspilled.load(Ordering::Relaxed) > limit / 2
             || counters.tail_bytes.load(Ordering::Relaxed) > limit
     }
 
-    /// Moves everything to the segments, and shrinks the tails in memory to what the cache may have.
+    /// Spills all logs, and shrinks the in-memory tails to the cache limit.
     pub(crate) fn spill_all(&self) {
         self.spill_in_turn(|_| true, || self.spill_busy());
     }
 
-    /// The same for the logs that `may_go` picks.
+    /// Spills the logs that match `may_go`, and shrinks the tails.
     pub(crate) fn spill_those(&self, may_go: impl Fn(&PartitionLog) -> bool) {
         self.spill_in_turn(may_go, || {});
     }
 
     fn spill_in_turn(&self, may_go: impl Fn(&PartitionLog) -> bool, now_and_then: impl Fn()) {
-        // Groups up to here are in their segments afterwards.
+        // All groups up to here are in their segments afterwards.
         let groups = self.journal.tails();
         for (done, partition) in (1..).zip(self.partitions.changed()) {
             if may_go(&partition) && !self.spill_one(&partition) {
@@ -40,7 +40,7 @@ impl Housekeeping {
             if done % BUSY_CHECK_INTERVAL == 0 {
                 now_and_then();
             }
-            // Who waits need not wait for the other partitions.
+            // Relieve backpressure without waiting for the remaining partitions.
             self.journal.check_relief();
         }
         let cache = self.journal.memory_limit() / 4;
@@ -55,8 +55,10 @@ impl Housekeeping {
         }
     }
 
-    /// Spills, out of turn, the logs that hold more than twice the average. A pass over thousands of logs takes
-    /// seconds. Meanwhile a few busy ones would fill the memory, and every connection would stop reading.
+    /// Spills, out of turn, the logs that hold more than twice the average.
+    ///
+    /// A pass over thousands of logs takes seconds. Meanwhile a few busy logs would fill the memory and put
+    /// backpressure on every connection.
     pub(super) fn spill_busy(&self) {
         let Some(mut looked_at) = self.busy_looked_at.try_hold() else { return };
         let (counters, limit) = (&self.shared.counters, self.journal.memory_limit());
@@ -70,7 +72,7 @@ impl Housekeeping {
         *looked_at = appended;
         let much = 2 * unspilled / self.partitions.count().max(1) as u64;
         for partition in self.partitions.those(|log| log.holds_more_than(much)) {
-            // What went to the segments before makes room in the cache.
+            // Evict previously spilled batches to make room in the cache.
             let stored = partition.lock().stored.end;
             partition.evict(stored);
             if !self.spill_one(&partition) {
@@ -80,12 +82,12 @@ impl Housekeeping {
         }
     }
 
-    /// False if the disk does not take it.
+    /// Spills one log. Returns false if the write fails.
     fn spill_one(&self, partition: &Arc<PartitionLog>) -> bool {
         match partition.spill() {
             Ok(()) => true,
             Err(e) if is_full(&e) => {
-                // Nothing is lost: the journal has it, and it stays in memory.
+                // Nothing is lost: the batches are in the journal and stay in memory.
                 let cause = format!("writing segments of partition {} failed: {e}", partition.key());
                 self.journal.refuse_for_space(Some(&e), &cause);
                 false

@@ -1,9 +1,9 @@
-//! Segments that were written to in bulk are flushed apart from the journal, on a thread of their own: a disk
-//! takes long for many megabytes, and who waits for a few records in the journal, of other partitions, is not
-//! to wait for them.
+//! Fsyncs segments with bulk writes on a separate thread.
 //!
-//! Each flush has a number, from 1 on. A partition's progress is told when the last flush is done that has a
-//! segment of it: its records are in both, and may be told of in their order only.
+//! An fsync of many megabytes is slow, and must not delay small appends to other partitions that only need the journal.
+//!
+//! Bulk flushes are numbered from 1. A partition's progress is reported only when the last bulk flush with one of its
+//! segments is done, because its records span the journal and the segments and must be reported in order.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,43 +14,43 @@ use super::flusher::DirtySegment;
 use crate::entry::JournalPosition;
 use crate::listener::Progress;
 
-/// How far everything is flushed: entries up to this number, and the journal up to here.
+/// How far everything is flushed: an entry sequence number and a journal position.
 pub(crate) type FlushPoint = (u64, JournalPosition);
 
-/// The flushes that are not done: at most one is under way, and one collects.
+/// The pending bulk flushes: at most one in progress, and one collecting segments.
 #[derive(Default)]
 pub(crate) struct BulkFlushes {
-    /// Flushes that are done.
+    /// Number of completed flushes.
     done: u64,
-    /// What the flush that collects has.
+    /// The segments of the collecting flush.
     segments: Vec<DirtySegment>,
-    /// Bytes of it that replicas copied.
+    /// Bytes of copied history in the collecting flush.
     copied: u64,
-    /// The one before is under way.
+    /// Whether the previous flush is in progress.
     busy: bool,
-    /// The same of that one.
+    /// Bytes of copied history in the flush in progress.
     copied_before: u64,
-    /// The last flush with a segment of a partition, by the partition's serial number, unless it is done.
+    /// The last pending flush that contains a segment of each partition, by partition serial number.
     needs: HashMap<u64, u64>,
-    /// What is told after a flush, by its number and the partition.
+    /// Progress to report after a flush, by flush number and partition.
     progress: HashMap<(u64, u64), Progress>,
-    /// How far everything is flushed once the one under way is done.
+    /// How far everything is flushed once the flush in progress completes.
     covers: FlushPoint,
 }
 
 impl BulkFlushes {
-    /// True if no segment waits for its flush.
+    /// Returns whether no segment is waiting for an fsync.
     pub(crate) fn is_idle(&self) -> bool {
         self.needs.is_empty()
     }
 
-    /// The number of the flush that collects.
+    /// Returns the number of the collecting flush.
     fn collecting(&self) -> u64 {
         self.done + 1 + u64::from(self.busy)
     }
 
-    /// These segments are to be flushed, in which replicas copied so many bytes. What is told of their partitions must
-    /// come by [`BulkFlushes::defer`].
+    /// Adds segments to fsync, which hold `copied` bytes of copied history. Their partitions' progress must go through
+    /// [`BulkFlushes::defer`].
     pub(crate) fn add(&mut self, segments: Vec<DirtySegment>, copied: u64) {
         let flush = self.collecting();
         self.copied += copied;
@@ -62,7 +62,8 @@ impl BulkFlushes {
         }
     }
 
-    /// Keeps what must wait for segments, and leaves what can be told now, since the journal is flushed.
+    /// Called after a journal fsync. Takes the progress that must wait for segments, and leaves what can be reported
+    /// now.
     pub(crate) fn defer(&mut self, progress: &mut Vec<Progress>) {
         if self.needs.is_empty() {
             return;
@@ -75,7 +76,7 @@ impl BulkFlushes {
         });
     }
 
-    /// Begins to flush what collected; `covered` is how far the journal is flushed.
+    /// Starts the collecting flush. `covered` is how far the journal is flushed.
     pub(crate) fn begin(&mut self, covered: FlushPoint) -> Option<Vec<DirtySegment>> {
         if self.busy || self.segments.is_empty() {
             return None;
@@ -86,19 +87,19 @@ impl BulkFlushes {
         Some(std::mem::take(&mut self.segments))
     }
 
-    /// What is to be told before the flush under way, which the disk has done, can count as done.
+    /// Returns the progress to report before the flush in progress, whose fsyncs have finished, counts as complete.
     pub(crate) fn due(&mut self) -> Vec<Progress> {
         let flush = self.done + 1;
         self.progress.extract_if(|(needed, _), _| *needed <= flush).map(|(_, progress)| progress).collect()
     }
 
-    /// Bytes that replicas copied, and that the flush under way had.
+    /// Takes the bytes of copied history in the flush in progress.
     pub(crate) fn take_copied(&mut self) -> u64 {
         std::mem::take(&mut self.copied_before)
     }
 
-    /// The flush under way is done, and everything was told. Gives how far everything is flushed, if the
-    /// journal is up to `covered`.
+    /// Completes the flush in progress, after its progress was reported. Returns how far everything is flushed, given
+    /// that the journal is flushed up to `covered`.
     pub(crate) fn end(&mut self, covered: FlushPoint) -> FlushPoint {
         self.done += 1;
         self.busy = false;
@@ -107,7 +108,7 @@ impl BulkFlushes {
         if self.needs.is_empty() { covered } else { self.covers }
     }
 
-    /// Lets go of everything; gives what was not told.
+    /// Drops all pending flushes. Returns the unreported progress.
     pub(crate) fn clear(&mut self) -> Vec<Progress> {
         self.segments.clear();
         self.needs.clear();
@@ -116,7 +117,7 @@ impl BulkFlushes {
 }
 
 impl Journal {
-    /// Flushes segments that were written to in bulk, until stopped.
+    /// Fsyncs segments with bulk writes until stopped.
     pub(crate) fn run_bulk_flusher(&self) {
         while let Some(segments) = self.flush.take_bulk() {
             let began = Instant::now();
@@ -125,7 +126,7 @@ impl Journal {
                 return;
             }
             self.count_flush(began.elapsed());
-            // More may have come for this flush while it was told.
+            // More progress may be added to this flush while it is being reported.
             while let Some(progress) = self.flush.end_bulk() {
                 self.notify_flushed(&progress);
             }

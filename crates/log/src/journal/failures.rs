@@ -1,4 +1,4 @@
-//! The storage takes no more: who had appended is told, and what can't be written is taken out of the logs.
+//! Storage failures: fails pending appends, and rolls unwritable batches back out of their logs.
 
 use std::io;
 use std::sync::Arc;
@@ -11,8 +11,7 @@ use crate::storage::StorageState;
 use crate::sync::Lock;
 
 impl Journal {
-    /// A write or a flush failed in a way that nothing can be built on: no write is taken any more, and what
-    /// is not flushed is failed.
+    /// Handles an unrecoverable write or fsync failure: rejects all further writes, and fails all unflushed appends.
     pub(crate) fn poison(&self, what: &str) {
         let reason = format!(
             "{what}; data that was not yet fsynced may be lost, so this node no longer acknowledges \
@@ -37,8 +36,7 @@ impl Journal {
         self.storage.notify(|state| self.listener.on_state(state));
     }
 
-    /// The disk has no space for these groups (nor for what waits behind them): takes them back out of their
-    /// logs.
+    /// Rolls back these groups, and all queued after them, because the disk is full.
     pub(crate) fn out_of_space(
         &self,
         mut groups: Vec<AppendGroup<PartitionLog>>,
@@ -50,10 +48,10 @@ impl Journal {
         let reason = self.full_reason(&cause);
         let mut failed: Vec<Progress> = Vec::new();
         let mut last_sequence = 0;
-        // Nothing is taken again before they are told: it would get the offsets that they hear of.
+        // Accept no appends until the failures are reported, because new appends would reuse the reported offsets.
         let refusing = self.refusing.hold();
-        // While the state can't change: there may be space again at any moment, and what is taken then must not
-        // come behind what is about to go.
+        // Runs while the state is locked: space may free up at any moment, and a new append must not follow batches
+        // that are about to be rolled back.
         let take_back = || {
             let waiting = self.shared.queue.refuse(reason.as_str().into());
             for group in groups.drain(..).chain(waiting) {
@@ -68,11 +66,11 @@ impl Journal {
             self.shared.queue.refuse_new(reason.as_str().into(), true);
         };
         let Some((changed, ())) = self.storage.change(StorageState::Full, take_back) else {
-            // It has failed for good meanwhile, and whoever told of that did not know of these.
+            // Storage was poisoned concurrently, and that failure report did not include these groups.
             groups.into_iter().for_each(|group| self.fail_group(group));
             return;
         };
-        // Whoever waits for a flush of what is gone must not wait for ever.
+        // Release threads that wait for a flush of the rolled-back entries.
         self.flush.skip_to(last_sequence);
         self.listener.on_failed(&failed, &reason);
         drop(refusing);
@@ -83,7 +81,7 @@ impl Journal {
         self.shared.requests.request_checkpoint();
     }
 
-    /// Space gets short: takes nothing new while what is there can still be written.
+    /// Rejects new appends because space is low, while queued ones can still be written.
     pub(crate) fn refuse_for_space(&self, error: Option<&io::Error>, cause: &str) {
         self.storage.note_shortage(error, cause);
         let reason = self.full_reason(cause);
@@ -120,7 +118,7 @@ impl Journal {
         format!("the disk is full ({cause}); to resume writes, {}", self.storage.shortage().0.remedy())
     }
 
-    /// There is space again.
+    /// Resumes writes after space has been freed.
     pub(crate) fn space_is_back(&self) {
         let accept = || self.shared.queue.accept();
         let is_back = {

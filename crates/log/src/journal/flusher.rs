@@ -1,5 +1,5 @@
-//! The thread that flushes: one flush of the journal, and of what went straight to segments, for everybody
-//! who waits. Much that went there is flushed by another thread (`bulk.rs`).
+//! The flusher thread: one fsync of the journal and of directly written segments serves all waiting appends. Large
+//! direct writes are fsynced by another thread (`bulk.rs`).
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,17 +18,17 @@ use crate::options::FlushMode;
 use crate::partition::PartitionLog;
 use crate::sync::{Lock, wait, wait_for};
 
-/// Segments are flushed along with the journal while no more was written to them than so many times the size
-/// from which on an append goes there, and no neighbours would wait for them.
+/// Segments are fsynced together with the journal while their pending bytes are at most this multiple of the direct
+/// write threshold, and the load is not mixed.
 const INLINE_FLUSH_FACTOR: u64 = 48;
-/// So many times that size are flushed before anybody asks: a flush takes as long as there is to write, and
-/// others come behind it.
+/// Start an fsync unrequested once this multiple of the direct write threshold is pending. An fsync's duration grows
+/// with its data, and later ones queue behind it.
 const EARLY_FLUSH_FACTOR: u64 = 64;
 
-/// A folder that can't be opened, because too many files are open, is tried again after that time.
+/// Retry interval for opening a directory when too many files are open.
 const OPEN_AGAIN: Duration = Duration::from_millis(20);
 
-/// What is said to those whose records a failure left unflushed, if it was told of before.
+/// The error for appends left unflushed by a failure that was already reported.
 const EARLIER: &str = "an earlier fsync failed";
 
 /// A segment that was written to directly.
@@ -38,55 +38,55 @@ pub(crate) struct DirtySegment {
     pub(crate) file: Arc<dyn DiskFile>,
 }
 
-/// What is written and not flushed.
+/// Data that is written but not yet flushed.
 #[derive(Default)]
 struct PendingFlush {
     progress: Vec<Progress>,
     journals: Vec<(u64, Arc<dyn DiskFile>)>,
     segments: Vec<DirtySegment>,
-    /// Bytes that went to them.
+    /// Bytes written directly to the segments.
     direct_bytes: u64,
-    /// Of these, bytes that a replica copied. Nobody waits for them.
+    /// The part of those bytes that is copied history, which no request waits for.
     copied_bytes: u64,
     sequence: u64,
     end: JournalPosition,
     records: u64,
-    /// When the oldest of it was written.
+    /// When the oldest pending data was written.
     since_ms: Option<u64>,
 }
 
-/// How far everything is written and flushed, and what waits for it.
+/// Write and flush progress, and its waiters.
 #[derive(Default)]
 struct FlushState {
     unflushed: PendingFlush,
-    /// Numbers the contents of `unflushed`, so that partitions know whether they are in it.
+    /// Identifies the current contents of `unflushed`, so that a partition knows whether it is included.
     generation: u64,
-    /// The journal file in use, which any later write makes unflushed again.
+    /// The current journal file, which any later write makes dirty again.
     journal: Option<(u64, Arc<dyn DiskFile>)>,
     written: u64,
-    /// The journal is flushed up to here, and so are segments that were flushed along with it.
+    /// How far the journal, and the segments fsynced with it, are flushed.
     synced: FlushPoint,
-    /// Everything is.
+    /// How far everything is flushed, including bulk segments.
     flushed: FlushPoint,
     bulk: BulkFlushes,
-    /// A flush is under way.
+    /// Whether a flush is in progress.
     busy: bool,
-    /// Entries up to this number were taken back meanwhile.
+    /// Entries up to this sequence number were rolled back.
     skipped: u64,
     waits: bool,
-    /// The flush thread waits until so many entries are written and not flushed.
+    /// The flusher waits until this many entries are written and unflushed.
     enough: u64,
     group_commit: GroupCommit,
     /// When the last flush began.
     began: Option<Instant>,
-    /// Threads that wait for something to be written or flushed.
+    /// Number of threads waiting for a write or flush.
     waiting: u32,
     failed: bool,
     stop: bool,
 }
 
 impl FlushState {
-    /// The journal is flushed up to here.
+    /// Records that the journal is flushed up to `covered`.
     fn sync_to(&mut self, covered: FlushPoint) {
         self.synced = self.synced.max(covered);
         if self.bulk.is_idle() {
@@ -95,25 +95,25 @@ impl FlushState {
     }
 }
 
-/// What the flush threads and those who wait for them share.
+/// State shared by the flusher threads and their waiters.
 pub(crate) struct FlushCoordinator {
     state: Mutex<FlushState>,
     wake: Condvar,
     bulk_wake: Condvar,
     done: Condvar,
     requested: AtomicU64,
-    /// The number in `synced`, to be read without the lock.
+    /// The sequence number in `synced`, readable without the lock.
     synced: AtomicU64,
-    /// Bytes that replicas copied straight to segments, and that wait for their flush.
+    /// Unflushed bytes of history copied directly to segments.
     copied_bytes: AtomicU64,
-    /// Bytes in segments that are flushed along with the journal at most.
+    /// Maximum segment bytes that are fsynced together with the journal.
     along: u64,
-    /// So many are flushed before anybody asks.
+    /// Pending bytes that start an fsync without a request.
     early: u64,
 }
 
 impl FlushCoordinator {
-    /// Nothing to flush yet. `direct_bytes` is the size from which on an append goes straight to its segment.
+    /// Creates the initial state. `direct_bytes` is the size from which an append is written directly to its segment.
     pub(crate) fn new(direct_bytes: usize) -> Self {
         Self {
             state: Mutex::default(),
@@ -128,12 +128,12 @@ impl FlushCoordinator {
         }
     }
 
-    /// Asks for a flush of the entries up to number `sequence`.
+    /// Requests a flush of the entries up to `sequence`.
     pub(crate) fn request(&self, sequence: u64) {
         self.requested.fetch_max(sequence, Ordering::SeqCst);
     }
 
-    /// Wakes the flush thread if it has something to do.
+    /// Wakes the flusher if it has work.
     pub(crate) fn kick(&self) {
         if self.requested.load(Ordering::SeqCst) > self.synced.load(Ordering::SeqCst) {
             let mut state = self.state.hold();
@@ -145,8 +145,8 @@ impl FlushCoordinator {
         }
     }
 
-    /// Whether the flush thread waits and has something to do; it is to be woken then. Whoever does so has let
-    /// go of the lock, or that thread would wake only to wait for it.
+    /// Returns whether the flusher is sleeping and has work. The caller must release the lock before waking it, or it
+    /// would block on the lock immediately.
     fn is_due(&self, state: &mut FlushState) -> bool {
         let requested = self.requested.load(Ordering::SeqCst);
         let synced = state.synced.0;
@@ -156,7 +156,7 @@ impl FlushCoordinator {
         is_due
     }
 
-    /// Wakes those who wait for something to be written or flushed. Telling nobody would be a system call, too.
+    /// Wakes the threads waiting for a write or flush. Skips the system call if there are none.
     fn wake_waiters(&self, state: MutexGuard<'_, FlushState>) {
         let is_awaited = state.waiting > 0;
         drop(state);
@@ -173,18 +173,18 @@ impl FlushCoordinator {
         state
     }
 
-    /// So much waits for a flush that it begins although nobody asks.
+    /// Returns whether enough data is pending to start an fsync without a request.
     fn is_much(&self, unflushed: &PendingFlush) -> bool {
         unflushed.direct_bytes > self.early
     }
 
-    /// A journal file is there, and all its bytes are new.
+    /// Registers a journal file whose contents are all unflushed.
     pub(crate) fn note_journal(&self, file: u64, handle: &Arc<dyn DiskFile>) {
         let mut state = self.state.hold();
         state.journal = Some((file, handle.clone()));
     }
 
-    /// So many bytes were written to a segment directly.
+    /// Records a direct write to a segment.
     pub(crate) fn note_direct(
         &self,
         partition: &Arc<PartitionLog>,
@@ -206,7 +206,7 @@ impl FlushCoordinator {
         }
     }
 
-    /// A group of so many records was written. False if nothing will be flushed any more.
+    /// Records a written group. Returns false if flushing has stopped permanently.
     pub(crate) fn note_written(
         &self,
         progress: &[Progress],
@@ -236,7 +236,7 @@ impl FlushCoordinator {
         state.unflushed.sequence = sequence;
         state.unflushed.end = end;
         state.unflushed.records += records;
-        // If it sleeps without a limit, it is to sleep until this is overdue.
+        // If the flusher sleeps without a timeout, wake it so that it sets one for this data.
         let mut wakes = state.unflushed.since_ms.is_none() && state.waits;
         state.unflushed.since_ms.get_or_insert(now_ms);
         state.written = state.written.max(sequence);
@@ -249,18 +249,18 @@ impl FlushCoordinator {
         true
     }
 
-    /// Up to where the journal is flushed, and all that it speaks of: this file up to here, and those before
-    /// it whole.
+    /// Returns the position up to which the journal, including earlier files and all data that it refers to, is
+    /// flushed.
     pub(crate) fn journal_flushed(&self) -> JournalPosition {
         self.state.hold().flushed.1
     }
 
-    /// Bytes that replicas copied, and that wait for their flush.
+    /// Returns the unflushed bytes of copied history.
     pub(crate) fn copied_bytes(&self) -> u64 {
         self.copied_bytes.load(Ordering::Relaxed)
     }
 
-    /// Nothing is flushed any more. Gives what was not.
+    /// Stops flushing permanently. Returns the unflushed progress.
     pub(crate) fn fail(&self) -> Vec<Progress> {
         let mut state = self.state.hold();
         state.failed = true;
@@ -275,10 +275,10 @@ impl FlushCoordinator {
         progress
     }
 
-    /// The entries up to number `sequence` were taken back.
+    /// Records that the entries up to `sequence` were rolled back.
     pub(crate) fn skip_to(&self, sequence: u64) {
         let mut state = self.state.hold();
-        // Where nothing is written any more, nothing is flushed that would end the wait for these.
+        // Without further writes, no flush would clear these bytes and end the backpressure.
         uncount(&self.copied_bytes, std::mem::take(&mut state.unflushed.copied_bytes));
         state.written = state.written.max(sequence);
         if !state.unflushed.progress.is_empty() {
@@ -293,7 +293,7 @@ impl FlushCoordinator {
         self.wake_waiters(state);
     }
 
-    /// Waits for a flush of the entries up to number `sequence`. False if there won't be one.
+    /// Waits until the entries up to `sequence` are flushed. Returns false if they never will be.
     pub(crate) fn wait_for(&self, sequence: u64) -> bool {
         let mut state = self.state.hold();
         while state.flushed.0 < sequence && !state.failed && !state.stop {
@@ -302,7 +302,7 @@ impl FlushCoordinator {
         state.flushed.0 >= sequence
     }
 
-    /// Waits until the entries up to number `sequence` are written. False if they won't be.
+    /// Waits until the entries up to `sequence` are written. Returns false if they never will be.
     pub(crate) fn wait_written(&self, sequence: u64) -> bool {
         let mut state = self.state.hold();
         while state.written < sequence && !state.failed && !state.stop {
@@ -311,7 +311,7 @@ impl FlushCoordinator {
         state.written >= sequence
     }
 
-    /// Ends the flush threads.
+    /// Stops the flusher threads.
     pub(crate) fn stop(&self) {
         let mut state = self.state.hold();
         state.stop = true;
@@ -321,13 +321,13 @@ impl FlushCoordinator {
         self.done.notify_all();
     }
 
-    /// Whether nothing will be flushed any more.
+    /// Returns whether flushing has stopped permanently.
     fn is_over(&self) -> bool {
         let state = self.state.hold();
         state.stop || state.failed
     }
 
-    /// Waits for something to flush; `None` when stopped. With `os` nothing goes to the thread for bulk.
+    /// Waits for data to flush; returns `None` when stopped. With `os`, nothing is handed to the bulk flusher.
     fn take(
         &self,
         flush_ms: u64,
@@ -380,16 +380,16 @@ impl FlushCoordinator {
         }
     }
 
-    /// The journal is flushed: keeps back of `unflushed` what must wait for segments as well. False if the
-    /// storage failed meanwhile; then nobody knows what these records lack.
+    /// Called after the journal fsync. Defers the progress in `unflushed` that must also wait for segments. Returns
+    /// false if storage failed meanwhile, in which case the durability of these records is unknown.
     fn defer(&self, unflushed: &mut PendingFlush) -> bool {
         let mut state = self.state.hold();
         state.bulk.defer(&mut unflushed.progress);
         !state.failed
     }
 
-    /// What was taken is as safe as it is meant to be: on the disk, or (`took`, which is how long that was,
-    /// is `None`) with the operating system alone, of which the journal must not say that it was flushed.
+    /// Completes a flush. `took` is the fsync duration, or `None` if the data only reached the page cache, in which
+    /// case the journal must not record it as fsynced.
     fn finish(&self, flushed: &PendingFlush, took: Option<Duration>) {
         let mut state = self.state.hold();
         state.busy = false;
@@ -404,7 +404,7 @@ impl FlushCoordinator {
         self.wake_waiters(state);
     }
 
-    /// Waits for segments that were written to in bulk; `None` when stopped.
+    /// Waits for segments with bulk writes; returns `None` when stopped.
     pub(crate) fn take_bulk(&self) -> Option<Vec<DirtySegment>> {
         let mut state = self.state.hold();
         loop {
@@ -419,8 +419,7 @@ impl FlushCoordinator {
         }
     }
 
-    /// What was taken for bulk is flushed. Gives what is to be told first, if anything; this is called again
-    /// then.
+    /// Completes the bulk flush. If this returns progress, the caller must report it and call again.
     pub(crate) fn end_bulk(&self) -> Option<Vec<Progress>> {
         let mut state = self.state.hold();
         let progress = state.bulk.due();
@@ -454,20 +453,20 @@ impl Journal {
                 synced = synced.and(Err(EARLIER.to_owned()));
             }
             if let Err(what) = synced {
-                // What this flush was for is not flushed either.
+                // The data of this flush is not durable either.
                 self.flush.put_back(unflushed);
                 self.flush_failed(&what);
                 return;
             }
             self.count_flush(took);
-            // The listener first: who waits for the flush in order to cut a log must not have it told of the
-            // old end later.
+            // Notify the listener first: a thread that waits for the flush to truncate a log must not have the old log
+            // end reported afterwards.
             self.notify_flushed(&unflushed.progress);
             self.flush.finish(&unflushed, Some(took));
         }
     }
 
-    /// Everything below these offsets is flushed.
+    /// Reports that everything below these offsets is flushed.
     pub(crate) fn notify_flushed(&self, progress: &[Progress]) {
         for (partition, end) in progress {
             partition.note_flushed(*end);
@@ -482,10 +481,10 @@ impl Journal {
         self.shared.counters.flush_us_max.fetch_max(micros, Ordering::Relaxed);
     }
 
-    /// A flush failed: nothing is taken any more, and nothing that was not flushed ever counts as flushed.
+    /// Handles a failed fsync: rejects all further writes, and never reports the pending data as flushed.
     pub(crate) fn flush_failed(&self, what: &str) {
         self.poison(what);
-        // Where another thread came first, what this one was about was not among what that one failed.
+        // If another thread poisoned the storage first, it did not fail the appends of this flush.
         let late: Vec<Progress> =
             self.flush.fail().into_iter().map(|(p, _)| (p.clone(), p.flushed_offset())).collect();
         if !late.is_empty() {
@@ -493,7 +492,7 @@ impl Journal {
         }
     }
 
-    /// Flushes the journal, and the segments that are flushed along with it.
+    /// Fsyncs the journal and the segments that are flushed with it.
     fn sync(&self, unflushed: &PendingFlush) -> Result<(), String> {
         let journal = || {
             unflushed.journals.iter().try_for_each(|(number, file)| {
@@ -508,8 +507,8 @@ impl Journal {
         self.sync_segments(&unflushed.segments, journal)
     }
 
-    /// Flushes names of files, for which their folder is opened. Where too many files are open, this waits until
-    /// one more can be: nothing that was written is in doubt, as it is after a flush that failed.
+    /// Fsyncs directory entries, which requires opening the directory. Retries while too many files are open: unlike a
+    /// failed fsync, that puts no written data in doubt.
     fn sync_names(&self, sync: impl Fn() -> io::Result<()>) -> io::Result<()> {
         loop {
             match sync() {
@@ -519,7 +518,7 @@ impl Journal {
         }
     }
 
-    /// Flushes segments, several at once, and does something else meanwhile.
+    /// Fsyncs segments in parallel, while running other work on the calling thread.
     pub(crate) fn sync_segments(
         &self,
         segments: &[DirtySegment],
@@ -531,7 +530,7 @@ impl Journal {
         let sync = |s: &DirtySegment| {
             let names = || self.sync_names(|| s.partition.sync_new_files(s.segment));
             match s.file.sync_data().and_then(|()| names()) {
-                // Its folder may be gone by now, and nobody waits for it.
+                // The directory may be gone, and no request waits for a deleted partition.
                 Err(_) if s.partition.lock().deleted => Ok(()),
                 Err(e) => Err(format!(
                     "fsync of segment {} of partition {} failed: {e}",
@@ -555,7 +554,7 @@ impl Journal {
                     Ok(helper) => {
                         helper.join().unwrap_or_else(|_| Err("an fsync thread panicked".to_owned()))
                     }
-                    // The system gives no more threads.
+                    // The thread could not be spawned.
                     Err(flush) => flush(),
                 };
                 result = result.and(theirs);
@@ -566,7 +565,7 @@ impl Journal {
 }
 
 impl FlushCoordinator {
-    /// Returns what could not be flushed to what is not.
+    /// Returns the data of a failed flush to the pending set.
     fn put_back(&self, mut older: PendingFlush) {
         let mut state = self.state.hold();
         state.generation += 1;
@@ -580,7 +579,7 @@ impl FlushCoordinator {
         state.unflushed = older;
     }
 
-    /// True the first time it is asked of a journal file: its name is to be flushed, too.
+    /// Returns true on the first call for a journal file, whose directory entry then needs an fsync too.
     fn is_new_journal(&self, number: u64) -> bool {
         self.state.hold().synced.1.file < number
     }

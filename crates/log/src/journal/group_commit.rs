@@ -1,63 +1,62 @@
-//! When a flush waits for company: other writes that it can make durable as well.
+//! Adaptive group commit: decides when to delay an fsync so that it covers more writes.
 //!
-//! A flush costs the same for one entry as for a hundred. Where many writes are under way, each flush serves
-//! those that came during the one before. Where producers send a few thousand small batches a second, of
-//! their own accord, each batch would have a flush of its own; that takes a large part of a small machine,
-//! and disks in clouds are limited in how many they do. So a flush that would follow closely on another waits
-//! for some more entries, as group commit does in databases, but only if they are known to come: a producer
-//! that waits for its answer before it sends again is never kept waiting for others that aren't there.
+//! An fsync costs the same for one entry as for a hundred. Under heavy load, each fsync covers the writes that arrived
+//! during the previous one. A commit delay applies in two other cases:
 //!
-//! Where each flush serves many records, taking them in and answering them lasts longer than the flush.
-//! Flushes that follow directly on one another then gain nothing, and cost the host of a virtual machine so
-//! much that it lets the whole machine stand still for 10 ms at a time: so they keep a distance.
+//! - **A few thousand independent small batches per second.** Each would get its own fsync, which takes a large share
+//!   of a small machine, and cloud disks limit IOPS. So an fsync that closely follows another waits for more entries,
+//!   but only if they are known to arrive. A producer that waits for each response is never delayed for writes that
+//!   will not come.
+//! - **Many records per fsync.** Receiving and acknowledging them takes longer than the fsync. Back-to-back fsyncs then
+//!   gain nothing, and load a hypervisor so much that it stalls the whole virtual machine for 10 ms at a time. So
+//!   fsyncs are spaced apart.
 
 use std::time::Duration;
 
-/// Flushes of few entries take at most this part of the time: one that follows on another waits until so many
-/// times what a flush takes have passed since the other began.
+/// Limits fsyncs of few entries to 1/`SHARE` of the time: they start at least this many fsync durations apart.
 const SHARE: u32 = 5;
-/// The longest time from one flush to the next that is waited for.
+/// Upper bound on the enforced interval between such fsyncs.
 const SPACING_MAX: Duration = Duration::from_millis(1);
-/// A flush for so many entries waits for no more.
+/// An fsync with this many entries waits for no more.
 const ENOUGH: u64 = 4;
-/// Flushes that find so many records on average, in at least [`ENOUGH`] entries, keep their distance.
+/// Fsyncs are spaced apart if they average this many records, in at least [`ENOUGH`] entries.
 const MANY_RECORDS: f64 = 48.0;
-/// From the beginning of one of these to that of the next pass so many times what a flush takes, and at most
-/// this long. So none waits longer than a flush takes.
+/// Spaced fsyncs start this many fsync durations apart, capped by `DISTANCE_MAX`. So the delay never exceeds one fsync
+/// duration.
 const DISTANCE: u32 = 2;
 const DISTANCE_MAX: Duration = Duration::from_micros(500);
-/// What flushes found is looked at after so many.
+/// Number of fsyncs per measurement window.
 const WINDOW: u32 = 32;
-/// One of so many windows is a trial: its flushes wait as long as they may, to see how many entries come.
+/// One window in this many is a probe: its fsyncs wait for the maximum delay to measure how many entries arrive.
 const TRIAL_EVERY: u32 = 256;
 
-/// How long a flush waits, and for what.
+/// The conditions that end a commit delay.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct CommitDelay {
-    /// At most so long.
+    /// The maximum delay.
     pub(crate) at_most: Duration,
-    /// No longer than until there are so many entries.
+    /// The number of entries that ends the delay early.
     pub(crate) entries: u64,
 }
 
-/// What flushes have shown so far.
+/// Group commit statistics from recent fsyncs.
 #[derive(Debug, Default)]
 pub(crate) struct GroupCommit {
-    /// What a flush takes: a moving average.
+    /// Moving average of the fsync duration.
     flush: Duration,
-    /// Entries that a flush may expect if it waits; up to 1 if it had better not.
+    /// Entries that a delayed fsync can expect. A value up to 1 disables the delay.
     expected: u64,
-    /// The window: 0 is a trial.
+    /// The current window; 0 is a probe.
     window: u32,
-    /// Flushes of the window so far, and the entries that they found.
+    /// Fsyncs in the current window, and the entries that they covered.
     flushes: u32,
     found: u64,
-    /// Records that a flush finds: a moving average.
+    /// Moving average of the records per fsync.
     records: f64,
 }
 
 impl GroupCommit {
-    /// Whether a flush for `waiting` entries is to wait, when the last one began `since_last` ago.
+    /// Returns the commit delay, if any, for an fsync of `waiting` entries when the last one started `since_last` ago.
     pub(crate) fn wait(&self, waiting: u64, since_last: Duration) -> Option<CommitDelay> {
         if waiting >= ENOUGH {
             let many = self.records >= MANY_RECORDS;
@@ -73,7 +72,7 @@ impl GroupCommit {
         (!at_most.is_zero()).then_some(CommitDelay { at_most, entries })
     }
 
-    /// A flush of so many entries, with so many records, begins.
+    /// Records the start of an fsync that covers the given entries and records.
     pub(crate) fn began(&mut self, entries: u64, records: u64) {
         self.records += (records as f64 - self.records) / f64::from(WINDOW);
         self.found += entries.min(ENOUGH);
@@ -81,8 +80,8 @@ impl GroupCommit {
         if self.flushes < WINDOW {
             return;
         }
-        // Only a trial shows that there is more to wait for. That there is less shows in any window, if it is
-        // clearly less: many waits end in time.
+        // Only a probe can raise the estimate. Any window can lower it, but only on a clear drop, because many delays
+        // end by timeout.
         let (found, flushes) = (self.found, u64::from(WINDOW));
         self.expected = if self.window == 0 {
             (found + flushes / 2) / flushes
@@ -93,7 +92,7 @@ impl GroupCommit {
         (self.flushes, self.found) = (0, 0);
     }
 
-    /// A flush took so long.
+    /// Records the duration of an fsync.
     pub(crate) fn took(&mut self, time: Duration) {
         self.flush = if self.flush.is_zero() { time } else { (self.flush * 15 + time) / 16 };
     }

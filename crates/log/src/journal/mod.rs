@@ -1,6 +1,6 @@
-//! The journal: what makes appends of every partition durable with one write and one flush.
+//! The journal: the node's write-ahead log, which makes appends to all partitions durable with one write and one fsync.
 //!
-//! What is to be written waits in the queue (`queue.rs`); `entry.rs` has the form that it is written in.
+//! Pending entries wait in the queue (`queue.rs`). `entry.rs` defines their format.
 
 mod bulk;
 mod failures;
@@ -26,7 +26,7 @@ use mixed_load::MixedLoad;
 use spares::Spares;
 use writer::JournalFile;
 
-/// See the module's description. One thread writes it, two flush it, and the listener hears of both.
+/// The write-ahead log. One thread writes it, two flush it, and the listener is notified of both.
 pub(crate) struct Journal {
     shared: Arc<LogShared>,
     storage: Arc<NodeStorage>,
@@ -35,27 +35,27 @@ pub(crate) struct Journal {
     flush: FlushCoordinator,
     spares: Spares,
     mixed_load: MixedLoad,
-    /// Groups whose batches are in memory, for the readers of tails and until they are in their segments: how
-    /// far they brought each log. The oldest first.
+    /// The progress of each group whose batches are in memory, oldest first. The batches serve tail reads and wait to
+    /// be spilled.
     tails: Mutex<VecDeque<Vec<Progress>>>,
-    /// What a start after a kill would read again: the journal, and the batches that went straight to their
-    /// segments, which count less (see the writer) because they are only checked.
+    /// Bytes that crash recovery would read: the journal, plus directly written batches, which weigh less because they
+    /// are only verified (see the writer).
     replay_since_checkpoint: AtomicU64,
-    /// The journal that was found at the start is torn, and no checkpoint covers it yet: what is said of how
-    /// far the journal is flushed would turn the torn place into damage for the next start.
+    /// Whether the recovered journal has a torn tail that no checkpoint covers yet. A flush mark would make the next
+    /// recovery treat that tail as corruption.
     torn_behind: AtomicBool,
-    /// A start took ends of logs back, and no checkpoint says so yet: the next start may write what was there
-    /// to its places again, over whatever they hold by then.
+    /// Whether recovery truncated logs and no checkpoint records that yet. The next recovery could replay the truncated
+    /// batches over newer data.
     owes_checkpoint: AtomicBool,
-    /// Somebody was told that there is pressure.
+    /// Whether memory backpressure was reported to a caller.
     pressed: AtomicBool,
-    /// The same of what replicas copy.
+    /// Whether backpressure on copied history was reported.
     copy_pressed: AtomicBool,
-    /// The same of the writer's backlog.
+    /// Whether a writer backlog was reported.
     backlog_pressed: AtomicBool,
-    /// Held while those are told whose records a full disk refused.
+    /// Held while appends that a full disk rejected are reported as failed.
     refusing: Mutex<()>,
-    /// Until then, nobody but the writer writes.
+    /// Until this time, only the writer thread writes.
     slow_until_ms: AtomicU64,
 }
 
@@ -85,18 +85,18 @@ impl Journal {
         }
     }
 
-    /// Who hears of the log.
+    /// Returns the listener.
     pub(crate) fn listener(&self) -> &dyn LogListener {
         &*self.listener
     }
 
-    /// Asks that everything appended so far is flushed soon. [`Journal::kick`] must follow.
+    /// Requests a flush of everything appended so far. [`Journal::kick`] must follow.
     pub(crate) fn request_flush(&self) {
         self.flush.request(self.shared.queue.appended());
     }
 
-    /// Writes what waits if that is done quickly, and leaves the rest to the writer and the flusher. The caller
-    /// holds no lock of a partition.
+    /// Writes the queued entries inline if they are small, and leaves the rest to the writer and the flusher. The
+    /// caller must hold no partition lock.
     pub(crate) fn write_little(&self) {
         if self.write_small_group() {
             self.shared.queue.kick();
@@ -104,13 +104,13 @@ impl Journal {
         self.flush.kick();
     }
 
-    /// Wakes the writer and the flusher if there is something for them.
+    /// Wakes the writer and the flusher if they have work.
     pub(crate) fn kick(&self) {
         self.shared.queue.kick();
         self.flush.kick();
     }
 
-    /// Flushes everything appended so far, and waits for it. False if it failed.
+    /// Flushes everything appended so far, and waits for it. Returns false on failure.
     pub(crate) fn flush_and_wait(&self) -> bool {
         let target = self.shared.queue.appended();
         self.flush.request(target);
@@ -118,28 +118,28 @@ impl Journal {
         self.flush.wait_for(target)
     }
 
-    /// Waits until everything queued before is written. False if it failed.
+    /// Waits until everything queued so far is written. Returns false on failure.
     pub(crate) fn write_and_wait(&self) -> bool {
         let target = self.shared.queue.appended();
         self.kick();
         self.flush.wait_written(target)
     }
 
-    /// Ends the threads that flush. Who waits for a flush, waits no longer.
+    /// Stops the flusher threads and releases their waiters.
     pub(crate) fn stop_flushers(&self) {
         self.flush.stop();
     }
 
-    /// What is appended from now on goes to the file whose number this gives: a checkpoint begins, after
-    /// which no start needs those before.
+    /// Starts a checkpoint by rolling the journal. Returns the new file's number; once the checkpoint completes,
+    /// recovery needs no earlier file.
     pub(crate) fn begin_checkpoint(&self) -> u64 {
         let replay_from = self.shared.queue.leave_file();
         self.replay_since_checkpoint.store(0, Ordering::Relaxed);
         replay_from
     }
 
-    /// The checkpoint is made: lets go of the files before `replay_from`. With `delete_all`, none is kept to be
-    /// written over.
+    /// Completes a checkpoint by releasing the files before `replay_from`. With `delete_all`, none is kept for
+    /// recycling.
     pub(crate) fn end_checkpoint(&self, replay_from: u64, delete_all: bool) {
         self.torn_behind.store(false, Ordering::Relaxed);
         self.owes_checkpoint.store(false, Ordering::Relaxed);
@@ -149,45 +149,44 @@ impl Journal {
         self.remove_before(replay_from, delete_all);
     }
 
-    /// After a replay of files of so many bytes, at a start.
+    /// Records the number of bytes that recovery replayed.
     pub(crate) fn note_replayed(&self, bytes: u64) {
         self.replay_since_checkpoint.store(bytes, Ordering::Relaxed);
     }
 
-    /// Whether the journal that a start found is torn.
+    /// Records whether the recovered journal has a torn tail.
     pub(crate) fn note_torn(&self, torn: bool) {
         self.torn_behind.store(torn, Ordering::Relaxed);
     }
 
-    /// Once the disk is full, nothing is appended before the next checkpoint.
+    /// Requires a checkpoint before appends resume on a full disk.
     pub(crate) fn owe_checkpoint(&self) {
         self.owes_checkpoint.store(true, Ordering::Relaxed);
     }
 
-    /// Whether a checkpoint that a start could not make is still to come.
+    /// Returns whether a checkpoint that failed during recovery is still pending.
     pub(crate) fn owes_checkpoint(&self) -> bool {
         self.owes_checkpoint.load(Ordering::Relaxed)
     }
 
-    /// A group's batches are in memory.
+    /// Records that a group's batches are in memory.
     pub(crate) fn note_tails(&self, progress: Vec<Progress>) {
         self.tails.hold().push_back(progress);
     }
 
-    /// Groups whose batches are in memory.
+    /// Returns the number of groups whose batches are in memory.
     pub(crate) fn tails(&self) -> usize {
         self.tails.hold().len()
     }
 
-    /// Takes the oldest of them off the list.
+    /// Removes and returns the oldest group in memory.
     pub(crate) fn take_tails(&self) -> Option<Vec<Progress>> {
         self.tails.hold().pop_front()
     }
 
-    /// Takes deleted partitions off the list. Their batches are gone already, so nobody who needs memory would
-    /// come to them.
+    /// Removes deleted partitions from the list. Their batches are already freed, so eviction would never reach them.
     pub(crate) fn forget_deleted_tails(&self) {
-        // The writer need not wait meanwhile.
+        // Take the list out, to avoid blocking the writer.
         let mut tails = std::mem::take(&mut *self.tails.hold());
         tails.retain_mut(|group| {
             group.retain(|(partition, _)| !partition.lock().deleted);

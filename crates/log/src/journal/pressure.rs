@@ -1,20 +1,20 @@
-//! Memory that waits for the disk, and how connections are kept from bringing more.
+//! Backpressure: limits the memory that waits for the disk.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::Journal;
 
-/// With more bytes than this in the queue, the writer has a backlog: 256 KiB.
+/// Queue size above which the writer has a backlog: 256 KiB.
 const BACKLOG_BYTES: u64 = 256 << 10;
 
 impl Journal {
-    /// Bytes that may wait in memory for their segments.
+    /// Returns the limit on unspilled bytes.
     pub(crate) fn memory_limit(&self) -> u64 {
         self.shared.options.journal_memory_bytes.min(self.storage.min_free_bytes()).max(64 << 10)
     }
 
-    /// True while connections should read no further. Not while the storage takes no writes: then nothing that
-    /// they bring stays in memory, and they may ask for what makes room.
+    /// Returns whether connections should stop reading. Never true while storage rejects writes: requests then occupy
+    /// no memory, and may be the deletions that free space.
     pub(crate) fn pressure(&self) -> bool {
         let pressed = self.waiting() > self.memory_limit() && self.takes_writes();
         if pressed {
@@ -24,31 +24,31 @@ impl Journal {
         pressed
     }
 
-    /// True while so much of what replicas copied waits for its flush that no more of it should be read. Flushes that
-    /// others wait for would come behind it, and what the system can keep in memory would be used up.
+    /// Returns whether so much copied history is unflushed that no more should be read. More would delay the fsyncs
+    /// that requests wait for, and exhaust the page cache.
     pub(crate) fn copy_pressure(&self) -> bool {
         let pressed = self.flush.copied_bytes() > self.memory_limit() && self.takes_writes();
         if pressed {
             self.copy_pressed.store(true, Ordering::SeqCst);
-            // Nobody else may ask for it.
+            // No other caller may request this flush.
             self.request_flush();
             self.flush.kick();
         }
         pressed
     }
 
-    /// True while much is queued and neighbours are expected. Bulk then waits for the next write.
+    /// Returns whether the queue is long and the load is mixed. Bulk producers then wait for the next write.
     pub(crate) fn has_backlog(&self) -> bool {
         let is_behind = || self.shared.queue.bytes() > BACKLOG_BYTES && self.takes_writes();
         if !is_behind() || !self.mixed_load.is_active(self.shared.clock.monotonic_ms()) {
             return false;
         }
         self.backlog_pressed.store(true, Ordering::SeqCst);
-        // The writer may have finished before it could see that.
+        // The writer may have finished before it saw the flag.
         is_behind()
     }
 
-    /// Tells the listener if the pressure is over.
+    /// Notifies the listener if the backpressure has ended.
     pub(crate) fn check_relief(&self) {
         let is_over = |waiting: u64| waiting <= self.memory_limit() / 4 * 3 || !self.takes_writes();
         let ends = |pressed: &AtomicBool, waiting: u64| {
@@ -56,7 +56,7 @@ impl Journal {
         };
         let of_memory = ends(&self.pressed, self.waiting());
         let of_copies = ends(&self.copy_pressed, self.flush.copied_bytes());
-        // Bulk goes on however much is still queued. Small writes could otherwise keep it waiting for ever.
+        // Resume bulk producers regardless of the queue length, or small writes could starve them.
         let of_backlog =
             self.backlog_pressed.load(Ordering::SeqCst) && self.backlog_pressed.swap(false, Ordering::SeqCst);
         if of_memory || of_copies || of_backlog {
@@ -64,7 +64,7 @@ impl Journal {
         }
     }
 
-    /// Bytes in memory that wait for the journal or for their segments.
+    /// Returns the bytes in memory that wait for the journal or for their segments.
     fn waiting(&self) -> u64 {
         self.shared.queue.bytes() + self.shared.counters.unspilled.load(Ordering::Relaxed)
     }

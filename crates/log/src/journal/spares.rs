@@ -1,6 +1,7 @@
-//! Journal files that no start needs any more, kept to be written over: a flush of blocks that were written
-//! before changes none of the file system's own records, and takes about two thirds of the time of a flush of
-//! new ones.
+//! Recycling of journal files that recovery no longer needs.
+//!
+//! An fsync of overwritten blocks changes no file system metadata, and takes about two thirds as long as one of new
+//! blocks.
 
 use std::io::{self, IoSlice};
 use std::path::PathBuf;
@@ -12,14 +13,14 @@ use crate::disk::{DiskFile, OpenMode};
 use crate::entry::{ENTRY_HEADER, FILE_HEADER, JournalEntryKind, encode_file_header, encode_header};
 use crate::sync::Lock;
 
-/// Kept at most: as many as are written from one checkpoint to the next.
+/// Maximum number of spare files: as many as are written between two checkpoints.
 const MOST: usize = FILES_PER_CHECKPOINT as usize + 1;
-/// Given back to the disk when none was needed for so long.
+/// Spare files are deleted after being unused for this long.
 const IDLE_MS: u64 = 60_000;
-/// What their names end with.
+/// File extension of spare files.
 const EXTENSION: &str = "spare";
 
-/// The files that are kept.
+/// The pool of spare files.
 #[derive(Default)]
 pub(crate) struct Spares {
     kept: Mutex<SpareFiles>,
@@ -28,7 +29,7 @@ pub(crate) struct Spares {
 #[derive(Default)]
 struct SpareFiles {
     files: Vec<Spare>,
-    /// When one was last put here or taken.
+    /// When a file was last added or taken.
     used_ms: u64,
 }
 
@@ -37,25 +38,25 @@ struct Spare {
     length: u64,
 }
 
-/// A journal file that begins a new life.
+/// A new or recycled journal file.
 pub(crate) struct OpenedJournalFile {
     pub(crate) file: Arc<dyn DiskFile>,
-    /// Up to here it holds what its former life left.
+    /// Length of the stale data from the file's previous use.
     pub(crate) length: u64,
 }
 
-/// The entry that says that nothing follows in journal file `file`.
+/// Encodes the entry that ends the valid data in journal file `file`.
 pub(crate) fn end_entry(file: u64) -> [u8; ENTRY_HEADER] {
     encode_header(file, JournalEntryKind::End, 0, 0, &[])
 }
 
 impl Journal {
-    /// Keeps a journal file that no start needs, or removes it.
+    /// Keeps an obsolete journal file as a spare, or removes it.
     pub(crate) fn retire_journal(&self, number: u64) -> io::Result<()> {
         let path = self.path(number);
         let mut spares = self.spares.kept.hold();
         let length = self.shared.disk.file_len(&path).unwrap_or(0);
-        // One that had little in it would be at its end soon, and grow.
+        // A short file would soon have to grow anyway.
         let useful = length >= self.storage.journal_file_bytes(&self.shared.options) / 8;
         if spares.files.len() >= MOST || !useful || self.storage.is_full() {
             return self.shared.disk.remove(&path);
@@ -67,7 +68,7 @@ impl Journal {
         Ok(())
     }
 
-    /// Makes journal file `number` of the longest spare one, if there is any.
+    /// Recycles the longest spare file, if any, as journal file `number`.
     pub(crate) fn reuse_journal(&self, number: u64) -> Option<OpenedJournalFile> {
         let spare = {
             let mut spares = self.spares.kept.hold();
@@ -77,7 +78,7 @@ impl Journal {
         };
         let begin = || {
             let file = self.shared.disk.open(&spare.path, OpenMode::Write)?;
-            // The beginning first: under its new name, the file must not be taken for what it was.
+            // Write the header before renaming, so that the old contents never appear valid under the new name.
             let (header, end) = (encode_file_header(number), end_entry(number));
             file.write_at(&mut [IoSlice::new(&header), IoSlice::new(&end)], 0)?;
             self.shared.disk.rename(&spare.path, &self.path(number))?;
@@ -96,7 +97,7 @@ impl Journal {
         }
     }
 
-    /// Gives the space of all spare files back. True if there were any.
+    /// Deletes all spare files. Returns whether there were any.
     pub(crate) fn drop_spares(&self) -> bool {
         let files = std::mem::take(&mut self.spares.kept.hold().files);
         for spare in &files {
@@ -107,7 +108,7 @@ impl Journal {
         !files.is_empty()
     }
 
-    /// Gives their space back when nobody needed one for a while.
+    /// Deletes the spare files if none was used recently.
     pub(crate) fn drop_idle_spares(&self, now_ms: u64) {
         let idle = {
             let spares = self.spares.kept.hold();
@@ -118,7 +119,7 @@ impl Journal {
         }
     }
 
-    /// Removes what an earlier run kept: which of them it had begun to write over, nobody knows.
+    /// Removes the spare files of an earlier run, which may be partly overwritten.
     pub(crate) fn remove_old_spares(&self, names: &[String]) {
         let suffix = format!(".{EXTENSION}");
         for name in names.iter().filter(|n| n.ends_with(&suffix)) {

@@ -1,4 +1,5 @@
-//! The thread that writes groups: what goes straight to segments first, then the journal, in one write.
+//! The writer thread. For each group it writes the direct batches to their segments, then the journal entries in one
+//! write.
 
 use std::io::{self, IoSlice};
 use std::sync::Arc;
@@ -19,11 +20,11 @@ use crate::partition::PartitionLog;
 use crate::queue::{AppendGroup, DirectWrite};
 use crate::sync::Lock;
 
-/// What is said of appends that came after the storage failed.
+/// The error for appends after storage has failed.
 const TOO_LATE: &str = "storage is rejecting writes after an earlier failure";
 
-/// A batch that went straight to its segment is checked by a start after a kill, and not written again: so
-/// many bytes of it take about as long as one byte of journal.
+/// Crash recovery verifies a direct batch without rewriting it. This many such bytes cost about as much as one journal
+/// byte.
 const DIRECT_WEIGHT: u64 = 2;
 
 /// The journal file that is being written.
@@ -31,31 +32,31 @@ const DIRECT_WEIGHT: u64 = 2;
 pub(super) struct JournalFile {
     file: Option<Arc<dyn DiskFile>>,
     at: JournalPosition,
-    /// What the file says was flushed; nothing at its beginning, wherever that was in the files before.
+    /// The position in the file's last flush mark. A new file has none, regardless of earlier files.
     noted_flush: JournalPosition,
-    /// Space is reserved up to here.
+    /// The file is preallocated up to here.
     allocated: u64,
-    /// Up to here the file holds what its former life left there.
+    /// The file holds stale data from its previous use up to here.
     former: u64,
 }
 
-/// Space is reserved in steps of so many bytes: each costs a flush some extra time.
+/// Preallocation step. Each step makes one fsync slower.
 const ALLOCATION: Capacity<u64> = Capacity::new(16 << 20, 4 << 10);
 
-/// The note of how far the journal is flushed takes so many bytes.
+/// Size of a flush mark entry.
 const MARK: usize = ENTRY_HEADER + 8;
 
-/// A write of one of these that takes so many milliseconds is slow, and the next ones may be so for a while.
+/// An inline write that takes this many milliseconds is slow, and suggests that the next ones will be too.
 const SLOW_MS: u64 = 3;
-/// The writer then does them for so many times as long as the slow one took, up to a limit. Each wakes its thread, so
-/// a short delay, which is mostly a wait for a processor, should not count for long.
+/// After a slow write, inline writes are disabled for this multiple of its duration, up to a limit. Each write then
+/// wakes the writer thread, so a short delay, usually a wait for a CPU, should not count for long.
 const SLOW_FOR_TIMES: u64 = 20;
 const SLOW_FOR_MAX_MS: u64 = 1_000;
 
-/// Groups up to this size are written by whoever has appended to them: 64 KiB.
+/// Groups up to this size are written inline by the appending thread: 64 KiB.
 const SMALL_BYTES: Capacity<u64> = Capacity::new(64 << 10, 300);
 
-/// Journal files from one checkpoint to the next.
+/// Number of journal files between checkpoints.
 pub(crate) const FILES_PER_CHECKPOINT: u64 = 8;
 
 impl Journal {
@@ -66,7 +67,7 @@ impl Journal {
         }
     }
 
-    /// Writes what is in the queue.
+    /// Writes all queued groups.
     pub(crate) fn write_queued(&self) {
         let mut journal = self.file.hold();
         while let Some(group) = self.shared.queue.take() {
@@ -74,16 +75,17 @@ impl Journal {
         }
     }
 
-    /// Writes the next group if it is small, which is done sooner than the writer wakes. False if somebody else
-    /// writes at this moment, and so sees to what is in the queue. After a write that took long, all is left to
-    /// the writer for a while: the caller has other things to do than to wait for the disk.
+    /// Writes the next group inline if it is small, which is faster than waking the writer. Returns false if another
+    /// thread is writing, and so will handle the queue.
+    ///
+    /// After a slow write, everything is left to the writer for a while, so that the caller does not block on the disk.
     pub(crate) fn write_small_group(&self) -> bool {
         let now = || self.shared.clock.monotonic_ms();
         if self.shared.queue.bytes() == 0 || now() < self.slow_until_ms.load(Ordering::Relaxed) {
             return true;
         }
         let Some(mut journal) = self.file.try_hold() else { return false };
-        // Neither a new file nor more space for this one: both may take long.
+        // Never create or extend a file inline, because both can be slow.
         let room = journal.allocated.saturating_sub(journal.at.position + MARK as u64).min(SMALL_BYTES.get());
         if journal.file.is_some()
             && let Some(group) = self.shared.queue.take_small(journal.at.file, room)
@@ -150,8 +152,8 @@ impl Journal {
         self.after_write(written);
     }
 
-    /// Releases a part of the deletion reserve if `error` is a lack of space and `group` only deletes data. True if
-    /// the write should be repeated.
+    /// Releases part of the deletion reserve if `error` is a lack of space and `group` only deletes data. Returns
+    /// whether to retry the write.
     #[cold]
     fn makes_room_for(&self, group: &AppendGroup<PartitionLog>, error: &io::Error) -> bool {
         is_full(error)
@@ -164,7 +166,7 @@ impl Journal {
             && self.storage.release_for_deletion()
     }
 
-    /// A group that came too late.
+    /// Fails a group that was queued before storage failed.
     pub(super) fn fail_group(&self, group: AppendGroup<PartitionLog>) {
         let failed: Vec<Progress> = group
             .parts
@@ -177,7 +179,7 @@ impl Journal {
         self.listener.on_failed(&failed, TOO_LATE);
     }
 
-    /// Limits that a write may have reached.
+    /// Checks the limits that a write may have reached.
     fn after_write(&self, written: u64) {
         let unspilled = self.shared.counters.unspilled.load(Ordering::Relaxed);
         let limit = self.memory_limit();
@@ -193,33 +195,33 @@ impl Journal {
         self.check_relief();
     }
 
-    /// Bytes to replay after which a checkpoint is made: they bound the time of a start after a kill. The
-    /// first ones come sooner, because each leaves files that can be written over.
+    /// Returns the replay size that triggers a checkpoint, which bounds crash recovery time. The first checkpoints come
+    /// sooner, because each provides files to recycle.
     pub(crate) fn checkpoint_bytes(&self) -> u64 {
         let made = self.shared.counters.checkpoints.load(Ordering::Relaxed);
         (made + 1).min(FILES_PER_CHECKPOINT) * self.storage.journal_file_bytes(&self.shared.options)
     }
 
-    /// Whether twice the usual limit was written since the last checkpoint began.
+    /// Returns whether twice the usual limit was written since the last checkpoint began.
     pub(crate) fn is_checkpoint_overdue(&self) -> bool {
         let most = FILES_PER_CHECKPOINT * self.storage.journal_file_bytes(&self.shared.options);
         self.replay_since_checkpoint.load(Ordering::Relaxed) > 2 * most
     }
 
-    /// A journal file that nothing was written to before.
+    /// Creates a new journal file.
     pub(super) fn new_journal(&self, number: u64) -> io::Result<OpenedJournalFile> {
         let file = self.shared.disk.open(&self.path(number), OpenMode::Create)?;
         file.write_at(&mut [IoSlice::new(&encode_file_header(number))], 0)?;
         Ok(OpenedJournalFile { file, length: 0 })
     }
 
-    /// Writes a group; gives where its first entry is in the journal.
+    /// Writes a group. Returns the journal position of its first entry.
     fn try_write(
         &self,
         journal: &mut JournalFile,
         group: &AppendGroup<PartitionLog>,
     ) -> Result<u64, (String, io::Error)> {
-        // Those that lie side by side are written at once.
+        // Write contiguous batches with one call.
         for run in group.directs.chunk_by(DirectWrite::is_followed_by) {
             let Some(first) = run.first() else { continue };
             let Some(part) = group.parts.get(first.part as usize) else { continue };
@@ -228,7 +230,7 @@ impl Journal {
                 |what: &str, e: io::Error| (format!("{what} segment {segment} of {}", partition.key()), e);
             let file = match partition.segment_file(segment, OpenMode::Create) {
                 Ok(file) => file,
-                // Its folder may have gone a moment ago, and nobody misses these batches.
+                // The directory may just have been removed, and these batches are no longer needed.
                 Err(_) if partition.lock().deleted => continue,
                 Err(e) => return Err(failed("opening", e)),
             };
@@ -257,8 +259,8 @@ impl Journal {
         }
         let Some(file) = journal.file.clone() else { return Ok(0) };
         let mut slices = Vec::with_capacity(group.chunks.len() + 2);
-        // What was flushed so far is noted with the next write: it tells damage from a torn end. It may be in
-        // a file before this one, of which the rest is not flushed yet.
+        // Each write records the flushed position, which lets recovery distinguish corruption from a torn tail. The
+        // position may be in an earlier file that is only partly flushed.
         let flushed = self.flush.journal_flushed();
         let mut mark = [0; MARK];
         let mut before = 0;
@@ -278,11 +280,10 @@ impl Journal {
         let end = journal.at.position + before + group.journal_bytes;
         if end > journal.allocated {
             let step = ALLOCATION.get().min(self.storage.journal_file_bytes(&self.shared.options));
-            // What is left of a full disk is not the journal's alone.
+            // Do not preallocate the last free space of a full disk.
             let step = if self.storage.is_full() { 1 } else { step };
             journal.allocated = end.next_multiple_of(step);
-            // Where that doesn't work (some file systems can't, or space is short), the file grows as it is
-            // written.
+            // If preallocation fails (unsupported, or low on space), the file grows as it is written.
             let _ = file.allocate(journal.allocated);
         }
         let last = end_entry(group.file);
@@ -290,7 +291,7 @@ impl Journal {
             slices.push(IoSlice::new(&last));
         }
         if let Err(e) = file.write_at(&mut slices, journal.at.position) {
-            // Part of the group may be in the file. It is failed, so a restart must not find it.
+            // Part of the group may be in the file. The group is failed, so recovery must not find it.
             if is_full(&e) {
                 (journal.allocated, journal.former) = (journal.at.position, 0);
                 self.take_back(&file, journal.at).map_err(failed)?;
@@ -308,21 +309,21 @@ impl Journal {
         Ok(start)
     }
 
-    /// Cuts off what a write has left in a journal file behind `at`, so that no power loss brings it back.
+    /// Durably truncates a journal file at `at`, so that a power loss cannot restore a partial write.
     fn take_back(&self, file: &Arc<dyn DiskFile>, at: JournalPosition) -> io::Result<()> {
         file.set_len(at.position)?;
         if self.shared.options.flush == FlushMode::Os {
             return Ok(());
         }
-        // A failed flush is told once for each handle, and the thread that flushes must hear of it, too.
+        // Use a separate handle: an fsync error is reported once per handle, and the flusher must see it too.
         let own = self.shared.disk.open(&self.path(at.file), OpenMode::Write);
         flush(&**own.as_ref().unwrap_or(file))
     }
 
-    /// Puts the group's batches into their logs' tails in memory; gives how many bytes they take.
+    /// Adds the group's batches to their logs' in-memory tails. Returns the memory used, in bytes.
     fn keep_tails(&self, group: &AppendGroup<PartitionLog>, start: u64) -> u64 {
         let mut total = 0;
-        // Where each entry ends in the file: entries are in the order in which they lie there.
+        // Compute where each entry ends in the file. Entries are in file order.
         let mut ends = Vec::with_capacity(group.entries.len());
         let mut at = start;
         for entry in &group.entries {

@@ -12,13 +12,13 @@ use crate::disk;
 use crate::error::{LogError, ReadError};
 use crate::producers::aborted::{Aborted, AbortedFile};
 
-/// What a file begins with, and what its name ends with.
+/// Magic number and suffix of aborted transaction files.
 const MAGIC: [u8; 8] = *b"CHRABRT1";
 const ABORTED: &str = ".aborted";
-/// No file is larger.
+/// Maximum file size.
 const MOST_BYTES: u64 = 1 << 30;
 
-/// A transaction that was aborted, as a fetch with `read_committed` names it.
+/// An aborted transaction, as listed in a `read_committed` fetch response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AbortedTransaction {
     /// The producer's id.
@@ -27,12 +27,12 @@ pub struct AbortedTransaction {
     pub first_offset: i64,
 }
 
-/// Where the aborted transactions of each producer begin and end, in the order of the log.
+/// The offset ranges of each producer's aborted transactions, in log order.
 #[derive(Default)]
 pub(crate) struct AbortedRanges(HashMap<i64, Vec<(i64, i64)>>);
 
 impl AbortedRanges {
-    /// Whether a batch belongs to one of them.
+    /// Returns whether a batch belongs to an aborted transaction.
     pub(crate) fn contain(&self, batch: &BatchHeader) -> bool {
         if !batch.attributes.is_transactional() {
             return false;
@@ -45,8 +45,8 @@ impl AbortedRanges {
 }
 
 impl PartitionLog {
-    /// Reads for a consumer with `read_committed`: as [`PartitionLog::read`] does, up to the last stable
-    /// offset, and with the aborted transactions whose records may be in what was read.
+    /// Reads for a `read_committed` consumer: like [`PartitionLog::read`], but only up to the last stable offset, and
+    /// with the aborted transactions that may overlap the result.
     ///
     /// # Errors
     /// As [`PartitionLog::read`].
@@ -62,19 +62,19 @@ impl PartitionLog {
             let stable = self.last_stable_offset().min(upper_bound);
             let plan = self.read(offset, max_bytes, stable, at_least_one)?;
             let aborted = self.aborted_transactions(offset, plan.next_offset)?;
-            // Compaction forgets a transaction after it has taken its records away, and so does who deletes
-            // records: those that were read may be from before.
+            // Compaction and DeleteRecords forget a transaction after removing its records, and the records just read
+            // may predate that removal.
             if self.lock().version == version && self.log_start_offset() <= offset {
                 return Ok((plan, aborted));
             }
         }
     }
 
-    /// The aborted transactions with records in `from..to`, or a marker there, where all has ended. To be
-    /// asked after the records were read; [`PartitionLog::read_committed`] does both.
+    /// Returns the aborted transactions with records or a marker in `from..to`, a range without open transactions. Call
+    /// this after reading the records; [`PartitionLog::read_committed`] does both.
     ///
     /// # Errors
-    /// The disk can't be read.
+    /// The disk cannot be read.
     pub fn aborted_transactions(&self, from: i64, to: i64) -> Result<Vec<AbortedTransaction>, LogError> {
         let aborted = self.aborted_between(from, to)?;
         let named = aborted.iter();
@@ -82,7 +82,7 @@ impl PartitionLog {
         Ok(named.collect())
     }
 
-    /// The same for compaction.
+    /// Returns the aborted ranges in `from..to`, for compaction.
     pub(crate) fn aborted_ranges(&self, from: i64, to: i64) -> Result<AbortedRanges, LogError> {
         let mut ranges = AbortedRanges::default();
         for aborted in self.aborted_between(from, to)? {
@@ -91,7 +91,7 @@ impl PartitionLog {
         Ok(ranges)
     }
 
-    /// In the order of their markers.
+    /// Returns the aborted transactions in marker order.
     fn aborted_between(&self, from: i64, to: i64) -> Result<Vec<Aborted>, LogError> {
         let mut attempts = 0;
         loop {
@@ -115,7 +115,7 @@ impl PartitionLog {
                 Err(error) if attempts == ATTEMPTS || is_system_error(&error) => {
                     return Err(LogError::io("read the aborted transaction index in", self.dir())(error));
                 }
-                // Retention or compaction took a file meanwhile, or it is damaged.
+                // Retention or compaction removed a file concurrently, or it is corrupt.
                 Err(_) => self.rebuild_aborted(&files)?,
             }
             attempts += 1;
@@ -137,7 +137,7 @@ impl PartitionLog {
             .map_err(LogError::io("write", path))
     }
 
-    /// Makes files again that belong to the log and can't be read.
+    /// Rebuilds unreadable files that still belong to the log.
     fn rebuild_aborted(&self, files: &[AbortedFile]) -> Result<(), LogError> {
         let _io = self.lock_io();
         let known = self.lock().producers.transactions.aborted.files.clone();
@@ -157,13 +157,13 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Moves aborted transactions to a file where too many are in memory. The caller holds the I/O lock.
+    /// Spills aborted transactions to a file if too many are in memory. The caller holds the I/O lock.
     pub(crate) fn spill_aborted(&self) -> Result<(), LogError> {
         let most = self.shared.options.aborted_in_memory;
         let over = {
             let state = self.lock();
             let transactions = &state.producers.transactions;
-            // A cut below that makes the log learn everything anew.
+            // A truncation below this offset rebuilds all transaction state.
             let settled = transactions.forgotten_to().min(state.stored.end);
             if transactions.is_unsure() { Vec::new() } else { transactions.aborted.too_many(most, settled) }
         };
@@ -173,7 +173,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Compaction has found that nothing is left of the transactions with these markers, which are in order.
+    /// Forgets the transactions with these sorted markers, whose records compaction has removed.
     pub(crate) fn forget_aborted(&self, markers: &[i64]) -> Result<(), LogError> {
         let (Some(first), Some(last)) = (markers.first(), markers.last()) else { return Ok(()) };
         let is_left = |aborted: &Aborted| markers.binary_search(&aborted.marker).is_err();
@@ -187,11 +187,11 @@ impl PartitionLog {
         for file in files.iter().filter(|file| file.first_marker <= *last && file.last_marker >= *first) {
             let mut aborted = match self.read_aborted(file) {
                 Ok(aborted) => aborted,
-                // It may be fine, and would go on telling of them.
+                // The file may be intact, and would keep listing these transactions.
                 Err(error) if is_system_error(&error) => {
                     return Err(LogError::io("read", self.aborted_path(file))(error));
                 }
-                // It is made again when somebody asks, without what is gone.
+                // The file is rebuilt on demand, without the removed transactions.
                 Err(_) => continue,
             };
             let before = aborted.len();
@@ -206,7 +206,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Removes files that say nothing about the log from `start` on. The caller holds the I/O lock.
+    /// Removes files that only cover offsets below `start`. The caller holds the I/O lock.
     pub(crate) fn remove_old_aborted_files(&self, start: i64) -> Result<(), LogError> {
         let old = self.lock().producers.transactions.aborted.take_old_files(start);
         self.remove_files(&old)
@@ -219,7 +219,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Removes all files of aborted transactions: what they say is in memory.
+    /// Removes all aborted transaction files, once their contents are in memory.
     pub(crate) fn remove_aborted_files(&self) -> io::Result<()> {
         let (disk, dir) = (&*self.shared.disk, self.dir());
         for name in disk.list(&dir)?.iter().filter(|name| name.ends_with(ABORTED)) {
@@ -229,7 +229,7 @@ impl PartitionLog {
     }
 }
 
-/// True if the system has no file to give, or the disk fails: then the file itself may be fine.
+/// Returns whether the error is a lack of file descriptors or a disk failure, so that the file itself may be intact.
 fn is_system_error(error: &io::Error) -> bool {
     !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidData)
 }

@@ -1,4 +1,4 @@
-//! Appending: offsets, producers and epochs under the partition's lock, then into the queue. No I/O.
+//! The append path: updates offsets, producers and epochs under the partition lock, then enqueues the batch. No I/O.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,25 +14,25 @@ use crate::producers::SequenceVerdict;
 use crate::producers::guards::VerificationGuard;
 use crate::queue::{QueueItem, SegmentLocation, WritePath};
 
-/// What became of an append.
+/// The result of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
-    /// Offset of the first record; for a duplicate, the offset that it got the first time.
+    /// Offset of the first record. For a duplicate, the originally assigned offset.
     pub base_offset: i64,
     /// Offset of the last record.
     pub last_offset: i64,
-    /// The time that the broker set, with `message.timestamp.type=LogAppendTime`; else -1.
+    /// The broker's timestamp with `message.timestamp.type=LogAppendTime`; otherwise -1.
     pub log_append_time: i64,
     /// The log start offset at that time.
     pub log_start_offset: i64,
-    /// True if the producer had sent this batch before: nothing was appended.
+    /// Whether the batch is a duplicate, in which case nothing was appended.
     pub duplicate: bool,
 }
 
 impl PartitionLog {
-    /// Appends one record batch (format v2) that was validated, at the end of the log: gives it offsets and
-    /// the leader's epoch. Never waits for the disk; the call's order is the log's order. `now_ms` is wall
-    /// clock time. A batch that opens a transaction takes [`PartitionLog::append_transactional`].
+    /// Appends one validated record batch (format v2), assigning its offsets and the leader epoch. Never blocks on the
+    /// disk; call order is log order. `now_ms` is wall clock time. Use [`PartitionLog::append_transactional`] for a
+    /// batch that opens a transaction.
     ///
     /// # Errors
     /// Nothing was appended. See [`AppendError`].
@@ -45,7 +45,7 @@ impl PartitionLog {
         self.append_checked(batch, leader_epoch, now_ms, None)
     }
 
-    /// Appends a client's batch, after the checks that its producer's state allows.
+    /// Validates a client's batch against its producer's state, and appends it.
     pub(super) fn append_checked(
         self: &Arc<Self>,
         batch: Bytes,
@@ -80,7 +80,7 @@ impl PartitionLog {
             state.producers.check_transaction(&header, guard)?;
         }
         self.check_producer_limit(&state, &header)?;
-        // A follower takes what its leader has, whatever the limit is by now.
+        // Followers skip this check: they accept the leader's batches regardless of the current limit.
         let (size, limit) = (batch.len() as u64, state.options.segment_bytes);
         if size > limit {
             return Err(AppendError::LargerThanSegment { size, limit });
@@ -99,31 +99,29 @@ impl PartitionLog {
         })
     }
 
-    /// Takes note that a batch was not appended, for a reason that passes, of which its producer was told
-    /// with `code`: what it sent on in the meantime is answered in the same way, and not as out of order.
-    /// `now_ms` is wall clock time.
+    /// Records that a batch was rejected with the retriable error `code`. The producer's later in-flight batches then
+    /// get the same error instead of an out-of-order error. `now_ms` is wall clock time.
     pub fn note_refused(&self, batch: &Bytes, code: ErrorCode, now_ms: i64) {
         if let Ok(header) = BatchHeader::parse(batch) {
             self.lock().producers.refuse(&header, code, now_ms);
         }
     }
 
-    /// Appends record batches (one or several, whole) as the leader stored them: byte by byte, with offsets
-    /// and epochs. Each CRC is checked, and the log takes note of idempotent producers and epochs. Gaps that
-    /// compaction left are kept. Never waits for the disk; [`LogListener`](crate::LogListener) hears of it as
-    /// of a leader's append.
+    /// Appends one or more whole record batches exactly as the leader stored them, including offsets, epochs and
+    /// compaction gaps. Checks each CRC, and updates producer state and leader epochs. Never blocks on the disk;
+    /// [`LogListener`](crate::LogListener) is notified as for a leader append.
     ///
     /// # Errors
-    /// They don't continue the log ([`AppendError::NotContiguous`]: they begin below its end), they are no
-    /// whole batches, or a CRC is wrong. Batches before the bad one are appended.
+    /// A batch starts below the log end ([`AppendError::NotContiguous`]), is incomplete, or has an invalid CRC. The
+    /// batches before it are appended.
     pub fn append_follower(self: &Arc<Self>, batches: Bytes) -> Result<Appended, AppendError> {
         self.append_sent(batches, i32::MAX, false)
     }
 
-    /// The same for batches that the leader of `leader_epoch` sent: none of a later epoch is appended.
+    /// Appends batches sent by the leader of `leader_epoch`, rejecting any with a later epoch.
     ///
-    /// `is_history` says that they were committed without this replica. There may be many of them, and nobody waits
-    /// for this replica to flush them. So small ones go straight to their segments, too, and are not written twice.
+    /// `is_history` means that they were committed without this replica. History can be large and no request waits for
+    /// its flush, so even small batches are written directly to their segments instead of twice.
     ///
     /// # Errors
     /// As [`PartitionLog::append_follower`], and [`AppendError::LaterEpoch`].
@@ -174,13 +172,13 @@ impl PartitionLog {
         appended.ok_or(AppendError::Empty)
     }
 
-    /// Moves the log's start up to `before` (at most the log's end); what is below goes away. Gives the new
-    /// start. Also for a follower that hears of its leader's log start offset (KIP-107). Does nothing if the
-    /// log starts there or later. [`PartitionLog::flush_log_starts`] makes the new start durable.
+    /// Advances the log start offset to `before`, at most the log end offset, and returns the new start. Followers use
+    /// this for the leader's log start offset too (KIP-107). Does nothing if the log already starts there or later.
+    /// [`PartitionLog::flush_log_starts`] makes the new start durable.
     ///
     /// # Errors
-    /// `before` is above the log's end (a follower then begins anew, see [`PartitionLog::reset_to`]), the end
-    /// is being cut back at the moment, or the storage failed. A full disk is no reason: this makes room.
+    /// `before` exceeds the log end offset (a follower then uses [`PartitionLog::reset_to`]), a truncation is in
+    /// progress, or storage has failed. A full disk is not an error, because this frees space.
     pub fn delete_records(self: &Arc<Self>, before: i64) -> Result<i64, AppendError> {
         let mut state = self.lock();
         state.usable()?;
@@ -202,8 +200,8 @@ impl PartitionLog {
         Ok(self.log_start_offset())
     }
 
-    /// Blocks until the log start offsets of `logs`, which are of one node, are durable. Returns the partitions for
-    /// which that failed, because the disk has no room or has failed: a restart may bring their deleted records back.
+    /// Blocks until the log start offsets of `logs`, all of one node, are durable. Returns the partitions for which
+    /// that failed because the disk is full or has failed: a restart may restore their deleted records.
     pub fn flush_log_starts(logs: &[Arc<Self>]) -> Vec<crate::ids::PartitionKey> {
         /// An attempt can fail just because it shares a write with records that don't fit.
         const ATTEMPTS: usize = 3;
@@ -226,12 +224,12 @@ impl PartitionLog {
     fn requeue_log_start(self: &Arc<Self>) {
         let mut state = self.lock();
         if state.rolled_back && state.usable().is_ok() && state.check_not_truncating().is_ok() {
-            // If it is refused, `rolled_back` stays set.
+            // If the entry is rejected, `rolled_back` stays set.
             let _ = self.queue(&mut state, &QueueItem::LogStart(self.log_start_offset()));
         }
     }
 
-    /// Puts an entry of this partition into the queue.
+    /// Enqueues a journal entry for this partition.
     pub(crate) fn queue(
         self: &Arc<Self>,
         state: &mut LogState,
@@ -248,7 +246,7 @@ impl PartitionLog {
         pushed.map_err(|reason| AppendError::Storage(reason.to_string()))
     }
 
-    /// Gives a batch its place, queues it, and moves the log's end. `is_history`: see
+    /// Assigns a batch its location, enqueues it, and advances the log end. For `is_history`, see
     /// [`PartitionLog::append_sent`].
     pub(super) fn push(
         self: &Arc<Self>,
@@ -264,7 +262,7 @@ impl PartitionLog {
             return Err(AppendError::Length { stated: header.total_size(), found: bytes.len() });
         }
         let location = state.location(header, size, now_ms);
-        // A start learns from the journal what a control batch says.
+        // Recovery reads the contents of control batches from the journal.
         let way = if is_history && !header.attributes.is_control() {
             WritePath::Copied
         } else if bytes.len() >= self.shared.direct_bytes() {
@@ -287,7 +285,7 @@ impl PartitionLog {
 }
 
 impl LogState {
-    /// Fails while the log's end is being cut back: what is queued then would tell of an end that is gone.
+    /// Fails during a truncation, because a new entry would refer to the old log end.
     fn check_not_truncating(&self) -> Result<(), AppendError> {
         if self.truncating.is_some() {
             return Err(AppendError::Storage("the log is being truncated; retry".to_owned()));
@@ -295,7 +293,7 @@ impl LogState {
         Ok(())
     }
 
-    /// Where a batch goes: to the active segment, unless that is full or old.
+    /// Returns the location for a batch: the active segment, unless that is full or too old.
     fn location(&self, header: &BatchHeader, size: u64, now_ms: i64) -> SegmentLocation {
         let active = self.active;
         let roll = active.position > 0
@@ -304,8 +302,7 @@ impl LogState {
                 || now_ms.saturating_sub(active.created_ms) >= self.options.segment_ms
                 // The index has 32 bits for an offset.
                 || header.last_offset() - active.segment >= i64::from(i32::MAX));
-        // A segment that holds nothing yet is named by its first batch, which need not be the log's end
-        // (compaction).
+        // An empty segment is named after its first batch, which compaction may have moved past the log end.
         if roll || active.position == 0 {
             SegmentLocation { segment: header.base_offset, position: 0, roll: true }
         } else {
@@ -313,20 +310,20 @@ impl LogState {
         }
     }
 
-    /// The log begins at `start` now.
+    /// Advances the log start offset to `start`.
     pub(crate) fn advance_start(&mut self, start: i64) {
         self.epochs.advance_start(start);
         self.producers.advance_start(start);
     }
 
-    /// Takes note of what a control batch says that was appended.
+    /// Applies the marker in an appended control batch.
     pub(crate) fn note_marker(&mut self, header: &BatchHeader, bytes: &[u8], now_ms: i64) {
         if header.attributes.is_control() {
             self.producers.note_marker(header, marker_in(header, bytes), now_ms);
         }
     }
 
-    /// Takes note of a batch that was appended. For a control batch, [`LogState::note_marker`] follows.
+    /// Updates the state for an appended batch. For a control batch, [`LogState::note_marker`] must follow.
     pub(crate) fn advance(
         &mut self,
         header: &BatchHeader,
@@ -337,13 +334,13 @@ impl LogState {
         if location.position == 0 {
             self.active.created_ms = now_ms;
             self.leaves_segment = false;
-            // Also where the file is there: a run that was killed may have made it, and never flushed its name.
+            // Even if the file exists: a crashed run may have created it without fsyncing the directory.
             self.new_segments.push(location.segment);
         }
         self.active.segment = location.segment;
         self.active.position = location.position + size;
-        // Where compaction left a gap before it, the epoch may have begun anywhere in there. Taken for later
-        // than it was, it would leave a follower with records that no other log has.
+        // The epoch may have started anywhere in a compaction gap before this batch. Assuming too late a start would
+        // leave a follower with records that no other log has.
         self.epochs.note(header.partition_leader_epoch, self.end);
         self.end = header.next_offset();
         self.producers.note(header, now_ms);

@@ -1,4 +1,4 @@
-//! What the cleaner asks of a log, and the exchange of its segments.
+//! The log's interface to the cleaner, including the segment swap.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -14,9 +14,9 @@ use crate::segment::{Scanner, Sealed};
 /// How far a log is compacted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CleanerProgress {
-    /// Below this offset, each key is there once.
+    /// Each key occurs at most once below this offset.
     pub(crate) to: i64,
-    /// When the first of its tombstones may go, in milliseconds since the Unix epoch.
+    /// When the first tombstone may be removed, in milliseconds since the Unix epoch.
     pub(crate) horizon_ms: i64,
 }
 
@@ -26,24 +26,24 @@ impl Default for CleanerProgress {
     }
 }
 
-/// What there is to clean in a log.
+/// The cleanable part of a log.
 pub(crate) struct CleanableRange {
-    /// The segments that may be cleaned, the oldest first.
+    /// The cleanable segments, oldest first.
     pub(crate) segments: Vec<StoredSegment>,
-    /// The files were so when that was looked up.
+    /// The version of the segment files at the time of the lookup.
     pub(crate) version: u64,
-    /// The log's end had been cut back so often by then.
+    /// The truncation count at the time of the lookup.
     pub(crate) truncations: u64,
-    /// The log ends with the last of them: what follows is an empty segment.
+    /// Whether these segments reach the log end, so that only an empty segment follows.
     pub(crate) to_the_end: bool,
-    /// Dirty bytes by all bytes.
+    /// The ratio of dirty bytes to total bytes.
     pub(crate) ratio: f64,
-    /// It is to be cleaned whatever the ratio.
+    /// Whether cleaning is due regardless of the ratio.
     pub(crate) due: bool,
 }
 
 impl PartitionLog {
-    /// What there is to clean; `None` if it can wait.
+    /// Returns the cleanable range, or `None` if cleaning can wait.
     pub(crate) fn cleanable_range(self: &Arc<Self>, now_ms: i64) -> Result<Option<CleanableRange>, LogError> {
         let (options, cleaned, settled_segment, truncations, in_memory_since) = {
             let state = self.lock();
@@ -60,15 +60,15 @@ impl PartitionLog {
                 && now_ms.saturating_sub(first) > options.max_compaction_lag_ms
         };
         if in_memory_since.is_some_and(late) {
-            // What is not in a segment yet can't be cleaned.
+            // Batches must be in a segment before they can be cleaned.
             self.shared.requests.request_checkpoint();
         }
         let lacks_its_end = self.lacks_its_end()?;
         let (mut segments, mut version) = self.stored_segments()?;
-        // What is not decided is neither taken nor taken for newer.
+        // Uncommitted or unstable records are neither removed nor used to supersede others.
         let settled = self.settled_offset().min(self.first_unstable_offset());
         if lacks_its_end && segments.is_empty() {
-            // Nothing is left to read: then the log begins at its end.
+            // No records are left, so advance the log start to the log end.
             if settled >= self.log_end_offset() {
                 self.delete_records(settled).map_err(|e| LogError::Refused(e.to_string()))?;
             }
@@ -89,7 +89,7 @@ impl PartitionLog {
                 break;
             }
             if segment.base >= settled_segment {
-                // The journal still has it, and a start would write it again, over what cleaning made of it.
+                // The journal still covers this segment, and recovery would replay it over the cleaned data.
                 self.shared.requests.request_checkpoint();
                 break;
             }
@@ -106,13 +106,13 @@ impl PartitionLog {
             cleanable.push(segment);
         }
         let end = cleanable.last().map_or(0, |s| s.end);
-        // What was cleaned before has to be known as settled again: a round over a part of it would forget
-        // when the tombstones of the rest may go.
+        // The previously cleaned range must be known as committed again: a round over only part of it would lose the
+        // delete horizon of the rest.
         if cleanable.is_empty() || end < cleaned.to {
             return Ok(None);
         }
         let to_the_end = end == last && end == self.log_end_offset();
-        // A round that stops before the end would change nothing about it, again and again.
+        // A round that stops before the end would not fix this, and would repeat forever.
         due |= lacks_its_end && to_the_end;
         let ratio = dirty as f64 / (all.max(1)) as f64;
         let is_selected = due || dirty > 0 && ratio >= options.min_cleanable_dirty_ratio;
@@ -126,7 +126,7 @@ impl PartitionLog {
         }))
     }
 
-    /// Timestamp of a segment's first batch that has records; -1 if it has none.
+    /// Returns the timestamp of a segment's first non-empty batch, or -1 if there is none.
     fn first_timestamp(&self, segment: &StoredSegment, version: u64) -> Result<i64, LogError> {
         let path = self.segment_path(segment.base);
         let file = self.segment_file(segment.base, OpenMode::Read).map_err(LogError::io("open", &path))?;
@@ -141,8 +141,8 @@ impl PartitionLog {
         Ok(-1)
     }
 
-    /// Whether the log's last offsets are in no batch, so that no reader gets past them: what compaction left
-    /// in builds that did not keep the last batch.
+    /// Returns whether no batch covers the log's last offsets, so that readers cannot get past them. Compaction in
+    /// older versions, which did not retain the last batch, left such logs.
     fn lacks_its_end(&self) -> Result<bool, LogError> {
         let end = {
             let state = self.lock();
@@ -167,8 +167,8 @@ impl PartitionLog {
         Ok(reached < end)
     }
 
-    /// Puts the file `cleaned`, of `size` bytes and flushed, in the place of segments. False if they are no
-    /// longer those that were cleaned.
+    /// Replaces segments with the fsynced file `cleaned` of `size` bytes. Returns false if they changed since they were
+    /// cleaned.
     pub(crate) fn replace_segments(
         self: &Arc<Self>,
         old: &[StoredSegment],
@@ -190,10 +190,10 @@ impl PartitionLog {
         }
         let dir = self.dir();
         let disk = &*self.shared.disk;
-        // Under this name the new segment counts, whatever happens next.
+        // This rename is the commit point of the swap.
         disk.rename(cleaned, swap).map_err(LogError::io("rename", cleaned))?;
         if let Err(e) = disk.sync_dir(&dir) {
-            // Left there, it would take the place of whatever the log has by the next start.
+            // A leftover swap file would replace the log's segments at the next startup.
             let _ = disk.remove(swap);
             return Err(LogError::io("fsync", &dir)(e));
         }
@@ -228,14 +228,14 @@ impl PartitionLog {
             if size > 0 {
                 index::write(&*self.index_file(base, OpenMode::Create)?, entries)?;
             }
-            // What earlier passes left behind goes as well.
+            // This also removes leftovers from earlier passes.
             crate::swap::finish_swaps(disk, &dir)
         };
         let finished = exchanged.and_then(|()| finish());
-        // Also after an error: who met the files in between has to look again. An index that is missing is made then.
+        // Also after an error, so that readers that saw the intermediate state retry. A missing index is rebuilt then.
         self.lock().forget_hints();
         self.lock().damage.on_rewrite(|range| old.iter().any(|segment| segment.base == range.segment));
-        // Readers are to see the same, whether memory or a file serves them.
+        // Readers must see the same data from memory as from the files.
         if let Some(last) = old.last() {
             self.evict(last.end);
         }

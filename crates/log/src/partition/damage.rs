@@ -1,11 +1,11 @@
-//! Damage that the scrubber has found in a log. Reads go around it, so that only the damaged batches are lost.
+//! Corruption that the scrubber has found in a log. Reads avoid it, so that only the corrupt batches are lost.
 
 use std::path::PathBuf;
 
 use super::{LogState, PartitionLog, StoredSegment};
 use crate::error::LogError;
 
-/// Damaged ranges that are remembered for one log. Reads treat further ones as undiscovered.
+/// Maximum number of corrupt ranges tracked per log. Reads treat further ones as undiscovered.
 pub(crate) const RANGES_MAX: usize = 1_024;
 
 /// Consecutive batches of a segment that can't be read.
@@ -13,9 +13,9 @@ pub(crate) const RANGES_MAX: usize = 1_024;
 pub struct DamagedRange {
     /// The segment's file.
     pub path: PathBuf,
-    /// The first damaged offset.
+    /// The first corrupt offset.
     pub first_offset: i64,
-    /// The first offset after the damage.
+    /// The first offset after the corrupt range.
     pub next_offset: i64,
     /// Base offset of the segment.
     pub(crate) segment: i64,
@@ -29,12 +29,12 @@ impl DamagedRange {
     }
 }
 
-/// The known damage of a log. It is not persisted: the scrubber finds it again after a restart.
+/// The known corruption in a log. It is not persisted: the scrubber finds it again after a restart.
 #[derive(Default)]
 pub(crate) struct KnownDamage {
     /// Ordered by offset.
     ranges: Vec<DamagedRange>,
-    /// Rises when segments are truncated or rewritten: a scan from before says nothing about them.
+    /// Incremented when segments are truncated or rewritten, which invalidates earlier scans.
     generation: u64,
 }
 
@@ -59,8 +59,8 @@ impl KnownDamage {
         self.ranges.retain(|range| range.segment >= segment);
     }
 
-    /// The intact part of `segment` that holds `offset`: the segment up to the next damage, and the byte at which
-    /// the part begins.
+    /// Returns the intact part of `segment` that holds `offset`: the segment up to the next corrupt range, and the
+    /// part's start position.
     pub(crate) fn intact_part(
         &self,
         mut segment: StoredSegment,
@@ -80,7 +80,7 @@ impl KnownDamage {
         Ok((segment, begin))
     }
 
-    /// The error to report in place of `error`, if that is about known damage.
+    /// Returns the error to report instead of `error`, if that concerns known corruption.
     pub(crate) fn explain(&self, error: &LogError) -> Option<LogError> {
         let LogError::Damaged { path, position, .. } = error else { return None };
         let is_it = |range: &&DamagedRange| range.path == *path && range.bytes.contains(position);
@@ -89,7 +89,7 @@ impl KnownDamage {
 }
 
 impl LogState {
-    /// The first stored segment whose base offset is `base` or higher.
+    /// Returns the first stored segment with a base offset of at least `base`.
     fn stored_from(&self, base: i64) -> Option<StoredSegment> {
         let active = Some(self.stored_active()).filter(|active| active.base >= base && active.size > 0);
         self.stored_sealed(self.sealed.partition_point(|sealed| sealed.base < base)).or(active)
@@ -97,21 +97,21 @@ impl LogState {
 }
 
 impl PartitionLog {
-    /// The damage that the scrubber has found above the log start offset. Reads of these offsets fail, and all others
-    /// succeed.
+    /// Returns the corrupt ranges that the scrubber has found above the log start offset. Only reads of these offsets
+    /// fail.
     pub fn damaged_ranges(&self) -> Vec<DamagedRange> {
         let log_start = self.log_start_offset();
         self.lock().damage.ranges.iter().filter(|range| range.next_offset > log_start).cloned().collect()
     }
 
-    /// True if the log is offline, or has [damaged ranges](PartitionLog::damaged_ranges).
+    /// Returns whether the log is offline or has [corrupt ranges](PartitionLog::damaged_ranges).
     pub fn is_damaged(&self) -> bool {
         let log_start = self.log_start_offset();
         let state = self.lock();
         state.offline.is_some() || state.damage.ranges.iter().any(|range| range.next_offset > log_start)
     }
 
-    /// The first segment to scrub from base offset `base` on, and the generation to pass to
+    /// Returns the first segment to scrub from base offset `base` on, and the generation to pass to
     /// [`PartitionLog::record_scrub`].
     pub(crate) fn segment_to_scrub(&self, base: i64) -> Result<Option<(StoredSegment, u64)>, LogError> {
         self.lock().usable()?;
@@ -120,10 +120,10 @@ impl PartitionLog {
         Ok(state.stored_from(base).map(|segment| (segment, state.damage.generation)))
     }
 
-    /// Replaces the known damage of a segment by what a scan has `found`. False if the segment has changed since the
-    /// scan began.
+    /// Replaces a segment's known corrupt ranges with those that a scan has `found`. Returns false if the segment
+    /// changed during the scan.
     pub(crate) fn record_scrub(&self, segment: i64, generation: u64, found: &[DamagedRange]) -> bool {
-        // Waits for a change of the files that is under way.
+        // Wait for any file change in progress.
         let _io = self.lock_io();
         let mut state = self.lock();
         let is_there = state.stored_from(segment).is_some_and(|stored| stored.base == segment);

@@ -1,6 +1,6 @@
-//! Which leader epoch began at which offset (KIP-101).
+//! The leader epoch cache: the start offset of each leader epoch (KIP-101).
 
-/// Epochs in the order in which they appear in the log: both columns rise.
+/// Leader epochs and their start offsets, both increasing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LeaderEpochCache {
     entries: Vec<(i32, i64)>,
@@ -19,8 +19,8 @@ impl LeaderEpochCache {
         self.entries.last().map(|e| e.0)
     }
 
-    /// Notes that `epoch` begins at `offset`. Negative epochs (no leader set one) leave no trace, and epochs
-    /// that began there and left no record are forgotten.
+    /// Records that `epoch` starts at `offset`. Ignores negative (unset) epochs, and drops earlier epochs that started
+    /// there without records.
     pub(crate) fn note(&mut self, epoch: i32, offset: i64) {
         if epoch < 0 || self.latest().is_some_and(|latest| epoch <= latest) {
             return;
@@ -33,12 +33,12 @@ impl LeaderEpochCache {
         self.entries.push((epoch, offset));
     }
 
-    /// Forgets what begins at `end` or above.
+    /// Removes the epochs that start at or above `end`.
     pub(crate) fn truncate(&mut self, end: i64) {
         self.entries.retain(|e| e.1 < end);
     }
 
-    /// Forgets what ends before `start`: the epoch at `start` then begins there.
+    /// Removes the epochs that end before `start`. The epoch at `start` then starts there.
     pub(crate) fn advance_start(&mut self, start: i64) {
         let keep_from = self.entries.partition_point(|e| e.1 <= start).saturating_sub(1);
         self.entries.drain(..keep_from);
@@ -47,8 +47,8 @@ impl LeaderEpochCache {
         }
     }
 
-    /// The largest epoch not above `epoch`, and the offset where the next one begins (`log_end` for the
-    /// last). An epoch below all ends where the first begins.
+    /// Returns the largest epoch not above `epoch`, and the start offset of the next one (`log_end` for the last). An
+    /// epoch below all known ones ends where the first starts.
     pub(crate) fn end_offset(&self, epoch: i32, log_end: i64) -> Option<(i32, i64)> {
         if epoch < 0 || self.entries.is_empty() {
             return None;

@@ -48,11 +48,11 @@ pub(crate) use shared::{Housekeeper, LogShared};
 use state::{LogState, StoredEnd};
 pub use times::TimestampAndOffset;
 
-/// One partition's log. Cheap calls, safe from any thread; only [`PartitionLog::read`] and the look-ups by
-/// time may read the disk.
+/// One partition's log. Calls are cheap and thread-safe; only [`PartitionLog::read`] and timestamp lookups may read the
+/// disk.
 pub struct PartitionLog {
     key: PartitionKey,
-    /// Unlike the key, never used again in this process: a deleted partition's open files are not another's.
+    /// Unique in this process, unlike the key, so that a recreated partition never gets the deleted one's open files.
     serial: u64,
     shared: Arc<LogShared>,
     owner: OnceLock<Weak<dyn Any + Send + Sync>>,
@@ -65,20 +65,19 @@ pub struct PartitionLog {
     high_watermark: AtomicI64,
     /// See [`PartitionLog::first_unstable_offset`].
     first_unstable: AtomicI64,
-    /// Offset of a transaction's marker that `first_unstable` waits for: it moves once that is below the high
-    /// watermark.
+    /// Offset of the transaction marker that must fall below the high watermark before `first_unstable` advances.
     awaited_marker: AtomicI64,
-    /// The partition's place in the list of what is to be flushed; under that list's lock.
+    /// The partition's slot in the pending flush list, guarded by that list's lock.
     flush_mark: AtomicU64,
-    /// Held while the log's end is cut back, or the log is thrown away. Taken before `io`.
+    /// Held during a truncation or reset. Acquired before `io`.
     truncations: Mutex<()>,
-    /// Held while the partition's files are written to or exchanged. Taken before `state`.
+    /// Held while the partition's files are written or replaced. Acquired before `state`.
     io: Mutex<()>,
     state: Mutex<LogState>,
 }
 
 impl PartitionLog {
-    /// An empty log that begins at offset 0, if the storage takes it.
+    /// Creates an empty log at offset 0, if storage accepts writes.
     pub(crate) fn create(
         shared: &Arc<LogShared>,
         key: PartitionKey,
@@ -113,22 +112,22 @@ impl PartitionLog {
         }
     }
 
-    /// Which partition this is.
+    /// Returns the partition's key.
     pub fn key(&self) -> PartitionKey {
         self.key
     }
 
-    /// Its number, which no other partition of this process has.
+    /// Returns the partition's serial number, which is unique in this process.
     pub(crate) fn serial(&self) -> u64 {
         self.serial
     }
 
-    /// Notes whose partition this is, once; later calls change nothing.
+    /// Sets the partition's owner. Only the first call has an effect.
     pub fn set_owner(&self, owner: Weak<dyn Any + Send + Sync>) {
         let _ = self.owner.set(owner);
     }
 
-    /// What [`PartitionLog::set_owner`] noted, if it is still there.
+    /// Returns the owner set by [`PartitionLog::set_owner`], unless it was dropped.
     pub fn owner(&self) -> Option<Arc<dyn Any + Send + Sync>> {
         self.owner.get().and_then(Weak::upgrade)
     }
@@ -143,24 +142,25 @@ impl PartitionLog {
         self.log_end.load(Ordering::Acquire)
     }
 
-    /// Offset after the last record that is written (survives a kill of the process).
+    /// Offset after the last written record, which survives a process crash.
     pub fn written_offset(&self) -> i64 {
         self.written.load(Ordering::Acquire)
     }
 
-    /// Offset after the last record that is flushed (survives a power loss).
+    /// Offset after the last flushed record, which survives a power loss.
     pub fn flushed_offset(&self) -> i64 {
         self.flushed.load(Ordering::Acquire)
     }
 
-    /// Bytes in the log.
+    /// Returns the log's size in bytes.
     pub fn size(&self) -> u64 {
         self.size.load(Ordering::Relaxed)
     }
 
-    /// Notes up to which offset all replicas in sync have the log: what is above may be taken back by a new
-    /// leader, so retention removes nothing there and compaction takes nothing there for newer. Cheap; to be
-    /// called whenever it moves. For what is there before the first call see
+    /// Sets the high watermark. Cheap; call it on every change.
+    ///
+    /// A new leader may truncate records above it, so retention does not remove them and compaction does not let them
+    /// supersede older ones. For the initial value, see
     /// [`LogOptions::is_replicated`](crate::LogOptions::is_replicated).
     pub fn set_high_watermark(&self, offset: i64) {
         self.high_watermark.store(offset, Ordering::Release);
@@ -169,7 +169,7 @@ impl PartitionLog {
         }
     }
 
-    /// The last word of [`PartitionLog::set_high_watermark`].
+    /// Returns the last value passed to [`PartitionLog::set_high_watermark`].
     pub fn high_watermark(&self) -> i64 {
         self.high_watermark.load(Ordering::Acquire)
     }
@@ -179,7 +179,7 @@ impl PartitionLog {
         self.flushed_offset().min(self.high_watermark())
     }
 
-    /// Where the log begins, and in which leader epoch; `None` if no epoch is known there.
+    /// Returns the log start offset and its leader epoch, if known.
     pub fn log_start(&self) -> (i64, Option<i32>) {
         let state = self.lock();
         let start = self.log_start_offset();
@@ -187,64 +187,64 @@ impl PartitionLog {
         (start, first.map(|(epoch, _)| *epoch))
     }
 
-    /// Notes that this node leads the partition from now on, in `epoch`: the epoch begins at the log's end,
-    /// though no record is of it yet (KIP-101). Does nothing if the log has this epoch or a later one. It is
-    /// kept in memory until the first batch of the epoch is appended; a leader that starts again notes it
-    /// again.
+    /// Records that this node leads the partition in `epoch`, which starts at the log end offset although it has no
+    /// records yet (KIP-101). Does nothing if the log has this epoch or a later one.
+    ///
+    /// The epoch is only in memory until its first batch is appended, so a restarted leader must call this again.
     pub fn begin_epoch(&self, epoch: i32) {
         let mut state = self.lock();
         let end = state.end;
         state.epochs.note(epoch, end);
-        // In the first epoch of all there was nobody else whom clients could have sent anything.
+        // The very first epoch has no previous leader that clients could have sent batches to.
         state.led_since = (epoch > 0).then(|| (self.shared.clock.wall_ms(), end));
     }
 
-    /// The end of leader epoch `epoch` in this log, as OffsetForLeaderEpoch tells it (KIP-101, KIP-279): the
-    /// largest epoch known that is not above `epoch`, and where the next one begins (the log end offset for
-    /// the last). For an epoch below all known ones, whose records are gone, that epoch and where the first
-    /// known one begins. `None` if no epoch is known, or for a negative one. An epoch above all known ones
-    /// gets the last one's end: whether a leader may have such an epoch is for the caller to say.
+    /// Returns the end of leader epoch `epoch` for OffsetForLeaderEpoch (KIP-101, KIP-279): the largest known epoch not
+    /// above `epoch`, and the start offset of the next one (the log end offset for the last).
+    ///
+    /// - An epoch below all known ones, whose records are gone, is returned with the start offset of the first known
+    ///   epoch.
+    /// - An epoch above all known ones gets the last one's end. The caller decides whether such an epoch is valid.
+    /// - Returns `None` if no epoch is known or `epoch` is negative.
     pub fn end_offset_for_epoch(&self, epoch: i32) -> Option<(i32, i64)> {
         let state = self.lock();
         state.epochs.end_offset(epoch, state.end)
     }
 
-    /// The last leader epoch known: that of the leader that appended the last record, or of
-    /// [`PartitionLog::begin_epoch`] since. A follower names it when it fetches (KIP-595's last fetched
-    /// epoch).
+    /// Returns the latest leader epoch: that of the last record, or of a later [`PartitionLog::begin_epoch`]. A
+    /// follower sends it as its last fetched epoch (KIP-595).
     pub fn latest_epoch(&self) -> Option<i32> {
         self.lock().epochs.latest()
     }
 
-    /// The idempotent and transactional producers that the log remembers.
+    /// Returns the idempotent and transactional producers that the log tracks.
     pub fn producers(&self) -> Vec<ProducerInfo> {
         self.lock().producers.infos()
     }
 
-    /// How far the log is compacted: the offset below which each key is there once, and when the first of the
-    /// tombstones there may go, in milliseconds since the Unix epoch. Either changes whenever cleaning has
-    /// taken something away.
+    /// Returns the compaction progress: the offset below which each key occurs once, and when the first tombstone there
+    /// may be removed, in milliseconds since the Unix epoch. One of them changes whenever cleaning removes records.
     pub fn cleaned(&self) -> (i64, i64) {
         let cleaned = self.lock().cleaned;
         (cleaned.to, cleaned.horizon_ms)
     }
 
-    /// Offset below which a compacted log may lack tombstones, with nothing in it that tells of them. A
-    /// replica whose log ends lower, and that was not followed all the time by
-    /// [`LogListener::copied_from`](crate::LogListener::copied_from), may hold values that they deleted: it
-    /// has to begin anew, or these keys come back with it. Rather too high than too low: after a start it is
-    /// the log's end.
+    /// Returns the offset below which compaction may have removed tombstones without a trace.
+    ///
+    /// A replica whose log ends lower, and that [`LogListener::copied_from`](crate::LogListener::copied_from) has not
+    /// tracked continuously, may hold values that those tombstones deleted. It must reset its log, or the keys would
+    /// reappear. The value is conservative: after a restart it is the log end offset.
     pub fn deletions_forgotten_to(&self) -> i64 {
         let state = self.lock();
         if state.options.cleanup.compact { state.deletions_forgotten_to } else { i64::MIN }
     }
 
-    /// The options in force.
+    /// Returns the current options.
     pub fn options(&self) -> Arc<PartitionOptions> {
         self.lock().options.clone()
     }
 
-    /// Sets new options, in force from the next append on.
+    /// Sets new options, effective from the next append.
     pub fn set_options(&self, options: Arc<PartitionOptions>) {
         self.lock().options = options;
     }
@@ -255,18 +255,18 @@ impl PartitionLog {
         self.lock().uses_reserve = true;
     }
 
-    /// True if the disk is full, and this log can be appended to all the same.
+    /// Returns whether the disk is full but this log still accepts appends.
     pub fn is_using_reserve(&self) -> bool {
         let uses_reserve = self.lock().uses_reserve;
         uses_reserve && self.shared.queue.has_reserve()
     }
 
-    /// Why the partition is offline, if it is.
+    /// Returns why the partition is offline, if it is.
     pub fn offline(&self) -> Option<String> {
         self.lock().offline.as_deref().map(str::to_owned)
     }
 
-    /// Takes the partition offline: what is there stays, and nothing is read or appended.
+    /// Takes the partition offline. Its data is preserved, and reads and appends are rejected.
     pub(crate) fn take_offline(&self, why: &str) {
         let mut state = self.lock();
         if state.offline.is_some() || state.deleted {
@@ -280,11 +280,11 @@ impl PartitionLog {
         }
     }
 
-    /// Lets go of everything; what is queued is written and then forgotten.
+    /// Marks the log as deleted and frees its memory. Queued entries are written and then discarded.
     pub(crate) fn delete(self: &Arc<Self>) {
         let _io = self.lock_io();
         let mut state = self.lock();
-        // Where the storage takes no writes the next checkpoint says it.
+        // If storage is rejecting writes, the next checkpoint records the deletion.
         let _ = self.queue(&mut state, &QueueItem::Delete);
         state.deleted = true;
         self.count_producers(&mut state);
@@ -306,12 +306,12 @@ impl PartitionLog {
         self.io.hold()
     }
 
-    /// Everything below `end` is flushed.
+    /// Records that everything below `end` is flushed.
     pub(crate) fn note_flushed(&self, end: i64) {
         self.flushed.fetch_max(end, Ordering::AcqRel);
     }
 
-    /// The partition's place in the list number `generation`; `next` if it is not in it yet.
+    /// Returns the partition's slot in flush list `generation`, assigning `next` if it has none.
     pub(crate) fn flush_slot(&self, generation: u64, next: usize) -> usize {
         let tag = (generation + 1) << 32;
         let mark = self.flush_mark.load(Ordering::Relaxed);

@@ -1,4 +1,4 @@
-//! Reading: the tail from memory, history as ranges of files.
+//! The read path: serves the tail from memory, and older data as file ranges.
 
 use std::sync::Arc;
 
@@ -18,20 +18,20 @@ use crate::segment::Scanner;
 /// Whole record batches, ready to be sent.
 #[derive(Clone, Debug, Default)]
 pub struct ReadPlan {
-    /// The batches. The first one holds the offset asked for, and so may begin before it.
+    /// The batches. The first contains the requested offset, and may start before it.
     pub chunks: Vec<Chunk>,
-    /// Bytes in them.
+    /// Total size of the batches in bytes.
     pub bytes: usize,
-    /// Offset after the last record in them; the offset asked for if there are none.
+    /// Offset after the last record, or the requested offset if there are no batches.
     pub next_offset: i64,
 }
 
-/// Batches smaller than this are copied together: a piece of its own for each would cost more than the copy.
+/// Batches below this size are copied into one buffer, because separate chunks would cost more than the copy.
 const SMALL: Capacity = Capacity::new(2 << 10, 100);
-/// A read is tried again so often when the files were exchanged under it.
+/// Maximum attempts of a read whose files are replaced concurrently.
 pub(crate) const ATTEMPTS: usize = 4;
 
-/// Where a read goes.
+/// Where a read finds its data.
 pub(super) enum ReadLocation {
     Memory(Vec<TailBatch>),
     Stored(StoredSegment, Option<u64>),
@@ -39,18 +39,18 @@ pub(super) enum ReadLocation {
 }
 
 impl PartitionLog {
-    /// True if a read from `offset` on is served from memory, so that it can't wait for the disk.
+    /// Returns whether a read from `offset` is served from memory, and so cannot block on the disk.
     pub fn in_memory(&self, offset: i64) -> bool {
         let state = self.lock();
         offset >= state.end || state.tail.front().is_some_and(|b| b.base_offset <= offset)
     }
 
-    /// Finds whole batches from the one that holds `offset`, ending before `upper_bound`, of at most
-    /// `max_bytes` bytes; with `at_least_one`, the first batch even if it is larger. What is not yet written
-    /// is never read.
+    /// Returns whole batches, from the one containing `offset` up to `upper_bound` (exclusive), of at most `max_bytes`
+    /// in total. With `at_least_one`, the first batch is returned even if it is larger. Unwritten batches are never
+    /// returned.
     ///
     /// # Errors
-    /// `offset` is below the log's start or above its end, or the disk can't be read.
+    /// `offset` is out of range, or the disk cannot be read.
     pub fn read(
         &self,
         offset: i64,
@@ -111,11 +111,11 @@ impl PartitionLog {
         }
     }
 
-    /// Where a copy of the log has to begin: with the first batch, which begins below the log's start where
-    /// records were deleted in the midst of it.
+    /// Returns the offset at which a copy of the log must start: that of the first batch, which is below the log start
+    /// offset if records were deleted in the middle of it.
     ///
     /// # Errors
-    /// The disk can't be read, or holds something else than it should.
+    /// The disk cannot be read, or the data is corrupt.
     pub fn first_offset(&self) -> Result<i64, LogError> {
         let mut attempts = 0;
         loop {
@@ -135,7 +135,7 @@ impl PartitionLog {
         }
     }
 
-    /// Base offset of the first batch of a segment that ends at or after `offset`.
+    /// Returns the base offset of a segment's first batch that ends at or after `offset`.
     fn first_of_segment(&self, segment: &StoredSegment, offset: i64) -> Result<Option<i64>, LogError> {
         let path = self.segment_path(segment.base);
         let file = self.segment_file(segment.base, OpenMode::Read).map_err(LogError::io("open", &path))?;
@@ -144,13 +144,13 @@ impl PartitionLog {
         Ok(first.map(|(_, header)| header.base_offset))
     }
 
-    /// Whether the files were exchanged since. Waits for an exchange that is under way.
+    /// Returns whether the files were replaced since `version`. Waits for a swap in progress.
     pub(crate) fn changed_since(&self, version: u64) -> bool {
         let _io = self.lock_io();
         self.lock().version != version
     }
 
-    /// Where a read from `offset` on goes.
+    /// Locates the data for a read from `offset`.
     pub(super) fn source(
         &self,
         offset: i64,
@@ -175,7 +175,7 @@ impl PartitionLog {
         self.ensure_listed()?;
         let state = self.lock();
         let after = state.sealed.partition_point(|s| s.base <= offset);
-        // Below the first segment there is nothing (retention took it): reading begins with the first.
+        // Retention has removed everything below the first segment, so start there.
         let source = match state.stored_sealed(after.saturating_sub(1)) {
             Some(segment) => ReadLocation::Stored(segment, state.hint(offset, segment.base)),
             None if state.stored.position > 0 => ReadLocation::Stored(state.stored_active(), None),
@@ -184,7 +184,7 @@ impl PartitionLog {
         Ok((source, state.version))
     }
 
-    /// Batches of a stored segment; `None` if it has none from `offset` on. Nothing before byte `begin` is read.
+    /// Reads batches from a stored segment, never before byte `begin`. Returns `None` if it has none from `offset` on.
     #[allow(clippy::too_many_arguments, reason = "one caller; a struct would only repeat the names")]
     fn read_stored(
         &self,
@@ -205,7 +205,7 @@ impl PartitionLog {
             self.floor(segment, &*file, entry).map(|position| position.max(begin))
         };
         let start = match hint {
-            // What a reader that was here before had read ended there.
+            // An earlier read ended at this position.
             Some(position) => self.first_from(segment, &*file, position, offset, offset)?,
             None => self.first_from(segment, &*file, floor(offset)?, offset, segment.base)?,
         };
@@ -217,7 +217,7 @@ impl PartitionLog {
         let (mut end, mut next_offset) = (segment.size, segment.end);
         if limit < segment.end {
             let position = floor(limit)?;
-            // The batch that holds the limit may begin before the entry found, never the one before that.
+            // The batch containing the limit may start before the entry found, but never before the previous entry.
             let mut scanner = Scanner::new(&*file, position.max(start), segment.size);
             next_offset = limit;
             while let Some((position, header)) = scanner.next_header().map_err(|f| f.into_error(&path))? {
@@ -251,7 +251,7 @@ impl PartitionLog {
                 }
             }
         }
-        // Somebody cut the file: what is promised here must be there when it is sent.
+        // Detect external truncation of the file: the returned range must exist when it is sent.
         let length = file.len().map_err(LogError::io("stat", &path))?;
         if length < end {
             let what = format!("the file ends at byte {length}, but its batches extend to byte {end}");
@@ -260,7 +260,7 @@ impl PartitionLog {
         self.check_range(segment, version, &*file, start, end, next_offset)?;
         if end < segment.size {
             let mut state = self.lock();
-            // In segments that were exchanged meanwhile there is something else at that place.
+            // The position is meaningless if the segments were replaced meanwhile.
             if state.version == version {
                 state.remember(ReadHint { offset: next_offset, segment: segment.base, position: end });
             }
@@ -269,7 +269,7 @@ impl PartitionLog {
         Ok(Some(ReadPlan { bytes: chunk.len(), chunks: vec![chunk], next_offset }))
     }
 
-    /// The place of an index entry that was asked for, or the segment's beginning. The entry is checked
+    /// Returns the position of the index entry that `lookup` finds, or the segment's start. The entry is verified
     /// against the segment.
     pub(crate) fn floor(
         &self,
@@ -288,8 +288,8 @@ impl PartitionLog {
         })
     }
 
-    /// The first batch at or after `position` that ends at or after `offset`. The one at `position` begins at
-    /// `expected` or above.
+    /// Returns the first batch at or after `position` that ends at or after `offset`. The batch at `position` must
+    /// start at or above `expected`.
     fn first_from(
         &self,
         segment: &StoredSegment,
@@ -302,8 +302,8 @@ impl PartitionLog {
         let mut scanner = Scanner::new(file, position, segment.size);
         let mut found = None;
         while let Some((position, header)) = scanner.next_header().map_err(|f| f.into_error(&path))? {
-            // The CRC does not cover the offset. A batch that seemed to lie above all that may be read would
-            // stop its readers for ever.
+            // The CRC does not cover the offset. A batch that appeared to be above the readable range would block its
+            // readers forever.
             let checked = follows(&header, expected).and_then(|()| {
                 if header.last_offset() < segment.end {
                     return Ok(());
@@ -326,7 +326,7 @@ impl PartitionLog {
         Ok(found)
     }
 
-    /// Makes pieces of batches that are in memory, or were written straight to a segment.
+    /// Builds the chunks for batches that are in memory or were written directly to a segment.
     fn plan_of(&self, batches: Vec<TailBatch>, offset: i64) -> Result<ReadPlan, LogError> {
         let mut plan = ReadPlan { next_offset: offset, ..ReadPlan::default() };
         let mut small = BytesMut::new();
@@ -384,7 +384,7 @@ fn take_small(small: &mut BytesMut, chunks: &mut Vec<Chunk>) {
     }
 }
 
-/// A range of a file as a piece of an answer. Where there is no file of the operating system, its bytes.
+/// Returns a file range as a response chunk, or its bytes if there is no OS file.
 fn range(file: &Arc<dyn DiskFile>, position: u64, length: u64) -> std::io::Result<Chunk> {
     match file.os_file() {
         Some(os) => Ok(Chunk::File(FileRange { file: os.clone(), position, length })),
@@ -398,7 +398,7 @@ fn range(file: &Arc<dyn DiskFile>, position: u64, length: u64) -> std::io::Resul
 }
 
 impl LogState {
-    /// Batches of the tail from the one that holds `offset`.
+    /// Returns the tail's batches, from the one containing `offset`.
     fn tail_from(&self, offset: i64, max_bytes: usize, limit: i64, at_least_one: bool) -> Vec<TailBatch> {
         let first = self.tail.partition_point(|b| b.last_offset < offset);
         let mut bytes = 0;
@@ -414,7 +414,7 @@ impl LogState {
         self.tail.iter().skip(first).take(taken).cloned().collect()
     }
 
-    /// Where a reader that was here before goes on.
+    /// Returns the position at which an earlier read ended, if it matches `offset`.
     fn hint(&self, offset: i64, segment: i64) -> Option<u64> {
         let found = self.hints.iter().find(|h| h.offset == offset && h.segment == segment && h.position > 0);
         found.map(|h| h.position)
@@ -428,7 +428,7 @@ impl LogState {
         self.hints.push(hint);
     }
 
-    /// Forgets where readers were: the files change.
+    /// Clears the read hints, because the files are changing.
     pub(crate) fn forget_hints(&mut self) {
         self.hints.clear();
         self.checked.clear();

@@ -1,4 +1,4 @@
-//! Learning about a log from its segments alone: slow, and only where nothing else is left.
+//! Rebuilds a log's state from its segments alone. This is slow, and a last resort.
 
 use std::io;
 use std::sync::Arc;
@@ -16,8 +16,8 @@ use crate::index::{self, IndexCursor};
 use crate::producers::PartitionProducers;
 use crate::segment::{ScanFault, Scanner, Sealed, index_name, parse_log_name};
 
-/// The next batch, checked, and where it is. Of records below the log's start only the header is read: a power loss
-/// may have left anything of them.
+/// Returns the next verified batch and its position. Below the log start offset only the header is read, because a
+/// power loss may have corrupted the records.
 fn next_checked<'a>(
     scanner: &'a mut Scanner<'_>,
     log_start: i64,
@@ -31,7 +31,7 @@ fn next_checked<'a>(
 }
 
 impl PartitionLog {
-    /// How many bytes the last stored segment's file has compared with those that it should have.
+    /// Compares the length of the last stored segment's file with its expected length.
     pub(crate) fn compare_length(&self) -> std::cmp::Ordering {
         let (segment, position) = {
             let state = self.lock();
@@ -44,8 +44,8 @@ impl PartitionLog {
         }
     }
 
-    /// Removes what lies behind the log's end: an earlier run wrote it, and it was lost or taken back. Should
-    /// the checkpoint be lost one day, it must not pass for a part of the log.
+    /// Removes data past the log end that an earlier run wrote and then lost or rolled back. Otherwise a rebuild after
+    /// a lost checkpoint would treat it as part of the log.
     pub(crate) fn tidy(&self) -> Result<(), LogError> {
         let (segment, position) = {
             let state = self.lock();
@@ -63,11 +63,11 @@ impl PartitionLog {
         self.remove_stale(segment, i64::MAX).map_err(LogError::io("remove old segments in", self.dir()))
     }
 
-    /// Reads all segments, checking every batch. `journalled` says that the journal told how the log ends.
-    /// Gives what was cut off, if something was.
+    /// Reads all segments and verifies every batch. `journalled` is whether the journal determined the log end. Returns
+    /// a description of any truncation.
     ///
     /// # Errors
-    /// There is damage before the log's end.
+    /// There is corruption before the log end.
     pub(crate) fn rebuild(self: &Arc<Self>, journalled: bool) -> Result<Option<String>, LogError> {
         let _io = self.lock_io();
         let dir = self.dir();
@@ -81,11 +81,11 @@ impl PartitionLog {
             return self.leave_all(before.segment, &bases).map(|()| None);
         }
         if journalled {
-            // Behind the segment that the journal names there is only what was taken back.
+            // Segments after the one that the journal names hold only discarded data.
             bases.retain(|b| *b <= before.segment);
         }
         self.remove_empty(&mut bases, journalled.then_some(before.segment))?;
-        // What lies below the log's start doesn't matter any more; retention removes it.
+        // Data below the log start offset is irrelevant, and retention removes it.
         let log_start = self.log_start_offset();
         let below =
             bases.windows(2).take_while(|pair| pair.get(1).is_some_and(|next| *next <= log_start)).count();
@@ -134,7 +134,7 @@ impl PartitionLog {
                                 format!("found offset {}, expected {}", header.base_offset, stored.end);
                             break Some(ScanFault::Bad { position, what });
                         }
-                        // As with an append: it may have begun in the gap before.
+                        // As in an append, the epoch may have started in the preceding gap.
                         epochs.note(header.partition_leader_epoch, reached);
                         reached = header.next_offset();
                         match batch {
@@ -175,7 +175,7 @@ impl PartitionLog {
             self.write_rebuilt(base, &entries).map_err(LogError::io("write", dir.join(index_name(base))))?;
         }
         if stored.position == 0 && stored.segment < stored.end {
-            // Nothing in it continues the log: it was left behind when the log's end was cut back.
+            // The segment does not continue the log: it is left over from a truncation.
             self.remove_segment(stored.segment).map_err(LogError::io("remove", &dir))?;
             stored.segment = stored.end;
         }
@@ -196,7 +196,7 @@ impl PartitionLog {
         uncount(&self.shared.counters.unspilled, unspilled);
         state.tail = Default::default();
         state.spilled = 0;
-        // Nobody knows which of them a run that was killed had flushed.
+        // It is unknown which segments a crashed run had fsynced.
         for segment in sealed.iter().map(|s| s.base).chain([last]) {
             state.note_unsettled(segment);
             state.new_segments.push(segment);
@@ -215,8 +215,8 @@ impl PartitionLog {
         Ok(truncation)
     }
 
-    /// The journal says that nothing is left of the log. Retention may have removed its `last` segment as well, so
-    /// that the replay has made it again, with a hole.
+    /// Handles a log that is empty according to the journal. Retention may have removed its `last` segment too, so that
+    /// replay recreated it with a hole.
     fn leave_all(self: &Arc<Self>, last: i64, bases: &[i64]) -> Result<(), LogError> {
         self.evict(i64::MAX);
         self.leave_segment(last)?;
@@ -229,8 +229,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Removes segments without a byte, but for the one that the journal names, and the last one of all: its
-    /// name tells where the log is.
+    /// Removes empty segments, except the one that the journal names and the very last, whose name preserves the log's
+    /// offset.
     fn remove_empty(&self, bases: &mut Vec<i64>, named: Option<i64>) -> Result<(), LogError> {
         let mut left = bases.len();
         let mut kept = Vec::with_capacity(left);
@@ -252,14 +252,13 @@ impl PartitionLog {
         index::write(&*self.index_file(base, OpenMode::Create)?, entries)
     }
 
-    /// Flushes the segments that were written to before this start, as far as the journal does not hold what
-    /// they do.
+    /// Fsyncs the segments written before this startup whose data is not in the journal.
     pub(crate) fn flush_unsettled(&self) -> Result<(), LogError> {
         let segments = std::mem::take(&mut self.lock().unsettled);
         for segment in segments {
             let path = self.segment_path(segment);
             let sync = || {
-                // What retention removed since is not missed.
+                // Retention may have removed the segment since.
                 if !self.shared.disk.exists(&path)? {
                     return Ok(());
                 }

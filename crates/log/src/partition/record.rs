@@ -1,4 +1,4 @@
-//! How a log stands, as a checkpoint notes it.
+//! Converts between a log's state and its checkpoint record.
 
 use std::sync::Arc;
 
@@ -11,15 +11,15 @@ use crate::ids::PartitionKey;
 use crate::producers::PartitionProducers;
 
 impl PartitionLog {
-    /// Notes for good how the log stands.
+    /// Persists the log's state in a checkpoint.
     pub(crate) fn checkpoint(self: &Arc<Self>) -> Result<(), LogError> {
         self.shared.housekeeper()?.checkpoint_one(self)
     }
 
-    /// Moves what is written to the segments, and flushes them. [`PartitionLog::store`] has little left to do then.
+    /// Spills written batches and fsyncs the segments, which leaves little work for [`PartitionLog::store`].
     pub(crate) fn settle_segments(&self) -> Result<(), LogError> {
         let _io = self.lock_io();
-        // Its folder may go at any moment.
+        // The directory may be removed at any moment.
         if self.lock().deleted {
             return Ok(());
         }
@@ -28,12 +28,12 @@ impl PartitionLog {
         self.flush_segments(&segments)
     }
 
-    /// Flushes these segments, which were dirty. The caller holds the I/O lock.
+    /// Fsyncs the given dirty segments. The caller holds the I/O lock.
     fn flush_segments(&self, segments: &[i64]) -> Result<(), LogError> {
         for segment in segments {
             let path = self.segment_path(*segment);
             let sync = || {
-                // What retention removed since is not missed.
+                // Retention may have removed the segment since.
                 if !self.shared.disk.exists(&path)? {
                     return Ok(());
                 }
@@ -48,20 +48,20 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Moves what is written to the segments, flushes them, and says how the log stands. `None` if it was
+    /// Spills written batches, fsyncs the segments, and returns the checkpoint record, or `None` if the log was
     /// deleted.
     pub(crate) fn store(&self) -> Result<Option<PartitionCheckpoint>, LogError> {
         let _io = self.lock_io();
         {
             let mut state = self.lock();
-            // From here on, a change makes it dirty again.
+            // Any later change marks the log dirty again.
             state.dirty = false;
             if state.deleted {
                 return Ok(None);
             }
         }
         self.spill_locked().map_err(LogError::io("write segments of", self.dir()))?;
-        // A start takes the index for whole. After a cut that failed on the way it may not be.
+        // Recovery assumes that the index is complete, which it may not be after a failed truncation.
         if let Err(e) = self.reindex_locked()
             && e.is_full()
         {
@@ -77,8 +77,8 @@ impl PartitionLog {
             state.producers.pack();
             let (producers, transactions) = state.producers.as_of(stored.end);
             let record = PartitionCheckpoint {
-                // It may have moved past what is stored by now: then the journal has both, or, after a power
-                // loss, neither.
+                // The log start may have passed the stored end. The journal then has both changes, or neither after a
+                // power loss.
                 log_start: self.log_start_offset().min(stored.end),
                 end: stored.end,
                 segment: stored.segment,
@@ -101,7 +101,7 @@ impl PartitionLog {
         Ok(Some(record))
     }
 
-    /// The log as a checkpoint noted it. Its files are not touched.
+    /// Restores a log from its checkpoint record without touching its files.
     pub(crate) fn restore(shared: &Arc<LogShared>, key: PartitionKey, r: PartitionCheckpoint) -> Arc<Self> {
         let mut state = LogState::empty(Arc::default(), r.end);
         state.active.segment = r.segment;
@@ -121,7 +121,7 @@ impl PartitionLog {
         state.listed = r.sealed_bytes == 0;
         state.epochs = LeaderEpochCache::from_entries(r.epochs);
         state.producers = PartitionProducers::restore(&r.producers, r.transactions);
-        // What came after the checkpoint may be all that was left of a transaction.
+        // A transaction's only remaining records may have been appended after the checkpoint.
         state.producers.advance_start(r.log_start);
         state.offline = r.offline.map(Into::into);
         state.cleaned.to = r.cleaned_to;

@@ -1,4 +1,4 @@
-//! Learning about transactions from a log's batches, where a cut took away more than is remembered.
+//! Rebuilds transaction state from a log's batches after a truncation that exceeds the retained history.
 
 use std::collections::HashMap;
 
@@ -9,11 +9,11 @@ use crate::producers::PartitionProducers;
 use crate::segment::Scanner;
 
 impl PartitionLog {
-    /// Reads the headers of batches, as far as that is needed to know which transactions are open: of all
-    /// after an unclean election. Nobody appends meanwhile.
+    /// Reads as many batch headers as needed to find the open transactions, which after an unclean election is all of
+    /// them. No appends run concurrently.
     ///
     /// # Errors
-    /// The disk can't be read or written. Damage takes the partition offline, and is no error.
+    /// An I/O error occurred. Corruption takes the partition offline and is not an error.
     pub(crate) fn relearn_transactions(&self) -> Result<(), LogError> {
         let (is_unsure, unknown) = {
             let state = self.lock();
@@ -43,7 +43,7 @@ impl PartitionLog {
         }
     }
 
-    /// Finds out which records a cut has left of open transactions, given their first ones by producer.
+    /// Finds the last record of each open transaction after a truncation, given the first offsets by producer.
     fn find_last_records(&self, mut last: HashMap<i64, i64>) -> Result<(), LogError> {
         self.spill().map_err(LogError::io("write segments of", self.dir()))?;
         let from = last.values().copied().min().unwrap_or(0).max(self.log_start_offset());
@@ -70,7 +70,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// What the stored batches say. The caller holds the I/O lock.
+    /// Rebuilds producer state from the stored batches. The caller holds the I/O lock.
     pub(super) fn read_transactions(&self) -> Result<PartitionProducers, LogError> {
         let segments = {
             let state = self.lock();
@@ -87,7 +87,7 @@ impl PartitionLog {
             let mut scanner = Scanner::new(&*file, 0, segment.size);
             while let Some((position, header)) = scanner.next_header().map_err(|f| f.into_error(&path))? {
                 if header.last_offset() < log_start {
-                    // A power loss may have left anything of it.
+                    // A power loss may have corrupted this batch.
                 } else if header.attributes.is_control() {
                     scanner.back_to(position);
                     if let Some((_, batch)) = scanner.next_batch().map_err(|f| f.into_error(&path))? {

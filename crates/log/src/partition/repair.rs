@@ -18,7 +18,7 @@ use crate::segment::{ScanFault, Scanner};
 
 /// Bytes that are read at a time, unless one batch is larger.
 const PIECE: Capacity = Capacity::new(4 << 20, 150);
-/// The largest batch that is read for a repair. A damaged length field can claim the rest of the segment.
+/// The largest batch that is read for a repair. A corrupt length field can claim the rest of the segment.
 const BATCH_MAX: u64 = 127 << 20;
 
 /// The repair of one damaged range from one replica.
@@ -42,8 +42,8 @@ impl Patch {
         Self { range, offset, position, pieces: Vec::new(), is_writing: false }
     }
 
-    /// The offsets to pass to [`PartitionLog::read_for_repair`] on the other replica next. `None` once the range is
-    /// repaired.
+    /// Returns the next offsets to pass to [`PartitionLog::read_for_repair`] on the other replica, or `None` once the
+    /// range is repaired.
     pub fn wanted(&self) -> Option<Range<i64>> {
         (!self.is_writing || !self.pieces.is_empty()).then_some(self.offset..self.range.next_offset)
     }
@@ -54,13 +54,14 @@ fn refused(why: impl ToString) -> LogError {
 }
 
 impl PartitionLog {
-    /// The first few MiB of the batches with these offsets, unchecked; empty if compaction has left none.
+    /// Returns the first few MiB of the batches with these offsets, unverified. The result is empty if compaction left
+    /// none.
     ///
-    /// Unlike [`PartitionLog::read`], this never takes the log offline. An offline log is replaced as a whole, and
-    /// this one may have the only intact copy of other records.
+    /// Unlike [`PartitionLog::read`], this never takes the log offline. An offline log is replaced as a whole, and this
+    /// one may have the only intact copy of other records.
     ///
     /// # Errors
-    /// The log ends before these offsets, or can't be read there.
+    /// The log ends before these offsets, or cannot be read there.
     pub fn read_for_repair(&self, offsets: Range<i64>) -> Result<Vec<u8>, LogError> {
         if offsets.end > self.written_offset() {
             return Err(refused(format!("the log ends before offset {}", offsets.end)));
@@ -88,7 +89,7 @@ impl PartitionLog {
         Ok(bytes)
     }
 
-    /// The bytes of the first batches with these offsets in a segment, from byte `begin` on.
+    /// Returns the byte range of the first batches with these offsets in a segment, from byte `begin` on.
     fn find_piece(
         &self,
         segment: &StoredSegment,
@@ -97,7 +98,7 @@ impl PartitionLog {
     ) -> Result<Range<u64>, LogError> {
         let path = self.segment_path(segment.base);
         let file = self.segment_file(segment.base, OpenMode::Read).map_err(LogError::io("open", &path))?;
-        // A bad index is not rebuilt: that takes the log offline if it meets damage.
+        // Do not rebuild a bad index, because a rebuild takes the log offline if it finds corruption.
         let entry =
             self.try_index(segment, |index: &SegmentIndex<'_>| index.by_offset(offsets.start)).ok().flatten();
         let entry = entry.filter(|e| e.position < segment.size && index::confirm(&*file, e).is_ok());
@@ -136,12 +137,12 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Takes what another replica has read for [`Patch::wanted`]. After the last piece the range is flushed, and is no
-    /// longer among the [damaged ranges](PartitionLog::damaged_ranges). Waits for the disk.
+    /// Applies the bytes that another replica read for [`Patch::wanted`]. After the last piece, the range is fsynced
+    /// and removed from the [corrupt ranges](PartitionLog::damaged_ranges). Blocks on the disk.
     ///
     /// # Errors
-    /// The batches are damaged too or are not those of the range, the range is gone, or it can't be written. The patch
-    /// is of no further use then.
+    /// The batches are corrupt too or do not match the range, the range is gone, or the write failed. The patch cannot
+    /// be used afterwards.
     pub fn apply_patch(&self, patch: &mut Patch, bytes: &[u8]) -> Result<(), LogError> {
         let (range, piece) = (&patch.range, (bytes.len(), crc32c::crc32c(bytes)));
         let offset = self.check_piece(bytes, patch.offset..range.next_offset)?;
@@ -203,7 +204,7 @@ impl PartitionLog {
         Ok(offsets.start)
     }
 
-    /// Writes a part of a damaged range, flushes it, and reads it back.
+    /// Writes part of a corrupt range, fsyncs it, and reads it back.
     fn write_piece(&self, range: &DamagedRange, position: u64, bytes: &[u8]) -> Result<(), LogError> {
         let failed = |action| LogError::io(action, &range.path);
         let file = {
@@ -221,7 +222,7 @@ impl PartitionLog {
             file
         };
         if let Err(error) = file.sync_data().map_err(failed("fsync")) {
-            // The flush covered recent appends too, and a later one would not report the error again.
+            // The fsync covered recent appends too, and a later one would not report the error again.
             if !error.is_full() {
                 self.shared.housekeeper()?.storage_failed(&error.to_string());
             }
@@ -240,10 +241,10 @@ impl PartitionLog {
     /// Opens the file that the scrubber has read: a cached handle may be that of a removed file.
     fn open_for_repair(&self, range: &DamagedRange, is_sealed: bool) -> io::Result<Arc<dyn DiskFile>> {
         let disk = &*self.shared.disk;
-        // A missing active segment is created once it is sealed: until then appends may go to the cached handle.
+        // Create a missing segment only once it is sealed, because until then appends may go to the cached handle.
         let file = disk.open(&range.path, if is_sealed { OpenMode::Create } else { OpenMode::Write })?;
         if is_sealed && file.len()? < range.bytes.end {
-            // After a crash, a short segment would pass for a compacted one.
+            // After a crash, a short segment would look like a compacted one.
             file.set_len(range.bytes.end)?;
             self.shared.files.forget(self.file_key(range.segment, FileKind::Log));
             disk.sync_dir(&self.dir())?;

@@ -1,4 +1,4 @@
-//! What a start does to a log.
+//! Applies journal entries to a log during recovery.
 
 use std::io::{self, IoSlice};
 use std::sync::Arc;
@@ -29,12 +29,12 @@ impl LogState {
 }
 
 impl PartitionLog {
-    /// A log of which nothing is known before its segments are read.
+    /// Creates a log whose state is unknown until its segments are read.
     pub(crate) fn unknown(shared: &Arc<LogShared>, key: PartitionKey) -> Arc<Self> {
         Arc::new(Self::new(shared.clone(), key, 0, LogState::empty(Arc::default(), 0)))
     }
 
-    /// A log as it stood when it got its number in a journal file, `at` that place.
+    /// Creates a log from its definition entry at journal position `at`.
     pub(crate) fn defined(
         shared: &Arc<LogShared>,
         d: &PartitionDefinition,
@@ -59,13 +59,13 @@ impl PartitionLog {
         log
     }
 
-    /// The segment and position of a batch that comes next in a replay.
+    /// Returns the segment and position of the next batch in a replay.
     pub(crate) fn replay_location(&self, header: &BatchHeader, roll: bool) -> (i64, u64) {
         let location = self.lock().replay_location(header, roll);
         (location.segment, location.position)
     }
 
-    /// Takes a batch over from the journal; `bytes` is empty for one that is in its segment.
+    /// Replays a batch from the journal. `bytes` is empty for a direct batch.
     pub(crate) fn replay_batch(
         self: &Arc<Self>,
         header: &BatchHeader,
@@ -107,10 +107,10 @@ impl PartitionLog {
         count(&self.shared.counters.unspilled, memory);
     }
 
-    /// What is wrong with a batch that went straight to its segment; `None` if it is there, whole.
+    /// Verifies a direct batch. Returns a description of the defect, or `None` if it is intact.
     ///
     /// # Errors
-    /// Nobody can tell, because the segment can't be opened or read. It must not pass for lost.
+    /// The segment cannot be opened or read. The batch must not be considered lost in that case.
     pub(crate) fn check_direct(
         &self,
         header: &BatchHeader,
@@ -141,8 +141,8 @@ impl PartitionLog {
         Ok(checked.err().map(|e| fault(&e)))
     }
 
-    /// Puts the header of a batch that was lost below the log's start where the batch was: nobody reads it,
-    /// but who walks through the segment has to come over it.
+    /// Writes the header of a batch that was lost below the log start offset. The batch is never read, but segment
+    /// scans must be able to skip it.
     pub(crate) fn write_placeholder(
         &self,
         segment: i64,
@@ -160,7 +160,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// The log's start moves up.
+    /// Replays an advance of the log start offset.
     pub(crate) fn replay_log_start(&self, start: i64) {
         if self.log_start.fetch_max(start, Ordering::AcqRel) < start {
             let mut state = self.lock();
@@ -169,7 +169,7 @@ impl PartitionLog {
         }
     }
 
-    /// Whether no batch begins where the file of `segment` does. Never of a log that can't be used.
+    /// Returns whether the file of `segment` does not start with a batch. Always false for an unusable log.
     pub(crate) fn begins_with_hole(&self, segment: i64) -> Result<bool, LogError> {
         let path = self.segment_path(segment);
         if self.lock().usable().is_err()
@@ -183,9 +183,10 @@ impl PartitionLog {
         Ok(BatchHeader::parse(&head).is_err())
     }
 
-    /// The file of `segment`, the last one at the checkpoint, may not be whole any more. If all of it lies below
-    /// the log's start, retention may have removed it. Then what the journal has of it goes as well, and the log goes on
-    /// in another segment. Behind a hole in a file, nobody would find what is appended.
+    /// Handles a possibly incomplete file of `segment`, the last one at the checkpoint.
+    ///
+    /// If the segment is entirely below the log start offset, retention may have removed it. Its journalled batches are
+    /// then dropped too and the log rolls to a new segment, because batches appended after a hole could not be found.
     pub(crate) fn leave_segment(&self, segment: i64) -> Result<(), LogError> {
         let log_start = self.log_start_offset();
         let mut state = self.lock();

@@ -1,4 +1,4 @@
-//! Throwing a log away: a follower that has nothing in common with its leader any more begins anew.
+//! Log reset: a follower that no longer overlaps with its leader discards its log.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,14 +14,14 @@ use crate::segment::parse_log_name;
 use crate::sync::Lock;
 
 impl PartitionLog {
-    /// Throws the whole log away and begins anew, empty, at `offset`: for a follower whose leader's log
-    /// starts behind the follower's end, or that has to get everything again. A log that is offline because
-    /// of damage is usable afterwards. Waits for appends that are being written, and for the disk: when it
-    /// returns, a power loss brings nothing back.
+    /// Discards the whole log and restarts it, empty, at `offset`.
+    ///
+    /// This is for a follower whose log ends before the leader's starts, or that must copy everything again. It also
+    /// brings a corrupt log back online. Blocks until in-flight appends are written and the reset is durable.
     ///
     /// # Errors
-    /// `offset` is negative, the partition was deleted, or the storage takes no writes. In the last case
-    /// appends are refused until a later call succeeds.
+    /// `offset` is negative, the partition was deleted, or storage is rejecting writes. In the last case, appends are
+    /// rejected until a later call succeeds.
     pub fn reset_to(self: &Arc<Self>, offset: i64) -> Result<(), AppendError> {
         if offset < 0 {
             let (log_start, log_end) = (self.log_start_offset(), self.log_end_offset());
@@ -42,13 +42,15 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// This node is to lead the partition: gives up a [`PartitionLog::reset_to`] that failed before it threw
-    /// anything away, because what is there may be the last copy. False while a cut is unfinished all the same:
-    /// [`PartitionLog::truncate_to`] has to end it first. Not to be called during a cut.
+    /// Prepares the log for leadership. Cancels a [`PartitionLog::reset_to`] that failed before discarding anything,
+    /// because this may be the last copy.
+    ///
+    /// Returns false if a truncation is still pending, which [`PartitionLog::truncate_to`] must complete first. Must
+    /// not be called during a truncation.
     pub fn prepare_to_lead(&self) -> bool {
         let mut state = self.lock();
         let is_reset = matches!(state.truncating, Some(PendingTruncation::Reset { is_first: true, .. }));
-        // Once the journal has the reset, the records are gone, or the storage takes no more writes.
+        // Once the reset is in the journal, either the records are gone or storage has failed.
         if is_reset && self.log_start_offset() < state.end {
             tracing::warn!(partition = %self.key, "cancelling the pending log reset because this node is now the leader");
             state.truncating = None;
@@ -64,8 +66,7 @@ impl PartitionLog {
         }
         let io = self.lock_io();
         self.queue(&mut self.lock(), &QueueItem::Reset(offset))?;
-        // Files go only once the journal says so for good: else a power loss could leave a log that misses
-        // them.
+        // Remove files only once the entry is durable. Otherwise a power loss could leave a log with missing files.
         if !housekeeper.flush_and_wait() || self.lock().rolled_back {
             return Err(failed());
         }
@@ -73,12 +74,11 @@ impl PartitionLog {
         self.mark_dirty(&mut self.lock());
         self.remove_everything().map_err(LogError::io("remove the files in", self.dir()))?;
         drop(io);
-        // What is appended from here on may lie where other batches were: no start may write those there
-        // again.
+        // New appends may reuse the positions of old batches, which recovery must not replay over them.
         Ok(housekeeper.checkpoint_one(self)?)
     }
 
-    /// Makes it the log of a partition that begins at `offset` and holds nothing. Its files stay.
+    /// Resets the in-memory state to an empty log at `offset`, without touching the files.
     pub(crate) fn wipe(&self, offset: i64) {
         let mut state = self.lock();
         let memory: u64 = state.tail.iter().map(|b| b.memory()).sum();
@@ -115,7 +115,7 @@ impl PartitionLog {
         uncount(&self.shared.counters.unspilled, unspilled);
     }
 
-    /// Removes all files, for good. The caller holds the I/O lock, and nothing of the log is in them.
+    /// Durably removes all files. The caller holds the I/O lock, and the files hold no live data.
     fn remove_everything(&self) -> std::io::Result<()> {
         let (disk, dir) = (&*self.shared.disk, self.dir());
         if disk.exists(&dir)? {
@@ -129,8 +129,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// At a start: removes the segments that were thrown away before the last run ended, if it did not come
-    /// to it.
+    /// During recovery, removes the segments of a reset that the last run did not finish.
     pub(crate) fn remove_reset_segments(&self) -> std::io::Result<()> {
         let Some(offset) = self.lock().reset_offset else { return Ok(()) };
         let (disk, dir) = (&*self.shared.disk, self.dir());

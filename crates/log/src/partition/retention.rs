@@ -1,4 +1,4 @@
-//! Retention: which segments are too old or too many.
+//! Time- and size-based retention.
 
 use std::sync::Arc;
 
@@ -11,8 +11,8 @@ use crate::queue::QueueItem;
 use crate::segment::Sealed;
 
 impl PartitionLog {
-    /// Moves the log's start up as `retention.ms` and `retention.bytes` demand. True if there are segments to
-    /// remove once that is flushed. With `is_disk_full`, nothing is written to segments.
+    /// Advances the log start offset according to `retention.ms` and `retention.bytes`. Returns whether segments can be
+    /// removed once that is flushed. With `is_disk_full`, nothing is written to segments.
     pub(crate) fn expire(self: &Arc<Self>, now_ms: i64, is_disk_full: bool) -> Result<bool, LogError> {
         let (options, sealed_bytes, active_bytes, is_emptied) = {
             let mut state = self.lock();
@@ -24,7 +24,7 @@ impl PartitionLog {
             let is_emptied = state.is_emptied(self.log_start_offset());
             (state.options.clone(), state.stored.sealed_bytes, state.stored.position, is_emptied)
         };
-        // Most partitions of a node have one segment, or nothing at all: no look at their files.
+        // Most partitions have at most one segment, so avoid touching their files.
         let by_time = options.cleanup.delete && options.retention_ms >= 0;
         let nothing_stays = options.cleanup.delete && options.retention_bytes == 0;
         let active_may_expire = (active_bytes > 0 || is_disk_full) && (by_time || nothing_stays);
@@ -57,7 +57,7 @@ impl PartitionLog {
                 match self.roll() {
                     Ok(true) => {}
                     Ok(false) => break,
-                    // Those before it make room.
+                    // Removing the earlier segments frees space.
                     Err(e) if e.is_full() => break,
                     Err(e) => return Err(e),
                 }
@@ -66,7 +66,7 @@ impl PartitionLog {
             start = segment.end;
         }
         if is_disk_full && (by_time || nothing_stays) {
-            // Batches that are not in a segment yet may never get there.
+            // On a full disk, unspilled batches may never reach a segment.
             let is_expired = |batch: &TailBatch| {
                 let age = now_ms.saturating_sub(batch.max_timestamp);
                 nothing_stays || (batch.max_timestamp >= 0 && age > options.retention_ms)
@@ -82,7 +82,7 @@ impl PartitionLog {
                 Ok(_) => {
                     tracing::debug!(partition = %self.key, from = log_start, to = start, "retention advanced the log start offset")
                 }
-                // The storage takes no writes: the next pass tries again.
+                // Storage is rejecting writes. The next pass retries.
                 Err(AppendError::Log(e)) => return Err(e),
                 Err(_) => return Ok(false),
             }
@@ -90,7 +90,7 @@ impl PartitionLog {
         let mut state = self.lock();
         let first_end = state.sealed.get(1).map_or(state.stored.segment, |next| next.base);
         let log_start = self.log_start_offset();
-        // While the log is cut, the journal must not get to hear how it was before.
+        // During a truncation, the journal must not record the log's previous state.
         let has_old_segments = !state.sealed.is_empty() && first_end <= log_start;
         if state.truncating.is_some() || !(has_old_segments || state.is_emptied(log_start)) {
             return Ok(false);
@@ -98,9 +98,8 @@ impl PartitionLog {
         Ok(!state.rolled_back || self.queue(&mut state, &QueueItem::LogStart(log_start)).is_ok())
     }
 
-    /// Whether a segment's newest record is older than `retention_ms`. Where none has a timestamp, it counts
-    /// when the segment's file was last written to: on a follower that is when it got the records, which may
-    /// be later.
+    /// Returns whether a segment's newest record is older than `retention_ms`. Without timestamps this uses the file's
+    /// modification time, which on a follower may be later than on the leader.
     fn is_old(
         &self,
         segment: &super::segments::StoredSegment,
@@ -115,12 +114,12 @@ impl PartitionLog {
         Ok(now_ms.saturating_sub(newest) > retention_ms)
     }
 
-    /// Removes the segments that lie wholly below the log's start, as far as the caller made sure that it is
-    /// `flushed`; where the disk had no room for it, they stay.
+    /// Removes the segments that are entirely below both the log start offset and `flushed`, the start that the caller
+    /// knows to be durable. They stay if a full disk rejected the new start.
     pub(crate) fn remove_old_segments(self: &Arc<Self>, flushed: i64) -> Result<usize, LogError> {
         let _io = self.lock_io();
         self.ensure_listed_locked()?;
-        // The log may have begun anew, further below.
+        // The log may have been reset to a lower offset.
         let log_start = self.log_start_offset().min(flushed);
         let gone = {
             let mut state = self.lock();
@@ -160,14 +159,14 @@ impl PartitionLog {
         Ok(gone.len())
     }
 
-    /// Ends the segments of a log whose records are all deleted, so that they can be removed. Unlike
-    /// [`PartitionLog::roll`] it writes nothing, and drops the batches in memory. The caller holds the I/O lock.
+    /// Seals the segments of a log whose records are all deleted, so that they can be removed. Unlike
+    /// [`PartitionLog::roll`], this writes nothing and drops the batches in memory. The caller holds the I/O lock.
     fn seal_deleted(self: &Arc<Self>, state: &mut LogState) {
         let (stored, end) = (state.stored, state.end);
         let tail = std::mem::take(&mut state.tail);
         let unspilled = tail.iter().skip(std::mem::take(&mut state.spilled));
         state.sealed.push(Sealed { base: stored.segment, size: stored.position, max_timestamp: None });
-        // Large batches are in files of their own segments already.
+        // Direct batches are already in their segment files.
         for batch in unspilled.clone() {
             if state.sealed.last().is_none_or(|last| last.base != batch.segment) {
                 state.sealed.push(Sealed { base: batch.segment, size: 0, max_timestamp: None });
@@ -182,7 +181,7 @@ impl PartitionLog {
         self.mark_dirty(state);
     }
 
-    /// Ends the active segment, if all of it is stored and it holds something. True if there is a new one.
+    /// Rolls the active segment if it is non-empty and fully stored. Returns whether it rolled.
     pub(crate) fn roll(self: &Arc<Self>) -> Result<bool, LogError> {
         let io = self.lock_io();
         if let Err(e) = self.spill_locked() {
@@ -206,7 +205,7 @@ impl PartitionLog {
 }
 
 impl LogState {
-    /// True if the last segment, or the memory, holds batches, and all of them are below `log_start`.
+    /// Returns whether the last segment or the tail holds batches, and all of them are below `log_start`.
     fn is_emptied(&self, log_start: i64) -> bool {
         let has_batches = self.stored.position > 0 || self.spilled < self.tail.len();
         has_batches && self.end <= log_start && self.written().0 == self.end && self.truncating.is_none()

@@ -1,4 +1,4 @@
-//! The table of a round of compaction: where each key was last.
+//! The offset map of a compaction round: the latest offset of each key.
 
 use std::collections::HashMap;
 use std::collections::hash_map::RandomState;
@@ -14,14 +14,14 @@ use crate::partition::{CleanableRange, PartitionLog};
 use crate::segment::Scanner;
 use crate::sync::Lock;
 
-/// Bytes that a key takes in the table: 16 of hash, 8 of offset, and what a hash table leaves empty.
+/// Memory per key: 16 bytes of hash, 8 of offset, and the hash table's unused capacity.
 const BYTES_PER_KEY: usize = 56;
 
-/// Where each key was last.
+/// The latest offset of each key.
 pub(super) struct OffsetMap {
     latest: HashMap<[u64; 2], i64>,
     hashers: [RandomState; 2],
-    /// Keys that the map may hold.
+    /// Maximum number of keys.
     capacity: usize,
     /// The first offset that the map does not cover. It may be inside a batch.
     pub(super) end: i64,
@@ -32,7 +32,7 @@ impl OffsetMap {
         Self { latest: HashMap::new(), hashers: [RandomState::new(), RandomState::new()], capacity, end }
     }
 
-    /// Reads the keys from offset `from` on, until the table is full. `None` if the log is being closed.
+    /// Builds the map from offset `from` until it is full. Returns `None` if the log is closing.
     pub(super) fn read(
         partition: &Arc<PartitionLog>,
         cleanable_range: &CleanableRange,
@@ -69,7 +69,7 @@ impl OffsetMap {
         Ok(Some(keys))
     }
 
-    /// Adds the keys of a batch, whose records may decompress to `most` bytes. False if the map filled up.
+    /// Adds the keys of a batch, decompressing at most `most` bytes. Returns false if the map filled up.
     fn add(&mut self, batch: &Batch<'_>, most: usize) -> Result<bool, RecordsError> {
         for record in batch.records(most)?.iter() {
             let record = record?;
@@ -90,8 +90,7 @@ impl OffsetMap {
         self.hashers.each_ref().map(|hasher| hasher.hash_one(key))
     }
 
-    /// True if nothing is known that supersedes a record. Records without a key have no place in a compacted
-    /// log.
+    /// Returns whether no known record supersedes this one. Records without a key are never retained.
     pub(super) fn is_latest(&self, record: &Record<'_>) -> bool {
         if record.offset >= self.end {
             return true;

@@ -1,8 +1,7 @@
-//! Compaction: the last record of each key stays, older ones go (`cleanup.policy=compact`).
+//! Log compaction (`cleanup.policy=compact`): retains only the latest record of each key.
 //!
-//! A pass reads what is new since the last one into a table of keys, of bounded size, and then writes the
-//! log's sealed segments anew without what is superseded. Readers go on with the old files until the new ones
-//! take their place.
+//! A pass reads the records added since the last pass into a bounded offset map, then rewrites the sealed segments
+//! without the superseded records. Readers use the old files until the new ones are swapped in.
 
 mod keys;
 mod output;
@@ -33,11 +32,11 @@ use transactions::OngoingTransactions;
 pub struct CleanerOptions {
     /// Setting `log.cleaner.enable`.
     pub enabled: bool,
-    /// Setting `log.cleaner.backoff.ms`: how long it waits when there was nothing to clean.
+    /// Setting `log.cleaner.backoff.ms`: the pause when there is nothing to clean.
     pub backoff_ms: u64,
-    /// Setting `log.cleaner.dedupe.buffer.size`: memory for the table of keys, in bytes.
+    /// Setting `log.cleaner.dedupe.buffer.size`: memory for the offset map, in bytes.
     pub dedupe_buffer_bytes: usize,
-    /// Setting `log.cleaner.io.max.bytes.per.second`: what it reads and writes at most.
+    /// Setting `log.cleaner.io.max.bytes.per.second`: the limit on reads and writes combined.
     pub io_bytes_per_second: f64,
 }
 
@@ -52,10 +51,10 @@ impl Default for CleanerOptions {
     }
 }
 
-/// A log that can't be cleaned is left alone for so long, in milliseconds; the others are cleaned meanwhile.
+/// How long an uncleanable log is skipped, in milliseconds. Other logs are still cleaned.
 const SET_ASIDE_MS: i64 = 600_000;
 
-/// What tells the cleaner's thread what to do.
+/// Control state of the cleaner thread.
 #[derive(Default)]
 struct CleanerSignals {
     options: CleanerOptions,
@@ -67,11 +66,11 @@ pub(crate) struct Cleaner {
     shared: Arc<LogShared>,
     storage: Arc<NodeStorage>,
     partitions: Arc<PartitionLogs>,
-    /// Knows which replicas still copy a log.
+    /// Reports which replicas are still catching up on a log.
     listener: Arc<dyn LogListener>,
     signals: Mutex<CleanerSignals>,
     wake: Condvar,
-    /// Held while a log is cleaned: two at once would write the same file.
+    /// Held while a log is cleaned, because concurrent passes would write the same file.
     cleaning: Mutex<()>,
 }
 
@@ -83,7 +82,7 @@ struct CleanerThrottle<'a> {
 }
 
 impl CleanerThrottle<'_> {
-    /// Takes note of bytes read or written; waits if they were too many. False if the log is being closed.
+    /// Accounts for bytes read or written, and sleeps if over the limit. Returns false if the log is closing.
     fn spend(&mut self, bytes: usize) -> bool {
         self.bytes += bytes as f64;
         let mut signals = self.cleaner.signals.hold();
@@ -93,7 +92,7 @@ impl CleanerThrottle<'_> {
             }
             let due = Duration::from_secs_f64(self.bytes / signals.options.io_bytes_per_second.max(1024.0));
             let ahead = due.saturating_sub(self.began.elapsed());
-            // Short waits are saved up: a sleep costs more than it brings.
+            // Accumulate short delays, for which a sleep is too expensive.
             if ahead < Duration::from_millis(20) {
                 return true;
             }
@@ -115,13 +114,13 @@ impl Cleaner {
         }
     }
 
-    /// Sets the options, in force from the next pass on.
+    /// Sets the options, effective from the next pass.
     pub(crate) fn set_options(&self, options: CleanerOptions) {
         self.signals.hold().options = options;
         self.wake.notify_all();
     }
 
-    /// Has the thread end, also in the midst of a pass.
+    /// Stops the thread, even in the middle of a pass.
     pub(crate) fn stop(&self) {
         self.signals.hold().stop = true;
         self.wake.notify_all();
@@ -148,7 +147,7 @@ impl Cleaner {
         }
     }
 
-    /// Cleans the log that needs it most. False if none does.
+    /// Cleans the dirtiest log. Returns false if none needs cleaning.
     pub(crate) fn clean_dirtiest(&self, now_ms: i64) -> bool {
         if self.storage.is_poisoned() || self.storage.is_full() {
             return false;
@@ -173,12 +172,12 @@ impl Cleaner {
         let Some((partition, cleanable_range)) = best else { return false };
         self.clean(&partition, &cleanable_range, now_ms).unwrap_or_else(|error| {
             set_aside(&partition, now_ms, &error);
-            // The next one may do better.
+            // The next log may succeed.
             true
         })
     }
 
-    /// One pass over a log. False if the log is being closed or has changed meanwhile.
+    /// Runs one pass over a log. Returns false if the log is closing or has changed concurrently.
     fn clean(
         &self,
         partition: &Arc<PartitionLog>,
@@ -257,8 +256,8 @@ impl Cleaner {
                 }
             }
             if last_deletion >= 0 {
-                // A replica that begins to copy from now on hears of it. One that began since the round did
-                // may get less than it needs.
+                // A replica that starts copying from now on sees this offset. One that started during the round may
+                // miss tombstones that it needs.
                 partition.lock().forget_deletions(last_deletion + 1);
                 if self.listener.copied_from(partition) <= last_deletion {
                     output.abandon();
@@ -266,8 +265,8 @@ impl Cleaner {
                 }
             }
             after += output.position();
-            // First, and for good: told of a transaction whose marker is gone, a reader would skip what its
-            // producer sent since.
+            // Do this first, and durably: given an aborted transaction whose marker is gone, a reader would skip the
+            // producer's later records.
             partition.forget_aborted(&lone_markers)?;
             if lacks_markers {
                 partition.checkpoint()?;
@@ -289,7 +288,7 @@ impl Cleaner {
     }
 }
 
-/// Leaves a log that can't be cleaned alone for a while.
+/// Skips an uncleanable log for a while.
 fn set_aside(partition: &PartitionLog, now_ms: i64, error: &LogError) {
     partition.lock().set_aside_until_ms = now_ms.saturating_add(SET_ASIDE_MS);
     tracing::warn!(partition = %partition.key(), %error, retry_minutes = SET_ASIDE_MS / 60_000, "log cleaner failed to compact partition; the log grows until a retry succeeds");

@@ -1,4 +1,4 @@
-//! The segment that a round of compaction writes, and how it takes the place of old ones.
+//! Writes the output segment of a compaction round and swaps it in for the old segments.
 
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use crate::index::IndexCursor;
 use crate::partition::{LogShared, PartitionLog, StoredSegment};
 use crate::swap::{cleaned_name, swap_name};
 
-/// Bytes collected before they are written.
+/// Size of the write buffer.
 const BUFFER: Capacity = Capacity::new(1 << 20, 200);
 
-/// Neighbouring segments that may become one.
+/// Groups adjacent segments that can be merged into one.
 pub(super) fn group_segments(segments: &[StoredSegment], limit: u64) -> Vec<&[StoredSegment]> {
     let mut group_segments = Vec::new();
     let (mut from, mut size) = (0, 0);
@@ -46,7 +46,7 @@ pub(super) struct CleanedSegment {
     index: IndexCursor,
     entries: Vec<u8>,
     next_offset: i64,
-    /// Every batch so far is what it was.
+    /// Whether all batches so far are unchanged.
     is_unchanged: bool,
 }
 
@@ -89,7 +89,7 @@ impl CleanedSegment {
         self.written + self.buffer.len() as u64
     }
 
-    /// Adds what became of a batch, which is nothing if it went.
+    /// Appends a cleaned batch. `bytes` is empty if the batch was removed.
     pub(super) fn batch(&mut self, bytes: &[u8], is_unchanged: bool) -> Result<(), LogError> {
         self.is_unchanged &= is_unchanged;
         let Ok(header) = BatchHeader::parse(bytes) else { return Ok(()) };
@@ -110,11 +110,11 @@ impl CleanedSegment {
     }
 
     pub(super) fn abandon(self) {
-        // Left behind, it goes at the next start or pass.
+        // A leftover file is removed by the next startup or pass.
         let _ = self.shared.disk.remove(&self.path);
     }
 
-    /// Puts the new segment in the place of the old ones. False if they changed meanwhile.
+    /// Replaces the old segments with the new one. Returns false if they changed concurrently.
     pub(super) fn swap_in(
         mut self,
         partition: &Arc<PartitionLog>,
@@ -122,14 +122,14 @@ impl CleanedSegment {
     ) -> Result<bool, LogError> {
         self.write()?;
         let (Some(first), Some(last)) = (old.first(), old.last()) else { return Ok(true) };
-        // Batches below the log's start are not looked at, and go.
+        // Batches below the log start offset are dropped unread.
         let is_whole = self.is_unchanged && self.written == first.size;
         if is_whole && old.len() == 1 {
             self.abandon();
             return Ok(true);
         }
         if self.index.max_timestamp < 0 {
-            // Retention then goes by the file's last change, and compaction is none.
+            // Retention then uses the file's modification time, which compaction must preserve.
             let path = partition.segment_path(last.base);
             let changed = self.shared.disk.modified_ms(&path).map_err(LogError::io("stat", path))?;
             self.shared

@@ -1,4 +1,4 @@
-//! What a round of compaction keeps of a log. Decisions only: no I/O and no clock.
+//! Decides which records a compaction round retains. Pure logic: no I/O and no clock.
 
 use bytes::Bytes;
 use chronik_records::{
@@ -10,50 +10,49 @@ use super::keys::OffsetMap;
 use super::transactions::OngoingTransactions;
 use crate::partition::{AbortedRanges, ProducerAnchor};
 
-/// Tombstones that a replica is still to get are looked at again after that time, in milliseconds.
+/// Delay before rechecking tombstones that a replica has yet to copy, in milliseconds.
 const RECHECK_MS: i64 = 30_000;
 
-/// What a round knows when it begins.
+/// The inputs of a compaction round.
 pub(super) struct Round {
-    /// Where each key was last.
+    /// The latest offset of each key.
     pub(super) keys: OffsetMap,
     /// Wall clock time, in milliseconds since the Unix epoch.
     pub(super) now_ms: i64,
-    /// Tombstones that are met for the first time go after that time (`delete.retention.ms` from now).
+    /// The delete horizon for newly seen tombstones: now plus `delete.retention.ms`.
     pub(super) horizon_ms: i64,
-    /// Tombstones from there on stay although their time is over: a replica is still to get them.
+    /// Expired tombstones from this offset on are retained, because a replica has yet to copy them.
     pub(super) copied_from: i64,
-    /// Records below it are deleted.
+    /// The log start offset. Records below it are deleted.
     pub(super) log_start: i64,
     /// Offset after the last one that may be cleaned.
     pub(super) end: i64,
-    /// What tells of each idempotent producer how it goes on, below `end`: what is above may be taken back.
+    /// The batch that holds each idempotent producer's state below `end`. Later batches may still be truncated.
     pub(super) producers: Vec<(i64, ProducerAnchor)>,
-    /// What the records of a batch may decompress to, in bytes.
+    /// Maximum decompressed size of a batch, in bytes.
     pub(super) max_decompressed_bytes: usize,
 }
 
-/// What stays of a batch.
+/// The result of cleaning a batch.
 pub(super) struct CleanedBatch {
     pub(super) filtered: Filtered,
-    /// When the tombstones that stay in it may go; `None` if there are none.
+    /// When the retained tombstones may be removed; `None` if there are none.
     pub(super) horizon_ms: Option<i64>,
-    /// Offset of the last tombstone that goes because its time is over: nothing in the log says any more that
-    /// its key was deleted.
+    /// Offset of the last expired tombstone removed. The log no longer records the deletion of its key.
     pub(super) last_deletion: Option<i64>,
-    /// Offset of a marker of whose transaction nothing else is left.
+    /// Offset of a marker whose transaction has no records left.
     pub(super) lone_marker: Option<i64>,
 }
 
 impl CleanedBatch {
-    /// Nothing.
+    /// Returns the result for a batch that is removed entirely.
     pub(super) fn removed() -> Self {
         Self { filtered: Filtered::Removed, horizon_ms: None, last_deletion: None, lone_marker: None }
     }
 }
 
 impl Round {
-    /// Decides what stays of a batch.
+    /// Decides which records of a batch to retain.
     pub(super) fn keep(
         &self,
         batch: &Batch<'_>,
@@ -98,21 +97,22 @@ impl Round {
         Ok(CleanedBatch { filtered, horizon_ms, last_deletion, lone_marker: None })
     }
 
-    /// When to look again at what only stays because a replica is still to get it.
+    /// Returns when to recheck records that are only retained for a lagging replica.
     pub(super) fn recheck_ms(&self) -> i64 {
         self.now_ms.saturating_add(RECHECK_MS)
     }
 
-    /// Whether a batch stays even if none of its records does. The round's last one does, so that the log's
-    /// last offset stays within the reach of readers and of followers. So does the last one of each producer:
-    /// whoever builds the log from its batches knows by it which sequence comes next. Where a marker began
-    /// the producer's epoch, and nothing came since, it is the marker that tells of it.
+    /// Returns whether a batch must be retained even without records. This applies to:
+    ///
+    /// - the round's last batch, so that consumers and followers can reach the log's last offset;
+    /// - each producer's last batch, from which its next sequence is rebuilt;
+    /// - the marker that began a producer's epoch, if no batch followed it.
     pub(super) fn is_needed_empty(&self, header: &BatchHeader) -> bool {
         header.next_offset() == self.end || ProducerAnchor::is_in(&self.producers, header)
     }
 
-    /// A batch without records from offset `from` to the round's end. It is missing where a build that kept
-    /// no last batch has compacted the log.
+    /// Builds an empty batch from offset `from` to the round's end. It is needed if an older version, which did not
+    /// retain the last batch, compacted the log.
     pub(super) fn last_batch(&self, from: i64, leader_epoch: i32) -> Option<Bytes> {
         let header = BatchHeader {
             base_offset: from,

@@ -1,7 +1,7 @@
-//! What a pass of compaction has to know of transactions (KIP-98).
+//! Transaction handling in compaction (KIP-98).
 //!
-//! What was aborted goes, and supersedes nothing. A marker stays as long as a pass meets batches of its
-//! transaction, and after that for `delete.retention.ms`: a reader that is on its way may have read some.
+//! Aborted records are removed and supersede nothing. A marker is retained while a pass finds batches of its
+//! transaction, and then for `delete.retention.ms`, because a consumer may already have read some of them.
 
 use std::collections::HashSet;
 
@@ -10,13 +10,12 @@ use chronik_records::{BatchHeader, FilterError, Filtered, delete_later, empty_ba
 use super::round::{CleanedBatch, Round};
 use chronik_records::{Batch, EndTransaction};
 
-/// The transactions that a pass is in the midst of: the producers whose batches it met since their last
-/// marker. A pass begins where the log does.
+/// The producers whose batches the pass has seen since their last marker. A pass begins at the log start.
 #[derive(Default)]
 pub(super) struct OngoingTransactions(HashSet<i64>);
 
 impl OngoingTransactions {
-    /// Notes a batch of records.
+    /// Records a data batch.
     pub(super) fn batch(&mut self, header: &BatchHeader) {
         if header.attributes.is_transactional() {
             self.0.insert(header.producer_id);
@@ -25,7 +24,7 @@ impl OngoingTransactions {
 }
 
 impl Round {
-    /// Decides what stays of a control batch.
+    /// Decides whether to retain a control batch.
     pub(super) fn keep_marker(
         &self,
         batch: &Batch<'_>,
@@ -59,7 +58,7 @@ impl Round {
                 } else {
                     Filtered::Removed
                 };
-                // A replica that has batches of the transaction would wait for this marker for ever.
+                // A replica that has batches of the transaction would wait for this marker forever.
                 CleanedBatch { filtered, last_deletion: Some(offset), ..CleanedBatch::removed() }
             }
         };

@@ -1,5 +1,5 @@
-//! The scrubber: reads all segments in the background, to find damage before a consumer does, and while another
-//! replica still has the records. Fetches send segments without checking their CRCs.
+//! The scrubber reads all segments in the background to detect corruption before a consumer does, while another replica
+//! still has the records. Fetches send segments without checking their CRCs.
 
 mod scan;
 
@@ -25,11 +25,11 @@ pub struct ScrubberOptions {
     pub interval_ms: u64,
 }
 
-/// The first pass begins this long after a start at the latest, so that frequent restarts don't prevent it.
+/// Maximum delay of the first pass after startup, so that frequent restarts do not prevent it.
 const FIRST_PASS_AFTER: Duration = Duration::from_secs(600);
-/// Each read counts as at least so many bytes, which limits the seeks on small segments.
+/// Minimum cost of a read in bytes, which limits the seeks on small segments.
 const READ_COST_MIN: u64 = 16 << 10;
-/// A sleeping scrubber checks its options at least so often.
+/// Maximum interval at which a sleeping scrubber rechecks its options.
 const SLEEP_MAX: Duration = Duration::from_secs(3_600);
 
 #[derive(Default)]
@@ -38,7 +38,7 @@ struct ScrubberSignals {
     stop: bool,
 }
 
-/// See the module's description.
+/// Verifies stored batches in the background.
 pub(crate) struct Scrubber {
     shared: Arc<LogShared>,
     partitions: Arc<PartitionLogs>,
@@ -59,7 +59,7 @@ impl Scrubber {
         self.wake.notify_all();
     }
 
-    /// Ends the thread, also in the middle of a pass.
+    /// Stops the thread, even in the middle of a pass.
     pub(crate) fn stop(&self) {
         self.signals.hold().stop = true;
         self.wake.notify_all();
@@ -78,7 +78,8 @@ impl Scrubber {
         }
     }
 
-    /// Sleeps for a time that depends on the options, and for as long as the scrubber is off. False once it is stopped.
+    /// Sleeps for a time that depends on the options, and for as long as the scrubber is off. Returns false once
+    /// stopped.
     fn sleep(&self, duration: impl Fn(ScrubberOptions) -> Duration) -> bool {
         let began = Instant::now();
         let mut signals = self.signals.hold();
@@ -95,10 +96,11 @@ impl Scrubber {
         false
     }
 
-    /// One pass over all logs. `throttle` is called with the bytes of each read, and ends the pass with `false`.
+    /// Runs one pass over all logs. `throttle` receives the size of each read, and aborts the pass by returning
+    /// `false`.
     pub(crate) fn scrub_all(&self, throttle: &dyn Fn(u64) -> bool) {
         let mut keys: Vec<_> = self.partitions.all().iter().map(|log| log.key()).collect();
-        // Progress is not persisted, so passes that restarts cut short must not all begin with the same log.
+        // Progress is not persisted, so passes interrupted by restarts must not all begin with the same log.
         let first = self.shared.clock.wall_ms().unsigned_abs() as usize % keys.len().max(1);
         keys.rotate_left(first);
         let mut first_failure = None;
@@ -115,7 +117,7 @@ impl Scrubber {
         count(&self.shared.counters.scrub_passes, 1);
     }
 
-    /// False if the pass was ended.
+    /// Scrubs one log. Returns false if the pass was aborted.
     fn scrub_log(&self, log: &PartitionLog, throttle: &dyn Fn(u64) -> bool) -> Result<bool, LogError> {
         // A log may grow faster than the scrubber reads.
         let end = log.log_end_offset();
@@ -140,7 +142,7 @@ impl Scrubber {
         Ok(true)
     }
 
-    /// Reads one segment. `None` if the pass was ended.
+    /// Scans one segment. Returns `None` if the pass was aborted.
     fn scan(
         &self,
         log: &PartitionLog,

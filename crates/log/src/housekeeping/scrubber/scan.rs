@@ -10,7 +10,7 @@ use crate::disk::DiskFile;
 use crate::partition::{DamagedRange, RANGES_MAX, StoredSegment};
 use crate::segment::{ScanFault, Scanner};
 
-/// Bytes that a step reads, unless one batch is larger. It also bounds the memory: a damaged length field can claim
+/// Bytes read per step, unless one batch is larger. This also bounds memory, because a corrupt length field can claim
 /// the rest of the segment.
 const STEP: Capacity<u64> = Capacity::new(256 << 10, 150);
 
@@ -18,15 +18,15 @@ const STEP: Capacity<u64> = Capacity::new(256 << 10, 150);
 pub(super) struct SegmentScan {
     path: PathBuf,
     segment: StoredSegment,
-    /// Only headers are checked below this offset: recovery may have left nothing else there.
+    /// Only headers are checked below this offset, because recovery may have left only headers there.
     log_start: i64,
     position: u64,
     /// Offset after the last intact batch.
     expected: i64,
-    /// The last range of `found` reaches to the segment's end, until an intact batch is found.
+    /// Whether the last range of `found` is still open: it extends to the segment's end until an intact batch is found.
     is_in_damage: bool,
     pub(super) found: Vec<DamagedRange>,
-    /// What is wrong with the first of them.
+    /// The cause of the first corrupt range.
     pub(super) cause: Option<String>,
 }
 
@@ -49,7 +49,7 @@ impl SegmentScan {
         self.position >= self.segment.size
     }
 
-    /// Checks the next part of the file. Returns the bytes that it read.
+    /// Checks the next part of the file. Returns the number of bytes read.
     pub(super) fn step(&mut self, file: &dyn DiskFile) -> io::Result<u64> {
         let mut read = 0;
         if self.is_in_damage {
@@ -60,7 +60,7 @@ impl SegmentScan {
         Ok(read)
     }
 
-    /// The rest of the segment is lost.
+    /// Marks the rest of the segment as corrupt.
     pub(super) fn give_up(&mut self, cause: String) {
         if !self.is_in_damage {
             self.begin_damage(cause);
@@ -98,7 +98,7 @@ impl SegmentScan {
         Ok(())
     }
 
-    /// Checks the batch at the scanner's position, and moves the scanner behind it.
+    /// Checks the batch at the scanner's position, and advances the scanner past it.
     fn check_batch(
         &self,
         file: &dyn DiskFile,
@@ -121,7 +121,8 @@ impl SegmentScan {
         {
             return Err(bad("batch CRC mismatch".to_owned()));
         }
-        // Compaction leaves gaps, and so does a base offset that has grown. Only the latter overlaps the next batch.
+        // A gap comes from compaction or from a corrupted, increased base offset. Only the latter overlaps the next
+        // batch.
         if first > self.expected {
             let overlaps = matches!(scanner.next_header(), Ok(Some((_, next))) if next.base_offset <= last);
             scanner.back_to(position + size);
@@ -132,7 +133,7 @@ impl SegmentScan {
         Ok(header)
     }
 
-    /// Looks for the end of the damage at every byte, because the damaged batch's length can't be trusted.
+    /// Searches byte by byte for the end of the corruption, because the corrupt batch's length cannot be trusted.
     fn find_intact_batch(&mut self, file: &dyn DiskFile, read: &mut u64) -> io::Result<()> {
         let (from, end) = (self.position, self.segment.size);
         let count = STEP.get().min(end - from);
@@ -171,7 +172,7 @@ impl SegmentScan {
     }
 }
 
-/// What is damaged. An I/O error counts only if it is the one of an unreadable sector.
+/// Describes the corruption. An I/O error counts as corruption only if it indicates an unreadable sector.
 fn cause_of(fault: ScanFault) -> io::Result<String> {
     match fault {
         ScanFault::Bad { what, .. } => Ok(what),
@@ -182,7 +183,7 @@ fn cause_of(fault: ScanFault) -> io::Result<String> {
     }
 }
 
-/// The CRC of the batch of `size` bytes at `position`, read in pieces.
+/// Computes the CRC of the batch of `size` bytes at `position`, reading it in pieces.
 fn crc_of(file: &dyn DiskFile, position: u64, size: u64) -> io::Result<u32> {
     let (mut crc, mut piece, end) = (0, Vec::new(), position + size);
     for at in (position + CRC_COVERS_FROM as u64..end).step_by(STEP.get() as usize) {
