@@ -32,7 +32,7 @@ pub(crate) enum RecoveryAction {
     /// Leave the log unchanged.
     Keep,
     /// Truncate the log at the position.
-    Cut,
+    Truncate,
     /// Preserve all data, and reject reads and writes until the log is repaired.
     Offline,
 }
@@ -41,20 +41,20 @@ pub(crate) enum RecoveryAction {
 pub(crate) fn decide(flaw: RecoveryFinding, extent: LogCoverage, flushed: bool) -> RecoveryAction {
     match (flaw, extent, flushed) {
         // An earlier run wrote these bytes, and they were lost or rolled back.
-        (RecoveryFinding::MoreBytes, _, _) => RecoveryAction::Cut,
+        (RecoveryFinding::MoreBytes, _, _) => RecoveryAction::Truncate,
         // The data is no longer part of the log.
         (_, LogCoverage::Outside, _) => RecoveryAction::Keep,
         // A torn tail, which was never acknowledged.
-        (RecoveryFinding::Entry, _, false) => RecoveryAction::Cut,
+        (RecoveryFinding::Entry, _, false) => RecoveryAction::Truncate,
         // The entry was durable and acknowledged, so this is corruption.
         (RecoveryFinding::Entry, _, true) => RecoveryAction::Offline,
         // A marker is treated like the batch itself.
-        (RecoveryFinding::MarkedBatch, _, false) => RecoveryAction::Cut,
+        (RecoveryFinding::MarkedBatch, _, false) => RecoveryAction::Truncate,
         (RecoveryFinding::MarkedBatch, _, true) => RecoveryAction::Offline,
         // A checkpoint covers only fsynced data, and the journal's batches were just rewritten.
         (RecoveryFinding::LastSegment, LogCoverage::Inside, _) => RecoveryAction::Offline,
         // There is no evidence of further data.
-        (RecoveryFinding::LastSegment, LogCoverage::Unknown, _) => RecoveryAction::Cut,
+        (RecoveryFinding::LastSegment, LogCoverage::Unknown, _) => RecoveryAction::Truncate,
         // The segment was complete before the next one was created.
         (RecoveryFinding::EarlierSegment, _, _) => RecoveryAction::Offline,
     }
@@ -78,7 +78,7 @@ mod tests {
     ];
     const DECISIONS: [(RecoveryAction, &str); 3] = [
         (RecoveryAction::Keep, "stays"),
-        (RecoveryAction::Cut, "is cut"),
+        (RecoveryAction::Truncate, "is cut"),
         (RecoveryAction::Offline, "goes offline"),
     ];
 

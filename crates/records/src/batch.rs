@@ -19,13 +19,13 @@ impl<'a> Batch<'a> {
     /// The batch at the start of `bytes`. More bytes may follow.
     ///
     /// # Errors
-    /// As [`BatchHeader::parse`]; [`BatchError::CutShort`] if the batch does not end within `bytes`.
+    /// As [`BatchHeader::parse`]; [`BatchError::Incomplete`] if the batch does not end within `bytes`.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, BatchError> {
         let header = BatchHeader::parse(bytes)?;
         let need = header.total_size();
         match bytes.get(..need) {
             Some(bytes) => Ok(Self { header, bytes }),
-            None => Err(BatchError::CutShort { have: bytes.len(), need }),
+            None => Err(BatchError::Incomplete { have: bytes.len(), need }),
         }
     }
 
@@ -184,7 +184,9 @@ impl<'a> Iterator for Batches<'a> {
             Err(error) => {
                 self.failed = true;
                 Some(Err(match error {
-                    BatchError::CutShort { have, need } => BatchScanError::TornTail { position, have, need },
+                    BatchError::Incomplete { have, need } => {
+                        BatchScanError::TornTail { position, have, need }
+                    }
                     error => BatchScanError::Damaged { position, error },
                 }))
             }

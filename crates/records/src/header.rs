@@ -159,7 +159,7 @@ pub struct BatchHeader {
 pub enum BatchError {
     /// The bytes end before the batch does.
     #[error("incomplete record batch: {have} of {need} bytes")]
-    CutShort {
+    Incomplete {
         /// Bytes that are there.
         have: usize,
         /// Bytes that the batch needs, as far as is known from what is there.
@@ -195,7 +195,7 @@ impl BatchHeader {
     /// Parses the header at the start of `bytes`. The records need not be there.
     ///
     /// # Errors
-    /// [`BatchError::CutShort`] with fewer than [`HEADER_SIZE`] bytes, [`BatchError::Magic`],
+    /// [`BatchError::Incomplete`] with fewer than [`HEADER_SIZE`] bytes, [`BatchError::Magic`],
     /// [`BatchError::Length`].
     pub fn parse(bytes: &[u8]) -> Result<Self, BatchError> {
         let Some(h) = bytes.first_chunk::<HEADER_SIZE>() else {
@@ -205,7 +205,7 @@ impl BatchHeader {
             {
                 return Err(BatchError::Magic(magic as i8));
             }
-            return Err(BatchError::CutShort { have: bytes.len(), need: HEADER_SIZE });
+            return Err(BatchError::Incomplete { have: bytes.len(), need: HEADER_SIZE });
         };
         let magic = h[16] as i8;
         if magic != MAGIC_V2 {
@@ -368,7 +368,7 @@ mod tests {
     #[test]
     fn refuses_what_is_no_v2_batch() {
         let bytes = header().encode();
-        assert_eq!(BatchHeader::parse(&bytes[..60]), Err(BatchError::CutShort { have: 60, need: 61 }));
+        assert_eq!(BatchHeader::parse(&bytes[..60]), Err(BatchError::Incomplete { have: 60, need: 61 }));
         let mut old = bytes;
         old[16] = 1;
         assert_eq!(BatchHeader::parse(&old), Err(BatchError::Magic(1)));

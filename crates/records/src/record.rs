@@ -13,7 +13,7 @@ use crate::source::{RecordSource, SliceSource, SourceError};
 pub enum RecordFault {
     /// The bytes end in the middle of it.
     #[error("the record is incomplete")]
-    CutShort,
+    Incomplete,
     /// A varint with more bits than its type has.
     #[error("a varint has more than {bits} bits")]
     Varint {

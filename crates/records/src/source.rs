@@ -105,11 +105,11 @@ impl<'a> SliceSource<'a> {
     #[inline(always)]
     pub(crate) fn split(&mut self, count: usize) -> Result<SliceSource<'a>, SourceError> {
         if count > self.remaining() {
-            return Err(RecordFault::CutShort.into());
+            return Err(RecordFault::Incomplete.into());
         }
         let start = self.position;
         self.position += count;
-        let bytes = self.bytes.get(..self.position).ok_or(RecordFault::CutShort)?;
+        let bytes = self.bytes.get(..self.position).ok_or(RecordFault::Incomplete)?;
         Ok(SliceSource { bytes, position: start })
     }
 
@@ -128,7 +128,7 @@ impl RecordSource for SliceSource<'_> {
 
     #[inline(always)]
     fn byte(&mut self) -> Result<u8, SourceError> {
-        let byte = *self.bytes.get(self.position).ok_or(RecordFault::CutShort)?;
+        let byte = *self.bytes.get(self.position).ok_or(RecordFault::Incomplete)?;
         self.position += 1;
         Ok(byte)
     }
@@ -136,7 +136,7 @@ impl RecordSource for SliceSource<'_> {
     #[inline(always)]
     fn skip(&mut self, count: u64) -> Result<(), SourceError> {
         if count > self.remaining() as u64 {
-            return Err(RecordFault::CutShort.into());
+            return Err(RecordFault::Incomplete.into());
         }
         // At most the slice's length.
         self.position += count as usize;
@@ -192,9 +192,9 @@ impl<R: Read> RecordSource for ReadSource<'_, R> {
     #[inline]
     fn byte(&mut self) -> Result<u8, SourceError> {
         if self.start == self.end && !self.fill()? {
-            return Err(RecordFault::CutShort.into());
+            return Err(RecordFault::Incomplete.into());
         }
-        let byte = *self.window.get(self.start).ok_or(RecordFault::CutShort)?;
+        let byte = *self.window.get(self.start).ok_or(RecordFault::Incomplete)?;
         self.start += 1;
         self.position += 1;
         Ok(byte)
@@ -204,7 +204,7 @@ impl<R: Read> RecordSource for ReadSource<'_, R> {
         let mut left = count;
         while left > 0 {
             if self.start == self.end && !self.fill()? {
-                return Err(RecordFault::CutShort.into());
+                return Err(RecordFault::Incomplete.into());
             }
             let step = left.min((self.end - self.start) as u64);
             // At most the window's length.

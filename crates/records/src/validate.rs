@@ -209,7 +209,7 @@ fn one_batch(records: &Bytes) -> Result<Batch<'_>, RecordError> {
                     format!("{error}; use a client that supports Kafka 0.11 or later"),
                 );
             }
-            BatchError::CutShort { .. } => ErrorCode::InvalidRecord,
+            BatchError::Incomplete { .. } => ErrorCode::InvalidRecord,
             _ => ErrorCode::CorruptMessage,
         };
         RecordError::new(code, error.to_string())

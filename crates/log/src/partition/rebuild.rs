@@ -154,7 +154,7 @@ impl PartitionLog {
             let extent = if is_end_known { LogCoverage::Inside } else { LogCoverage::Unknown };
             match fault {
                 Some(ScanFault::Bad { position, what })
-                    if decide(flaw, extent, false) == RecoveryAction::Cut =>
+                    if decide(flaw, extent, false) == RecoveryAction::Truncate =>
                 {
                     let left = length - position;
                     truncation = Some(format!(

@@ -214,7 +214,7 @@ impl MismatchedSegment {
         // A checkpoint speaks only of what was flushed before.
         match decide(self.flaw, extent, true) {
             RecoveryAction::Keep => log.leave_segment(self.segment)?,
-            RecoveryAction::Cut => {
+            RecoveryAction::Truncate => {
                 // A start that was stopped may have made the file again, with a hole where it had been.
                 if is_outside && log.begins_with_hole(self.segment)? {
                     log.leave_segment(self.segment)?;

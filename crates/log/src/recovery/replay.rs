@@ -482,7 +482,7 @@ impl<'a> Replay<'a> {
                         partition.write_placeholder(truncation.segment, truncation.position, &header)?;
                         continue;
                     }
-                    RecoveryAction::Cut => drop(partition.apply_truncation(truncation)?),
+                    RecoveryAction::Truncate => drop(partition.apply_truncation(truncation)?),
                     RecoveryAction::Offline => {}
                 }
                 // Where the first one is missing, those behind it tell nothing new.

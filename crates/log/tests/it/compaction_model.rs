@@ -532,9 +532,9 @@ fn with_records(bytes: &Bytes) -> Bytes {
 }
 
 /// Tells what was done if a check fails.
-struct Told(u64, History);
+struct TraceOnPanic(u64, History);
 
-impl Drop for Told {
+impl Drop for TraceOnPanic {
     fn drop(&mut self) {
         if std::thread::panicking() {
             let from = self.1.story.len().saturating_sub(150);
@@ -544,8 +544,8 @@ impl Drop for Told {
 }
 
 fn run(seed: u64, mutant: Option<Mutant>) {
-    let mut told = Told(seed, History::new(seed, mutant));
-    let history = &mut told.1;
+    let mut traced = TraceOnPanic(seed, History::new(seed, mutant));
+    let history = &mut traced.1;
     for step in 0..400 {
         history.step();
         if step % 10 == 0 {

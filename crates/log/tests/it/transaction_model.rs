@@ -54,7 +54,7 @@ enum Step {
     /// The follower leads, and the leader gives up what it has alone.
     Elect,
     /// Both logs lose what is committed: an unclean election.
-    Cut(u8),
+    Truncate(u8),
     Restart {
         follower: bool,
         stop: Stop,
@@ -82,7 +82,7 @@ fn step() -> impl Strategy<Value = Step> {
         6 => Just(Step::Flush),
         12 => part().prop_map(Step::Settle),
         2 => Just(Step::Elect),
-        1 => part().prop_map(Step::Cut),
+        1 => part().prop_map(Step::Truncate),
         4 => (any::<bool>(), stop, any::<bool>())
             .prop_map(|(follower, stop, lose_checkpoint)| Step::Restart { follower, stop, lose_checkpoint }),
         2 => part().prop_map(Step::Delete),
@@ -500,7 +500,7 @@ impl History {
                 self.replicas.swap(0, 1);
                 self.ends_at(self.leader().log_end_offset());
             }
-            Step::Cut(part) if !self.compact => {
+            Step::Truncate(part) if !self.compact => {
                 let start = self.leader().log_start_offset();
                 let end = start + (self.high_watermark - start).max(0) * i64::from(part) / 4;
                 self.leader().truncate_to(end).unwrap();
@@ -530,7 +530,7 @@ impl History {
                     self.check_cleaned(&replica.log);
                 }
             }
-            Step::Cut(_) => {}
+            Step::Truncate(_) => {}
         }
     }
 

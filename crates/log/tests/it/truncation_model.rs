@@ -438,9 +438,9 @@ impl History {
 }
 
 /// Tells what was done if a check fails.
-struct Told(u64, History);
+struct TraceOnPanic(u64, History);
 
-impl Drop for Told {
+impl Drop for TraceOnPanic {
     fn drop(&mut self) {
         if std::thread::panicking() {
             println!("seed {}\n{}", self.0, self.1.story.join("\n"));
@@ -450,17 +450,17 @@ impl Drop for Told {
 
 /// Gives how many cuts failed on the way.
 fn run(seed: u64, is_urgent: bool, lie: Option<Lie>) -> u64 {
-    let mut told = Told(seed, History::new(seed, is_urgent, lie));
+    let mut traced = TraceOnPanic(seed, History::new(seed, is_urgent, lie));
     for _ in 0..STEPS {
-        told.1.step();
-        told.1.check();
+        traced.1.step();
+        traced.1.check();
     }
     // What memory still has may hide what the files lack.
     for _ in 0..2 {
-        told.1.restart();
-        told.1.check();
+        traced.1.restart();
+        traced.1.check();
     }
-    told.1.failed
+    traced.1.failed
 }
 
 /// Gives how many cuts failed on the way.
