@@ -1,7 +1,7 @@
-//! The group that is being collected for the next write to the journal.
+//! The queue that collects entries into groups, one per journal write.
 //!
-//! Appends take the lock for as long as it takes to copy a small batch; the writer takes everything at once.
-//! Logs put entries in here, so the queue knows nothing of them: it holds handles of whatever `P` is.
+//! An append holds the lock only to copy a small batch, and the writer takes a whole group at once. Logs depend on the
+//! queue, so it refers to them through the generic handle type `P`.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,16 +16,16 @@ use crate::entry::{
 };
 use crate::sync::Lock;
 
-/// Bytes of a buffer that groups are collected in; it also serves the readers of the logs' tails.
+/// Size of the buffers in which groups are collected. They also serve tail reads.
 const CHUNK: Capacity = Capacity::new(256 << 10, 200);
-/// What an entry is charged to the reserve beside its batch: its header, a definition, a flush mark.
+/// An entry's charge to the reserve in addition to its batch: its header, a definition and a flush mark.
 const RESERVE_OVERHEAD: u64 = 64;
-/// Less than this is left of a budget that counts as used up.
+/// A budget below this counts as exhausted.
 const RESERVE_LOW: u64 = 1 << 10;
-/// "No entry follows."
+/// Marks the end of a partition's list of entries.
 pub(crate) const NONE: u32 = u32::MAX;
 
-/// What a partition knows of its place in the queue; kept under the partition's lock.
+/// A partition's position in the queue, guarded by the partition's lock.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct QueueMark {
     file: u64,
@@ -37,14 +37,14 @@ pub(crate) struct QueueMark {
 /// One entry of a group.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct QueuedEntry {
-    /// Where in the group's buffers: which one, where in it, and how many bytes of journal.
+    /// The entry's location in the group's buffers: buffer index, start, and size in the journal.
     pub(crate) chunk: u32,
     pub(crate) start: u32,
     pub(crate) length: u32,
     pub(crate) kind: JournalEntryKind,
     /// The partition's next entry in the group.
     pub(crate) next: u32,
-    /// For batches: offsets, place in the segment, and largest timestamp.
+    /// For batches: offsets, segment position and largest timestamp.
     pub(crate) base_offset: i64,
     pub(crate) last_offset: i64,
     pub(crate) segment: i64,
@@ -56,18 +56,18 @@ pub(crate) struct QueuedEntry {
 /// A partition's share of a group.
 pub(crate) struct PartitionShare<P> {
     pub(crate) partition: Arc<P>,
-    /// The log's end after the share.
+    /// The log end offset after this share.
     pub(crate) end: i64,
     pub(crate) first: u32,
     pub(crate) last: u32,
 }
 
-/// A batch that goes straight to its segment.
+/// A batch that is written directly to its segment.
 pub(crate) struct DirectWrite {
     pub(crate) part: u32,
     pub(crate) segment: i64,
     pub(crate) position: u64,
-    /// The bytes that the broker owns, in place of the body's first 16.
+    /// The broker-assigned bytes that replace the first 16 of the body.
     pub(crate) prefix: [u8; 16],
     pub(crate) body: Bytes,
     /// See [`WritePath::Copied`].
@@ -75,20 +75,20 @@ pub(crate) struct DirectWrite {
 }
 
 impl DirectWrite {
-    /// Whether the next one lies behind it in the same segment.
+    /// Returns whether `next` directly follows this batch in the same segment.
     pub(crate) fn is_followed_by(&self, next: &Self) -> bool {
         let end = self.position + self.body.len() as u64;
         (self.part, self.segment, end) == (next.part, next.segment, next.position)
     }
 }
 
-/// What one write to the journal carries.
+/// The entries of one journal write.
 pub(crate) struct AppendGroup<P> {
     pub(crate) id: u64,
-    /// The journal file it goes to.
+    /// The target journal file.
     pub(crate) file: u64,
     pub(crate) chunks: Vec<Bytes>,
-    /// Bytes of journal.
+    /// Size in the journal.
     pub(crate) journal_bytes: u64,
     /// Bytes of batches, direct ones included.
     pub(crate) batch_bytes: u64,
@@ -97,7 +97,7 @@ pub(crate) struct AppendGroup<P> {
     pub(crate) entries: Vec<QueuedEntry>,
     pub(crate) parts: Vec<PartitionShare<P>>,
     pub(crate) directs: Vec<DirectWrite>,
-    /// Entries ever queued, up to and with the last one of this group.
+    /// Sequence number of the group's last entry.
     pub(crate) last_sequence: u64,
 }
 
@@ -121,15 +121,15 @@ impl<P> Default for AppendGroup<P> {
 /// How a batch gets to its segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum WritePath {
-    /// Through the journal, and later from memory.
+    /// Through the journal, and spilled from memory later.
     Journal,
-    /// At once. The journal gets a marker.
+    /// Directly, with a marker in the journal.
     Direct,
-    /// The same, and nobody waits for its flush.
+    /// Directly, as copied history whose flush no request waits for.
     Copied,
 }
 
-/// What is to be queued.
+/// An entry to enqueue.
 pub(crate) enum QueueItem<'a> {
     Batch { header: &'a BatchHeader, bytes: &'a Bytes, location: SegmentLocation, way: WritePath },
     LogStart(i64),
@@ -139,33 +139,33 @@ pub(crate) enum QueueItem<'a> {
     Create,
 }
 
-/// Where a batch goes in its log.
+/// The location of a batch in its log's segments.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SegmentLocation {
     pub(crate) segment: i64,
     pub(crate) position: u64,
-    /// The segment begins with it.
+    /// Whether the batch starts the segment.
     pub(crate) roll: bool,
 }
 
-/// Why nothing is taken.
+/// Why the queue rejects entries.
 struct QueueRejection {
     reason: Arc<str>,
-    /// Space is short: what gives some back is taken all the same.
+    /// Whether the cause is lack of space, in which case entries that free space are still accepted.
     for_space: bool,
 }
 
-/// What is collected, and where it will be written.
+/// The queued groups and their target journal file.
 struct QueueState<P> {
-    /// Why nothing is taken, if so.
+    /// Set while entries are rejected.
     refusing: Option<QueueRejection>,
     /// Bytes that a full disk still accepts from the logs that may use its reserve, while `is_reserve_open`.
     reserve_budget: u64,
     is_reserve_open: bool,
     group: AppendGroup<P>,
-    /// Complete groups that wait for the writer, because the file was left.
+    /// Groups that were sealed by a journal roll and wait for the writer.
     ready: VecDeque<AppendGroup<P>>,
-    /// Emptied groups, for their vectors.
+    /// Emptied groups, kept to reuse their allocations.
     spare: Vec<AppendGroup<P>>,
     chunk: BytesMut,
     file: u64,
@@ -174,13 +174,13 @@ struct QueueState<P> {
     next_slot: u32,
     next_group: u64,
     sequence: u64,
-    /// Bytes of all batches so far. It is under this lock so that appends share no further cache line.
+    /// Total bytes of batches. Kept under this lock so that appends contend on no other cache line.
     batch_bytes: u64,
     writer_waits: bool,
     stop: bool,
 }
 
-/// See the module's description.
+/// The entries that wait to be written to the journal.
 pub(crate) struct JournalQueue<P> {
     collecting: Mutex<QueueState<P>>,
     wake: Condvar,
@@ -189,7 +189,7 @@ pub(crate) struct JournalQueue<P> {
 }
 
 impl<P> JournalQueue<P> {
-    /// An empty queue whose first group goes to journal file `file`. Files are left at `file_limit` bytes.
+    /// Creates an empty queue whose first group goes to journal file `file`. Files roll at `file_limit` bytes.
     pub(crate) fn new(file: u64, file_limit: u64) -> Self {
         let group = AppendGroup { id: 1, file, ..AppendGroup::default() };
         Self {
@@ -217,23 +217,23 @@ impl<P> JournalQueue<P> {
         }
     }
 
-    /// Entries ever queued.
+    /// Returns the total number of entries queued so far.
     pub(crate) fn appended(&self) -> u64 {
         self.appended.load(Ordering::Acquire)
     }
 
-    /// Bytes of batches ever queued.
+    /// Returns the total bytes of batches queued so far.
     pub(crate) fn appended_bytes(&self) -> u64 {
         self.collecting.hold().batch_bytes
     }
 
-    /// Bytes of memory that wait to be written.
+    /// Returns the bytes waiting to be written.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::SeqCst)
     }
 
-    /// Adds an entry of a partition whose lock the caller holds; `define` says how its log stands before the
-    /// entry. Fails with the reason if the storage takes no writes. `uses_reserve` is called only on a full disk.
+    /// Adds an entry for a partition whose lock the caller holds. `define` returns the log's state before the entry.
+    /// Fails with the reason if storage is rejecting writes. `uses_reserve` is called only on a full disk.
     pub(crate) fn push(
         &self,
         partition: &Arc<P>,
@@ -278,7 +278,7 @@ impl<P> JournalQueue<P> {
                 collecting.control(part, JournalEntryKind::Reset, slot, &offset.to_le_bytes())
             }
             QueueItem::Delete => collecting.control(part, JournalEntryKind::Delete, slot, &[]),
-            // The definition that precedes it, at a partition's first entry, says all.
+            // The definition that precedes a partition's first entry is sufficient.
             QueueItem::Create => {}
         }
         collecting.sequence += 1;
@@ -288,25 +288,25 @@ impl<P> JournalQueue<P> {
         Ok(())
     }
 
-    /// Wakes the writer if there is something for it.
+    /// Wakes the writer if it has work.
     pub(crate) fn kick(&self) {
         let mut collecting = self.collecting.hold();
         let has_work = !collecting.group.entries.is_empty() || !collecting.ready.is_empty();
         if collecting.writer_waits && has_work {
             collecting.writer_waits = false;
-            // The writer would only wake to wait for the lock.
+            // Unlock first, or the writer would wake only to block on the lock.
             drop(collecting);
             self.wake.notify_one();
         }
     }
 
-    /// Takes the next group; `None` if there is none. Whoever takes one holds the journal's lock until it is
-    /// written: groups go to the journal in their order.
+    /// Takes the next group, if any. The caller must hold the journal's lock until it is written, to keep groups in
+    /// order.
     pub(crate) fn take(&self) -> Option<AppendGroup<P>> {
         self.collecting.hold().take()
     }
 
-    /// The same if the next group has at most so many bytes, all of them for this journal file.
+    /// Takes the next group if it has at most `bytes_max` bytes, all for journal file `file`.
     pub(crate) fn take_small(&self, file: u64, bytes_max: u64) -> Option<AppendGroup<P>> {
         let mut collecting = self.collecting.hold();
         let group = &collecting.group;
@@ -315,7 +315,7 @@ impl<P> JournalQueue<P> {
         if is_small && is_next { collecting.take() } else { None }
     }
 
-    /// Waits until there is a group; false once the queue is stopped and empty.
+    /// Waits for a group. Returns false once the queue is stopped and empty.
     pub(crate) fn wait(&self) -> bool {
         let mut collecting = self.collecting.hold();
         loop {
@@ -330,7 +330,7 @@ impl<P> JournalQueue<P> {
         }
     }
 
-    /// Gives a group's vectors back after it was written.
+    /// Returns a written group's allocations for reuse.
     pub(crate) fn recycle(&self, mut group: AppendGroup<P>) {
         group.chunks.clear();
         group.entries.clear();
@@ -342,23 +342,23 @@ impl<P> JournalQueue<P> {
         }
     }
 
-    /// Notes that memory of so many bytes no longer waits to be written.
+    /// Subtracts a group's bytes from those waiting to be written.
     pub(crate) fn release(&self, group: &AppendGroup<P>) {
         let headers = (group.entries.len() * ENTRY_HEADER) as u64;
         let waiting = group.batch_bytes + headers;
-        // Definitions are not counted when they are queued: never below zero.
+        // Saturate at zero, because definitions are not counted when queued.
         let _ =
             self.bytes.fetch_update(Ordering::SeqCst, Ordering::Relaxed, |b| Some(b.saturating_sub(waiting)));
     }
 
-    /// What is appended from now on goes to the next journal file, whose number it gives.
+    /// Rolls to the next journal file for subsequent entries. Returns its number.
     pub(crate) fn leave_file(&self) -> u64 {
         let mut collecting = self.collecting.hold();
         collecting.leave_file();
         collecting.file
     }
 
-    /// Takes nothing more, for this reason, and gives what was waiting.
+    /// Rejects further entries with this reason, and returns the queued groups.
     pub(crate) fn refuse(&self, reason: Arc<str>) -> Vec<AppendGroup<P>> {
         let mut collecting = self.collecting.hold();
         collecting.refusing = Some(QueueRejection { reason, for_space: false });
@@ -371,13 +371,13 @@ impl<P> JournalQueue<P> {
         groups
     }
 
-    /// Takes nothing new, for this reason, while what waits is still written. Where it is `for_space`, the
-    /// starts of logs may still move up, and logs may be deleted.
+    /// Rejects further entries with this reason, but still writes the queued ones. With `for_space`, log start advances
+    /// and deletions are still accepted.
     pub(crate) fn refuse_new(&self, reason: Arc<str>, for_space: bool) {
         self.collecting.hold().refusing = Some(QueueRejection { reason, for_space });
     }
 
-    /// Takes entries again, unless it is stopped: nobody would write them.
+    /// Accepts entries again, unless the queue is stopped and has no writer.
     pub(crate) fn accept(&self) {
         let mut collecting = self.collecting.hold();
         if !collecting.stop {
@@ -396,14 +396,14 @@ impl<P> JournalQueue<P> {
         self.collecting.hold().is_reserve_open = true;
     }
 
-    /// True while entries are accepted within that budget.
+    /// Returns whether entries are accepted within that budget.
     pub(crate) fn has_reserve(&self) -> bool {
         let collecting = self.collecting.hold();
         let is_full = collecting.refusing.as_ref().is_some_and(|rejection| rejection.for_space);
         is_full && collecting.is_reserve_open && collecting.reserve_budget >= RESERVE_LOW
     }
 
-    /// Lets the writer end once it has written what is there.
+    /// Makes the writer exit once it has drained the queue.
     pub(crate) fn stop(&self) {
         let mut collecting = self.collecting.hold();
         collecting.stop = true;
@@ -415,7 +415,7 @@ impl<P> JournalQueue<P> {
 }
 
 impl<P> QueueState<P> {
-    /// Admits what a full disk still accepts, and charges it to the reserve.
+    /// Admits an entry that a full disk still accepts, and charges it to the reserve.
     #[cold]
     fn admit_despite_rejection(&mut self, item: &QueueItem<'_>, uses_reserve: bool) -> Result<(), Arc<str>> {
         let Some(rejection) = &self.refusing else { return Ok(()) };
@@ -470,7 +470,7 @@ impl<P> QueueState<P> {
         self.group.file = self.file;
     }
 
-    /// The partition's share of the group.
+    /// Returns the index of the partition's share of the group.
     fn part(&mut self, partition: &Arc<P>, mark: &mut QueueMark, end: i64) -> u32 {
         if mark.group == self.group.id
             && let Some(part) = self.group.parts.get_mut(mark.part as usize)
@@ -484,7 +484,7 @@ impl<P> QueueState<P> {
         mark.part
     }
 
-    /// Room for so many bytes in one piece; gives where they begin.
+    /// Reserves `bytes` contiguous bytes. Returns their location.
     fn room(&mut self, bytes: usize) -> (u32, u32) {
         if self.chunk.capacity() - self.chunk.len() < bytes {
             if !self.chunk.is_empty() {

@@ -1,21 +1,21 @@
-//! What the other threads of the log ask of the one that keeps house.
+//! Requests from the other storage threads to the checkpointer.
 
 use std::sync::{Condvar, Mutex};
 use std::time::Duration;
 
 use crate::sync::{Lock, wait_for};
 
-/// What was asked for since the keeper last looked.
+/// The work requested since the checkpointer last woke.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct CheckpointerWork {
-    /// To move batches from memory to their segments.
+    /// Spill batches from memory to their segments.
     pub(crate) spill: bool,
     pub(crate) checkpoint: bool,
-    /// To end, which is never taken back.
+    /// Stop. This flag is never cleared.
     pub(crate) stop: bool,
 }
 
-/// Where it is asked.
+/// The checkpointer's mailbox.
 #[derive(Default)]
 pub(crate) struct CheckpointerRequests {
     pending: Mutex<CheckpointerWork>,
@@ -41,7 +41,7 @@ impl CheckpointerRequests {
         self.wake.notify_all();
     }
 
-    /// Waits until something is asked for, at most so long.
+    /// Waits for a request, for at most `timeout`.
     pub(crate) fn wait(&self, timeout: Duration) -> CheckpointerWork {
         let mut pending = self.pending.hold();
         if !pending.spill && !pending.checkpoint && !pending.stop {

@@ -1,4 +1,4 @@
-//! A segment's file: record batches, one after the other, and how to walk through them.
+//! Segment files, which are sequences of record batches, and a scanner for them.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,17 +9,17 @@ use chronik_records::{Batch, BatchHeader, HEADER_SIZE};
 use crate::disk::DiskFile;
 use crate::error::LogError;
 
-/// Name of the segment that begins at offset `base`.
+/// Returns the file name of the segment with base offset `base`.
 pub(crate) fn log_name(base: i64) -> String {
     format!("{base:020}.log")
 }
 
-/// Name of its index.
+/// Returns the file name of that segment's index.
 pub(crate) fn index_name(base: i64) -> String {
     format!("{base:020}.index")
 }
 
-/// The base offset in a segment's name.
+/// Parses the base offset from a segment's file name.
 pub(crate) fn parse_log_name(name: &str) -> Option<i64> {
     let digits = name.strip_suffix(".log")?;
     if digits.len() != 20 || !digits.bytes().all(|b| b.is_ascii_digit()) {
@@ -28,20 +28,20 @@ pub(crate) fn parse_log_name(name: &str) -> Option<i64> {
     digits.parse().ok()
 }
 
-/// Bytes read at a time when headers are walked through.
+/// Read size when scanning headers.
 const WINDOW: Capacity = Capacity::new(64 << 10, 100);
 
-/// Why a walk stopped before its end.
+/// Why a scan stopped early.
 #[derive(Debug)]
 pub(crate) enum ScanFault {
-    /// The operating system said no.
+    /// An I/O error.
     Io(io::Error),
-    /// There is something else than a batch.
+    /// The bytes are not a valid batch.
     Bad { position: u64, what: String },
 }
 
 impl ScanFault {
-    /// The error for a file that ought to be whole.
+    /// Converts the fault into the error for a file that should be intact.
     pub(crate) fn into_error(self, path: &Path) -> LogError {
         match self {
             ScanFault::Io(source) => LogError::Io { action: "read", path: path.to_owned(), source },
@@ -50,7 +50,7 @@ impl ScanFault {
     }
 }
 
-/// Walks through the batches between two positions of a file.
+/// Scans the batches between two positions of a file.
 pub(crate) struct Scanner<'a> {
     file: &'a dyn DiskFile,
     position: u64,
@@ -60,12 +60,12 @@ pub(crate) struct Scanner<'a> {
 }
 
 impl<'a> Scanner<'a> {
-    /// From `position` (where a batch begins) to `end`.
+    /// Creates a scanner from `position`, which must be the start of a batch, to `end`.
     pub(crate) fn new(file: &'a dyn DiskFile, position: u64, end: u64) -> Self {
         Self { file, position, end, window: Vec::new(), window_start: 0 }
     }
 
-    /// The next header and where it is; `None` at the end. The batch itself is not read.
+    /// Returns the next header and its position, or `None` at the end. The records are not read.
     pub(crate) fn next_header(&mut self) -> Result<Option<(u64, BatchHeader)>, ScanFault> {
         if self.position >= self.end {
             return Ok(None);
@@ -86,12 +86,12 @@ impl<'a> Scanner<'a> {
         Ok(Some((position, header)))
     }
 
-    /// Goes back to a batch whose header was read just before.
+    /// Seeks back to a batch whose header was just read.
     pub(crate) fn back_to(&mut self, position: u64) {
         self.position = position;
     }
 
-    /// The next batch, its CRC checked, and where it is; `None` at the end.
+    /// Returns the next batch and its position after checking its CRC, or `None` at the end.
     pub(crate) fn next_batch(&mut self) -> Result<Option<(u64, Batch<'_>)>, ScanFault> {
         let Some((position, header)) = self.next_header()? else { return Ok(None) };
         self.position = position;
@@ -101,7 +101,7 @@ impl<'a> Scanner<'a> {
         if bytes.len() < size {
             return Err(bad(format!("batch of {size} bytes exceeds the {} remaining bytes", bytes.len())));
         }
-        // A second look-up of what is in the window now, for the borrow checker's sake.
+        // Look the bytes up again to satisfy the borrow checker.
         self.position = position + size as u64;
         let from = (position - self.window_start) as usize;
         let bytes = self.window.get(from..from + size).unwrap_or_default();
@@ -110,8 +110,8 @@ impl<'a> Scanner<'a> {
         Ok(Some((position, batch)))
     }
 
-    /// The next batch that ends at `offset` or above. Those before it are passed over unread: below a log's
-    /// start there may be what a power loss left of them.
+    /// Returns the next batch that ends at or above `offset`. Earlier ones are skipped unread, because a power loss may
+    /// have corrupted batches below the log start offset.
     pub(crate) fn next_batch_from(&mut self, offset: i64) -> Result<Option<(u64, Batch<'_>)>, ScanFault> {
         loop {
             let Some((position, header)) = self.next_header()? else { return Ok(None) };
@@ -122,7 +122,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Up to `count` bytes at the current position; fewer only at the file's end.
+    /// Returns `count` bytes at the current position, or fewer at the end of the file.
     fn bytes(&mut self, count: usize) -> Result<&[u8], ScanFault> {
         let in_window = |start: u64, len: usize, position: u64| {
             position >= start && position + count as u64 <= start + len as u64
@@ -144,15 +144,15 @@ impl<'a> Scanner<'a> {
 /// A segment that takes no more batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Sealed {
-    /// Offset that the file's name gives.
+    /// The base offset in the file name.
     pub(crate) base: i64,
-    /// Bytes in it.
+    /// Size in bytes.
     pub(crate) size: u64,
-    /// Largest timestamp in it; not known before somebody asked.
+    /// The largest timestamp, computed on demand.
     pub(crate) max_timestamp: Option<i64>,
 }
 
-/// The folder of a partition's files.
+/// Returns a partition's directory.
 pub(crate) fn partition_dir(root: &Path, name: &str) -> PathBuf {
     root.join("partitions").join(name)
 }

@@ -1,4 +1,4 @@
-//! Work on many partitions that mostly waits for the disk.
+//! Runs I/O-bound work on many partitions in parallel.
 
 use std::thread::Builder;
 
@@ -6,11 +6,11 @@ use chronik_base::Capacity;
 
 use crate::error::LogError;
 
-/// Fewer are not worth a thread.
+/// Minimum number of items that justifies a thread.
 const SHARE_MIN: Capacity = Capacity::new(8, 1);
 
-/// Does `work` with each of up to `threads` shares of `all` on a thread of its own; gives what came of each,
-/// in order. For flushes: the file system takes those that come together for one.
+/// Splits `all` into up to `threads` shares and runs `work` on each in its own thread. Returns the results in order.
+/// Used for fsyncs, because the file system merges concurrent ones.
 pub(crate) fn in_shares<T: Sync, R: Send>(
     all: &[T],
     threads: usize,
@@ -27,7 +27,7 @@ pub(crate) fn in_shares<T: Sync, R: Send>(
         let ended = || LogError::Refused("a segment fsync thread panicked".to_owned());
         let results = helpers.into_iter().map(|helper| match helper {
             Ok(helper) => helper.join().unwrap_or_else(|_| Err(ended())),
-            // The system gives no more threads.
+            // The thread could not be spawned.
             Err(do_it) => do_it(),
         });
         results.collect()

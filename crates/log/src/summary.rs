@@ -1,29 +1,29 @@
-//! What the log tells of itself: at the start, and in figures.
+//! The recovery summary and storage statistics.
 
 use crate::ids::PartitionKey;
 
-/// What the start found and did.
+/// The outcome of recovery.
 #[derive(Clone, Debug, Default)]
 pub struct RecoverySummary {
-    /// True if the last run ended by closing the log, so that nothing had to be checked.
+    /// Whether the last run shut down cleanly, so that nothing had to be checked.
     pub clean: bool,
     /// Partitions on disk.
     pub partitions: usize,
-    /// Bytes of journal that were read again.
+    /// Journal bytes replayed.
     pub journal_bytes: u64,
     /// Record batches that were in the journal and not yet known to be in a segment.
     pub batches: u64,
-    /// Partitions whose segments had to be read from the start because the checkpoint did not know them.
+    /// Partitions that were rebuilt from their segments because the checkpoint did not have them.
     pub rebuilt: usize,
-    /// What was cut off, one sentence for each place.
+    /// A description of each truncation.
     pub cut: Vec<String>,
     /// Partitions that are offline, and why.
     pub offline: Vec<(PartitionKey, String)>,
-    /// Milliseconds it took.
+    /// Duration in milliseconds.
     pub elapsed_ms: u64,
 }
 
-/// Figures since the start, for metrics.
+/// Statistics since startup, for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogStats {
     /// Bytes of record batches appended.
@@ -36,17 +36,17 @@ pub struct LogStats {
     pub checkpoint_bytes: u64,
     /// Groups written to the journal.
     pub groups: u64,
-    /// Flushes of the journal.
+    /// Journal fsyncs.
     pub flushes: u64,
-    /// Microseconds spent in them, in all.
+    /// Total duration of those fsyncs, in microseconds.
     pub flush_us: u64,
-    /// The longest flush, in microseconds.
+    /// The longest fsync, in microseconds.
     pub flush_us_max: u64,
     /// Bytes in memory that are appended but not yet written to the journal.
     pub queued_bytes: u64,
     /// Bytes in memory that are not yet in their segment, and the cache of each log's tail.
     pub memory_bytes: u64,
-    /// Checkpoints made.
+    /// Checkpoints written.
     pub checkpoints: u64,
     /// Producer ids, each counted once for every partition that remembers it.
     pub producer_ids: u64,
@@ -54,12 +54,12 @@ pub struct LogStats {
     pub producer_id_rejections: u64,
     /// Partitions.
     pub partitions: u64,
-    /// Partitions that can't be compacted, and are tried again after a while.
+    /// Partitions whose compaction failed and will be retried.
     pub uncleanable: u64,
     /// Bytes that the scrubber has read.
     pub scrubbed_bytes: u64,
     /// Completed passes of the scrubber.
     pub scrub_passes: u64,
-    /// Damaged ranges that the scrubber has found.
+    /// Corrupt ranges that the scrubber has found.
     pub scrub_damaged_ranges: u64,
 }

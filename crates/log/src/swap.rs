@@ -1,4 +1,4 @@
-//! How one segment takes the place of others, so that a start finds either the old ones or the new one.
+//! Atomic segment swap: after a crash, recovery finds either the old segments or the new one.
 
 use std::io;
 use std::path::Path;
@@ -6,15 +6,15 @@ use std::path::Path;
 use crate::disk::Disk;
 use crate::segment::{index_name, log_name, parse_log_name};
 
-/// What the name of a segment ends with while compaction writes it.
+/// Suffix of a segment that compaction is writing.
 const CLEANED: &str = ".cleaned";
 
-/// Name of a segment that is being written, and may take the place of those from `base` on.
+/// Returns the name of an unfinished segment that may replace those from `base` on.
 pub(crate) fn cleaned_name(base: i64) -> String {
     format!("{base:020}{CLEANED}")
 }
 
-/// Name under which a segment counts in the place of those from `first` to `last`.
+/// Returns the name that commits a segment as the replacement for those from `first` to `last`.
 pub(crate) fn swap_name(first: i64, last: i64) -> String {
     format!("{first:020}-{last:020}.swap")
 }
@@ -24,7 +24,7 @@ fn parse_swap_name(name: &str) -> Option<(i64, i64)> {
     Some((first.parse().ok()?, last.parse().ok()?))
 }
 
-/// Completes an exchange of segments that was under way: the new segment was flushed before it got its name.
+/// Completes interrupted swaps. A swap file was fsynced before it got its name.
 pub(crate) fn finish_swaps(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     let names = disk.list(dir)?;
     for name in &names {
@@ -33,7 +33,7 @@ pub(crate) fn finish_swaps(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         }
         let Some((first, last)) = parse_swap_name(name) else { continue };
         let old = names.iter().filter_map(|n| parse_log_name(n)).filter(|base| (first..=last).contains(base));
-        // Whoever gave it this name may have been killed before that was flushed.
+        // The process may have crashed before the rename was fsynced.
         disk.sync_dir(dir)?;
         exchange(disk, &dir.join(name), first, old)?;
         disk.sync_dir(dir)?;
@@ -41,8 +41,8 @@ pub(crate) fn finish_swaps(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Puts the segment `swap`, which is flushed and has its name for good, in the place of the segments `old`, so that
-/// it begins at `first`. Opens no file: it works where no more can be opened.
+/// Replaces the segments `old` with `swap`, whose data and name are durable, giving it base offset `first`. Opens no
+/// file, so it works when file descriptors are exhausted.
 pub(crate) fn exchange(
     disk: &dyn Disk,
     swap: &Path,

@@ -1,4 +1,4 @@
-//! Locks that a panic elsewhere doesn't take down with it.
+//! Lock helpers that ignore poisoning.
 
 use std::sync::{Condvar, Mutex, MutexGuard, TryLockError};
 use std::time::Duration;
@@ -8,7 +8,7 @@ use std::time::Duration;
 pub(crate) trait Lock<T> {
     fn hold(&self) -> MutexGuard<'_, T>;
 
-    /// The same if nobody else has it.
+    /// Like `hold`, but returns `None` if the lock is held.
     fn try_hold(&self) -> Option<MutexGuard<'_, T>>;
 }
 

@@ -1,4 +1,4 @@
-//! What a reader with `read_committed` leaves out (KIP-98).
+//! Filters aborted transactions for a `read_committed` reader (KIP-98).
 
 use crate::batch::Batch;
 use crate::marker::EndTransaction;
@@ -6,21 +6,21 @@ use crate::marker::EndTransaction;
 /// The aborted transactions of a range of a log, while its batches are read in order.
 #[derive(Clone, Debug, Default)]
 pub struct AbortedTransactions {
-    /// First offset and producer of those that begin later; the next one last.
+    /// First offset and producer of the transactions that have not started yet, with the next one last.
     later: Vec<(i64, i64)>,
-    /// Producers whose transaction is open at this place, and will be aborted.
+    /// Producers with an aborted transaction that is open at the current position.
     open: Vec<i64>,
 }
 
 impl AbortedTransactions {
-    /// Takes the producer id and first offset of each, as the broker names them, in any order.
+    /// Creates a filter from the producer id and first offset of each transaction in a fetch response, in any order.
     pub fn new(aborted: impl IntoIterator<Item = (i64, i64)>) -> Self {
         let mut later: Vec<_> = aborted.into_iter().map(|(producer, first)| (first, producer)).collect();
         later.sort_unstable_by(|a, b| b.cmp(a));
         Self { later, open: Vec::new() }
     }
 
-    /// Whether the next batch is no data for the reader: it was aborted, or it is a marker.
+    /// Returns whether the reader must skip the next batch, because it was aborted or is a marker.
     pub fn leaves_out(&mut self, batch: &Batch<'_>) -> bool {
         let header = batch.header();
         while self.later.last().is_some_and(|(first, _)| *first <= header.last_offset()) {

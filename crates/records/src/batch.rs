@@ -16,7 +16,7 @@ pub struct Batch<'a> {
 }
 
 impl<'a> Batch<'a> {
-    /// The batch at the start of `bytes`. More bytes may follow.
+    /// Parses the batch at the start of `bytes`. More bytes may follow.
     ///
     /// # Errors
     /// As [`BatchHeader::parse`]; [`BatchError::Incomplete`] if the batch does not end within `bytes`.
@@ -39,7 +39,7 @@ impl<'a> Batch<'a> {
         self.bytes
     }
 
-    /// The bytes behind the header: the records, compressed as they are.
+    /// The bytes after the header: the records, still compressed.
     pub fn record_bytes(&self) -> &'a [u8] {
         self.bytes.get(HEADER_SIZE..).unwrap_or_default()
     }
@@ -68,8 +68,8 @@ impl<'a> Batch<'a> {
         })
     }
 
-    /// The records. Compressed ones are decompressed to at most `limit` bytes (the setting
-    /// `max.decompressed.bytes`). Others are borrowed, whatever the limit.
+    /// Returns the records. Compressed ones are decompressed to at most `limit` bytes (the setting
+    /// `max.decompressed.bytes`). Uncompressed ones are borrowed, regardless of the limit.
     ///
     /// # Errors
     /// [`RecordsError::UnknownCompression`], [`RecordsError::Count`], [`RecordsError::Compression`].
@@ -80,7 +80,7 @@ impl<'a> Batch<'a> {
             return Err(RecordsError::Count { base_offset, count: self.header.record_count });
         }
         let bytes = self.record_bytes();
-        // A batch that compaction has emptied has no bytes, whatever its codec was.
+        // A batch that compaction has emptied has no record bytes, regardless of its codec.
         if compression == Compression::None || bytes.is_empty() {
             return Ok(Records::new(self.header, Cow::Borrowed(bytes)));
         }
@@ -90,7 +90,7 @@ impl<'a> Batch<'a> {
     }
 }
 
-/// One whole batch that shares the memory of the bytes around it.
+/// One whole batch that shares a reference-counted buffer.
 #[derive(Clone, Debug)]
 pub struct BatchRef {
     header: BatchHeader,
@@ -98,7 +98,7 @@ pub struct BatchRef {
 }
 
 impl BatchRef {
-    /// The batch at the start of `bytes`. More bytes may follow.
+    /// Parses the batch at the start of `bytes`. More bytes may follow.
     ///
     /// # Errors
     /// As [`Batch::parse`].
@@ -117,7 +117,7 @@ impl BatchRef {
         &self.bytes
     }
 
-    /// The same as a borrowed view.
+    /// Returns a borrowed view of the batch.
     pub fn as_batch(&self) -> Batch<'_> {
         Batch { header: self.header, bytes: &self.bytes }
     }
@@ -131,23 +131,23 @@ pub enum BatchScanError {
     TornTail {
         /// Where the batch begins, in bytes from the start of the buffer.
         position: usize,
-        /// Bytes that are there of it.
+        /// Bytes available.
         have: usize,
-        /// Bytes that it needs, as far as is known from what is there.
+        /// Bytes required, as far as is known.
         need: usize,
     },
-    /// The bytes can't be a batch, whatever follows.
+    /// The bytes are not the start of a valid batch.
     #[error("at byte {position}: {error}")]
     Damaged {
         /// Where the bytes begin, from the start of the buffer.
         position: usize,
-        /// What is wrong with them.
+        /// The cause.
         error: BatchError,
     },
 }
 
-/// Iterates over batches that follow each other. It checks magic and lengths, but no CRCs (see
-/// [`Batch::verify_crc`]). It ends after an error.
+/// Iterates over consecutive batches. It checks magic and lengths, but no CRCs (see [`Batch::verify_crc`]), and ends
+/// after an error.
 #[derive(Clone, Debug)]
 pub struct Batches<'a> {
     bytes: &'a [u8],
@@ -156,12 +156,12 @@ pub struct Batches<'a> {
 }
 
 impl<'a> Batches<'a> {
-    /// The batches of `bytes`.
+    /// Creates an iterator over the batches in `bytes`.
     pub fn new(bytes: &'a [u8]) -> Self {
         Self { bytes, position: 0, failed: false }
     }
 
-    /// Bytes of the batches returned so far: where the next one begins.
+    /// Returns the position of the next batch.
     pub fn position(&self) -> usize {
         self.position
     }

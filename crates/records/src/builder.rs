@@ -29,8 +29,7 @@ pub struct BatchOptions {
     pub transactional: bool,
     /// True for a control record.
     pub control: bool,
-    /// Whose clock the timestamps come from. With `LogAppendTime`, readers see the largest timestamp for all
-    /// records.
+    /// The source of the timestamps. With `LogAppendTime`, readers see the largest timestamp for all records.
     pub timestamp_type: TimestampType,
 }
 
@@ -50,23 +49,23 @@ impl Default for BatchOptions {
     }
 }
 
-/// Why a batch cannot be made.
+/// Why a batch cannot be built.
 #[derive(Debug, thiserror::Error)]
 pub enum BuildError {
     /// A part of a record, or the batch, has more bytes than its length field can express.
     #[error("{what} of {size} bytes exceeds the format's limit of {}", i32::MAX)]
     TooLarge {
-        /// What is too large.
+        /// The field that is too large.
         what: &'static str,
         /// Its size in bytes.
         size: usize,
     },
-    /// Offset deltas have to rise.
+    /// Offset deltas must increase.
     #[error("offset delta {delta} follows {last}: the deltas in a batch must increase")]
     OffsetDelta {
         /// The delta that was given.
         delta: i32,
-        /// The record before has this one; -1 at the start.
+        /// The previous record's delta; -1 for the first record.
         last: i32,
     },
     /// The timestamp is too far from the batch's first one.
@@ -77,7 +76,7 @@ pub enum BuildError {
         /// The batch's first timestamp, in milliseconds.
         base: Timestamp,
     },
-    /// Nothing was appended; only the cleaner makes batches without records.
+    /// Nothing was appended. Only the cleaner builds batches without records.
     #[error("a batch needs at least one record")]
     Empty,
     /// The codec failed.
@@ -85,8 +84,7 @@ pub enum BuildError {
     Compression(#[from] CompressionError),
 }
 
-/// Collects records and makes one batch of them. Without compression, each record is written only once,
-/// directly into the batch.
+/// Builds a batch from records. Without compression, each record is written only once, directly into the batch.
 #[derive(Debug)]
 pub struct BatchBuilder {
     options: BatchOptions,
@@ -99,12 +97,12 @@ pub struct BatchBuilder {
 }
 
 impl BatchBuilder {
-    /// An empty batch.
+    /// Creates an empty batch.
     pub fn new(options: BatchOptions) -> Self {
         Self::with_capacity(options, 0)
     }
 
-    /// An empty batch with room for `capacity` bytes of records.
+    /// Creates an empty batch with room for `capacity` bytes of records.
     pub fn with_capacity(options: BatchOptions, capacity: usize) -> Self {
         let mut bytes = Vec::with_capacity(HEADER_SIZE.saturating_add(capacity));
         bytes.resize(HEADER_SIZE, 0);
@@ -132,7 +130,7 @@ impl BatchBuilder {
         self.append_at(self.last_delta.saturating_add(1), timestamp, key, value, headers)
     }
 
-    /// Adds a record at `offset_delta` above the base offset. Offsets may be left out, as compaction does.
+    /// Adds a record at `offset_delta` above the base offset. Offsets may be skipped, as in a compacted log.
     ///
     /// # Errors
     /// [`BuildError::OffsetDelta`] unless the delta is above the last one, [`BuildError::TooLarge`],
@@ -159,22 +157,22 @@ impl BatchBuilder {
         Ok(())
     }
 
-    /// Records so far.
+    /// Returns the number of records so far.
     pub fn count(&self) -> usize {
         self.count as usize
     }
 
-    /// True without a record.
+    /// Returns whether there are no records.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// Bytes of the batch as it is now, before compression.
+    /// Returns the batch's current size in bytes, before compression.
     pub fn size(&self) -> usize {
         self.bytes.len()
     }
 
-    /// The finished batch.
+    /// Finishes the batch.
     ///
     /// # Errors
     /// [`BuildError::Empty`]; [`BuildError::Compression`] if the codec fails.
@@ -212,8 +210,7 @@ impl BatchBuilder {
     }
 }
 
-/// Writes `header` into the first bytes of `bytes`, with the right length and CRC. The records follow it
-/// there.
+/// Writes `header`, with the correct length and CRC, to the start of `bytes`, in front of the records.
 pub(crate) fn seal(mut header: BatchHeader, mut bytes: Vec<u8>) -> Result<Bytes, BuildError> {
     length("batch", bytes.len())?;
     header.batch_length = (bytes.len() - LENGTH_PREFIX_SIZE) as i32;

@@ -21,21 +21,21 @@ const ZSTD_WINDOW_LOG_MAX: u32 = 27;
 /// Blocks of an lz4 frame, as Kafka's own clients write them.
 const LZ4_BLOCK: lz4_flex::frame::BlockSize = lz4_flex::frame::BlockSize::Max64KB;
 
-/// What an lz4 frame begins with. A byte of flags follows.
+/// Magic number of an lz4 frame. A flags byte follows.
 const LZ4_MAGIC: [u8; 4] = 0x184D_2204_u32.to_le_bytes();
 
-/// The flag of a frame whose blocks can each be read without those before them.
+/// The flag for a frame of independently decodable blocks.
 const LZ4_INDEPENDENT: u8 = 0x20;
 
 /// How the records of a batch are compressed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub enum Compression {
-    /// Not at all.
+    /// No compression.
     #[default]
     None,
     /// gzip, id 1.
     Gzip,
-    /// Snappy, id 2: in the framing of Xerial's library, as the Java client writes it, or as one raw block.
+    /// Snappy, id 2: with Xerial framing, as the Java client writes it, or as one raw block.
     Snappy,
     /// LZ4 frames, id 3.
     Lz4,
@@ -48,7 +48,7 @@ impl Compression {
     pub const ALL: [Compression; 5] =
         [Compression::None, Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
 
-    /// The codec's number in a batch's attributes.
+    /// Returns the codec's id in a batch's attributes.
     pub const fn id(self) -> u8 {
         match self {
             Compression::None => 0,
@@ -59,7 +59,7 @@ impl Compression {
         }
     }
 
-    /// The codec of a number.
+    /// Returns the codec with this id.
     pub const fn from_id(id: u8) -> Option<Self> {
         match id {
             0 => Some(Compression::None),
@@ -71,8 +71,8 @@ impl Compression {
         }
     }
 
-    /// The name in Kafka's settings; `none` for no compression (a topic's `compression.type` says
-    /// `uncompressed`).
+    /// Returns the name in Kafka's settings: `none` for no compression, which a topic's `compression.type` calls
+    /// `uncompressed`.
     pub const fn name(self) -> &'static str {
         match self {
             Compression::None => "none",
@@ -90,7 +90,7 @@ impl fmt::Display for Compression {
     }
 }
 
-/// A text that isn't the name of a codec.
+/// An invalid codec name.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("invalid compression type {0:?}: expected none (or uncompressed), gzip, snappy, lz4 or zstd")]
 pub struct UnknownCompression(pub String);
@@ -134,7 +134,7 @@ pub enum CompressionError {
          smaller batches or raise the setting"
     )]
     Limit {
-        /// The limit in force, in bytes.
+        /// The limit in bytes.
         limit: usize,
     },
     /// The input is not valid for the codec.
@@ -142,7 +142,7 @@ pub enum CompressionError {
     Corrupt {
         /// The codec.
         compression: Compression,
-        /// What its decoder says.
+        /// The decoder's error message.
         reason: String,
     },
     /// The codec itself failed.
@@ -151,7 +151,7 @@ pub enum CompressionError {
 }
 
 impl CompressionError {
-    /// Undoes the wrapping that carried the error through [`Read`].
+    /// Unwraps an error that was passed through [`Read`].
     pub(crate) fn from_io(error: io::Error) -> Self {
         error.downcast::<CompressionError>().unwrap_or_else(CompressionError::Failed)
     }
@@ -190,8 +190,8 @@ pub fn compress(encoding: Encoding, data: &[u8]) -> Result<Vec<u8>, CompressionE
     }
 }
 
-/// Whether every client can read `data` as it is, where [`decompress`] can. Those in Java read no lz4 but
-/// frames of independent blocks.
+/// Returns whether every client can read `data`, given that [`decompress`] can. Java clients only read lz4 frames with
+/// independent blocks.
 pub(crate) fn is_for_every_client(compression: Compression, data: &[u8]) -> bool {
     match compression {
         Compression::Lz4 => {
@@ -212,8 +212,7 @@ pub fn decompress(compression: Compression, data: &[u8], limit: usize) -> Result
     Ok(out)
 }
 
-/// Decompresses `data` piece by piece. Fails when there are more than `limit` bytes. The errors contain a
-/// [`CompressionError`].
+/// Returns a streaming decompressor that fails after `limit` bytes. Its errors wrap a [`CompressionError`].
 pub(crate) fn reader<'a>(
     compression: Compression,
     data: &'a [u8],
@@ -232,7 +231,7 @@ fn limited<'a>(inner: impl Read + 'a, compression: Compression, limit: usize) ->
     Box::new(LimitedReader { inner, compression, limit, left: limit })
 }
 
-/// Stops a decoder that produces too much and names the codec in its errors.
+/// Enforces the output limit on a decoder, and adds the codec to its errors.
 struct LimitedReader<R> {
     inner: R,
     compression: Compression,

@@ -9,47 +9,47 @@ use crate::compression::{self, Compression, DEFAULT_MAX_DECOMPRESSED_BYTES};
 use crate::header::{Attributes, BatchHeader, HEADER_SIZE, NO_TIMESTAMP, TimestampType};
 use crate::record::{Record, RecordsError};
 
-/// How [`filter_batch`] treats what stays.
+/// Options of [`filter_batch`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FilterOptions {
     /// The delete horizon for batches that keep tombstones and have none yet: usually now plus
     /// `delete.retention.ms`, in milliseconds since the Unix epoch. `None` leaves such batches without one.
     pub delete_horizon: Option<Timestamp>,
-    /// Keep the header if no record stays, because it holds the last sequence number of its producer.
+    /// Retain the header even if no record remains, because it holds the last sequence number of its producer.
     pub retain_empty: bool,
-    /// The most bytes that the records may decompress to (the setting `max.decompressed.bytes`).
+    /// Maximum decompressed size of the records (the setting `max.decompressed.bytes`).
     pub max_decompressed_bytes: usize,
 }
 
-/// The result for a batch.
+/// The result of filtering a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Filtered {
-    /// Everything stays as it is: use the batch's own bytes.
+    /// All records are retained: use the batch's own bytes.
     Unchanged,
     /// The new batch. Base offset, last offset, leader epoch and producer fields are the same as before.
     Rewritten(Bytes),
-    /// Nothing stays.
+    /// No record is retained.
     Removed,
 }
 
-/// Why a batch cannot be filtered. It stays as it is.
+/// Why a batch cannot be filtered. The batch is unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum FilterError {
     /// Its records cannot be read.
     #[error(transparent)]
     Records(#[from] RecordsError),
-    /// The new batch cannot be made.
+    /// The new batch cannot be built.
     #[error("the batch at offset {base_offset} cannot be rewritten: {error}")]
     Build {
         /// Base offset of the batch.
         base_offset: i64,
-        /// Why not.
+        /// The cause.
         error: BuildError,
     },
 }
 
 impl FilterError {
-    /// A new batch cannot be made in the place of one with this header.
+    /// Creates the error for a failed rewrite of the batch with this header.
     pub fn new(header: &BatchHeader, error: BuildError) -> Self {
         Self::Build { base_offset: header.base_offset, error }
     }
@@ -69,7 +69,7 @@ pub fn filter_batch(
     let records = batch.records(options.max_decompressed_bytes)?;
     let failed = |error| FilterError::new(&header, error);
 
-    // The verdicts come first: most batches stay whole and then nothing is copied.
+    // Decide first: most batches are retained whole, and then nothing is copied.
     let mut kept: Vec<Record<'_>> = Vec::new();
     let (mut total, mut tombstones) = (0, false);
     for record in &records {
@@ -97,10 +97,10 @@ pub fn filter_batch(
     rewrite(&header, batch.compression()?, &kept, new_horizon).map(Filtered::Rewritten).map_err(failed)
 }
 
-/// The same batch with a delete horizon: for the marker of a transaction of which nothing else is left.
+/// Adds a delete horizon to a batch, for a marker whose transaction has no records left.
 ///
 /// # Errors
-/// [`FilterError`], if the record can't be read.
+/// [`FilterError`], if the record cannot be read.
 pub fn delete_later(batch: &Batch<'_>, horizon: Timestamp) -> Result<Bytes, FilterError> {
     let header = batch.header();
     let records = batch.records(DEFAULT_MAX_DECOMPRESSED_BYTES)?;
@@ -119,7 +119,7 @@ fn rewrite(
     bytes.resize(HEADER_SIZE, 0);
     let mut header = *old;
     if let Some(horizon) = new_horizon {
-        // The horizon takes the base timestamp's place, so every delta counts from it.
+        // The horizon replaces the base timestamp, so all deltas are relative to it.
         header.attributes = header.attributes.with_delete_horizon(true);
         header.base_timestamp = horizon;
         for record in kept {
@@ -134,7 +134,7 @@ fn rewrite(
             bytes.extend_from_slice(record.encoded);
         }
     }
-    // With the broker's timestamps, readers use the one in the header. So it has to stay.
+    // With `LogAppendTime`, readers use the header's timestamp, so it must be preserved.
     if header.attributes.timestamp_type() == TimestampType::CreateTime {
         header.max_timestamp = kept.iter().map(|record| record.timestamp).fold(NO_TIMESTAMP, i64::max);
     }
@@ -148,8 +148,8 @@ fn rewrite(
     seal(header, bytes)
 }
 
-/// A batch without records that replaces `old`. It keeps the offsets, the epoch, and the producer fields,
-/// from which the producer's state is rebuilt. It has no timestamp, because no record has that time any more.
+/// Builds an empty batch to replace `old`. It keeps the offsets, the epoch, and the producer fields from which producer
+/// state is rebuilt. It has no timestamp, because no record has that time any more.
 ///
 /// # Errors
 /// None for a header that was parsed.

@@ -1,4 +1,4 @@
-//! The fixed 61 bytes that open every record batch of format v2 (KIP-98).
+//! The fixed 61-byte header of a record batch in format v2 (KIP-98).
 
 use std::fmt;
 
@@ -12,8 +12,8 @@ pub const HEADER_SIZE: usize = 61;
 /// Bytes that `batch_length` does not count: the base offset and `batch_length` itself.
 pub const LENGTH_PREFIX_SIZE: usize = 12;
 
-/// Where the bytes begin that the CRC covers: at the attributes, after the CRC itself. The base offset and
-/// the partition leader epoch are before it, so a broker may set both without changing the CRC.
+/// Start of the bytes that the CRC covers: the attributes, after the CRC itself. The base offset and the partition
+/// leader epoch come earlier, so a broker can set both without changing the CRC.
 pub const CRC_COVERS_FROM: usize = 21;
 
 /// The version of the format. Only this one is stored.
@@ -25,13 +25,13 @@ pub const NO_PRODUCER_ID: i64 = -1;
 /// No timestamp.
 pub const NO_TIMESTAMP: Timestamp = -1;
 
-/// Whose clock a batch's timestamps come from.
+/// The source of a batch's timestamps.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Hash)]
 pub enum TimestampType {
-    /// The producer's, record by record (`message.timestamp.type=CreateTime`).
+    /// The producer's clock, per record (`message.timestamp.type=CreateTime`).
     #[default]
     CreateTime,
-    /// The broker's, at the append. Every record has the batch's `max_timestamp` (`LogAppendTime`).
+    /// The broker's clock at the append. Every record has the batch's `max_timestamp` (`LogAppendTime`).
     LogAppendTime,
 }
 
@@ -48,17 +48,17 @@ impl Attributes {
     const DELETE_HORIZON: i16 = 0x40;
     const UNUSED: i16 = !0x7f;
 
-    /// The codec's number, 0 to 7; [`Compression::from_id`] names it.
+    /// Returns the codec id, 0 to 7. See [`Compression::from_id`].
     pub const fn compression_id(self) -> u8 {
         (self.0 & Self::COMPRESSION) as u8
     }
 
-    /// The codec; `None` for the numbers that no codec has (5 to 7).
+    /// Returns the codec, or `None` for the unassigned ids 5 to 7.
     pub const fn compression(self) -> Option<Compression> {
         Compression::from_id(self.compression_id())
     }
 
-    /// Whose clock the timestamps come from.
+    /// Returns the timestamp type.
     pub const fn timestamp_type(self) -> TimestampType {
         if self.0 & Self::LOG_APPEND_TIME == 0 {
             TimestampType::CreateTime
@@ -82,32 +82,32 @@ impl Attributes {
         self.0 & Self::DELETE_HORIZON != 0
     }
 
-    /// The bits that the format does not define; 0 in every batch that is well made.
+    /// Returns the bits that the format does not define, which are 0 in a well-formed batch.
     pub const fn unused_bits(self) -> i16 {
         self.0 & Self::UNUSED
     }
 
-    /// The same with another codec.
+    /// Returns a copy with another codec.
     pub const fn with_compression(self, compression: Compression) -> Self {
         Self((self.0 & !Self::COMPRESSION) | compression.id() as i16)
     }
 
-    /// The same with another timestamp type.
+    /// Returns a copy with another timestamp type.
     pub const fn with_timestamp_type(self, timestamp_type: TimestampType) -> Self {
         self.with(Self::LOG_APPEND_TIME, matches!(timestamp_type, TimestampType::LogAppendTime))
     }
 
-    /// The same with the transactional bit set or cleared.
+    /// Returns a copy with the transactional bit set or cleared.
     pub const fn with_transactional(self, set: bool) -> Self {
         self.with(Self::TRANSACTIONAL, set)
     }
 
-    /// The same with the control bit set or cleared.
+    /// Returns a copy with the control bit set or cleared.
     pub const fn with_control(self, set: bool) -> Self {
         self.with(Self::CONTROL, set)
     }
 
-    /// The same with the delete horizon bit set or cleared.
+    /// Returns a copy with the delete horizon bit set or cleared.
     pub const fn with_delete_horizon(self, set: bool) -> Self {
         self.with(Self::DELETE_HORIZON, set)
     }
@@ -160,20 +160,20 @@ pub enum BatchError {
     /// The bytes end before the batch does.
     #[error("incomplete record batch: {have} of {need} bytes")]
     Incomplete {
-        /// Bytes that are there.
+        /// Bytes available.
         have: usize,
-        /// Bytes that the batch needs, as far as is known from what is there.
+        /// Bytes required, as far as is known.
         need: usize,
     },
     /// Not format v2.
     #[error("record batch has magic {0}: only format v2 (magic 2) is supported")]
     Magic(i8),
-    /// A length that no batch can have.
+    /// The length is invalid.
     #[error("invalid record batch length of {length} bytes: the minimum is {minimum}")]
     Length {
-        /// The length that the batch states.
+        /// The declared length.
         length: i32,
-        /// The smallest that is possible.
+        /// The minimum length.
         minimum: usize,
     },
     /// The bytes don't match the CRC.
@@ -192,14 +192,13 @@ fn field<const N: usize>(header: &[u8; HEADER_SIZE], at: usize) -> [u8; N] {
 }
 
 impl BatchHeader {
-    /// Parses the header at the start of `bytes`. The records need not be there.
+    /// Parses the header at the start of `bytes`. The records need not be present.
     ///
     /// # Errors
-    /// [`BatchError::Incomplete`] with fewer than [`HEADER_SIZE`] bytes, [`BatchError::Magic`],
-    /// [`BatchError::Length`].
+    /// [`BatchError::Incomplete`] with fewer than [`HEADER_SIZE`] bytes, [`BatchError::Magic`], [`BatchError::Length`].
     pub fn parse(bytes: &[u8]) -> Result<Self, BatchError> {
         let Some(h) = bytes.first_chunk::<HEADER_SIZE>() else {
-            // The magic byte may be there already: another format is no torn batch.
+            // Check the magic byte if present, so that another format is not reported as a torn batch.
             if let Some(&magic) = bytes.get(16)
                 && magic as i8 != MAGIC_V2
             {
@@ -232,7 +231,7 @@ impl BatchHeader {
         })
     }
 
-    /// The header's bytes. [`BatchHeader::parse`] reads them back.
+    /// Encodes the header. The inverse of [`BatchHeader::parse`].
     pub fn encode(&self) -> [u8; HEADER_SIZE] {
         let mut h = [0; HEADER_SIZE];
         h[0..8].copy_from_slice(&self.base_offset.to_be_bytes());
@@ -251,7 +250,7 @@ impl BatchHeader {
         h
     }
 
-    /// The CRC-32C for a batch with this header and these record bytes (compressed ones as they are).
+    /// Computes the CRC-32C of a batch with this header and these possibly compressed record bytes.
     pub fn compute_crc(&self, records: &[u8]) -> u32 {
         let header = self.encode();
         crc32c::crc32c_append(crc32c::crc32c(&header[CRC_COVERS_FROM..]), records)
@@ -259,11 +258,11 @@ impl BatchHeader {
 
     /// Bytes of the whole batch, header included.
     pub fn total_size(&self) -> usize {
-        // `parse` leaves no negative length; a header made by hand may have one.
+        // `parse` rejects negative lengths, but a manually built header may have one.
         LENGTH_PREFIX_SIZE + usize::try_from(self.batch_length).unwrap_or(0)
     }
 
-    /// Offset of the last record that the batch was made with.
+    /// Offset of the batch's original last record, which compaction may have removed.
     pub fn last_offset(&self) -> i64 {
         self.base_offset.wrapping_add(i64::from(self.last_offset_delta))
     }
@@ -295,7 +294,7 @@ impl BatchHeader {
         self.attributes.has_delete_horizon().then_some(self.base_timestamp)
     }
 
-    /// The header with the fields that belong to the appending broker. The CRC does not cover them.
+    /// Returns the header with the broker-assigned fields set. The CRC does not cover them.
     pub fn with_position(mut self, base_offset: i64, partition_leader_epoch: i32) -> Self {
         self.base_offset = base_offset;
         self.partition_leader_epoch = partition_leader_epoch;
@@ -303,8 +302,8 @@ impl BatchHeader {
     }
 }
 
-/// Size in bytes of the batch at the start of `bytes`, from its length field alone. `None` with fewer than 12
-/// bytes, or for a length that no batch can have. Nothing else is checked, and the batch may be incomplete.
+/// Returns the size of the batch at the start of `bytes`, from its length field alone. Returns `None` with fewer than
+/// 12 bytes or an invalid length. Nothing else is checked, and the batch may be incomplete.
 pub fn peek_size(bytes: &[u8]) -> Option<usize> {
     let prefix = bytes.first_chunk::<LENGTH_PREFIX_SIZE>()?;
     let length = i32::from_be_bytes([prefix[8], prefix[9], prefix[10], prefix[11]]);

@@ -1,7 +1,7 @@
-//! Kafka's record batches, format v2 (KIP-98): reading, checking, building and compressing them.
+//! Parses, validates, builds and compresses Kafka record batches in format v2 (KIP-98).
 //!
-//! Nothing here does I/O. A producer's bytes are never copied to look at them. The broker's own fields (base
-//! offset, leader epoch) are outside of what the CRC covers.
+//! This crate does no I/O, and inspects a producer's bytes without copying them. The CRC does not cover the
+//! broker-assigned fields (base offset, leader epoch).
 
 mod aborted;
 mod batch;

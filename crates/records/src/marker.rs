@@ -12,20 +12,20 @@ const VERSION: i16 = 0;
 const ABORT: i16 = 0;
 const COMMIT: i16 = 1;
 
-/// What a marker says.
+/// The contents of a transaction marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EndTransaction {
-    /// Whether the transaction counts.
+    /// Whether the transaction committed.
     pub commit: bool,
     /// Epoch of the coordinator that decided it: the leader epoch of its partition of `__transaction_state`.
     pub coordinator_epoch: i32,
 }
 
 impl EndTransaction {
-    /// The marker as a batch for the end of a log, byte for byte as Apache Kafka writes it.
+    /// Encodes the marker as a batch, byte for byte as Apache Kafka writes it.
     ///
     /// # Errors
-    /// As [`BatchBuilder::finish`]. A marker's few bytes bring none of them about.
+    /// As [`BatchBuilder::finish`]. None of them can occur for a marker.
     pub fn to_batch(
         self,
         producer_id: i64,
@@ -50,14 +50,14 @@ impl EndTransaction {
         builder.finish()
     }
 
-    /// What a control batch says of its producer's transaction. `None` if it says nothing: compaction has
-    /// emptied it, or it is a control record of another kind.
+    /// Decodes the marker in a control batch. Returns `None` if compaction has emptied the batch, or it holds another
+    /// kind of control record.
     pub fn read(batch: &Batch<'_>) -> Option<Self> {
-        // Nobody compresses a marker: what has more bytes than that is none.
+        // Markers are never compressed, so anything larger is not a marker.
         const MOST: usize = 1 << 10;
         let records = batch.records(MOST).ok()?;
         let record = records.iter().next()?.ok()?;
-        // Later versions add to the end.
+        // Later versions append fields.
         let kind = record.key?.get(2..4)?.first_chunk::<2>()?;
         let commit = match i16::from_be_bytes(*kind) {
             ABORT => false,

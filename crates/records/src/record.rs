@@ -1,4 +1,4 @@
-//! The records inside a batch: one parser for all uses, and a view that copies nothing.
+//! The records inside a batch: one shared parser, and a zero-copy view.
 
 use std::borrow::Cow;
 
@@ -8,10 +8,10 @@ use crate::compression::CompressionError;
 use crate::header::{BatchHeader, TimestampType};
 use crate::source::{RecordSource, SliceSource, SourceError};
 
-/// What is wrong with a record's bytes.
+/// A defect in a record's encoding.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RecordFault {
-    /// The bytes end in the middle of it.
+    /// The record is incomplete.
     #[error("the record is incomplete")]
     Incomplete,
     /// A varint with more bits than its type has.
@@ -23,27 +23,27 @@ pub enum RecordFault {
     /// A length below zero, or below -1 where -1 means null.
     #[error("invalid {field} length {length}")]
     Length {
-        /// What the length is of.
+        /// The field that the length belongs to.
         field: &'static str,
-        /// The length that is stated.
+        /// The declared length.
         length: i32,
     },
-    /// The fields take more or fewer bytes than the record says.
+    /// The size of the fields differs from the record's declared length.
     #[error("the record declares {stated} bytes but its fields have {actual}")]
     Size {
         /// The record's own length field.
         stated: u64,
-        /// Bytes that its fields take.
+        /// The actual size of the fields.
         actual: u64,
     },
-    /// An offset that cannot follow the one before.
+    /// The offset is out of order.
     #[error("invalid offset delta {found}, expected {lowest} to {highest}")]
     OffsetDelta {
         /// The delta in the record.
         found: i32,
-        /// The smallest that could follow the record before.
+        /// The smallest valid delta after the previous record.
         lowest: i32,
-        /// The largest that the batch has room for.
+        /// The largest valid delta in the batch.
         highest: i32,
     },
     /// The timestamp does not fit into 64 bits.
@@ -62,14 +62,14 @@ pub enum RecordFault {
 /// Why the records of a batch cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum RecordsError {
-    /// A record's bytes are not what the format says.
+    /// A record is malformed.
     #[error("record {index} of the batch at offset {base_offset}: {fault}")]
     Record {
         /// Position of the record in its batch, from 0.
         index: usize,
         /// Base offset of the batch.
         base_offset: i64,
-        /// What is wrong.
+        /// The defect.
         fault: RecordFault,
     },
     /// The number of records is below zero.
@@ -80,7 +80,7 @@ pub enum RecordsError {
         /// The count in its header.
         count: i32,
     },
-    /// The codec's number stands for none.
+    /// The codec id is unassigned.
     #[error("the batch at offset {base_offset} has unknown compression type {id}")]
     UnknownCompression {
         /// Base offset of the batch.
@@ -93,12 +93,12 @@ pub enum RecordsError {
     Compression {
         /// Base offset of the batch.
         base_offset: i64,
-        /// What the codec says.
+        /// The codec's error.
         error: CompressionError,
     },
 }
 
-/// Where the parts of one record lie, counted from the first record's first byte.
+/// The positions of one record's parts, relative to the start of the first record.
 #[derive(Clone, Copy)]
 pub(crate) struct RecordShape {
     pub end: u64,
@@ -125,8 +125,8 @@ pub(crate) fn read_record<S: RecordSource>(source: &mut S) -> Result<RecordShape
     Ok(shape)
 }
 
-/// Like [`read_record`], but finds the next record by this one's length instead of reading all of its fields.
-/// So the processor can begin with the next record earlier.
+/// Like [`read_record`], but locates the next record from this one's length instead of its fields, so that the CPU can
+/// start on the next record earlier.
 #[inline(always)]
 pub(crate) fn read_record_in_slice(source: &mut SliceSource<'_>) -> Result<RecordShape, SourceError> {
     let length = source.varint32()?;
@@ -191,7 +191,7 @@ fn read_header<S: RecordSource>(source: &mut S) -> Result<(Span, Option<Span>), 
 }
 
 fn span(bytes: &[u8], (at, length): Span) -> &[u8] {
-    // The parser has passed over these bytes, so they are there.
+    // The parser has already validated this range.
     bytes.get(at as usize..(at + length) as usize).unwrap_or_default()
 }
 
@@ -200,7 +200,7 @@ fn span(bytes: &[u8], (at, length): Span) -> &[u8] {
 pub struct Record<'a> {
     /// Its offset in the partition.
     pub offset: i64,
-    /// Its offset less the batch's base offset.
+    /// Its offset relative to the batch's base offset.
     pub offset_delta: i32,
     /// Its timestamp in milliseconds since the Unix epoch, -1 for none.
     pub timestamp: Timestamp,
@@ -217,7 +217,7 @@ pub struct Record<'a> {
 }
 
 impl Record<'_> {
-    /// Bytes that it takes in its batch before compression.
+    /// Returns the record's uncompressed size in its batch.
     pub fn encoded_size(&self) -> usize {
         self.encoded.len()
     }
@@ -232,10 +232,10 @@ pub struct Header<'a> {
     pub value: Option<&'a [u8]>,
 }
 
-/// The most headers of a record that are copied to be shown or searched.
+/// Maximum number of a record's headers that are copied for display or search.
 const HEADERS_COPIED_MAX: usize = 10_000;
 
-/// The headers of a record, read as they are asked for.
+/// The headers of a record, parsed lazily.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Headers<'a> {
     count: usize,
@@ -243,7 +243,7 @@ pub struct Headers<'a> {
 }
 
 impl<'a> Headers<'a> {
-    /// How many there are.
+    /// Returns the number of headers.
     pub fn len(&self) -> usize {
         self.count
     }
@@ -253,13 +253,13 @@ impl<'a> Headers<'a> {
         self.count == 0
     }
 
-    /// The first 10,000, for those who copy them. A few kilobytes of a compressed batch can have millions of empty
-    /// headers, which take far more memory as copies.
+    /// Returns the first 10,000 headers, for callers that copy them. A few kilobytes of a compressed batch can hold
+    /// millions of empty headers, whose copies take far more memory.
     pub fn to_copy(self) -> impl Iterator<Item = Header<'a>> {
         self.take(HEADERS_COPIED_MAX)
     }
 
-    /// The value of the last header named `key`, as Kafka's clients read a header.
+    /// Returns the last header named `key`, as Kafka's clients do.
     pub fn find_last(&self, key: &[u8]) -> Option<Header<'a>> {
         (*self).filter(|header| header.key == key).last()
     }
@@ -271,7 +271,7 @@ impl<'a> Iterator for Headers<'a> {
     fn next(&mut self) -> Option<Header<'a>> {
         self.count = self.count.checked_sub(1)?;
         let mut source = SliceSource::new(self.bytes);
-        // The record's parser has read them once, so this does not fail.
+        // The record parser has already validated the headers, so this cannot fail.
         let (key, value) = read_header(&mut source).ok()?;
         let header = Header { key: span(self.bytes, key), value: value.map(|value| span(self.bytes, value)) };
         self.bytes = self.bytes.get(source.position() as usize..).unwrap_or_default();
@@ -283,7 +283,7 @@ impl<'a> Iterator for Headers<'a> {
     }
 }
 
-/// The records of a batch: its own bytes, or what they decompress to.
+/// The records of a batch, borrowed or decompressed.
 #[derive(Clone, Debug)]
 pub struct Records<'a> {
     header: BatchHeader,
@@ -295,7 +295,7 @@ impl<'a> Records<'a> {
         Self { header, bytes }
     }
 
-    /// The records in order. After an error comes nothing more.
+    /// Iterates over the records in order, ending after an error.
     pub fn iter(&self) -> RecordIter<'_> {
         RecordIter {
             header: self.header,
@@ -308,13 +308,13 @@ impl<'a> Records<'a> {
         }
     }
 
-    /// The records of a batch that a producer has just sent. Whatever their offsets are, they have those of their
-    /// places, as [`validate_produce`](crate::validate_produce) gives them.
+    /// Iterates over the records of a freshly produced batch. Offsets are assigned by position, as in
+    /// [`validate_produce`](crate::validate_produce), regardless of the encoded deltas.
     pub fn as_sent(&self) -> RecordIter<'_> {
         RecordIter { is_as_sent: true, ..self.iter() }
     }
 
-    /// Bytes of the records without compression.
+    /// Returns the uncompressed size of the records.
     pub fn uncompressed_size(&self) -> usize {
         self.bytes.len()
     }
@@ -336,7 +336,7 @@ pub struct RecordIter<'a> {
     source: SliceSource<'a>,
     index: usize,
     last_delta: i32,
-    /// Offsets are counted, not read.
+    /// Whether offsets are assigned by position instead of decoded.
     is_as_sent: bool,
     done: bool,
 }
@@ -347,7 +347,7 @@ impl<'a> RecordIter<'a> {
         let shape = read_record_in_slice(&mut self.source)?;
         // The index is below the batch's count, which is an i32.
         let delta = if self.is_as_sent { self.index as i32 } else { shape.offset_delta };
-        // Compaction leaves gaps, but no order other than this one.
+        // Compaction leaves gaps, but offsets always increase.
         if delta <= self.last_delta || delta > self.header.last_offset_delta {
             return Err(RecordFault::OffsetDelta {
                 found: delta,

@@ -1,5 +1,4 @@
-//! The checks of a client's records: lengths, offsets, timestamps, keys. They allocate memory only if there
-//! is an error to report.
+//! Validates a client's records: lengths, offsets, timestamps and keys. Allocates only to report an error.
 
 use chronik_base::{ErrorCode, Timestamp};
 
@@ -9,7 +8,7 @@ use crate::source::{RecordSource, SliceSource, SourceError};
 use crate::validate::{ProduceRules, RecordIssue};
 use crate::varint;
 
-/// The most records that an error names. The batch is refused as a whole anyway.
+/// Maximum number of records listed in an error. The whole batch is rejected anyway.
 pub const RECORD_ISSUES_MAX: usize = 1000;
 
 /// The result of the checks.
@@ -18,11 +17,11 @@ pub(crate) struct RecordScan {
     pub max_timestamp: Timestamp,
     /// Offset delta of the first record that has it, -1 if none.
     pub max_timestamp_delta: i32,
-    /// Bytes of the records without compression.
+    /// Uncompressed size of the records.
     pub uncompressed_size: u64,
     /// Records that break a rule. The batch itself is complete.
     pub issues: Issues,
-    /// The records don't count up from 0, so they have to be numbered before anybody can read them.
+    /// Whether the offset deltas do not count up from 0, so that the records must be renumbered before they are read.
     pub is_misnumbered: bool,
 }
 
@@ -34,7 +33,7 @@ impl RecordScan {
     }
 }
 
-/// Records that were refused.
+/// The rejected records.
 #[derive(Default)]
 pub(crate) struct Issues {
     pub listed: Vec<RecordIssue>,
@@ -106,8 +105,7 @@ pub(crate) fn scan<S: RecordSource>(
     Ok(scan)
 }
 
-/// The records of a batch without compression, with offsets that count up from 0. Everything else of them stays
-/// as it is.
+/// Renumbers uncompressed records with offset deltas from 0, leaving everything else unchanged.
 pub(crate) fn number(records: &[u8], count: usize) -> Result<Vec<u8>, SourceError> {
     let mut source = SliceSource::new(records);
     let mut numbered = Vec::with_capacity(records.len() + count);

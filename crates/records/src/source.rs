@@ -10,7 +10,7 @@ use crate::varint::{unzigzag32, unzigzag64};
 /// Why the next record could not be read.
 #[derive(Debug)]
 pub(crate) enum SourceError {
-    /// The records' bytes are not what the format says.
+    /// The records are malformed.
     Fault(RecordFault),
     /// The bytes could not be decompressed. Boxed to keep results of the hot path small.
     Compression(Box<CompressionError>),
@@ -22,7 +22,7 @@ impl From<RecordFault> for SourceError {
     }
 }
 
-/// Bytes in order, read once.
+/// A forward-only byte stream.
 pub(crate) trait RecordSource {
     /// Bytes read or skipped so far.
     fn position(&self) -> u64;
@@ -30,7 +30,7 @@ pub(crate) trait RecordSource {
     /// The next byte.
     fn byte(&mut self) -> Result<u8, SourceError>;
 
-    /// Passes over `count` bytes.
+    /// Skips `count` bytes.
     fn skip(&mut self, count: u64) -> Result<(), SourceError>;
 
     /// True if no byte is left.
@@ -67,7 +67,7 @@ pub(crate) trait RecordSource {
         }
     }
 
-    /// A varint of 64 bits, held to the same rule.
+    /// A varint of 64 bits, with the same rule.
     #[inline(always)]
     fn varint64(&mut self) -> Result<i64, SourceError> {
         let first = self.byte()?;
@@ -101,7 +101,7 @@ impl<'a> SliceSource<'a> {
         Self { bytes, position: 0 }
     }
 
-    /// The next `count` bytes as a source of their own, whose positions continue from here.
+    /// Splits off the next `count` bytes as a separate source, whose positions continue from here.
     #[inline(always)]
     pub(crate) fn split(&mut self, count: usize) -> Result<SliceSource<'a>, SourceError> {
         if count > self.remaining() {
@@ -113,7 +113,7 @@ impl<'a> SliceSource<'a> {
         Ok(SliceSource { bytes, position: start })
     }
 
-    /// Bytes that are left.
+    /// Returns the number of remaining bytes.
     #[inline(always)]
     pub(crate) fn remaining(&self) -> usize {
         self.bytes.len() - self.position

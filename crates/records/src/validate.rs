@@ -1,10 +1,12 @@
-//! The checks of a client's records before a broker appends them.
+//! Validates a client's records before the broker appends them.
 //!
-//! The checks and their error codes are Apache Kafka's. This broker is stricter in three points: it refuses
-//! formats before v2 with `UNSUPPORTED_FOR_MESSAGE_FORMAT`, it doesn't accept unused attribute bits or the
-//! cleaner's delete horizon bit from clients, and nothing may follow the batch. Records that don't count up from 0
-//! within their batch are numbered; Kafka does that only where they are compressed. Lz4 that clients in Java can't
-//! read is compressed anew; Kafka refuses it.
+//! The checks and error codes are Apache Kafka's, except that this broker:
+//!
+//! - rejects formats before v2 with `UNSUPPORTED_FOR_MESSAGE_FORMAT`;
+//! - rejects unused attribute bits and the cleaner's delete horizon bit from clients;
+//! - rejects bytes after the batch;
+//! - renumbers records whose offset deltas do not count up from 0, which Kafka does only for compressed batches;
+//! - recompresses lz4 that Java clients cannot read, which Kafka rejects.
 
 use bytes::{Buf, Bytes};
 use chronik_base::{ErrorCode, Timestamp};
@@ -16,7 +18,7 @@ use crate::record::records_error;
 use crate::scan::{Issues, RecordScan, number, scan};
 use crate::source::{ReadSource, SliceSource, SourceError};
 
-/// Bytes of decompressed records that are looked at at once.
+/// Size of the window over decompressed records.
 const WINDOW_SIZE: usize = 8 << 10;
 
 /// The first Produce version whose clients may use zstd (KIP-110).
@@ -25,7 +27,7 @@ const ZSTD_SINCE_PRODUCE: i16 = 7;
 /// The settings for checking produced batches. The defaults are Kafka's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProduceRules {
-    /// Version of the Produce request. Before 7, zstd is refused.
+    /// Version of the Produce request. Before 7, zstd is rejected.
     pub produce_version: i16,
     /// `cleanup.policy` contains `compact`: every record needs a key.
     pub compacted: bool,
@@ -40,9 +42,9 @@ pub struct ProduceRules {
     pub max_message_bytes: usize,
     /// `segment.bytes`: no batch may be larger than a segment.
     pub segment_bytes: usize,
-    /// `compression.type`: `None` stands for `producer`, which stores the records as they came.
+    /// `compression.type`: `None` means `producer`, which keeps the producer's codec.
     pub encoding: Option<Encoding>,
-    /// `max.decompressed.bytes`: what the records of one batch may decompress to.
+    /// `max.decompressed.bytes`: the maximum decompressed size of a batch's records.
     pub max_decompressed_bytes: usize,
 }
 
@@ -62,18 +64,18 @@ impl Default for ProduceRules {
     }
 }
 
-/// A batch that may be appended: its header as it has to be stored, and its records. They are the producer's
-/// bytes, unless a setting of the topic asks for another codec.
+/// A validated batch: the header to store, and the records. These are the producer's bytes unless the topic requires
+/// another codec.
 #[derive(Clone, Debug)]
 pub struct ProduceBatch {
     /// The header. The broker sets base offset and leader epoch with [`BatchHeader::with_position`].
     /// Everything else is final, including length and CRC.
     pub header: BatchHeader,
-    /// The bytes behind the header.
+    /// The bytes after the header.
     pub records: Bytes,
     /// Offset delta of the first record with the largest timestamp, -1 if no record has a timestamp.
     pub max_timestamp_delta: i32,
-    /// Bytes of the records without compression.
+    /// Uncompressed size of the records.
     pub uncompressed_size: u64,
     /// True if the header (timestamp type, largest timestamp) or the records differ from what the producer
     /// sent.
@@ -91,12 +93,12 @@ impl ProduceBatch {
         usize::try_from(self.header.record_count).unwrap_or(0)
     }
 
-    /// The header's bytes for a position in the log. [`ProduceBatch::records`] follow them.
+    /// Encodes the header for a position in the log. [`ProduceBatch::records`] follows it.
     pub fn encode_header(&self, base_offset: i64, partition_leader_epoch: i32) -> [u8; HEADER_SIZE] {
         self.header.with_position(base_offset, partition_leader_epoch).encode()
     }
 
-    /// The whole batch in one piece, copied.
+    /// Copies the whole batch into one buffer.
     pub fn to_bytes(&self, base_offset: i64, partition_leader_epoch: i32) -> Bytes {
         let mut bytes = Vec::with_capacity(self.size());
         bytes.extend_from_slice(&self.encode_header(base_offset, partition_leader_epoch));
@@ -105,25 +107,25 @@ impl ProduceBatch {
     }
 }
 
-/// One record that was refused (KIP-467).
+/// A rejected record (KIP-467).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RecordIssue {
     /// Its position in the batch, from 0.
     pub batch_index: i32,
-    /// What was wrong with it.
+    /// The reason.
     pub message: String,
 }
 
-/// Why a produced batch is refused: the answer to Produce for this partition.
+/// Why a produced batch is rejected: the partition's error in the Produce response.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{code}: {message}")]
 pub struct RecordError {
     /// The partition's error code.
     pub code: ErrorCode,
-    /// What was wrong, the value seen and the setting that governs it.
+    /// The cause, the offending value and the governing setting.
     pub message: String,
-    /// The records with errors, if there are any; at most [`RECORD_ISSUES_MAX`](crate::RECORD_ISSUES_MAX).
-    /// Answers to Produce contain them from version 8 on.
+    /// The invalid records, at most [`RECORD_ISSUES_MAX`](crate::RECORD_ISSUES_MAX). Produce responses include them
+    /// from version 8 on.
     pub records: Vec<RecordIssue>,
 }
 
@@ -138,19 +140,22 @@ impl RecordError {
     }
 }
 
-/// Checks the records of one partition in a Produce request. They must be exactly one complete batch of
-/// format v2 with the right CRC, nothing may follow it, and every record must follow the `rules` at the time
-/// `now_ms` (milliseconds since the Unix epoch).
+/// Validates the records of one partition in a Produce request. They must be exactly one complete batch of format v2
+/// with a valid CRC, and every record must satisfy `rules` at time `now_ms` (milliseconds since the Unix epoch).
 ///
-/// Records are copied only if `compression.type` asks for another codec than the producer's, if the producer has
-/// not numbered them, or if not every client could read them.
+/// Records are copied only if `compression.type` requires another codec, if they need renumbering, or if some clients
+/// could not read them.
 ///
 /// # Errors
-/// [`RecordError`] with Kafka's code: `INVALID_RECORD` (no or more than one batch, control batch, counts,
-/// offsets, lengths, keys, producer fields), `UNSUPPORTED_FOR_MESSAGE_FORMAT` (magic 0 or 1),
-/// `CORRUPT_MESSAGE` (magic, length, CRC), `UNSUPPORTED_COMPRESSION_TYPE`, `MESSAGE_TOO_LARGE`
-/// (`max.message.bytes`, `max.decompressed.bytes`), `RECORD_LIST_TOO_LARGE` (`segment.bytes`),
-/// `INVALID_TIMESTAMP`.
+/// [`RecordError`] with Kafka's code:
+///
+/// - `INVALID_RECORD`: no or more than one batch, control batch, counts, offsets, lengths, keys, producer fields
+/// - `UNSUPPORTED_FOR_MESSAGE_FORMAT`: magic 0 or 1
+/// - `CORRUPT_MESSAGE`: magic, length, CRC
+/// - `UNSUPPORTED_COMPRESSION_TYPE`
+/// - `MESSAGE_TOO_LARGE`: `max.message.bytes`, `max.decompressed.bytes`
+/// - `RECORD_LIST_TOO_LARGE`: `segment.bytes`
+/// - `INVALID_TIMESTAMP`
 pub fn validate_produce(
     mut records: Bytes,
     rules: &ProduceRules,
@@ -244,7 +249,7 @@ fn check_size(size: usize, rules: &ProduceRules) -> Result<(), RecordError> {
     Ok(())
 }
 
-/// Everything that can be told from the header. Returns the codec.
+/// Validates the header. Returns the codec.
 fn check_header(header: &BatchHeader, rules: &ProduceRules) -> Result<Compression, RecordError> {
     let attributes = header.attributes;
     let Some(codec) = attributes.compression() else {
@@ -340,7 +345,7 @@ fn refuse_issues(issues: &Issues) -> Result<(), RecordError> {
     })
 }
 
-/// Compresses the records anew, and numbers those that the producer has not numbered.
+/// Recompresses the records, and renumbers them if necessary.
 fn rewrite(
     stored: &mut ProduceBatch,
     from: Compression,
@@ -348,7 +353,7 @@ fn rewrite(
     is_misnumbered: bool,
     rules: &ProduceRules,
 ) -> Result<(), RecordError> {
-    // The scan has decompressed and read these bytes once, so a failure is the server's.
+    // The scan has already decompressed and parsed these bytes, so a failure is a server error.
     let failed = |e: CompressionError| RecordError::new(ErrorCode::UnknownServerError, e.to_string());
     let mut plain: Bytes = match from {
         Compression::None => stored.records.clone(),
@@ -363,7 +368,7 @@ fn rewrite(
         };
         plain = number(&plain, stored.count()).map_err(unread)?.into();
         stored.uncompressed_size = plain.len() as u64;
-        // Larger numbers may take more bytes.
+        // Larger offset deltas may take more bytes.
         if plain.len() > rules.max_decompressed_bytes {
             return Err(RecordError::new(
                 ErrorCode::MessageTooLarge,

@@ -1,4 +1,4 @@
-//! Which schema a key or a value was written by. Serializers say it in front of the bytes, or in a header.
+//! Identifies the schema of a key or value. Serializers put it in a prefix or a record header.
 
 use std::borrow::Cow;
 
@@ -6,9 +6,9 @@ use chronik_base::SchemaName;
 
 use crate::record::Record;
 
-/// What stands before the id of a schema.
+/// Magic byte before a schema id.
 const MAGIC_ID: u8 = 0;
-/// What stands before the GUID of a schema.
+/// Magic byte before a schema GUID.
 const MAGIC_GUID: u8 = 1;
 
 /// A part of a record that a schema can describe.
@@ -20,12 +20,12 @@ pub enum RecordPart {
     Value,
 }
 
-/// Bytes that were written by a schema.
+/// A payload and its writer schema.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WrittenBy<'a> {
     /// The schema.
     pub schema: SchemaName,
-    /// What it describes. In Protobuf this begins with the message's place in the file.
+    /// The payload. In Protobuf it starts with the message's index in the schema file.
     pub bytes: Cow<'a, [u8]>,
 }
 
@@ -38,7 +38,7 @@ impl RecordPart {
         }
     }
 
-    /// The header that names a schema for it.
+    /// Returns the name of the header that identifies this part's schema.
     pub fn schema_header(self) -> &'static str {
         match self {
             Self::Key => "__key_schema_id",
@@ -56,13 +56,13 @@ impl<'a> Record<'a> {
         }
     }
 
-    /// Which schema a part was written by; `None` if it names none.
+    /// Returns the writer schema of a part, or `None` if it names none.
     pub fn schema_of(&self, part: RecordPart) -> Option<SchemaName> {
         let bytes = self.part(part)?;
         self.naming_header(part).map_or_else(|| id_in(bytes), name_in).map(|(schema, _)| schema)
     }
 
-    /// The same with what the schema describes.
+    /// Returns the writer schema of a part, with its payload.
     pub fn written_by(&self, part: RecordPart) -> Option<WrittenBy<'a>> {
         written_by(self.part(part)?, self.naming_header(part))
     }
@@ -73,8 +73,8 @@ impl<'a> Record<'a> {
     }
 }
 
-/// [`Record::written_by`] for a part's bytes and the value of the header that names their schema, if there is
-/// one. It counts more than what stands in front of the bytes.
+/// [`Record::written_by`] for a part's bytes and the value of its schema header, if any. The header takes precedence
+/// over the prefix.
 pub fn written_by<'a>(bytes: &'a [u8], header: Option<&[u8]>) -> Option<WrittenBy<'a>> {
     let Some(header) = header else {
         let (schema, rest) = id_in(bytes)?;
@@ -85,7 +85,7 @@ pub fn written_by<'a>(bytes: &'a [u8], header: Option<&[u8]>) -> Option<WrittenB
     Some(WrittenBy { schema, bytes })
 }
 
-/// The schema that a header names, and what stands behind it.
+/// Parses the schema from a header value, and returns the remaining bytes too.
 fn name_in(header: &[u8]) -> Option<(SchemaName, &[u8])> {
     match header.split_first()? {
         (&MAGIC_GUID, guid) => {
@@ -96,11 +96,11 @@ fn name_in(header: &[u8]) -> Option<(SchemaName, &[u8])> {
     }
 }
 
-/// A zero, and the schema's id in four bytes.
+/// Parses a zero byte followed by a 4-byte schema id.
 fn id_in(bytes: &[u8]) -> Option<(SchemaName, &[u8])> {
     let (head, rest) = bytes.split_first_chunk::<5>()?;
     let [MAGIC_ID, id @ ..] = head else { return None };
-    // Ids begin with 1. A small number in eight bytes looks like a 0 here.
+    // Ids start at 1. A small 8-byte number would parse as id 0.
     Some(i32::from_be_bytes(*id)).filter(|id| *id > 0).map(|id| (SchemaName::Id(id), rest))
 }
 

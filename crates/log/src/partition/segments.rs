@@ -1,4 +1,4 @@
-//! The partition's files.
+//! A partition's segment and index files.
 
 use std::io;
 use std::path::PathBuf;
@@ -12,13 +12,13 @@ use crate::files::{FileKey, FileKind};
 use crate::index::{self, ENTRY_SIZE, IndexFault, SegmentIndex};
 use crate::segment::{Sealed, index_name, log_name, parse_log_name, partition_dir};
 
-/// A stored part of the log: one segment, as far as it is in its file.
+/// The part of a segment that is stored in its file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct StoredSegment {
     pub(crate) base: i64,
     /// Bytes of whole batches.
     pub(crate) size: u64,
-    /// Offset after its last batch, or one that no batch lies between it and.
+    /// Offset after the last batch, or a later offset with no batches in between.
     pub(crate) end: i64,
     pub(crate) sealed: bool,
 }
@@ -36,7 +36,7 @@ impl PartitionLog {
         FileKey { partition: self.serial, segment, kind }
     }
 
-    /// The file of a segment. Not to be called under the state's lock.
+    /// Opens a segment file. Must not be called under the state lock.
     pub(crate) fn segment_file(&self, segment: i64, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         let disk = &*self.shared.disk;
         self.shared.files.get(disk, self.file_key(segment, FileKind::Log), mode, || {
@@ -53,7 +53,7 @@ impl PartitionLog {
         let disk = &*self.shared.disk;
         self.shared.files.get(disk, self.file_key(segment, FileKind::Index), mode, || {
             let dir = self.dir();
-            // A power loss may have taken the folder, and left what the journal says of batches in it.
+            // A power loss may have lost the directory but kept the journal entries for its batches.
             if mode == OpenMode::Create && !disk.exists(&dir)? {
                 disk.create_dir_all(&dir)?;
             }
@@ -61,8 +61,8 @@ impl PartitionLog {
         })
     }
 
-    /// Flushes the name of a segment's file, if it is new. The file is there: others on the list may be about
-    /// to be made, and wait for a flush of their own.
+    /// Fsyncs the directory entry of a segment file if it is new. Only this file is known to exist: other new segments
+    /// may not be created yet, and need their own fsync.
     pub(crate) fn sync_new_files(&self, segment: i64) -> io::Result<()> {
         let (mut noted, folder_flushed) = {
             let state = self.lock();
@@ -72,7 +72,7 @@ impl PartitionLog {
             return Ok(());
         }
         self.shared.disk.sync_dir(&self.dir())?;
-        // The folder stays as long as the log is there.
+        // The directory exists for as long as the log does.
         if !folder_flushed {
             self.shared.disk.sync_dir(&self.shared.root.join("partitions"))?;
         }
@@ -86,8 +86,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Cuts what lies behind the end of a segment that gets no more batches: left there by something that was
-    /// taken back.
+    /// Truncates rolled-back data from the end of a segment that takes no more batches.
     pub(crate) fn truncate_segment(&self, segment: i64, size: u64) -> io::Result<()> {
         let file = self.segment_file(segment, OpenMode::Create)?;
         if file.len()? > size {
@@ -96,8 +95,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Removes files of segments between two that follow each other: an earlier run began them, and what they
-    /// held was lost or taken back.
+    /// Removes stale segment files between two consecutive segments. An earlier run created them, and their contents
+    /// were lost or rolled back.
     pub(crate) fn remove_stale(&self, before: i64, next: i64) -> io::Result<()> {
         let dir = self.dir();
         let mut removed = false;
@@ -108,15 +107,14 @@ impl PartitionLog {
             }
         }
         if removed {
-            // That they are gone is to be flushed with a segment's name.
+            // The removals become durable with the next fsync of a segment's directory entry.
             let segment = if next == i64::MAX { before } else { next };
             self.lock().new_segments.push(segment);
         }
         Ok(())
     }
 
-    /// Makes sure that the older segments are known. They are looked for in the partition's folder the first
-    /// time.
+    /// Ensures that the older segments are known, listing the partition's directory on first use.
     pub(crate) fn ensure_listed(&self) -> Result<(), LogError> {
         if self.lock().listed {
             return Ok(());
@@ -125,7 +123,7 @@ impl PartitionLog {
         self.ensure_listed_locked()
     }
 
-    /// The same, for a caller that holds the I/O lock.
+    /// Like `ensure_listed`, for a caller that holds the I/O lock.
     pub(crate) fn ensure_listed_locked(&self) -> Result<(), LogError> {
         let (active, known) = {
             let state = self.lock();
@@ -162,14 +160,14 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Counts the log's bytes anew.
+    /// Recomputes the log's size.
     pub(crate) fn recount(&self, state: &LogState) {
         let waiting: u64 = state.tail.iter().skip(state.spilled).map(|b| u64::from(b.size)).sum();
         let size = state.stored.sealed_bytes + state.stored.position + waiting;
         self.size.store(size, std::sync::atomic::Ordering::Relaxed);
     }
 
-    /// The stored segments, the oldest first.
+    /// Returns the stored segments, oldest first.
     pub(crate) fn stored_segments(&self) -> Result<(Vec<StoredSegment>, u64), LogError> {
         self.ensure_listed()?;
         let state = self.lock();
@@ -181,7 +179,7 @@ impl PartitionLog {
         Ok((all, state.version))
     }
 
-    /// Asks the index of a stored segment; makes it again if it is missing or damaged.
+    /// Runs a lookup on a stored segment's index, rebuilding the index if it is missing or corrupt.
     pub(crate) fn with_index<T>(
         &self,
         segment: &StoredSegment,
@@ -194,7 +192,7 @@ impl PartitionLog {
                 Err(IndexFault::Io(e)) if e.kind() != io::ErrorKind::NotFound => {
                     return Err(LogError::io("read", &path)(e));
                 }
-                // It may be bad, or the segment was exchanged for another since the caller looked.
+                // The index is corrupt, or the segment was replaced since the caller's snapshot.
                 Err(_) => self.rebuild_index(segment.base)?,
             }
         }
@@ -207,7 +205,7 @@ impl PartitionLog {
         segment: &StoredSegment,
         lookup: impl Fn(&SegmentIndex<'_>) -> Result<T, IndexFault>,
     ) -> Result<T, IndexFault> {
-        // The index may have been made again, or the segment sealed, since the caller looked.
+        // The index may have been rebuilt, or the segment sealed, since the caller's snapshot.
         let (active, sealed) = {
             let state = self.lock();
             let active = (state.stored.segment == segment.base).then_some(state.stored.index.count);
@@ -229,13 +227,13 @@ impl PartitionLog {
         lookup(&index)
     }
 
-    /// Makes a segment's index again from the segment, if it is still a part of the log.
+    /// Rebuilds a segment's index, if the segment is still part of the log.
     fn rebuild_index(&self, base: i64) -> Result<(), LogError> {
         let _io = self.lock_io();
         self.rebuild_index_locked(base)
     }
 
-    /// The same, for a caller that holds the I/O lock.
+    /// Like `rebuild_index`, for a caller that holds the I/O lock.
     fn rebuild_index_locked(&self, base: i64) -> Result<(), LogError> {
         let path = self.segment_path(base);
         let (segment, interval) = {
@@ -260,7 +258,7 @@ impl PartitionLog {
             .and_then(|file| index::write(&*file, &bytes))
             .map_err(LogError::io("write", index_path));
         if !segment.sealed {
-            // Under the I/O lock nobody else moves it on.
+            // The I/O lock prevents concurrent updates.
             let mut state = self.lock();
             state.stored.index = cursor;
             state.stored.reindex = false;
@@ -268,8 +266,7 @@ impl PartitionLog {
         written
     }
 
-    /// Takes the partition offline if `error` says that its data is damaged, unless the scrubber knows how far the
-    /// damage reaches.
+    /// Takes the partition offline if `error` indicates corruption, unless the scrubber already knows its extent.
     pub(crate) fn damage(&self, error: LogError) -> LogError {
         if let Some(known) = self.lock().damage.explain(&error) {
             return known;
@@ -280,8 +277,8 @@ impl PartitionLog {
         error
     }
 
-    /// The same for an error of somebody who read while the files were what they were at `version`. Had they
-    /// changed since, it says nothing of what is there now.
+    /// Like `damage`, for a read of the files at `version`. If they have changed since, the error is not evidence of
+    /// corruption.
     pub(crate) fn damage_since(&self, version: u64, error: LogError) -> LogError {
         if !matches!(error, LogError::Damaged { .. }) {
             return error;
@@ -295,21 +292,21 @@ impl PartitionLog {
 
     pub(crate) fn remove_index(&self, base: i64) -> io::Result<()> {
         let removed = self.shared.disk.remove(&self.dir().join(index_name(base)));
-        // Afterwards: who opened it before the removal must not leave it in the cache.
+        // Invalidate afterwards, so that a handle opened before the removal does not stay cached.
         self.shared.files.forget(self.file_key(base, FileKind::Index));
         removed
     }
 
-    /// Makes the index again where a replay left it incomplete.
+    /// Rebuilds the index if a replay left it incomplete.
     ///
     /// # Errors
-    /// The operating system says no. Damage takes the partition offline.
+    /// An I/O error occurred. Corruption takes the partition offline.
     pub(crate) fn reindex(&self) -> Result<(), LogError> {
         let _io = self.lock_io();
         self.reindex_locked()
     }
 
-    /// The same, for a caller that holds the I/O lock.
+    /// Like `reindex`, for a caller that holds the I/O lock.
     pub(crate) fn reindex_locked(&self) -> Result<(), LogError> {
         let segment = {
             let state = self.lock();
@@ -334,14 +331,14 @@ impl PartitionLog {
 }
 
 impl LogState {
-    /// One of the segments before the last.
+    /// Returns the `i`th sealed segment.
     pub(crate) fn stored_sealed(&self, i: usize) -> Option<StoredSegment> {
         let sealed = self.sealed.get(i)?;
         let end = self.sealed.get(i + 1).map_or(self.stored.segment, |next| next.base);
         Some(StoredSegment { base: sealed.base, size: sealed.size, end, sealed: true })
     }
 
-    /// The last stored segment.
+    /// Returns the last stored segment.
     pub(crate) fn stored_active(&self) -> StoredSegment {
         StoredSegment {
             base: self.stored.segment,

@@ -1,4 +1,4 @@
-//! What the logs of a node share.
+//! State shared by all logs of a node.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,29 +16,29 @@ use crate::options::LogOptions;
 use crate::queue::JournalQueue;
 use crate::requests::CheckpointerRequests;
 
-/// What a log asks of those who write, flush and keep all logs.
+/// A log's interface to the journal and the checkpointer.
 pub(crate) trait Housekeeper: Send + Sync {
-    /// Waits until everything queued before is written. False if it failed.
+    /// Waits until everything queued so far is written. Returns false on failure.
     fn write_and_wait(&self) -> bool;
 
-    /// Flushes everything appended so far, and waits for it. False if it failed.
+    /// Flushes everything appended so far, and waits for it. Returns false on failure.
     fn flush_and_wait(&self) -> bool;
 
-    /// A write failed in a way that nothing can be built on.
+    /// Reports an unrecoverable write failure.
     fn storage_failed(&self, what: &str);
 
-    /// A partition went offline.
+    /// Reports that a partition went offline.
     fn went_offline(&self, partition: PartitionKey);
 
-    /// Notes that a log changed since its last checkpoint.
+    /// Marks a log as changed since its last checkpoint.
     fn note_changed(&self, log: &Arc<PartitionLog>);
 
-    /// Notes for good how one log stands, so that no start replays what was before.
+    /// Checkpoints one log, so that recovery does not replay its earlier entries.
     fn checkpoint_one(&self, log: &Arc<PartitionLog>) -> Result<(), LogError>;
 }
 
-/// See the module's description. Nothing here owns a log (the queue has some until their entries are
-/// written), so a log goes with its last handle.
+/// State shared by all logs. It owns no log, except that the queue holds logs until their entries are written, so a log
+/// is dropped with its last handle.
 pub(crate) struct LogShared {
     /// The data directory.
     pub(crate) root: PathBuf,
@@ -51,8 +51,7 @@ pub(crate) struct LogShared {
     pub(crate) max_producer_ids: AtomicU64,
     pub(crate) requests: CheckpointerRequests,
     pub(super) files: FileCache,
-    /// Held while a piece of a segment is flushed on the way to a checkpoint, so that the disk has one of
-    /// them to do at a time.
+    /// Held while a piece of a segment is fsynced for a checkpoint, so that the disk handles one piece at a time.
     pub(super) settling: Mutex<()>,
     housekeeper: Weak<dyn Housekeeper>,
     next_serial: AtomicU64,
@@ -83,18 +82,17 @@ impl LogShared {
         }
     }
 
-    /// Batches of at least so many bytes go straight to their segment: what the journal holds of them is a
-    /// marker.
+    /// Returns the size from which a batch is written directly to its segment, with only a marker in the journal.
     pub(super) fn direct_bytes(&self) -> usize {
         self.options.direct_bytes.clamp(256, crate::entry::MAX_PAYLOAD / 2)
     }
 
-    /// Fails once the log is closed and nobody keeps it any more.
+    /// Returns the housekeeper. Fails once the log is closed and the housekeeper is dropped.
     pub(super) fn housekeeper(&self) -> Result<Arc<dyn Housekeeper>, LogError> {
         self.housekeeper.upgrade().ok_or_else(|| LogError::Refused("the log is closed".to_owned()))
     }
 
-    /// A number for a partition that no other has in this process.
+    /// Allocates a partition serial number that is unique in this process.
     pub(super) fn serial(&self) -> u64 {
         self.next_serial.fetch_add(1, Ordering::Relaxed)
     }

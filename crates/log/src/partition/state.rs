@@ -1,4 +1,4 @@
-//! What a partition's lock protects.
+//! The state guarded by a partition's lock.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::producers::PartitionProducers;
 use crate::queue::QueueMark;
 use crate::segment::Sealed;
 
-/// Memory that a batch of the tail takes beside its bytes.
+/// Memory overhead of a batch in the tail.
 pub(crate) const TAIL_OVERHEAD: u64 = 96;
 
 /// The segment that the next batch goes to.
@@ -30,24 +30,24 @@ pub(crate) struct ActiveSegment {
     pub(crate) created_ms: i64,
 }
 
-/// How far the log is in its segments.
+/// How much of the log is stored in segments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub(crate) struct StoredEnd {
     /// Offset after the last batch that is in its segment.
     pub(crate) end: i64,
-    /// That batch's segment, and the bytes in it.
+    /// That batch's segment, and the segment's size.
     pub(crate) segment: i64,
     pub(crate) position: u64,
     pub(crate) index: IndexCursor,
-    /// Bytes in the segments before it.
+    /// Total size of the earlier segments.
     pub(crate) sealed_bytes: u64,
-    /// The journal up to here is in the segments.
+    /// The journal position up to which entries are in the segments.
     pub(crate) applied: JournalPosition,
-    /// The index lacks what the segment held before; it is to be made again.
+    /// Whether the index lacks the segment's earlier batches and must be rebuilt.
     pub(crate) reindex: bool,
 }
 
-/// A batch in memory, or one after such a batch that is in its segment already.
+/// A batch in memory, or a direct batch that follows one.
 #[derive(Clone, Debug)]
 pub(crate) struct TailBatch {
     pub(crate) base_offset: i64,
@@ -56,7 +56,7 @@ pub(crate) struct TailBatch {
     pub(crate) position: u64,
     pub(crate) max_timestamp: i64,
     pub(crate) size: u32,
-    /// Empty if it went straight to its segment.
+    /// Empty for a direct batch.
     pub(crate) bytes: Bytes,
 }
 
@@ -70,7 +70,7 @@ impl TailBatch {
     }
 }
 
-/// Where a sequential reader comes back to.
+/// The position at which a sequential reader will resume.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReadHint {
     pub(crate) offset: i64,
@@ -78,18 +78,17 @@ pub(crate) struct ReadHint {
     pub(crate) position: u64,
 }
 
-/// How a log is being cut. What was begun stands in the journal, or may still get there; so after an error it
-/// has to be done, whatever else is wanted by then.
+/// A truncation in progress. Its entry is in the journal or may still get there, so after an error it must be completed
+/// regardless of later requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PendingTruncation {
-    /// Back to this end.
+    /// Truncation to this end offset.
     BackTo(i64),
-    /// Everything is thrown away, and it begins anew at `offset`. With `is_first`, no cut back was unfinished
-    /// before.
+    /// Discards the log and restarts it at `offset`. `is_first` means that no other truncation was pending.
     Reset { offset: i64, is_first: bool },
 }
 
-/// See the module's description.
+/// The mutable state of a partition's log.
 pub(crate) struct LogState {
     pub(crate) options: Arc<PartitionOptions>,
     pub(crate) offline: Option<Arc<str>>,
@@ -97,18 +96,17 @@ pub(crate) struct LogState {
     /// See [`PartitionLog::allow_reserve`](super::PartitionLog::allow_reserve).
     pub(crate) uses_reserve: bool,
     pub(crate) deleted: bool,
-    /// A cut that was begun: appends have to wait for the end of it.
+    /// The pending truncation, which blocks appends until it completes.
     pub(crate) truncating: Option<PendingTruncation>,
-    /// The log's files were cut since the node started, in a replay or later: what a checkpoint said of their
-    /// lengths before no longer holds.
+    /// Whether the files were truncated since startup, in replay or later, which invalidates the checkpointed lengths.
     pub(crate) files_truncated: bool,
-    /// The next batch begins a segment. What was cut off behind the last one is in the journal still, and a start may
-    /// write it there again, over a large batch that no journal holds.
+    /// Whether the next batch must start a new segment. The truncated batches are still in the journal, and recovery
+    /// could replay them over a direct batch, which the journal does not hold.
     pub(crate) leaves_segment: bool,
-    /// The disk had no room for what the journal was last to get of the log, which may have been where it
-    /// begins, or is cut.
+    /// Whether a full disk rolled back the log's last journal entries, which may include a new log start or a
+    /// truncation.
     pub(crate) rolled_back: bool,
-    /// The log was thrown away and began anew at this offset, and its folder still holds what was before.
+    /// The offset that the log was reset to, while its directory still holds the old files.
     pub(crate) reset_offset: Option<i64>,
     /// Offset that the next record gets.
     pub(crate) end: i64,
@@ -116,57 +114,55 @@ pub(crate) struct LogState {
     pub(crate) producers: PartitionProducers,
     /// This partition's share of the node's count of producer ids.
     pub(crate) counted_producers: u64,
-    /// Since when this node leads the partition, if another one may have done so before, and from which
-    /// offset on; in milliseconds of the wall clock.
+    /// When this node became leader, in wall clock milliseconds, and at which offset. Only set if there may have been a
+    /// previous leader.
     pub(crate) led_since: Option<(i64, i64)>,
     pub(crate) epochs: LeaderEpochCache,
     pub(crate) mark: QueueMark,
     pub(crate) stored: StoredEnd,
-    /// Batches from `stored.end` on, and before them a cache of the last ones that are stored.
+    /// The batches from `stored.end` on, preceded by a cache of the latest stored ones.
     pub(crate) tail: VecDeque<TailBatch>,
-    /// So many batches of the tail are stored.
+    /// Number of tail batches that are stored.
     pub(crate) spilled: usize,
-    /// The journal up to here is in this state.
+    /// The journal position up to which this state is current.
     pub(crate) applied: JournalPosition,
-    /// Segments before `stored.segment`, the oldest first; only the newest until `listed`.
+    /// The segments before `stored.segment`, oldest first. Only the newest are known until `listed` is set.
     pub(crate) sealed: Vec<Sealed>,
     pub(crate) listed: bool,
-    /// It is on the list of what the next checkpoint takes up.
+    /// Whether the log is listed for the next checkpoint.
     pub(crate) dirty: bool,
     /// Segments written to since the last checkpoint.
     pub(crate) dirty_segments: Vec<i64>,
-    /// Segments with something that no journal holds and that may not be on the disk yet: a start flushes
-    /// them.
+    /// Segments with data that is not in the journal and may not be durable. Recovery fsyncs them.
     pub(crate) unsettled: Vec<i64>,
-    /// Segments whose file is new, so that its name is to be flushed, too.
+    /// New segments, whose directory entries need an fsync too.
     pub(crate) new_segments: Vec<i64>,
-    /// The name of the partition's folder was flushed since the node started.
+    /// Whether the partition directory's own entry was fsynced since startup.
     pub(crate) folder_flushed: bool,
-    /// The segments before this one are whole by the last checkpoint: no start writes to them any more.
+    /// The last checkpoint covers all segments before this one, so recovery never writes to them.
     pub(crate) settled_segment: i64,
-    /// The same by the checkpoint that is being made.
+    /// The value of `settled_segment` once the checkpoint in progress completes.
     pub(crate) storing_segment: i64,
-    /// Rises when the segments' files are exchanged or cut.
+    /// Incremented when segment files are replaced or truncated.
     pub(crate) version: u64,
-    /// What readers checked of segments, by base offset.
+    /// The parts of segments that reads have verified, by base offset.
     pub(crate) checked: BTreeMap<i64, Vec<CheckedPart>>,
-    /// Where readers of segments were last, the latest one last.
+    /// Where recent segment reads ended, most recent last.
     pub(crate) hints: Vec<ReadHint>,
-    /// When the cleaner was last through, and up to which offset.
+    /// The cleaner's progress.
     pub(crate) cleaned: super::compact::CleanerProgress,
-    /// The cleaner could not do its work, and leaves the log alone until then, in milliseconds of the wall
-    /// clock.
+    /// After a failure, the cleaner skips the log until this wall clock time, in milliseconds.
     pub(crate) set_aside_until_ms: i64,
-    /// How often the log's end was cut back, or the log thrown away.
+    /// Number of truncations and resets.
     pub(crate) truncations: u64,
     /// See [`PartitionLog::deletions_forgotten_to`](super::PartitionLog::deletions_forgotten_to).
     pub(crate) deletions_forgotten_to: i64,
-    /// The last batch was seen to reach to the log's end when that was here.
+    /// The log end offset at which the last batch was last verified to reach the log end.
     pub(crate) whole_to: i64,
 }
 
 impl LogState {
-    /// An empty log that begins at offset `start`.
+    /// Creates the state of an empty log that starts at `start`.
     pub(crate) fn empty(options: Arc<PartitionOptions>, start: i64) -> Self {
         Self {
             options,
@@ -210,7 +206,7 @@ impl LogState {
         }
     }
 
-    /// Below `offset` a tombstone may be missing, with nothing else in the log that says so.
+    /// Records that tombstones below `offset` may have been removed without a trace.
     pub(crate) fn forget_deletions(&mut self, offset: i64) {
         self.deletions_forgotten_to = self.deletions_forgotten_to.max(offset);
     }
@@ -226,7 +222,7 @@ impl LogState {
         }
     }
 
-    /// How the log stands, for the journal.
+    /// Returns the log's definition for the journal.
     pub(crate) fn definition(&self, key: PartitionKey, log_start: i64) -> PartitionDefinition {
         PartitionDefinition {
             key,
@@ -239,23 +235,23 @@ impl LogState {
         }
     }
 
-    /// Offset after the last batch that is written, and where the next one would go.
+    /// Returns the offset after the last written batch, and the location of the next one.
     pub(crate) fn written(&self) -> (i64, i64, u64) {
-        // A batch that is stored may still be in memory, but the segment that it is in may have ended since.
+        // A stored batch may still be cached, but its segment may have been sealed since.
         match self.tail.back().filter(|_| self.spilled < self.tail.len()) {
             Some(last) => (last.last_offset + 1, last.segment, last.end_position()),
             None => (self.stored.end, self.stored.segment, self.stored.position),
         }
     }
 
-    /// Notes that a segment's file was written to.
+    /// Marks a segment as written to.
     pub(crate) fn note_dirty_segment(&mut self, segment: i64) {
         if !self.dirty_segments.contains(&segment) {
             self.dirty_segments.push(segment);
         }
     }
 
-    /// Notes that a segment's file was written to, and that nothing but the file has what was written.
+    /// Marks a segment as written to with data that exists only in its file.
     pub(crate) fn note_unsettled(&mut self, segment: i64) {
         self.note_dirty_segment(segment);
         if !self.unsettled.contains(&segment) {

@@ -1,5 +1,4 @@
-//! The log's tail in memory: what is written to the journal and not yet in a segment, and a cache of what was
-//! last.
+//! The in-memory tail of a log: journalled batches that are not yet in a segment, plus a cache of the latest ones.
 
 use std::io::{self, IoSlice};
 use std::sync::Arc;
@@ -18,10 +17,10 @@ use crate::queue::{AppendGroup, NONE, PartitionShare};
 use crate::segment::Sealed;
 use crate::sync::Lock;
 
-/// So much of a segment is written and flushed at once.
+/// Bytes of a segment that are written and fsynced at a time.
 const PIECE_BYTES: Capacity<u64> = Capacity::new(256 << 10, 300);
 
-/// What a spill changes in the state.
+/// The state changes that result from a spill.
 struct Spilled {
     stored: StoredEnd,
     sealed: Vec<Sealed>,
@@ -29,8 +28,8 @@ struct Spilled {
 }
 
 impl PartitionLog {
-    /// Takes over the partition's share of a group that was written; `ends` says where each of the group's
-    /// entries ends in the journal file. Gives the bytes of memory that it takes.
+    /// Adds the partition's share of a written group to the tail. `ends` holds the end position of each group entry in
+    /// the journal file. Returns the memory used, in bytes.
     pub(crate) fn keep_tail(
         self: &Arc<Self>,
         part: &PartitionShare<Self>,
@@ -73,20 +72,20 @@ impl PartitionLog {
             memory += batch.memory();
             state.tail.push_back(batch);
         }
-        // After something was taken back, each log's next entry says how it stands.
+        // After a rollback, each log's next entry redefines its state.
         state.rolled_back = false;
         if let Some(end) = ends.get(part.last as usize) {
             state.applied = JournalPosition { file: group.file, position: *end };
         }
         self.written.store(part.end, Ordering::Release);
-        // Still under the lock: whoever moves them to their segment takes them off these figures, and not below zero.
+        // Count under the lock: a spill subtracts from these counters, which saturate at zero.
         count(&self.shared.counters.tail_bytes, memory);
         count(&self.shared.counters.unspilled, memory);
         self.mark_dirty(&mut state);
         memory
     }
 
-    /// Puts the partition on the list of what the next checkpoint takes up.
+    /// Lists the partition for the next checkpoint.
     pub(crate) fn mark_dirty(self: &Arc<Self>, state: &mut LogState) {
         if !state.dirty {
             state.dirty = true;
@@ -97,7 +96,7 @@ impl PartitionLog {
         }
     }
 
-    /// Whether more than so many bytes of memory wait for their segments.
+    /// Returns whether more than `bytes` of memory is unspilled.
     pub(crate) fn holds_more_than(&self, bytes: u64) -> bool {
         let state = self.lock();
         let mut held = 0;
@@ -107,13 +106,13 @@ impl PartitionLog {
         })
     }
 
-    /// Writes what is only in memory and the journal to its segments (without a flush).
+    /// Writes the batches that are only in memory and the journal to their segments, without an fsync.
     pub(crate) fn spill(&self) -> io::Result<()> {
         let _io = self.lock_io();
         self.spill_locked()
     }
 
-    /// The same, for a caller that holds the I/O lock.
+    /// Like `spill`, for a caller that holds the I/O lock.
     pub(crate) fn spill_locked(&self) -> io::Result<()> {
         let (batches, stored, interval) = {
             let mut state = self.lock();
@@ -139,7 +138,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Writes batches, in order, to their places in the segments, and what the indexes get of them.
+    /// Writes batches to their segment positions, in order, and updates the indexes.
     fn write_batches(
         &self,
         batches: &[TailBatch],
@@ -158,19 +157,19 @@ impl PartitionLog {
                     stored.index.seal(stored.segment, stored.end, stored.position, &mut index);
                     self.end_index(stored.segment, index_from, &mut index)?;
                     self.truncate_segment(stored.segment, stored.position)?;
-                    // The cut has to be flushed, too: the segment's length is its end from now on.
+                    // The truncation needs an fsync too, because the file length now defines the segment's end.
                     touched.push(stored.segment);
                     let mut max_timestamp = Some(stored.index.max_timestamp);
                     if stored.reindex {
-                        // Whoever needs it makes it again.
+                        // The index is rebuilt on demand.
                         self.remove_index(stored.segment)?;
                         max_timestamp = None;
                     }
                     sealed.push(Sealed { base: stored.segment, size: stored.position, max_timestamp });
                     stored.sealed_bytes += stored.position;
                 }
-                // Where a follower's log has a gap, a segment that was to begin in it may have got nothing.
-                // Then what its file holds was taken back, too.
+                // If a follower's log has a gap, a segment that was to start in it may have received nothing. Its file
+                // then holds only discarded data too.
                 let last = if stored.position > 0 { stored.segment } else { stored.segment - 1 };
                 self.remove_stale(last, batch.segment)?;
                 stored.segment = batch.segment;
@@ -183,7 +182,7 @@ impl PartitionLog {
                 touched.push(batch.segment);
             }
             if batch.bytes.is_empty() {
-                // It is there already.
+                // A direct batch is already in its segment.
                 self.write_run(&mut run)?;
             } else {
                 run.push(batch);
@@ -198,12 +197,12 @@ impl PartitionLog {
         Ok(Spilled { stored, sealed, touched })
     }
 
-    /// Ends the segment that is stored last; the next batch begins another. False if a batch came in between.
-    /// The caller holds the I/O lock.
+    /// Seals the last stored segment, so that the next batch starts a new one. Returns false if a batch was appended
+    /// concurrently. The caller holds the I/O lock.
     pub(crate) fn seal_stored(self: &Arc<Self>, mut stored: StoredEnd) -> io::Result<bool> {
         let (segment, from) = (stored.segment, stored.index.count);
         if stored.reindex {
-            // Whoever needs it makes it again.
+            // The index is rebuilt on demand.
             self.remove_index(segment)?;
         } else {
             let mut index = Vec::new();
@@ -230,20 +229,20 @@ impl PartitionLog {
         state.active.segment = stored.end;
         state.active.position = 0;
         state.note_dirty_segment(segment);
-        // No new segment's name is flushed yet, and with it that those are gone which a cut has removed.
+        // No new segment has triggered a directory fsync yet, so the removal of truncated segments is not durable.
         state.new_segments.push(segment);
-        // The cleaner takes what a checkpoint knows of.
+        // The cleaner only handles segments that a checkpoint covers.
         self.mark_dirty(&mut state);
         drop(state);
-        // Not before: until then a large batch may come, and is written there at once.
+        // Not earlier: until now a direct batch could still have been written there.
         if file.len()? > stored.position {
             file.set_len(stored.position)?;
         }
         Ok(true)
     }
 
-    /// Writes batches that lie side by side. Much of them is flushed piece by piece on the way: what a flush
-    /// of the journal finds in the disk's queue, it has to wait for, and with it every `acks=all`.
+    /// Writes contiguous batches. A large run is fsynced piece by piece, because a journal fsync, and with it every
+    /// `acks=all` request, must wait for whatever is in the disk's queue.
     fn write_run(&self, run: &mut Vec<&TailBatch>) -> io::Result<()> {
         let Some(first) = run.first() else { return Ok(()) };
         let file = self.segment_file(first.segment, OpenMode::Create)?;
@@ -280,7 +279,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Writes the last entries of a segment's index. What an earlier run may have left behind them goes.
+    /// Writes the last entries of a segment's index, and truncates any leftovers from an earlier run.
     fn end_index(&self, segment: i64, from: u64, index: &mut Vec<u8>) -> io::Result<()> {
         let length = from * ENTRY_SIZE + index.len() as u64;
         self.write_index(segment, from, index)?;
@@ -288,7 +287,7 @@ impl PartitionLog {
         if file.len()? > length { file.set_len(length) } else { Ok(()) }
     }
 
-    /// Forgets stored batches below `end` from the cache.
+    /// Evicts stored batches below `end` from the cache.
     pub(crate) fn evict(&self, end: i64) {
         let mut state = self.lock();
         let mut memory = 0;
@@ -305,13 +304,13 @@ impl PartitionLog {
         uncount(&self.shared.counters.tail_bytes, memory);
     }
 
-    /// Takes what was queued and could not be written back out of the log. Gives the log's end.
+    /// Rolls back the queued batches that could not be written. Returns the new log end offset.
     pub(crate) fn roll_back(self: &Arc<Self>) -> i64 {
         let mut state = self.lock();
         let (end, segment, position) = state.written();
         if state.end > end {
             state.end = end;
-            // The segment that was begun may have had to be.
+            // The rolled-back segment roll may have been required.
             state.leaves_segment |= state.active.segment != segment;
             state.active.segment = segment;
             state.active.position = position;
@@ -322,10 +321,10 @@ impl PartitionLog {
             self.log_end.store(end, Ordering::Release);
             self.recount(&state);
         }
-        // The partition's number for this journal file may have been in what was lost.
+        // The partition's definition for this journal file may have been lost.
         state.mark = Default::default();
         state.rolled_back = true;
-        // So may the log's start. If nothing follows, the next checkpoint has to say it.
+        // So may the log start offset. If no entry follows, the next checkpoint must record it.
         self.mark_dirty(&mut state);
         end
     }

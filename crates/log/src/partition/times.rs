@@ -1,4 +1,4 @@
-//! Look-ups by time.
+//! Timestamp lookups.
 
 use chronik_records::Batch;
 
@@ -11,7 +11,7 @@ use crate::error::LogError;
 use crate::index::TIME_MAX;
 use crate::segment::Scanner;
 
-/// A record's place by time.
+/// The result of a timestamp lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimestampAndOffset {
     /// The record's timestamp.
@@ -23,15 +23,15 @@ pub struct TimestampAndOffset {
 }
 
 impl PartitionLog {
-    /// The first record with a timestamp of at least `timestamp`.
+    /// Returns the first record with a timestamp of at least `timestamp`.
     ///
     /// # Errors
-    /// The disk can't be read, or a batch can't be decompressed.
+    /// The disk cannot be read, or a batch cannot be decompressed.
     pub fn offset_for_timestamp(&self, timestamp: i64) -> Result<Option<TimestampAndOffset>, LogError> {
         self.retry_on_swap(|segments| self.search(segments, timestamp))
     }
 
-    /// Asks the stored segments; again, if they were exchanged meanwhile.
+    /// Runs a lookup on the stored segments, retrying if they were replaced concurrently.
     fn retry_on_swap<T>(
         &self,
         lookup: impl Fn(&[StoredSegment]) -> Result<T, LogError>,
@@ -65,7 +65,7 @@ impl PartitionLog {
             let tail: Vec<TailBatch> = state.tail.iter().skip(state.spilled).filter(late).cloned().collect();
             (tail, state.stored.end)
         };
-        // What went to its segment between the two looks was seen by neither.
+        // Batches spilled between the two lookups were missed by both.
         if segments.last().is_none_or(|last| last.end < stored_end)
             && let Some(found) = self.search_stored(&self.stored_segments()?.0, timestamp, log_start)?
         {
@@ -104,13 +104,13 @@ impl PartitionLog {
         Ok(None)
     }
 
-    /// The first record with the largest timestamp (KIP-734).
+    /// Returns the first record with the largest timestamp (KIP-734).
     ///
     /// # Errors
     /// As [`PartitionLog::offset_for_timestamp`].
     pub fn max_timestamp(&self) -> Result<Option<TimestampAndOffset>, LogError> {
         let log_start = self.log_start_offset();
-        // The tail first: what goes to its segment meanwhile is seen twice, and not missed.
+        // Check the tail first, so that concurrently spilled batches are seen twice instead of missed.
         let in_memory = {
             let state = self.lock();
             let late = state.tail.iter().skip(state.spilled).filter(|b| b.last_offset >= log_start);
@@ -123,11 +123,11 @@ impl PartitionLog {
         if largest < 0 { Ok(None) } else { self.offset_for_timestamp(largest) }
     }
 
-    /// Largest timestamp in a stored segment, or [`TIME_MAX`] if it is larger than that; -1 if it has none.
+    /// Returns the largest timestamp in a stored segment, capped at [`TIME_MAX`], or -1 if it has none.
     pub(crate) fn max_timestamp_of(&self, segment: &StoredSegment) -> Result<i64, LogError> {
         {
             let state = self.lock();
-            // It may have ended since the caller looked.
+            // The segment may have been sealed since the caller's snapshot.
             if state.stored.segment == segment.base {
                 return Ok(state.stored.index.max_timestamp);
             }
@@ -169,7 +169,7 @@ impl PartitionLog {
         Ok(None)
     }
 
-    /// The first record of a batch that is late enough.
+    /// Returns the first record of a batch with at least the target timestamp.
     fn search_batch(
         &self,
         batch: &Batch<'_>,
@@ -191,7 +191,7 @@ impl PartitionLog {
         Ok(None)
     }
 
-    /// Reads a batch that went straight to its segment.
+    /// Reads a direct batch from its segment.
     fn read_direct(&self, batch: &TailBatch) -> Result<Vec<u8>, LogError> {
         let path = self.segment_path(batch.segment);
         let file = self.segment_file(batch.segment, OpenMode::Read).map_err(LogError::io("open", &path))?;

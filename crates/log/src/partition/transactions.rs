@@ -1,4 +1,4 @@
-//! Transactions in a partition: what is stable, what was aborted, and how they begin and end.
+//! Transactions in a partition: the last stable offset, verification and markers.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,26 +13,27 @@ use crate::producers::guards::VerificationGuard;
 use crate::producers::transactions::MarkerRequest;
 
 impl PartitionLog {
-    /// First offset of the earliest transaction that is open, or whose marker is not below the high
-    /// watermark; [`i64::MAX`] without one. Never below the log's start.
+    /// Returns the first offset of the earliest transaction that is open or whose marker is not below the high
+    /// watermark, or [`i64::MAX`] if there is none. Never below the log start offset.
     pub fn first_unstable_offset(&self) -> i64 {
         self.first_unstable.load(Ordering::Acquire)
     }
 
-    /// The last stable offset: below it, and below the high watermark, each transaction has ended for good.
+    /// Returns the last stable offset. It is at most the high watermark, and all transactions below it are complete.
     pub fn last_stable_offset(&self) -> i64 {
-        // In this order: what is below a high watermark was known as unstable before it was there.
+        // Order matters: a transaction is published as unstable before the high watermark passes its records.
         let high_watermark = self.high_watermark();
         high_watermark.min(self.first_unstable_offset())
     }
 
-    /// To be called for a batch of a transaction before it is appended. `None` if the producer has an open
-    /// transaction of this epoch here: then nothing needs to be asked. Else the transaction's coordinator has
-    /// to say that it is open and has this partition, and the batch is appended with this guard (KIP-890).
-    /// The guard is invalid once a marker came in between.
+    /// Starts the verification of a transactional batch before it is appended (KIP-890).
     ///
-    /// `base_sequence` is the batch's: no batch of a higher one is appended before it. With
-    /// `transaction_version` 2, each transaction begins with sequence 0.
+    /// Returns `None` if the producer already has an open transaction with this epoch here. Otherwise the coordinator
+    /// must confirm that the transaction is open and includes this partition, and the batch is appended with the
+    /// returned guard. A marker in between invalidates the guard.
+    ///
+    /// No batch with a sequence above `base_sequence` is appended before this one. With `transaction_version` 2, each
+    /// transaction starts at sequence 0.
     pub fn begin_verification(
         &self,
         producer_id: i64,
@@ -46,17 +47,17 @@ impl PartitionLog {
         state.producers.begin_verification(producer_id, producer_epoch, base_sequence, has_own_epoch, now_ms)
     }
 
-    /// To be called for each batch that got a guard from [`PartitionLog::begin_verification`] and that the
-    /// coordinator then rejected, so that it has no effect on the producer's later batches.
+    /// Cancels a guard from [`PartitionLog::begin_verification`]. Call this for each batch that the coordinator
+    /// rejected, so that it has no effect on the producer's later batches.
     pub fn cancel_verification(&self, producer_id: i64, producer_epoch: i16, guard: VerificationGuard) {
         self.lock().producers.cancel_verification(producer_id, producer_epoch, guard);
     }
 
-    /// Appends one batch of a transaction like [`PartitionLog::append_leader`]. One that opens the
-    /// transaction in this partition needs a valid guard of [`PartitionLog::begin_verification`].
+    /// Appends one transactional batch, like [`PartitionLog::append_leader`]. A batch that opens the transaction in
+    /// this partition needs a valid guard from [`PartitionLog::begin_verification`].
     ///
     /// # Errors
-    /// As [`PartitionLog::append_leader`], and INVALID_TXN_STATE without a valid guard where one is needed.
+    /// As [`PartitionLog::append_leader`], and INVALID_TXN_STATE if a required guard is missing or invalid.
     pub fn append_transactional(
         self: &Arc<Self>,
         batch: Bytes,
@@ -67,14 +68,16 @@ impl PartitionLog {
         self.append_checked(batch, leader_epoch, now_ms, guard)
     }
 
-    /// Ends a producer's transaction with a marker, also where the log has nothing of it: a leader that was
-    /// replaced must not say that there is nothing to end. `producer_epoch` is the marker's, which with
-    /// `transaction_version` 2 is above that of the transaction. So one that comes twice is known then, and
-    /// not written again: `None`. `coordinator_epoch` is the leader epoch of the coordinator's partition.
+    /// Ends a producer's transaction with a marker. The marker is written even if the log has no records of the
+    /// transaction, because a stale leader must not claim that there is nothing to end.
+    ///
+    /// `producer_epoch` is the marker's epoch. With `transaction_version` 2 it exceeds the transaction's, so a
+    /// duplicate marker is detected and `None` is returned. `coordinator_epoch` is the leader epoch of the
+    /// coordinator's partition.
     ///
     /// # Errors
-    /// INVALID_PRODUCER_EPOCH if the producer has a later epoch in this log, TRANSACTION_COORDINATOR_FENCED
-    /// if a later coordinator wrote for it. Else as [`PartitionLog::append_leader`].
+    /// INVALID_PRODUCER_EPOCH if the producer has a later epoch in this log, TRANSACTION_COORDINATOR_FENCED if a later
+    /// coordinator wrote a marker for it. Otherwise as [`PartitionLog::append_leader`].
     #[allow(clippy::too_many_arguments, reason = "mirrors the fields of a WriteTxnMarkers request")]
     pub fn append_marker(
         self: &Arc<Self>,
@@ -111,14 +114,14 @@ impl PartitionLog {
         }))
     }
 
-    /// The high watermark has passed a marker.
+    /// Updates the first unstable offset after the high watermark has passed a marker.
     #[cold]
     pub(super) fn settle_transactions(&self) {
         self.publish_unstable(&mut self.lock());
     }
 
-    /// Brings what readers are told of transactions in line with the state, and the count of producer ids. To
-    /// be called before what was appended can be read.
+    /// Publishes the transaction state to readers, and updates the producer id count. Must be called before the
+    /// appended batches become readable.
     pub(crate) fn publish_unstable(&self, state: &mut LogState) {
         self.count_producers(state);
         let stored = state.stored.end;
@@ -130,7 +133,7 @@ impl PartitionLog {
     }
 }
 
-/// What a batch says, if it ends a transaction.
+/// Decodes the transaction marker in a batch, if it has one.
 pub(super) fn marker_in(header: &BatchHeader, bytes: &[u8]) -> Option<EndTransaction> {
     if !header.attributes.is_control() {
         return None;

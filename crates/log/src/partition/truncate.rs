@@ -1,5 +1,4 @@
-//! Cutting the log's end back: a follower that had more than its leader, or a start that finds less than was
-//! appended.
+//! Log truncation: for a follower that diverged from its leader, or a recovery that finds less than was appended.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,20 +15,21 @@ use crate::segment::Scanner;
 use crate::sync::Lock;
 
 impl PartitionLog {
-    /// Cuts the log's end back to `end` (a follower that had more than its leader). A batch that reaches
-    /// across goes whole. Waits for appends that are being written, and for the cut to be flushed. Epochs and
-    /// idempotent producers go back with the log. A cut below the log's start leaves an empty log that begins
-    /// where it ends.
+    /// Truncates the log to `end`, for a follower that diverged from its leader. Blocks until in-flight appends are
+    /// written and the truncation is flushed.
+    ///
+    /// A batch that spans `end` is removed entirely. Leader epochs and producer state are truncated too. Truncating
+    /// below the log start offset leaves an empty log that starts at its end.
     ///
     /// # Errors
-    /// The storage takes no writes, or the log can't be read. Appends are refused until a later cut succeeds:
-    /// see [`PartitionLog::is_cut_unfinished`].
+    /// Storage is rejecting writes, or the log cannot be read. Appends are rejected until a later truncation succeeds:
+    /// see [`PartitionLog::is_truncation_pending`].
     pub fn truncate_to(self: &Arc<Self>, end: i64) -> Result<(), AppendError> {
         self.truncate_end(end, false)
     }
 
-    /// The same for a log that producers wait for. Where the segments have nothing of what goes, this waits for one
-    /// flush, which all logs share, and for no checkpoint. The log then goes on in a new segment.
+    /// Truncates a log that producers are waiting for. If none of the removed batches is in a segment, this waits for
+    /// one shared flush instead of a checkpoint, and the log continues in a new segment.
     ///
     /// # Errors
     /// As [`PartitionLog::truncate_to`].
@@ -45,7 +45,7 @@ impl PartitionLog {
             let is_begun = state.truncating.is_some();
             let truncating = match state.truncating {
                 None if state.end <= end => {
-                    // An epoch that this node led without appending anything.
+                    // Drop any epoch that this node led without appending anything.
                     state.epochs.truncate(end);
                     return Ok(());
                 }
@@ -64,13 +64,13 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Whether a cut is under way, or failed on the way. The next one ends it as well, even if it would change
-    /// nothing by itself; until then nothing is appended.
+    /// Returns whether a truncation is in progress or has failed midway. The next truncation completes it, even one
+    /// that would otherwise be a no-op. Until then, appends are rejected.
     pub fn is_cut_unfinished(&self) -> bool {
         self.lock().truncating.is_some()
     }
 
-    /// With `may_leave_segment`, the next batch begins another segment where that saves a checkpoint.
+    /// Truncates the log. With `may_leave_segment`, the next batch starts a new segment if that avoids a checkpoint.
     fn truncate(self: &Arc<Self>, end: i64, may_leave_segment: bool) -> Result<(), AppendError> {
         let failed = || AppendError::Storage("failed to write pending appends".to_owned());
         let housekeeper = self.shared.housekeeper()?;
@@ -88,8 +88,7 @@ impl PartitionLog {
             self.queue(&mut state, &QueueItem::Truncate(point))?;
             may_leave_segment && state.is_in_memory_alone(point)
         };
-        // Files go only once the journal says so for good: else a power loss could leave a log that misses
-        // them.
+        // Remove files only once the entry is durable. Otherwise a power loss could leave a log with missing files.
         if !housekeeper.flush_and_wait() || self.lock().rolled_back {
             return Err(failed());
         }
@@ -105,32 +104,32 @@ impl PartitionLog {
         self.reindex()?;
         self.relearn_transactions()?;
         if leaves_segment {
-            // Nothing is appended where other batches were.
+            // No append will reuse the positions of truncated batches.
             return Ok(());
         }
-        // What is appended from here on may lie where other batches were: no start may write those there
-        // again.
+        // New appends may reuse the positions of old batches, which recovery must not replay over them.
         Ok(housekeeper.checkpoint_one(self)?)
     }
 
-    /// Whether `end` lies before all segments, as where retention has removed its own. Memory and the journal may
-    /// still have batches of that one, and no cut may name a place in it. The caller holds the I/O lock.
+    /// Returns whether `end` precedes all segments, for example because retention removed its segment. Memory and the
+    /// journal may still hold batches of that segment, but a truncation entry must not refer to it. The caller holds
+    /// the I/O lock.
     fn leaves_no_segment(&self, end: i64) -> Result<bool, LogError> {
         self.ensure_listed_locked()?;
         let state = self.lock();
         let first = state.sealed.first().map_or(state.stored.segment, |s| s.base);
-        // Or such a cut failed while it removed the files.
+        // Or such a truncation failed while removing the files.
         Ok(end < first.min(self.log_start_offset()) || (state.reset_offset.is_some() && state.end == end))
     }
 
-    /// Where the log has to be cut so that nothing at `end` or above is left. All of it is written.
+    /// Finds the truncation point that removes everything at or above `end`. The whole log must be written.
     fn find_truncation_point(&self, end: i64) -> Result<TruncationPoint, LogError> {
         self.ensure_listed_locked()?;
         let segments = {
             let state = self.lock();
             if state.end <= end {
-                // An earlier cut went so far, and what had to follow failed. The last batches may be in memory
-                // alone, so the next one goes behind them, and not where the files end.
+                // An earlier truncation got this far and then failed. The last batches may be only in memory, so the
+                // next batch goes after them and not at the end of the files.
                 let active = state.active;
                 return Ok(TruncationPoint {
                     end: state.end,
@@ -164,14 +163,14 @@ impl PartitionLog {
                 }
             }
         }
-        // The end falls into a gap that compaction left, behind the segment's last batch.
+        // The end falls into a compaction gap after the segment's last batch.
         Ok(TruncationPoint { end, segment: base, position: size })
     }
 
-    /// Takes what lies behind a cut out of the log. Gives the segments whose files no longer belong to it.
-    /// The caller holds the I/O lock, or is the only one there, and calls [`PartitionLog::reindex`]
-    /// afterwards: in a replay the segment may not be what it was at the time of the cut before the replay is
-    /// through.
+    /// Removes everything after `point` from the log's state. Returns the segments whose files are obsolete.
+    ///
+    /// The caller holds the I/O lock or has exclusive access, and calls [`PartitionLog::reindex`] afterwards: during
+    /// replay, the segment may not match its state at the truncation until the replay completes.
     pub(crate) fn apply_truncation(&self, point: TruncationPoint) -> Result<Vec<i64>, LogError> {
         let freed = {
             let mut state = self.lock();
@@ -218,7 +217,7 @@ impl PartitionLog {
         Ok(gone)
     }
 
-    /// Brings offsets, producers and epochs in line with a new end.
+    /// Updates offsets, producers and epochs for a new log end.
     fn settle(&self, state: &mut LogState, end: i64) {
         state.end = end;
         state.epochs.truncate(end);
@@ -244,29 +243,29 @@ impl PartitionLog {
     }
 }
 
-/// What was cut from memory.
+/// The result of truncating the in-memory tail.
 struct Freed {
-    /// The segments hold batches behind the cut, too.
+    /// Whether the segments also hold truncated batches.
     in_files: bool,
-    /// Bytes of memory that are free, in all and of what was not stored.
+    /// Bytes of memory freed, in total and of unspilled batches.
     memory: u64,
     unspilled: u64,
-    /// Segments that such batches had gone straight to.
+    /// Segments that held truncated direct batches.
     segments: Vec<i64>,
 }
 
 impl LogState {
-    /// Whether only memory and the journal have what goes with a cut, and nothing of that began a segment, whose name
-    /// the next one could get.
+    /// Returns whether the truncated batches are only in memory and the journal, and none of them started a segment,
+    /// whose name the next segment could reuse.
     fn is_in_memory_alone(&self, point: TruncationPoint) -> bool {
         let mut gone = self.tail.iter().rev().take_while(|batch| batch.base_offset >= point.end);
-        // A batch that went straight to its segment has no bytes here.
+        // A direct batch has no bytes here.
         point.position > 0
             && self.stored.end <= point.end
             && gone.all(|batch| batch.segment == point.segment && !batch.bytes.is_empty())
     }
 
-    /// Takes batches at `end` and above out of memory.
+    /// Removes the batches at or above `end` from memory.
     fn truncate_tail(&mut self, end: i64) -> Freed {
         let (mut memory, mut unspilled, mut segments) = (0, 0, Vec::new());
         while let Some(last) = self.tail.back().filter(|b| b.base_offset >= end) {
@@ -282,7 +281,7 @@ impl LogState {
         }
         let in_files = self.stored.end > end;
         if in_files {
-            // What is left is a cache of what the segments hold.
+            // The remainder only caches stored batches.
             memory += self.tail.iter().map(super::state::TailBatch::memory).sum::<u64>();
             self.tail.clear();
             self.spilled = 0;

@@ -1,6 +1,5 @@
-//! What a read checks of a stored segment, once in the life of the process: that its batches follow one
-//! another up to the segment's end. A CRC says nothing of a batch's offset, and nothing of batches that are
-//! not there.
+//! Verifies on first read, once per process, that a stored segment's batches are contiguous up to its end. A CRC covers
+//! neither a batch's offset nor missing batches.
 
 use super::segments::StoredSegment;
 use super::state::TailBatch;
@@ -11,10 +10,10 @@ use crate::segment::Scanner;
 use chronik_base::Capacity;
 use chronik_records::{BatchHeader, HEADER_SIZE};
 
-/// Parts of one segment that are remembered as checked: so many readers may go through it side by side.
+/// Number of verified parts tracked per segment, and so of readers that can scan it concurrently.
 const PARTS: Capacity = Capacity::new(8, 1);
 
-/// A part of a segment in which batches follow one another.
+/// A verified, contiguous part of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CheckedPart {
     from: u64,
@@ -26,9 +25,8 @@ pub(crate) struct CheckedPart {
 }
 
 impl PartitionLog {
-    /// Checks the batches between two places of a stored segment, the last of which end before `next_offset`.
-    /// What was checked before, while the partition's files were what they were at `version`, is not read
-    /// again.
+    /// Verifies the batches between two positions of a stored segment, which must end before `next_offset`. Parts
+    /// already verified at this `version` of the files are not read again.
     pub(crate) fn check_range(
         &self,
         segment: &StoredSegment,
@@ -48,7 +46,7 @@ impl PartitionLog {
         let path = self.segment_path(segment.base);
         let bad = |position: u64, what: String| LogError::Damaged { path: path.clone(), position, what };
         let mut part: Option<CheckedPart> = None;
-        // The batch behind, too: it tells whether the last one's offsets are too high.
+        // Also read the following batch, which reveals whether the last one's offsets are too high.
         let mut scanner = Scanner::new(file, at, segment.size);
         while let Some((position, header)) = scanner.next_header().map_err(|f| f.into_error(&path))? {
             follows(&header, expected).map_err(|what| bad(position, what))?;
@@ -71,7 +69,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Checks that a batch that went straight to its segment is where it was written.
+    /// Verifies that a direct batch is at the position where it was written.
     pub(crate) fn verify_direct(&self, batch: &TailBatch, file: &dyn DiskFile) -> Result<(), LogError> {
         let path = || self.segment_path(batch.segment);
         let damaged = |what: String| LogError::Damaged { path: path(), position: batch.position, what };
@@ -96,7 +94,7 @@ impl PartitionLog {
     }
 }
 
-/// Whether a batch may come where `expected` is the next offset. Compaction leaves gaps.
+/// Checks that a batch may follow when `expected` is the next offset. Compaction leaves gaps.
 pub(crate) fn follows(header: &BatchHeader, expected: i64) -> Result<(), String> {
     if header.base_offset < expected {
         return Err(format!("batch has base offset {}, expected at least {expected}", header.base_offset));
@@ -105,12 +103,12 @@ pub(crate) fn follows(header: &BatchHeader, expected: i64) -> Result<(), String>
 }
 
 impl LogState {
-    /// The checked part of a segment that a place is in, or at the end of.
+    /// Returns the verified part of a segment that contains or ends at a position.
     fn checked_part(&self, segment: i64, at: u64) -> Option<CheckedPart> {
         self.checked.get(&segment)?.iter().find(|p| p.from <= at && at <= p.to).copied()
     }
 
-    /// Remembers a part of a segment, as one with those that it touches. Fails if they don't fit.
+    /// Records a verified part, merging it with adjacent ones. Fails if their offsets are inconsistent.
     fn note_checked(&mut self, segment: i64, mut part: CheckedPart) -> Result<(), String> {
         let parts = self.checked.entry(segment).or_default();
         let mut kept = Vec::with_capacity(parts.len() + 1);

@@ -1,8 +1,8 @@
-//! What keeps a late batch from opening a transaction that its coordinator has ended (KIP-890).
+//! Verification guards prevent a late batch from opening a transaction that its coordinator has ended (KIP-890).
 //!
-//! The first batch of a transaction in a partition is appended only after the coordinator has said that the
-//! transaction is open and has this partition. Until it has answered, a marker may come. So the question
-//! begins with a guard, and every marker that could be the transaction's own makes the guard invalid.
+//! The first batch of a transaction in a partition is appended only after the coordinator confirms that the transaction
+//! is open and includes this partition. A marker may arrive before the coordinator responds. So each verification
+//! starts with a guard, which any marker that could belong to the transaction invalidates.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -14,39 +14,39 @@ use chronik_records::BatchHeader;
 use super::SequenceError;
 use super::transactions::TransactionError;
 
-/// A question that nobody came back with after so many milliseconds is forgotten.
+/// An unfinished verification expires after this many milliseconds.
 const KEPT_FOR_MS: i64 = 600_000;
-/// So many questions are kept without looking whether some can be forgotten.
+/// Number of verifications below which no sweep for expired ones runs.
 const KEPT: Capacity = Capacity::new(1_024, 1);
 
-/// Guards have numbers that no other has in this process: a log may be thrown away and begin anew meanwhile.
+/// Guard numbers are unique in this process, because a log may be reset during a verification.
 static NEXT: AtomicU64 = AtomicU64::new(1);
 
-/// Stands for a question to a transaction's coordinator that was begun with
+/// Identifies a transaction verification started with
 /// [`PartitionLog::begin_verification`](crate::PartitionLog::begin_verification).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct VerificationGuard(u64);
 
 impl VerificationGuard {
-    /// The guard as a number, for who hands it on.
+    /// Returns the guard as a number, for passing it on.
     pub fn number(self) -> u64 {
         self.0
     }
 
-    /// The guard with this number.
+    /// Returns the guard with this number.
     pub fn from_number(number: u64) -> Self {
         Self(number)
     }
 }
 
-/// A question to a coordinator.
+/// A verification in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct PendingVerification {
     guard: VerificationGuard,
     /// Batches that were given the guard and that the coordinator has not rejected.
     batches: u64,
-    /// The lowest sequence that was asked about, where the log has none of the epoch. What comes after it
-    /// must not take its place: the answer to one question may overtake that to an earlier one.
+    /// The lowest sequence under verification, if the log has none of this epoch. A later sequence must not be appended
+    /// first, although the coordinator's responses may arrive out of order.
     lowest_sequence: i32,
     begun_ms: i64,
 }
@@ -58,7 +58,7 @@ struct PendingVerification {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Guards {
     by_producer: BTreeMap<(i64, i16), PendingVerification>,
-    /// Old ones are looked for when there are so many.
+    /// The size that triggers a sweep for expired verifications.
     sweep_at: usize,
 }
 
@@ -87,7 +87,8 @@ impl Guards {
         guard
     }
 
-    /// The coordinator rejected one batch with this guard. The verification ends with the last such batch.
+    /// Handles the coordinator's rejection of one batch with this guard. The verification ends with the last such
+    /// batch.
     pub(super) fn cancel(&mut self, producer_id: i64, epoch: i16, guard: VerificationGuard) {
         if let Entry::Occupied(mut known) = self.by_producer.entry((producer_id, epoch))
             && known.get().guard == guard
@@ -117,8 +118,8 @@ impl Guards {
         Ok(())
     }
 
-    /// The producer's transactions up to this epoch are open in the log, or were ended. The question for the
-    /// next one may already be under way: producers need not wait for markers.
+    /// Removes the producer's guards up to this epoch, whose transactions are open in the log or have ended. The next
+    /// transaction's verification may already be in progress, because producers need not wait for markers.
     pub(super) fn remove(&mut self, producer_id: i64, last_epoch: i16) {
         let epochs = (producer_id, i16::MIN)..=(producer_id, last_epoch);
         while !self.by_producer.is_empty()

@@ -1,10 +1,9 @@
-//! Producers that sent nothing for long.
+//! Idle producers.
 //!
-//! After `producer.id.expiration.ms` a producer counts as forgotten: it goes on with whatever sequence it
-//! has. But a node that leads since a moment ago can't take any sequence: what comes before may still be
-//! under way to the leader before, and would find its place taken. So that a producer which was only idle
-//! need not wait until that is ruled out, a partition remembers the last ones beyond that time: who goes on
-//! where it stopped lacks nothing.
+//! A producer expires after `producer.id.expiration.ms`, and may then continue with any sequence. But a new leader
+//! cannot accept any sequence: earlier batches may still be in flight to the previous leader, and would then be out of
+//! order. So that a merely idle producer need not wait until that is ruled out, a partition remembers its latest
+//! producers beyond their expiry. One that continues where it stopped has no missing batches.
 
 use chronik_records::BatchHeader;
 
@@ -13,9 +12,8 @@ use super::{PartitionProducers, ProducerEntry, SequenceError};
 /// Idle producers that a partition remembers.
 const REMEMBERED: usize = 32;
 
-/// What to say of a batch that may be appended because its producer was idle for so long that any sequence
-/// will do, at a node that leads since `led.0`, from offset `led.1` on, where it comes ahead of others of its
-/// producer.
+/// Returns the error for an expired producer's batch, otherwise valid with any sequence, that overtakes earlier
+/// batches. This node has led since time `led.0` and offset `led.1`.
 pub(crate) fn comes_ahead(
     producers: &PartitionProducers,
     batch: &BatchHeader,
@@ -27,14 +25,14 @@ pub(crate) fn comes_ahead(
     matches!(producers.check(batch, now_ms, i64::MAX), Err(SequenceError::OutOfOrder { .. })).then_some(ahead)
 }
 
-/// Forgets producers that sent nothing for `expire_ms`, but for the last [`REMEMBERED`], of which it keeps
-/// the last batch. One with an open transaction is not idle.
+/// Expires producers that were idle for `expire_ms`, except the latest [`REMEMBERED`], of which the last batch is
+/// retained. A producer with an open transaction is never idle.
 pub(crate) fn forget_producers(producers: &mut PartitionProducers, now_ms: i64, expire_ms: i64) {
     let is_idle = |known: &ProducerEntry| known.is_expired(now_ms, expire_ms);
     let idle = producers.by_id.iter().filter(|(_, known)| is_idle(known));
     let mut idle: Vec<i64> = idle.map(|(_, known)| now_ms.saturating_sub(known.last_append_ms)).collect();
     idle.sort_unstable();
-    // Of those that are equally old all go, or there could be any number.
+    // Ties all expire, or the number retained would be unbounded.
     let oldest = idle.get(REMEMBERED).map_or(i64::MAX, |first_out| (first_out - 1).max(expire_ms));
     producers.expire(now_ms, oldest);
     producers.by_id.update_all(|_, known| {

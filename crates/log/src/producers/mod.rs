@@ -1,5 +1,4 @@
-//! What a log remembers of idempotent producers (KIP-98): enough to know a batch that it has already, and
-//! which transactions are open.
+//! Idempotent producer state (KIP-98): enough to detect duplicate batches and track open transactions.
 
 pub(crate) mod aborted;
 pub(crate) mod guards;
@@ -17,7 +16,7 @@ use chronik_records::BatchHeader;
 use table::ProducerTable;
 use transactions::{PartitionTransactions, TransactionRange};
 
-/// A producer as the log knows it, for DescribeProducers (KIP-664).
+/// A producer's state, for DescribeProducers (KIP-664).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerInfo {
     /// The producer's id.
@@ -34,30 +33,30 @@ pub struct ProducerInfo {
     pub coordinator_epoch: i32,
 }
 
-/// Why a batch of an idempotent producer does not fit.
+/// Why an idempotent producer's batch is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SequenceError {
-    /// There is a gap, or it is older than what is remembered.
+    /// There is a sequence gap, or the batch is older than the cached ones.
     #[error("out of order sequence: producer {producer_id} sent sequence {found}, expected {expected}")]
     OutOfOrder {
         /// The producer.
         producer_id: i64,
-        /// The sequence that fits.
+        /// The expected sequence.
         expected: i32,
-        /// The sequence that came.
+        /// The received sequence.
         found: i32,
     },
-    /// A newer instance of the producer has written already.
+    /// A newer instance of the producer has already written.
     #[error("producer {producer_id} has epoch {current}, but the batch has epoch {found}")]
     OldEpoch {
         /// The producer.
         producer_id: i64,
-        /// The epoch known.
+        /// The current epoch.
         current: i16,
-        /// The epoch that came.
+        /// The received epoch.
         found: i16,
     },
-    /// The batch before it was refused for a reason that passes, and is still to be sent again.
+    /// The preceding batch was rejected with a retriable error and has not been retried yet.
     #[error(
         "producer {producer_id} sent sequence {found} before retrying sequence {expected}, which was \
          rejected with {refused:?}"
@@ -65,26 +64,26 @@ pub enum SequenceError {
     AfterRefused {
         /// The producer.
         producer_id: i64,
-        /// The sequence that was refused and comes next.
+        /// The rejected sequence, which is expected next.
         expected: i32,
-        /// The sequence that came.
+        /// The received sequence.
         found: i32,
-        /// What the batch at `expected` was refused with.
+        /// The error that the batch at `expected` was rejected with.
         refused: ErrorCode,
     },
-    /// It is in the log already, longer ago than single batches are remembered.
+    /// The batch is a duplicate, but older than the cached batches.
     #[error("producer {producer_id} sent duplicate sequence {found}, which is older than the cached batches")]
     LongAgo {
         /// The producer.
         producer_id: i64,
-        /// The sequence that came.
+        /// The received sequence.
         found: i32,
-        /// Whether it is committed: only then the producer may be told.
+        /// Whether the original is committed. Only then may the duplicate be acknowledged.
         committed: bool,
     },
-    /// A transaction's batch has the sequence of a batch that was aborted. librdkafka sends that after
-    /// it has aborted with a batch whose answer it never got. Taken for a repetition, the records would be
-    /// missing from a transaction that commits.
+    /// A transactional batch reuses the sequence of an aborted batch. librdkafka does this after aborting with a batch
+    /// that never got a response. If it were treated as a duplicate, its records would be missing from a committed
+    /// transaction.
     #[error(
         "producer {producer_id} sent sequence {found}, which one of its aborted transactions already \
          used: abort, and continue with a new epoch"
@@ -92,11 +91,11 @@ pub enum SequenceError {
     OfAbortedTransaction {
         /// The producer.
         producer_id: i64,
-        /// The sequence that came.
+        /// The received sequence.
         found: i32,
     },
-    /// This node leads since a moment ago and lacks what the producer sent before: that may still be on its
-    /// way, to the leader before.
+    /// This node just became leader and lacks the producer's earlier batches, which may still be in flight to the
+    /// previous leader.
     #[error(
         "producer {producer_id} sent sequence {found}, but this log lacks the preceding batches, which \
          may still be in flight to the previous leader"
@@ -104,56 +103,55 @@ pub enum SequenceError {
     BeforeMissing {
         /// The producer.
         producer_id: i64,
-        /// The sequence that came.
+        /// The received sequence.
         found: i32,
     },
 }
 
 impl SequenceError {
-    /// The code that the producer is answered with.
+    /// Returns the error code for the Produce response.
     pub fn error_code(self) -> ErrorCode {
         match self {
             SequenceError::OutOfOrder { .. } => ErrorCode::OutOfOrderSequenceNumber,
             SequenceError::OldEpoch { .. } => ErrorCode::InvalidProducerEpoch,
             SequenceError::AfterRefused { refused, .. } => refused,
-            // Clients take it for an acknowledgement that names no offset.
+            // Clients treat this as an acknowledgement without an offset.
             SequenceError::LongAgo { committed: true, .. } => ErrorCode::DuplicateSequenceNumber,
             SequenceError::LongAgo { committed: false, .. } => ErrorCode::RequestTimedOut,
-            // Clients abort, and ask for a new epoch (KIP-360).
+            // Clients abort and request a new epoch (KIP-360).
             SequenceError::OfAbortedTransaction { .. } => ErrorCode::UnknownProducerId,
             SequenceError::BeforeMissing { .. } => ErrorCode::NotLeaderOrFollower,
         }
     }
 }
 
-/// Batches in which a duplicate is looked for: a producer has at most so many in flight.
+/// Number of batches checked for duplicates, which is a producer's maximum in flight.
 const REMEMBERED: usize = 5;
-/// Batches kept: as many again may be appended and not yet written, and then be taken back where the disk is
-/// full.
+/// Number of batches cached. As many again may be appended but unwritten, and then rolled back on a full disk.
 const KEPT: usize = 2 * REMEMBERED;
-/// What a producer sent to the leader before comes within this time, in milliseconds, if it comes again
-/// (Kafka's `delivery.timeout.ms`).
+/// A batch sent to the previous leader is retried within this many milliseconds, if at all (Kafka's
+/// `delivery.timeout.ms`).
 const YOUNG_FOR_MS: i64 = 120_000;
 
-/// What was sent on after a refused batch, or what was sent to another leader before, arrives within this
-/// time, in milliseconds (the clients' `request.timeout.ms`).
+/// Batches sent after a rejected one, or earlier to another leader, arrive within this many milliseconds (the clients'
+/// `request.timeout.ms`).
 const REFUSED_FOR_MS: i64 = 30_000;
-/// Refused batches that are remembered, at most; one for each producer id and epoch.
+/// Maximum number of rejected batches tracked, with one per producer id and epoch.
 const REFUSED_MAX: usize = 4096;
 
-/// A batch that was refused for a reason that passes. Until it comes again, those that its producer sent
-/// after it have the same fate: were they told that they are out of order, a producer would begin a new
-/// epoch, and send again under it what may already be in the log under the old one.
+/// A batch that was rejected with a retriable error. Until it is retried, the producer's later batches get the same
+/// error. An out-of-order error would make the producer bump its epoch and resend batches that may already be in the
+/// log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct RejectedBatch {
     first_sequence: i32,
-    /// The last sequence of the last one that was refused.
+    /// The last sequence of the last rejected batch.
     last_sequence: i32,
     code: ErrorCode,
     at_ms: i64,
 }
 
-/// A batch that a producer sent.
+/// The sequences and offsets of a producer's batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BatchMark {
     pub(crate) first_sequence: i32,
@@ -162,17 +160,18 @@ pub(crate) struct BatchMark {
     pub(crate) last_offset: i64,
 }
 
-/// One producer.
+/// The state of one producer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ProducerEntry {
     pub(crate) epoch: i16,
     pub(crate) last_append_ms: i64,
-    /// Its last batches, the newest last; all of this epoch. May be empty where all were taken back.
+    /// The latest batches of this epoch, newest last. May be empty if all were truncated or rolled back.
     pub(crate) batches: Vec<BatchMark>,
-    /// Where the unbroken run of sequences begins that ends with the last batch. Of this process only: after
-    /// a start it begins with the oldest batch that is remembered.
+    /// The start of the contiguous run of sequences that ends with the last batch. Not persisted: after a restart it is
+    /// that of the oldest cached batch.
     run_first: i32,
-    /// Its epoch began with a marker, and `batches` has all that it sent in it: sequence 0 comes first.
+    /// Whether the epoch began with a marker and `batches` holds all of its batches, so that sequence 0 must come
+    /// first.
     pub(crate) from_zero: bool,
     pub(crate) transaction: Option<TransactionRange>,
     /// Epoch of the coordinator that wrote the last marker; -1 without one.
@@ -193,34 +192,35 @@ impl ProducerEntry {
         }
     }
 
-    /// The batch of an ended transaction that begins with this sequence.
+    /// Returns the batch of a completed transaction that starts with this sequence.
     fn ended_at(&self, first_sequence: i32) -> Option<&BatchMark> {
         let open_from = self.transaction.map_or(i64::MAX, |open| open.first);
         self.batches.iter().find(|b| b.first_sequence == first_sequence && b.base_offset < open_from)
     }
 
-    /// Whether it has sent nothing for `expire_ms`. A producer with an open transaction never expires.
+    /// Returns whether the producer was idle for `expire_ms`. One with an open transaction never expires.
     fn is_expired(&self, now_ms: i64, expire_ms: i64) -> bool {
         now_ms.saturating_sub(self.last_append_ms) > expire_ms && self.transaction.is_none()
     }
 
-    /// True if there is something to know of its transactions.
+    /// Returns whether the producer has transactional state.
     pub(crate) fn is_transactional(&self) -> bool {
         self.transaction.is_some() || self.coordinator_epoch >= 0 || self.from_zero
     }
 }
 
-/// What in a log tells how a producer goes on.
+/// The batch from which a producer's state can be rebuilt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ProducerAnchor {
-    /// Its last batch, by the offset of the last record.
+    /// The producer's last batch, by the offset of its last record.
     Batch(i64),
     /// The marker that began this epoch.
     Marker(i16),
 }
 
 impl ProducerAnchor {
-    /// Whether the batch holds the last sequence or the epoch of its producer. `words` are ordered by producer id.
+    /// Returns whether the batch holds the last sequence or the epoch of its producer. `words` is ordered by producer
+    /// id.
     pub(crate) fn is_in(words: &[(i64, Self)], header: &BatchHeader) -> bool {
         let found = words.binary_search_by_key(&header.producer_id, |(id, _)| *id);
         match found.ok().and_then(|at| words.get(at)) {
@@ -233,7 +233,7 @@ impl ProducerAnchor {
     }
 }
 
-/// What to do with a batch.
+/// The result of a sequence check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SequenceVerdict {
     Append,
@@ -244,8 +244,8 @@ pub(crate) enum SequenceVerdict {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PartitionProducers {
     by_id: ProducerTable,
-    /// By producer id and epoch: the epoch of a refused batch is unverified, and must not affect other epochs.
-    /// Not persisted: after a restart the connections that it is about are gone.
+    /// Keyed by producer id and epoch, because a rejected batch's epoch is unverified and must not affect other epochs.
+    /// Not persisted, because a restart closes the connections concerned.
     refused: BTreeMap<(i64, i16), RejectedBatch>,
     pub(crate) transactions: PartitionTransactions,
 }
@@ -257,7 +257,7 @@ impl RejectedBatch {
 }
 
 impl PartitionProducers {
-    /// The number of producer ids.
+    /// Returns the number of producer ids.
     pub(crate) fn len(&self) -> usize {
         self.by_id.len()
     }
@@ -276,8 +276,8 @@ impl PartitionProducers {
         *self.by_id.get_or_insert(id, || producer.clone()) = producer.clone();
     }
 
-    /// Whether a batch fits. One of a producer that is not known (it expired, or retention removed its
-    /// records) does: refusing it would stop a producer that did nothing wrong.
+    /// Checks a batch's epoch and sequence. An unknown producer (expired, or with its records removed by retention) is
+    /// accepted, because rejecting it would stop a well-behaved producer.
     pub(crate) fn check(
         &self,
         batch: &BatchHeader,
@@ -289,7 +289,7 @@ impl PartitionProducers {
         }
         let refused = self.refused.get(&(batch.producer_id, batch.producer_epoch));
         let refused = refused.filter(|refused| now_ms.saturating_sub(refused.at_ms) <= REFUSED_FOR_MS);
-        // Where the log knows no sequence to go on from, any will do but one that overtakes a refused batch.
+        // Without a known sequence, any is valid unless it overtakes a rejected batch.
         let any = || match refused {
             Some(refused) if batch.base_sequence > refused.first_sequence => {
                 Err(refused.error(batch.producer_id, refused.first_sequence, batch.base_sequence))
@@ -309,8 +309,8 @@ impl PartitionProducers {
         }
         let fits = |expected: i32| match refused {
             _ if batch.base_sequence == expected => Ok(SequenceVerdict::Append),
-            // What was refused may be in the log already, from before the leader changed: then what follows
-            // it is missing.
+            // The rejected batch may already be in the log from before a leader change, in which case its successor is
+            // missing.
             Some(refused) if batch.base_sequence > expected => {
                 Err(refused.error(batch.producer_id, expected, batch.base_sequence))
             }
@@ -344,10 +344,11 @@ impl PartitionProducers {
         }
     }
 
-    /// What became of a batch that seems out of order, at a node that leads since a moment ago: a producer
-    /// that finds a new leader sends on there, while what it sent before waits for the old one; that comes
-    /// again late, after more than [`REMEMBERED`] others. `None` where the log does not know it. `committed`
-    /// is the high watermark.
+    /// Looks up a seemingly out-of-order batch on a new leader. Returns `None` if it is not in the log. `committed` is
+    /// the high watermark.
+    ///
+    /// A producer continues on the new leader while its earlier batches still wait for the old one. Those are retried
+    /// late, after more than [`REMEMBERED`] others.
     pub(crate) fn sent_before(
         &self,
         batch: &BatchHeader,
@@ -370,10 +371,10 @@ impl PartitionProducers {
         Some(Err(SequenceError::LongAgo { producer_id, found, committed }))
     }
 
-    /// What to say of a batch that seems out of order, at a node that leads since `since_ms`, from offset
-    /// `led_from` on, where the batches between it and the last one of its producer are missing: told that it
-    /// is out of order, the producer would begin a new epoch, and send again under it what the log may have
-    /// already. `None` where the producer's batches have come here before, so that a gap is one.
+    /// Returns the error for a batch that skips sequences on a node that has led since `since_ms` and offset
+    /// `led_from`. Returns `None` if the producer has already written to this leader, so that the gap is real.
+    ///
+    /// An out-of-order error would make the producer bump its epoch and resend batches that may already be in the log.
     pub(crate) fn sent_ahead(
         &self,
         batch: &BatchHeader,
@@ -395,14 +396,14 @@ impl PartitionProducers {
         (is_new && is_ahead && !came_here).then_some(SequenceError::BeforeMissing { producer_id, found })
     }
 
-    /// Whether a node that leads since `since_ms` may get what was sent to the leader before, late.
+    /// Returns whether a node that has led since `since_ms` may still receive batches first sent to the previous
+    /// leader.
     pub(crate) fn is_young(since_ms: i64, now_ms: i64) -> bool {
         is_lately(since_ms, now_ms, YOUNG_FOR_MS)
     }
 
-    /// Fails for a batch of which the log knows nothing that came before, where this node leads since
-    /// `since_ms` only: a client that finds the new leader sends it what comes next, while what came before
-    /// is still under way to the old one.
+    /// Rejects a batch with no known predecessor if this node only just became leader, at `since_ms`. A client sends
+    /// its next batches to the new leader while earlier ones are still in flight to the old one.
     pub(crate) fn check_begin(
         &self,
         batch: &BatchHeader,
@@ -419,7 +420,7 @@ impl PartitionProducers {
         Ok(())
     }
 
-    /// Takes note that a batch was refused with `code`, for a reason that passes.
+    /// Records that a batch was rejected with the retriable error `code`.
     pub(crate) fn refuse(&mut self, batch: &BatchHeader, code: ErrorCode, now_ms: i64) {
         if batch.has_producer_id() && batch.base_sequence >= 0 {
             let refused = RejectedBatch {
@@ -432,7 +433,7 @@ impl PartitionProducers {
         }
     }
 
-    /// Adds to what was refused of the same epoch lately; takes the place of what was refused before that.
+    /// Extends a recent rejection in the same epoch, or replaces an older one.
     fn note_refused(&mut self, producer: (i64, i16), mut refused: RejectedBatch) {
         if let Some(earlier) = self.refused.get(&producer) {
             if refused.at_ms.saturating_sub(earlier.at_ms) <= REFUSED_FOR_MS {
@@ -445,14 +446,14 @@ impl PartitionProducers {
         self.refused.insert(producer, refused);
     }
 
-    /// Notes a batch that was appended. For control batches see [`PartitionProducers::note_marker`].
+    /// Records an appended batch. For control batches, see [`PartitionProducers::note_marker`].
     pub(crate) fn note(&mut self, batch: &BatchHeader, now_ms: i64) {
         if !batch.has_producer_id() || batch.attributes.is_control() {
             return;
         }
         let key = (batch.producer_id, batch.producer_epoch);
         if self.refused.get(&key).is_some_and(|refused| batch.last_sequence() >= refused.last_sequence) {
-            // Everything that was refused is in the log now.
+            // All rejected batches have now been appended.
             self.refused.remove(&key);
         }
         let producer = self.by_id.get_or_insert(batch.producer_id, || {
@@ -492,13 +493,13 @@ impl PartitionProducers {
         });
     }
 
-    /// Forgets batches at `end` and above. Transactions are open again whose markers were there.
+    /// Removes the batches at or above `end`, and reopens transactions whose markers were there.
     pub(crate) fn truncate(&mut self, end: i64) {
         self.by_id.update_all(|_, producer| producer.batches.retain(|b| b.last_offset < end));
         self.take_markers_back(end);
     }
 
-    /// Forgets batches at `end` and above, which could not be written: their producers are told `code`.
+    /// Rolls back the unwritten batches at or above `end`, whose producers get the error `code`.
     pub(crate) fn take_back(&mut self, end: i64, code: ErrorCode, now_ms: i64) {
         let taken: Vec<_> = self
             .by_id
@@ -520,13 +521,13 @@ impl PartitionProducers {
         self.truncate(end);
     }
 
-    /// Forgets producers that sent nothing for `expire_ms` milliseconds and have no open transaction.
+    /// Removes producers that were idle for `expire_ms` milliseconds and have no open transaction.
     pub(crate) fn expire(&mut self, now_ms: i64, expire_ms: i64) {
         self.by_id.retain(|_, producer| !producer.is_expired(now_ms, expire_ms));
         self.refused.retain(|_, refused| now_ms.saturating_sub(refused.at_ms) <= REFUSED_FOR_MS);
     }
 
-    /// What below `end` tells of each producer how it goes on, ordered by producer id.
+    /// Returns each producer's anchor below `end`, ordered by producer id.
     pub(crate) fn anchors(&self, end: i64) -> Vec<(i64, ProducerAnchor)> {
         let last = |p: &ProducerEntry| match p.batches.iter().rev().find(|b| b.last_offset < end) {
             Some(last) => Some(ProducerAnchor::Batch(last.last_offset)),
@@ -555,10 +556,10 @@ impl PartitionProducers {
     }
 }
 
-/// Who appends may have read the clock so long before the node began to lead.
+/// An appending thread may have read the clock this long before the node became leader.
 const READ_BEFORE_MS: i64 = 1_000;
 
-/// Whether `now_ms` is less than `for_ms` after `since_ms`. A clock that went back says no.
+/// Returns whether `now_ms` is less than `for_ms` after `since_ms`. False if the clock went backwards.
 fn is_lately(since_ms: i64, now_ms: i64, for_ms: i64) -> bool {
     (-READ_BEFORE_MS..for_ms).contains(&now_ms.saturating_sub(since_ms))
 }

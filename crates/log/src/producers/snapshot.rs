@@ -1,7 +1,7 @@
-//! A partition's producers at one moment, on their way to or from a checkpoint (`docs/internals/storage-format.md`).
+//! A snapshot of a partition's producers, for writing or reading a checkpoint (`docs/internals/storage-format.md`).
 //!
-//! A checkpoint holds the snapshots of all its partitions until it is written. So a snapshot is delta-encoded, at
-//! about a quarter of its stored size, and is expanded only while it is written.
+//! A checkpoint holds the snapshots of all its partitions until it is written. So a snapshot is delta-encoded, at about
+//! a quarter of its stored size, and is expanded only while it is written.
 
 use std::borrow::Cow;
 
@@ -102,7 +102,7 @@ impl ProducerSnapshot {
         })
     }
 
-    /// Whether any producer has transactional state.
+    /// Returns whether any producer has transactional state.
     pub(crate) fn has_transactions(&self) -> bool {
         self.transactional > 0
     }
@@ -188,7 +188,7 @@ fn read_producer(
 }
 
 impl PartitionProducers {
-    /// The state that a checkpoint stored.
+    /// Restores the state from a checkpoint.
     pub(crate) fn restore(snapshot: &ProducerSnapshot, transactions: PartitionTransactions) -> Self {
         let mut by_id = ProducerTable::default();
         for (id, producer) in snapshot.iter() {
@@ -199,7 +199,7 @@ impl PartitionProducers {
         restored
     }
 
-    /// The producers and their transactions as they were when the log ended at `end`.
+    /// Returns the producers and their transactions as of log end offset `end`.
     pub(crate) fn as_of(&self, end: i64) -> (ProducerSnapshot, PartitionTransactions) {
         // Only the producers that a truncation to `end` can change are copied.
         let mut then = Self { transactions: self.transactions.without_guards(), ..Self::default() };

@@ -1,4 +1,4 @@
-//! What a log knows of its producers, without the log: the same rules for who simulates one.
+//! Producer state without a log, so that simulations can apply the same rules.
 
 use chronik_records::{BatchHeader, EndTransaction};
 
@@ -7,19 +7,19 @@ use super::idle::comes_ahead;
 use super::transactions::{MarkerRequest, TransactionError};
 use super::{PartitionProducers, ProducerAnchor, SequenceError, SequenceVerdict};
 
-/// `producer.id.expiration.ms`, as Kafka has it by default.
+/// Kafka's default for `producer.id.expiration.ms`.
 const EXPIRE_MS: i64 = 86_400_000;
 
 /// The producers of a log, and their transactions.
 #[derive(Clone, Debug, Default)]
 pub struct ProducerState(PartitionProducers);
 
-/// A batch as its log has it, with what it says if it is a marker.
+/// A batch header as stored in the log, with the decoded marker if it is a control batch.
 pub type Noted = (BatchHeader, Option<EndTransaction>);
 
 impl ProducerState {
-    /// What becomes of a client's batch: `None` if it may be appended, or the offset of its last record if it
-    /// is in the log already. `led` is since when this node leads, and from which offset on.
+    /// Checks a client's batch. Returns `None` if it may be appended, or its last offset if it is a duplicate. `led` is
+    /// the time and offset at which this node became leader.
     ///
     /// # Errors
     /// As [`PartitionLog::append_transactional`](crate::PartitionLog::append_transactional).
@@ -53,7 +53,7 @@ impl ProducerState {
         self.0.cancel_verification(batch.producer_id, batch.producer_epoch, guard);
     }
 
-    /// Whether a marker has to be written. Its header is that of the batch it would be.
+    /// Returns whether a marker must be written, given the header that its batch would have.
     ///
     /// # Errors
     /// As [`PartitionLog::append_marker`](crate::PartitionLog::append_marker).
@@ -72,7 +72,7 @@ impl ProducerState {
         })
     }
 
-    /// The log has a further batch.
+    /// Records an appended batch.
     pub fn note(&mut self, (batch, marker): &Noted, now_ms: i64) {
         if batch.attributes.is_control() {
             self.0.note_marker(batch, *marker, now_ms);
@@ -81,7 +81,7 @@ impl ProducerState {
         }
     }
 
-    /// The log ends at `end` now, and begins at `start`. `left` are the batches that it has.
+    /// Truncates the log to `start..end`. `left` yields the remaining batches.
     pub fn truncate(&mut self, start: i64, end: i64, left: impl Iterator<Item = Noted> + Clone, now_ms: i64) {
         self.0.truncate(end);
         if self.0.transactions.is_unsure() {
@@ -99,37 +99,36 @@ impl ProducerState {
         self.0.advance_start(start);
     }
 
-    /// The log begins at `start` now.
+    /// Advances the log start offset to `start`.
     pub fn advance_start(&mut self, start: i64) {
         self.0.advance_start(start);
     }
 
-    /// As a process finds it that starts with a checkpoint made when the log ended at `end`.
+    /// Returns the state restored from a checkpoint taken at log end offset `end`.
     pub fn restored(&self, end: i64) -> Self {
         let (producers, transactions) = self.0.as_of(end);
         Self(PartitionProducers::restore(&producers, transactions))
     }
 
-    /// Whether compaction that goes up to `end` keeps a batch of which no record is left: it is the one that
-    /// tells how its producer goes on.
+    /// Returns a predicate for the batches that compaction up to `end` retains even when empty, because they hold their
+    /// producer's state.
     pub fn kept_empty(&self, end: i64) -> impl Fn(&BatchHeader) -> bool + use<> {
         let words = self.0.anchors(end);
         move |header| ProducerAnchor::is_in(&words, header)
     }
 
-    /// Compaction has met only the markers of these aborted transactions: nobody has to know of them any more.
+    /// Forgets the aborted transactions of which compaction found only these markers.
     pub fn forget_aborted(&mut self, markers: &[i64]) {
         self.0.transactions.aborted.recent.retain(|aborted| markers.binary_search(&aborted.marker).is_err());
     }
 
-    /// The last stable offset of a log with this high watermark that begins at `start` and is written up to
+    /// Returns the last stable offset of a log with this high watermark that starts at `start` and is written up to
     /// `written`.
     pub fn last_stable_offset(&mut self, start: i64, high_watermark: i64, written: i64) -> i64 {
         self.0.transactions.settle(high_watermark, written).first.max(start).min(high_watermark)
     }
 
-    /// The aborted transactions that a reader of `from..to` has to know, each by its producer's id and the
-    /// offset of its first record.
+    /// Returns the producer id and first offset of each aborted transaction that affects a read of `from..to`.
     pub fn aborted(&self, from: i64, to: i64) -> Vec<(i64, i64)> {
         let aborted = self.0.transactions.aborted.between(from, to);
         aborted.map(|aborted| (aborted.producer_id, aborted.first)).collect()
@@ -137,8 +136,8 @@ impl ProducerState {
 }
 
 impl PartitionProducers {
-    /// What to do with a client's batch. `led` is since when this node leads, and from which offset on: what
-    /// was sent to the leader before may come late.
+    /// Checks a client's batch. `led` is the time and offset at which this node became leader: batches first sent to
+    /// the previous leader may arrive late.
     pub(crate) fn judge(
         &self,
         header: &BatchHeader,

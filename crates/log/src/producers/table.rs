@@ -1,7 +1,7 @@
-//! The producers of one partition, by id, in little memory.
+//! A compact table of one partition's producers, by id.
 //!
-//! A partition may remember very many producers, and most of those sent a single batch and went away. Such a
-//! producer is stored packed, in 40 bytes and an index slot, and is unpacked when it writes again.
+//! A partition may track very many producers, most of which sent a single batch and disappeared. Such a producer is
+//! stored packed, in 40 bytes and an index slot, and is unpacked when it writes again.
 
 use std::borrow::Cow;
 use std::hash::{BuildHasher, RandomState};
@@ -21,7 +21,7 @@ const FREE: u32 = u32::MAX;
 #[derive(Clone, Copy, Debug)]
 struct PackedProducer {
     last_append_ms: i64,
-    /// Of its batch; -1 without one.
+    /// Base offset of the batch; -1 without one.
     base_offset: i64,
     first_sequence: i32,
     last_sequence: i32,
@@ -138,7 +138,7 @@ pub(crate) struct ProducerTable {
     /// Positions in `entries`, as a hash table with linear probing. Its length is a power of two, and at least a
     /// quarter of it is free. Empty for up to [`UNINDEXED`] entries.
     index: Vec<u32>,
-    /// Keyed at random, because clients choose the ids in their batches.
+    /// Randomly keyed, because clients choose the ids in their batches.
     hasher: RandomState,
 }
 
@@ -208,7 +208,7 @@ impl ProducerTable {
     /// Adds a producer that is not in the table, and returns its position.
     #[cold]
     fn push(&mut self, id: i64, producer: ProducerEntry) -> usize {
-        // The previous newcomer has its first batch by now.
+        // The previously added producer has its first batch by now.
         if let Some((_, previous)) = self.entries.0.last_mut().and_then(|last| last.last_mut()) {
             previous.pack();
         }

@@ -1,7 +1,7 @@
-//! The transactions in a log (KIP-98): which are open, which ended a moment ago, and which were aborted.
+//! Transaction state of a log (KIP-98): the open, recently completed and aborted transactions.
 //!
-//! All of it follows from the log's batches. So a follower and a start learn it by appending them, and a cut
-//! takes it back.
+//! The state is derived from the log's batches. Followers and recovery rebuild it by appending them, and truncation
+//! reverts it.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
@@ -12,19 +12,18 @@ use super::aborted::{Aborted, AbortedIndex};
 use super::guards::{Guards, VerificationGuard};
 use super::{PartitionProducers, ProducerEntry, SequenceError};
 
-/// So many transactions that ended are remembered of a log that was read from its segments. Those before them
-/// count as one.
+/// Number of completed transactions tracked individually after a rebuild from segments. Earlier ones are merged into
+/// one.
 const REMEMBERED: Capacity = Capacity::new(4_096, 2);
-/// The log was cut back further than its transactions are remembered.
+/// The log was truncated beyond the retained transaction history.
 const UNSURE: i64 = i64::MAX;
 /// See [`TransactionRange::last`].
 const UNKNOWN: i64 = i64::MAX;
 
-/// Why a batch or a marker does not fit the transactions of its producer.
+/// Why a batch or marker conflicts with its producer's transaction state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransactionError {
-    /// The batch would open a transaction, and its coordinator has not said that there is one, or has ended
-    /// it since (KIP-890).
+    /// The batch would open a transaction that its coordinator has not verified or has since ended (KIP-890).
     #[error(
         "producer {producer_id} has no open transaction with epoch {epoch} in this partition, and its \
          coordinator has not verified one"
@@ -35,13 +34,13 @@ pub enum TransactionError {
         /// The batch's epoch.
         epoch: i16,
     },
-    /// The producer has an open transaction, and the batch belongs to none.
+    /// The producer has an open transaction, and the batch is not transactional.
     #[error("producer {producer_id} sent a non-transactional batch while it has an open transaction")]
     Outside {
         /// The producer.
         producer_id: i64,
     },
-    /// Another coordinator has written markers for the producer since.
+    /// A newer coordinator has written markers for the producer.
     #[error(
         "marker for producer {producer_id} has coordinator epoch {found}, which is fenced by epoch \
          {current}"
@@ -49,18 +48,18 @@ pub enum TransactionError {
     OldCoordinator {
         /// The producer.
         producer_id: i64,
-        /// The coordinator's epoch known.
+        /// The current coordinator epoch.
         current: i32,
-        /// The one that came.
+        /// The received coordinator epoch.
         found: i32,
     },
-    /// The epoch or the sequence does not fit.
+    /// The epoch or the sequence is invalid.
     #[error(transparent)]
     Sequence(#[from] SequenceError),
 }
 
 impl TransactionError {
-    /// The code that is answered.
+    /// Returns the error code for the response.
     pub fn error_code(self) -> ErrorCode {
         match self {
             TransactionError::NotOpen { .. } | TransactionError::Outside { .. } => ErrorCode::InvalidTxnState,
@@ -70,28 +69,28 @@ impl TransactionError {
     }
 }
 
-/// Where the records of a transaction are.
+/// The offset range of a transaction's records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TransactionRange {
     /// Offset of its first record in the log.
     pub(crate) first: i64,
-    /// Offset of its last record; [`UNKNOWN`] where a cut took that away, and nobody knows which one is left.
+    /// Offset of its last record; [`UNKNOWN`] if that was truncated and the new last record is not known yet.
     pub(crate) last: i64,
 }
 
-/// A transaction that ended. A cut may open it again.
+/// A completed transaction. A truncation may reopen it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CompletedTransaction {
-    /// [`NO_PRODUCER_ID`] where it stands for several.
+    /// [`NO_PRODUCER_ID`] if this entry merges several transactions.
     pub(crate) producer_id: i64,
     /// The producer's epoch before the marker.
     pub(crate) epoch: i16,
-    /// Begins at the marker where none were left, and only the epoch changed.
+    /// Starts at the marker if there were no records and only the epoch changed.
     pub(crate) records: TransactionRange,
     pub(crate) marker: i64,
 }
 
-/// What a marker is to be checked against.
+/// The fields of a marker to validate.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MarkerRequest {
     pub(crate) producer_id: i64,
@@ -100,34 +99,35 @@ pub(crate) struct MarkerRequest {
     pub(crate) transaction_version: i16,
 }
 
-/// Where what is not stable begins, and what has to happen for it to move.
+/// The first unstable offset, and the marker that it waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Unstable {
     /// First offset of the earliest transaction that is open or whose marker is not below the high watermark;
     /// [`i64::MAX`] without one.
     pub(crate) first: i64,
-    /// Offset of the first marker that is not below the high watermark, of those that matter for `first`.
+    /// Offset of the first marker that affects `first` and is not below the high watermark.
     pub(crate) awaited: i64,
 }
 
-/// The transactions of one log. What belongs to a single producer is in [`ProducerEntry`].
+/// The transactions of one log. Per-producer state is in [`ProducerEntry`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PartitionTransactions {
-    /// The producers of those that are open, by first offset.
+    /// The producer of each open transaction, by first offset.
     open: BTreeMap<i64, i64>,
-    /// Those that ended last, by marker: all whose marker is not below the high watermark, or in no segment.
+    /// Recently completed transactions in marker order: all whose marker is not below the high watermark or not yet in
+    /// a segment.
     ended: VecDeque<CompletedTransaction>,
-    /// Marker and first offset of those in `ended` whose markers are not below the high watermark. Where a
-    /// later one began earlier, an earlier one does not matter: so both columns rise.
+    /// Marker and first offset of the entries in `ended` whose markers are not below the high watermark. An entry is
+    /// dropped if a later one started earlier, so both columns increase.
     unsettled: VecDeque<(i64, i64)>,
-    /// Markers below this offset are no longer in `ended`. [`UNSURE`] after a cut to below such a marker.
+    /// Markers below this offset are no longer in `ended`. [`UNSURE`] after a truncation below such a marker.
     forgotten_to: i64,
     pub(crate) aborted: AbortedIndex,
     guards: Guards,
 }
 
 impl PartitionTransactions {
-    /// As a checkpoint has them. What is open follows from the producers.
+    /// Restores the state from a checkpoint. Open transactions are derived from the producers.
     pub(crate) fn restore(
         forgotten_to: i64,
         ended: Vec<CompletedTransaction>,
@@ -144,17 +144,17 @@ impl PartitionTransactions {
         &self.ended
     }
 
-    /// True if there is nothing that a checkpoint would have to keep.
+    /// Returns whether there is nothing to checkpoint.
     pub(crate) fn is_empty(&self) -> bool {
         self.forgotten_to == 0 && self.ended.is_empty() && self.aborted.is_empty()
     }
 
-    /// Whether one is open.
+    /// Returns whether any transaction is open.
     pub(crate) fn is_any_open(&self) -> bool {
         !self.open.is_empty()
     }
 
-    /// True if the log has to be read again to know what is open.
+    /// Returns whether the log must be reread to find the open transactions.
     pub(crate) fn is_unsure(&self) -> bool {
         self.forgotten_to == UNSURE
     }
@@ -170,7 +170,7 @@ impl PartitionTransactions {
         }
     }
 
-    /// Notes a batch of a transaction.
+    /// Records a transactional batch.
     pub(super) fn begin(&mut self, producer: &mut ProducerEntry, batch: &BatchHeader) {
         self.guards.remove(batch.producer_id, batch.producer_epoch);
         let (first, last) = (batch.base_offset, batch.last_offset());
@@ -203,13 +203,13 @@ impl PartitionTransactions {
         self.unsettled.push_back((marker, first));
     }
 
-    /// Forgets what no longer matters with this high watermark, where the log is in its segments up to
-    /// `stored`. Says where what is not stable begins.
+    /// Drops history that is obsolete at this high watermark, given that the log is stored up to `stored`. Returns the
+    /// first unstable offset.
     pub(crate) fn settle(&mut self, high_watermark: i64, stored: i64) -> Unstable {
         while self.unsettled.front().is_some_and(|(marker, _)| *marker < high_watermark) {
             self.unsettled.pop_front();
         }
-        // The next checkpoint says how the log stood when it ended there, or later.
+        // The next checkpoint records the log's state at that offset or later.
         let settled = high_watermark.min(stored);
         while let Some(ended) = self.ended.front().filter(|ended| ended.marker < settled) {
             self.forgotten_to = self.forgotten_to.max(ended.marker + 1);
@@ -220,8 +220,8 @@ impl PartitionTransactions {
         Unstable { first: first.min(open), awaited }
     }
 
-    /// After a whole log was read: nobody has said yet how much of it is settled, and there may be any number
-    /// of transactions.
+    /// Bounds the history after a full rebuild, when the high watermark is still unknown and there may be any number of
+    /// transactions.
     pub(crate) fn shorten_history(&mut self) {
         let Some(over) = self.ended.len().checked_sub(REMEMBERED.get()).filter(|over| *over > 0) else {
             return;
@@ -236,7 +236,7 @@ impl PartitionTransactions {
         self.await_ended();
     }
 
-    /// Brings `unsettled` in line with `ended`.
+    /// Rebuilds `unsettled` from `ended`.
     fn await_ended(&mut self) {
         self.unsettled.clear();
         for i in 0..self.ended.len() {
@@ -248,7 +248,7 @@ impl PartitionTransactions {
 }
 
 impl ProducerEntry {
-    /// What is left of a transaction in a log that ends at `end`. Its batches there are forgotten already.
+    /// Returns the range of a transaction after truncation to `end`. The truncated batches must already be removed.
     fn truncate_range(&self, records: TransactionRange, end: i64) -> TransactionRange {
         if records.last < end {
             return records;
@@ -259,7 +259,7 @@ impl ProducerEntry {
 }
 
 impl PartitionProducers {
-    /// Notes a batch that is read from a log.
+    /// Records a batch that was read from a log.
     pub(crate) fn note_batch(&mut self, batch: &Batch<'_>, now_ms: i64) {
         if batch.header().attributes.is_control() {
             self.note_marker(batch.header(), EndTransaction::read(batch), now_ms);
@@ -268,7 +268,7 @@ impl PartitionProducers {
         }
     }
 
-    /// Notes a control batch that was appended, and what it says.
+    /// Records an appended control batch and its marker.
     pub(crate) fn note_marker(&mut self, batch: &BatchHeader, marker: Option<EndTransaction>, now_ms: i64) {
         if !batch.has_producer_id() {
             return;
@@ -284,11 +284,11 @@ impl PartitionProducers {
         }
         producer.last_append_ms = now_ms;
         let mut records = None;
-        // Compaction has emptied a marker once nothing of its transaction was left.
+        // Compaction empties a marker once its transaction has no records left.
         if let Some(EndTransaction { coordinator_epoch, .. }) = marker {
             producer.coordinator_epoch = coordinator_epoch;
             records = producer.transaction.take();
-            // Where the marker brings a new epoch, that one is for the next transaction.
+            // If the marker bumps the epoch, the new epoch belongs to the next transaction.
             let last_epoch = if epoch > before { epoch - 1 } else { epoch };
             self.transactions.guards.remove(producer_id, last_epoch);
         }
@@ -300,8 +300,8 @@ impl PartitionProducers {
         }
     }
 
-    /// Fails if a batch of a client does not fit the transactions of its producer: it would open one without
-    /// a valid guard, or belongs to none while one is open.
+    /// Rejects a client's batch that would open a transaction without a valid guard, or is non-transactional while a
+    /// transaction is open.
     pub(crate) fn check_transaction(
         &self,
         batch: &BatchHeader,
@@ -331,7 +331,7 @@ impl PartitionProducers {
             return None;
         }
         let lowest_sequence = match known.is_some_and(|known| !known.batches.is_empty()) {
-            // The log knows which one comes next. One that it has may come again, and must not stop that.
+            // The log knows the next sequence. A duplicate may arrive, and must not block it.
             true => i32::MAX,
             false if has_own_epoch => base_sequence.min(0),
             false => base_sequence,
@@ -344,20 +344,20 @@ impl PartitionProducers {
         self.transactions.guards.cancel(producer_id, epoch, guard);
     }
 
-    /// Whether a marker of a coordinator has to be written: the log does not show that the transaction is
-    /// over. Guards of what it may have ended are invalid afterwards, whatever the answer.
+    /// Returns whether a coordinator's marker must be written, which is the case unless the log shows the transaction
+    /// as complete. Either way, the guards of transactions that it may have ended are invalidated.
     ///
-    /// It is written also where the log has nothing to end. A leader that was replaced and does not know it
-    /// yet lacks what its successor has; that no in-sync replica takes the marker is what gives it away.
+    /// The marker is written even if the log has nothing to end. A stale leader lacks its successor's records, and is
+    /// only exposed when no in-sync replica accepts the marker.
     pub(crate) fn check_marker(&mut self, of: &MarkerRequest) -> Result<bool, TransactionError> {
         let (producer_id, found) = (of.producer_id, of.producer_epoch);
-        // From version 2 on each transaction has an epoch of its own, and its marker the one after it.
+        // From version 2 on, each transaction has its own epoch, and its marker has the next one.
         let has_own_epoch = of.transaction_version >= 2;
         let last_epoch = if has_own_epoch { found.saturating_sub(1) } else { found };
         self.transactions.guards.remove(producer_id, last_epoch);
         if has_own_epoch {
-            // Where the log has nothing of the producer, it has to know that the marker's epoch is a new one.
-            // Else the marker would take the guard of the next transaction with it.
+            // For an unknown producer, record that the marker's epoch is new. Otherwise the marker would invalidate the
+            // next transaction's guard.
             self.by_id.get_or_insert(producer_id, || ProducerEntry::new(last_epoch, 0, Vec::new()));
         }
         let Some(known) = self.by_id.get_mut(producer_id) else { return Ok(true) };
@@ -372,8 +372,8 @@ impl PartitionProducers {
         Ok(!has_own_epoch || of.producer_epoch > known.epoch)
     }
 
-    /// The log begins at `start` now. A transaction of which no record is left is over, also without a
-    /// marker: a log that learns of it from its batches would not know it either.
+    /// Advances the log start offset to `start`. A transaction with no records left is over even without a marker, as
+    /// it would be in a log rebuilt from its batches.
     pub(crate) fn advance_start(&mut self, start: i64) {
         let transactions = &mut self.transactions;
         transactions.aborted.advance_start(start);
@@ -388,14 +388,14 @@ impl PartitionProducers {
         });
     }
 
-    /// The open transactions of which a cut left nobody knows what: the first offset by producer.
+    /// Returns the first offset, by producer, of each open transaction whose last record is unknown after a truncation.
     pub(crate) fn of_unknown_extent(&self) -> HashMap<i64, i64> {
         let open = self.transactions.open.values();
         let unknown = open.filter_map(|&id| Some((id, self.by_id.get(id)?.transaction?)));
         unknown.filter(|(_, open)| open.last == UNKNOWN).map(|(id, open)| (id, open.first)).collect()
     }
 
-    /// The last record that is left of a producer's open transaction has this offset.
+    /// Sets the offset of the last remaining record of a producer's open transaction.
     pub(crate) fn note_extent(&mut self, producer_id: i64, last: i64) {
         let producer = self.by_id.get_mut(producer_id);
         if let Some(open) = producer.and_then(|producer| producer.transaction.as_mut()) {
@@ -403,7 +403,7 @@ impl PartitionProducers {
         }
     }
 
-    /// Takes markers at `end` and above back, and what was begun there.
+    /// Reverts the markers at or above `end`, and the transactions that started there.
     pub(super) fn take_markers_back(&mut self, end: i64) {
         let transactions = &mut self.transactions;
         for (_, producer_id) in transactions.open.split_off(&end) {
@@ -446,8 +446,8 @@ impl PartitionProducers {
         transactions.await_ended();
     }
 
-    /// Takes over what `learned` knows of transactions: it was read from the log's batches. Of producers
-    /// without any, what is known stays.
+    /// Adopts the transaction state of `learned`, which was rebuilt from the log's batches. Non-transactional producers
+    /// keep their state.
     pub(crate) fn learn_transactions(&mut self, learned: Self) {
         self.by_id.retain(|id, known| {
             let Some(from_log) = learned.by_id.get(id) else { return !known.is_transactional() };
@@ -466,7 +466,7 @@ impl PartitionProducers {
         self.transactions = PartitionTransactions { guards, ..learned.transactions };
     }
 
-    /// After a restore: brings what is derived in line with the rest.
+    /// Recomputes the derived state after a restore.
     pub(super) fn open_again(&mut self) {
         let open = self.by_id.iter().filter_map(|(id, producer)| Some((producer.transaction?.first, id)));
         self.transactions.open = open.collect();

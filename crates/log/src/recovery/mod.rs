@@ -1,4 +1,5 @@
-//! The start: the checkpoint, then the journal after it; and where the checkpoint is lost, the segments.
+//! Recovery at startup: loads the checkpoint and replays the journal after it. If the checkpoint is lost, rebuilds the
+//! state from the segments.
 
 mod reader;
 mod replay;
@@ -27,14 +28,14 @@ use crate::shares::in_shares;
 use crate::summary::RecoverySummary;
 use replay::Replay;
 
-/// Threads that flush segments at a start.
+/// Number of threads that fsync segments during recovery.
 const FLUSHERS: usize = 8;
-/// What takes longer is told.
+/// Steps that take longer than this are logged.
 const LOG_AFTER: Duration = Duration::from_secs(1);
 
 type FoundLogs = HashMap<PartitionKey, Arc<PartitionLog>>;
 
-/// Opens what is on the disk.
+/// Opens and recovers the logs on disk.
 pub(crate) fn open(
     dir: &DataDir,
     disk: Arc<dyn Disk>,
@@ -93,8 +94,8 @@ fn recover(
     let (checkpoint, loaded) = CheckpointFile::load(&*disk, &root)?;
     let mut summary = RecoverySummary::default();
     let lost = is_lost(&loaded, &files);
-    // A checkpoint may cover entries of a file that a power loss took. In another file of that number, as many
-    // would be skipped.
+    // A checkpoint may cover entries of a file that a power loss removed. If its number were reused, recovery would
+    // skip that many entries of the new file.
     let covered = loaded.records.values().map(|record| record.applied.file);
     let first_file = covered.chain(files.last().copied()).fold(loaded.replay_from, u64::max) + 1;
     let house = Housekeeping::new(root, disk, clock, options, listener, first_file, checkpoint);
@@ -117,8 +118,8 @@ fn recover(
     }
     flush_sources(&house, loaded.found, &files)?;
     if has_old_files {
-        // A power loss may have brought back some and not others. Should the checkpoint be lost, they would tell
-        // of logs that end too early. The folder is flushed with the first file of this run.
+        // A power loss may have restored only some obsolete files. If the checkpoint were lost, they would imply logs
+        // that end too early. The directory is fsynced with this run's first file.
         journal.remove_before(loaded.replay_from, true);
     }
     let odd = MismatchedSegment::find(&partitions);
@@ -148,26 +149,28 @@ fn recover(
     }
     summary.offline.sort_by_key(|o| o.0);
     house.partitions.found(partitions);
-    // What is torn was judged by how far this journal had been flushed. Once another one follows it, that
-    // can't be told any more, so it is not to be read again (and until that is so, the next journal does not
-    // say how far it is flushed). Nor may a start write batches that were taken back to where others are by
-    // then. And where there is no checkpoint there is one from here on, also in a new directory: one that is
-    // missing is lost.
+    // A checkpoint is needed now in three cases:
+    //
+    // - The journal has a torn tail, which was classified by how far this journal had been fsynced. A later journal
+    //   would make that impossible, so the tail must not be read again. Until then, the new journal gets no flush
+    //   marks.
+    // - Batches were truncated, and a later recovery must not replay them over newer ones.
+    // - There is no checkpoint. From here on even a new directory has one, so a missing checkpoint is a lost one.
     journal.note_torn(replayed.faults);
     let is_short = odd.iter().any(|segment| segment.flaw == RecoveryFinding::LastSegment);
     if (replayed.faults || replayed.rolled_back || lost || is_short)
         && let Err(e) = checkpoint_after_faults(&house, &replayed.damaged)
     {
-        // Where the disk has no room for it, nothing is appended until it has.
+        // If the disk is full, appends are rejected until the checkpoint succeeds.
         journal.owe_checkpoint();
         tracing::warn!(error = %e, "checkpoint after recovery failed");
         if !e.is_full() {
-            // Nor after another failure, which need not pass.
+            // Any other failure may be permanent, so it stops appends too.
             journal.poison(&format!("checkpointing the log end offsets failed: {e}"));
         }
     }
     if had_journal {
-        // The next start shall not have to read the same again.
+        // Spare the next recovery from replaying the same entries.
         house.shared.requests.request_checkpoint();
     }
     summary.elapsed_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
@@ -177,17 +180,17 @@ fn recover(
     Ok((house, summary))
 }
 
-/// A last segment whose file is longer or shorter than the checkpoint says.
+/// A last segment whose file length differs from the checkpoint.
 struct MismatchedSegment {
     log: Arc<PartitionLog>,
     flaw: RecoveryFinding,
-    /// The segment, and where the log ends by the checkpoint.
+    /// The segment, and the log end according to the checkpoint.
     segment: i64,
     end: i64,
 }
 
 impl MismatchedSegment {
-    /// Looks for them, by the files' lengths only.
+    /// Finds such segments, using only file lengths.
     fn find(partitions: &FoundLogs) -> Vec<Self> {
         let look_at = |log: &Arc<PartitionLog>| {
             let flaw = match log.compare_length() {
@@ -203,19 +206,18 @@ impl MismatchedSegment {
         odd
     }
 
-    /// Does what is to be done about it, now that the journal has told what became of the log since.
+    /// Resolves the mismatch, after the journal has been replayed.
     fn settle(&self) -> Result<(), LogError> {
         let (log, end) = (&self.log, self.end);
-        // Retention may have removed the segment since, or a cut made it shorter on purpose, also where the
-        // log grew again.
+        // Retention may have removed the segment, or a truncation shortened it, even if the log has grown again since.
         let was_truncated = log.lock().files_truncated;
         let is_outside = was_truncated || log.log_start_offset() >= end || log.log_end_offset() < end;
         let extent = if is_outside { LogCoverage::Outside } else { LogCoverage::Inside };
-        // A checkpoint speaks only of what was flushed before.
+        // A checkpoint covers only fsynced data.
         match decide(self.flaw, extent, true) {
             RecoveryAction::Keep => log.leave_segment(self.segment)?,
             RecoveryAction::Truncate => {
-                // A start that was stopped may have made the file again, with a hole where it had been.
+                // An interrupted recovery may have recreated the file with a hole.
                 if is_outside && log.begins_with_hole(self.segment)? {
                     log.leave_segment(self.segment)?;
                 }
@@ -230,8 +232,8 @@ impl MismatchedSegment {
     }
 }
 
-/// Whether the checkpoint can't be built on: it is missing where there is something else, or what it says is
-/// not the last that was known when the journal before was removed.
+/// Returns whether the checkpoint is unusable: it is missing although other data exists, or it is older than the one
+/// that allowed the earlier journal files to be removed.
 fn is_lost(loaded: &LoadedCheckpoint, files: &[u64]) -> bool {
     if !loaded.found {
         return true;
@@ -245,8 +247,8 @@ fn has_partitions(house: &Housekeeping) -> Result<bool, LogError> {
     Ok(names.iter().any(|n| parse_partition_name(n).is_some()))
 }
 
-/// After a kill, the checkpoint and the journal may say what is not on the disk yet. It has to be there before files
-/// are cut by it or anything is appended: a power loss would take the reason, and leave what was done.
+/// Fsyncs the checkpoint and the journal, which after a crash may be only in the page cache. They must be durable
+/// before any truncation or append, or a power loss would keep the effect and lose the cause.
 fn flush_sources(house: &Housekeeping, has_checkpoint: bool, files: &[u64]) -> Result<(), LogError> {
     let (disk, root) = (&house.shared.disk, &house.shared.root);
     let flush = |path: &Path| {
@@ -265,8 +267,8 @@ fn flush_sources(house: &Housekeeping, has_checkpoint: bool, files: &[u64]) -> R
     Ok(())
 }
 
-/// What was replayed is in the operating system's hands at least; now it is on the disk, as the offsets
-/// claim. The journal files stay until the next checkpoint.
+/// Fsyncs the replayed data, so that it is as durable as the offsets claim. The journal files stay until the next
+/// checkpoint.
 fn settle(house: &Housekeeping, files: &[u64]) -> Result<(), LogError> {
     let dirty = house.partitions.changed();
     settle_all(&dirty)?;
@@ -283,7 +285,7 @@ fn settle(house: &Housekeeping, files: &[u64]) -> Result<(), LogError> {
     Ok(())
 }
 
-/// Flushes what only the segments hold.
+/// Fsyncs the data that only the segments hold.
 fn settle_all(partitions: &[Arc<PartitionLog>]) -> Result<(), LogError> {
     let one = |partition: &Arc<PartitionLog>| {
         partition.flush_unsettled()?;
@@ -301,11 +303,11 @@ fn settle_all(partitions: &[Arc<PartitionLog>]) -> Result<(), LogError> {
     Ok(())
 }
 
-/// The checkpoint that follows a recovery that had to cut something. Damaged journal files are kept under
-/// another name, for whoever wants to look.
+/// Writes the checkpoint after a recovery that truncated data. Corrupt journal files are saved under another name for
+/// inspection.
 fn checkpoint_after_faults(house: &Housekeeping, damaged: &[u64]) -> Result<(), LogError> {
     for number in damaged {
-        // A copy, because until the checkpoint is made the file itself is needed.
+        // Copy the file, because the original is needed until the checkpoint completes.
         let path = house.journal.path(*number);
         let copy = path.with_extension("damaged");
         let copied = disk::read_file(&*house.shared.disk, &path, 1 << 30)
@@ -320,19 +322,19 @@ fn checkpoint_after_faults(house: &Housekeeping, damaged: &[u64]) -> Result<(), 
     house.checkpoint(false)
 }
 
-/// The partition that a folder is of.
+/// Parses the partition from a directory name.
 fn parse_partition_name(name: &str) -> Option<PartitionKey> {
     let (topic, partition) = name.split_once('-')?;
     Some(PartitionKey { topic_id: Uuid::from_hex(topic)?, partition: partition.parse().ok()? })
 }
 
-/// Learns about all partitions from their segments.
+/// Rebuilds the state of all partitions from their segments.
 fn rebuild_all(
     house: &Housekeeping,
     partitions: &mut FoundLogs,
     summary: &mut RecoverySummary,
 ) -> Result<(), LogError> {
-    // What the journal holds has to be in the segments first.
+    // The journal's batches must be in the segments first.
     for partition in partitions.values() {
         partition.spill().map_err(LogError::io("write segments of", house.shared.root.clone()))?;
     }

@@ -1,4 +1,4 @@
-//! Finding the entries in a journal file.
+//! Reads the entries of a journal file.
 
 use std::collections::HashMap;
 use std::io;
@@ -17,10 +17,10 @@ use crate::ids::PartitionKey;
 
 /// Bytes read at a time.
 const WINDOW: Capacity = Capacity::new(1 << 20, 200);
-/// Bytes that tell of any entry whether it is one.
+/// Bytes that suffice to validate any entry header.
 const LOOK: usize = ENTRY_HEADER + 128;
 
-/// A journal file's bytes, from front to back.
+/// A sequential reader of a journal file.
 pub(super) struct JournalReader {
     file: Arc<dyn DiskFile>,
     pub(super) window: Bytes,
@@ -36,7 +36,7 @@ impl JournalReader {
         Ok(Self { file, window: Bytes::new(), at: 0, length })
     }
 
-    /// At least `count` bytes at the front of the window, if the file has them.
+    /// Buffers at least `count` bytes, if the file has them.
     pub(super) fn need(&mut self, count: usize) -> io::Result<bool> {
         if self.window.len() >= count {
             return Ok(true);
@@ -53,7 +53,7 @@ impl JournalReader {
         Ok(self.window.len() >= count)
     }
 
-    /// The entry at the front: [`DecodedEntry::Nothing`] also if it is not all there.
+    /// Decodes the next entry. An incomplete one yields [`DecodedEntry::Nothing`].
     pub(super) fn entry(&mut self, number: u64) -> io::Result<DecodedEntry> {
         let mut need = ENTRY_HEADER;
         loop {
@@ -77,14 +77,13 @@ impl JournalReader {
         self.window.is_empty() && self.at >= self.length
     }
 
-    /// Goes on to the next entry. Gives whether there is one, and whether all that was passed are zeros.
+    /// Skips to the next valid entry. Returns whether there is one, and whether all skipped bytes were zeros.
     pub(super) fn find_entry(&mut self, number: u64) -> io::Result<(bool, bool)> {
         let mut zeros = true;
         while !self.exhausted() {
             let whole = self.need(LOOK)?;
             let window = &self.window;
-            // Where enough follows to tell whether it is an entry; at the file's end there is no more to
-            // come.
+            // Only try positions with enough bytes after them to validate an entry, except at the end of the file.
             let positions = if whole { window.len() - LOOK + 1 } else { window.len() };
             let found = (0..positions).find(|at| {
                 let bytes = window.get(*at..).unwrap_or_default();
@@ -100,7 +99,7 @@ impl JournalReader {
         Ok((false, zeros))
     }
 
-    /// Notes for each partition where the last entry begins that cuts its log or throws it away.
+    /// Records the position of each partition's last truncation or reset entry.
     pub(super) fn find_truncations(
         mut self,
         number: u64,

@@ -1,4 +1,4 @@
-//! Reading the journal at the start: every entry that was written after the last checkpoint, in order.
+//! Journal replay: applies every entry written after the last checkpoint, in order.
 
 use std::collections::{HashMap, HashSet};
 use std::io;
@@ -20,64 +20,64 @@ use crate::options::PartitionOptions;
 use crate::partition::PartitionLog;
 use crate::summary::RecoverySummary;
 
-/// Progress is logged every so many bytes.
+/// Interval between progress log lines, in bytes.
 const PROGRESS: u64 = 256 << 20;
 
-/// Something that could not be read where an entry should be.
+/// An unreadable or inconsistent journal entry.
 struct ReplayFault {
     flaw: RecoveryFinding,
     at: JournalPosition,
-    /// The partition, if that is known; else whatever was there.
+    /// The affected partition, if known.
     partition: Option<Arc<PartitionLog>>,
-    /// For an entry that doesn't continue its log: the end of the one before. What is missing was somewhere
-    /// in between.
+    /// For an entry that does not continue its log, the end of the log's previous entry. The missing data was in
+    /// between.
     since: Option<JournalPosition>,
     what: String,
 }
 
-/// What a replay found.
+/// The result of a replay.
 pub(crate) struct JournalReplayOutcome {
     pub(crate) partitions: HashMap<PartitionKey, Arc<PartitionLog>>,
-    /// Something could not be read.
+    /// Whether any entry was unreadable.
     pub(crate) faults: bool,
-    /// Journal files with damage where they had been flushed.
+    /// Journal files with corruption in their fsynced part.
     pub(crate) damaged: Vec<u64>,
-    /// The end of a log was taken back: what is appended next may lie where the journal has other batches.
+    /// Whether a log was truncated, so that new appends may reuse the positions of batches in the journal.
     pub(crate) rolled_back: bool,
 }
 
-/// A batch that ought to be in its segment and isn't: damage, unless it went for a reason that comes later.
+/// A direct batch that is missing from its segment. This is corruption unless a later entry explains it.
 struct MissingBatch {
     fault: ReplayFault,
-    /// Where the log ends without it, which is also its place.
+    /// The batch's location, which is the log end without it.
     truncation: TruncationPoint,
     header: BatchHeader,
 }
 
-/// Where a replay is.
+/// The state of a replay.
 pub(crate) struct Replay<'a> {
     house: &'a Housekeeping,
     options: Arc<PartitionOptions>,
     partitions: HashMap<PartitionKey, Arc<PartitionLog>>,
-    /// The checkpoint is lost: a partition that the journal names may have had a life before.
+    /// Whether the checkpoint is lost, so that a partition in the journal may have earlier data.
     is_lost: bool,
-    /// Then: where the journal cuts each log for the last time. What it has before must not go to the segments until
-    /// the cut is read, because other batches may be there by now.
+    /// With a lost checkpoint, the position of each log's last truncation. Earlier batches must not be spilled until it
+    /// is replayed, because other batches may have replaced them.
     last_truncations: HashMap<PartitionKey, JournalPosition>,
-    /// Partitions that gave up an entry: what follows in this file is not theirs.
+    /// Partitions with an unusable entry, whose later entries in this file are skipped.
     abandoned: HashMap<PartitionKey, JournalPosition>,
-    /// Something is missing between here and the entries before.
+    /// Whether entries are missing before the current position.
     gap: bool,
     faults: Vec<ReplayFault>,
     suspects: HashMap<PartitionKey, Vec<MissingBatch>>,
     rolled_back: bool,
-    /// Logs that were cut and have got nothing since.
+    /// Logs that were truncated and have had no appends since.
     shortened: HashSet<PartitionKey>,
-    /// The journal had been flushed up to here.
+    /// The position up to which the journal had been fsynced.
     flushed: JournalPosition,
     summary: &'a mut RecoverySummary,
     next_progress: u64,
-    /// With so many bytes in memory, what is there is moved to the segments; or with more, as the limit says.
+    /// Batches are spilled once memory usage reaches both this size and the configured limit.
     relieve_at: u64,
 }
 
@@ -107,9 +107,9 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Reads these files, which are in order, and brings the logs up to date.
+    /// Replays these files, which must be in order.
     pub(crate) fn run(mut self, files: &[u64]) -> Result<JournalReplayOutcome, LogError> {
-        // Else a checkpoint has followed each cut before anything took the place of what went.
+        // Otherwise a checkpoint followed each truncation before its positions were reused.
         if self.is_lost {
             for file in files {
                 let path = self.house.journal.path(*file);
@@ -137,7 +137,7 @@ impl<'a> Replay<'a> {
         reader.need(FILE_HEADER).map_err(io)?;
         let found = decode_file_header(&reader.window);
         if matches!(found, JournalFileHeader::Number(former) if former < number) {
-            // A file that was to be written over, and of which a power loss left what it was before.
+            // A recycled file whose old contents a power loss has restored.
             return Ok(());
         }
         if found == JournalFileHeader::Newer {
@@ -148,7 +148,7 @@ impl<'a> Replay<'a> {
                 self.fault(number, 0, None, "unreadable file header");
                 self.gap = true;
             }
-            // With another number's header nothing in it is of this file; with a torn one there is nothing.
+            // With another file's header, no entry belongs to this file. With a torn header, the file is empty.
             if reader.window.len() < FILE_HEADER {
                 return Ok(());
             }
@@ -157,8 +157,7 @@ impl<'a> Replay<'a> {
         while !reader.exhausted() {
             let EntryHeader { kind, slot, length } = match reader.entry(number).map_err(io)? {
                 DecodedEntry::Entry(entry) => entry,
-                // Whole, and not to be understood: to pass it over would lose what it says, and cut what
-                // follows.
+                // A valid entry of an unknown kind. Skipping it would lose its effect and truncate what follows.
                 DecodedEntry::Newer(kind) => {
                     return Err(LogError::newer(
                         &path,
@@ -196,15 +195,14 @@ impl<'a> Replay<'a> {
         Ok(())
     }
 
-    /// Looks for the next entry behind bytes that are none. False, with a fault noted, if there is none.
+    /// Skips invalid bytes up to the next entry. Returns false, and records a fault, if there is none.
     fn resync(&mut self, reader: &mut JournalReader, number: u64) -> io::Result<bool> {
         let from = reader.at;
         let (is_found, zeros) = reader.find_entry(number)?;
         if is_found {
             return Ok(true);
         }
-        // Zeros are what space that was reserved holds, or what a power loss left of a write that nobody was
-        // told of.
+        // Zeros are preallocated space, or the remains of an unacknowledged write after a power loss.
         if !zeros {
             let what = format!("{} invalid bytes at the end of the file", reader.at - from);
             self.fault(number, from, None, &what);
@@ -283,8 +281,8 @@ impl<'a> Replay<'a> {
                 if let Some(truncation) = truncation {
                     let log_end = partition.log_end_offset();
                     if truncation.end > log_end {
-                        // What it left was lost: the log ends before it, and must not be said to reach up to
-                        // there.
+                        // The batches that the truncation retained were lost. The log ends earlier, and must not be
+                        // extended to this offset.
                         let what =
                             format!("truncation offset {} exceeds log end offset {log_end}", truncation.end);
                         self.misses(&partition, at, &what);
@@ -322,13 +320,14 @@ impl<'a> Replay<'a> {
         Ok(())
     }
 
-    /// A partition gets its number. Gives its log, made if it is new.
+    /// Applies a partition definition. Returns the log, creating it if necessary.
     fn define(
         &mut self,
         d: &PartitionDefinition,
         at: JournalPosition,
     ) -> Result<Arc<PartitionLog>, LogError> {
-        // One that the checkpoint doesn't know began empty. If it has more here, entries before are missing.
+        // A partition that is not in the checkpoint started empty. If its definition has data, earlier entries are
+        // missing.
         let empty = PartitionDefinition {
             log_start: 0,
             end_offset: 0,
@@ -344,7 +343,7 @@ impl<'a> Replay<'a> {
             return Ok(partition);
         }
         let end = partition.log_end_offset();
-        // What a later run of the node had found counts: it wrote on from there.
+        // A later run's definition takes precedence, because that run appended from there.
         if d.end_offset < end {
             let (segment, position) = (d.active_base, d.active_position);
             self.truncated(&partition, d.end_offset);
@@ -361,13 +360,13 @@ impl<'a> Replay<'a> {
         Ok(partition)
     }
 
-    /// What follows of a partition can't be used.
+    /// Records a fault and skips the partition's further entries.
     fn give_up(&mut self, partition: &Arc<PartitionLog>, at: JournalPosition, what: &str) {
         self.abandoned.insert(partition.key(), at);
         self.fault(at.file, at.position, Some(partition.clone()), what);
     }
 
-    /// An entry doesn't continue its log: one before it is missing.
+    /// Handles an entry that does not continue its log because an earlier one is missing.
     fn misses(&mut self, partition: &Arc<PartitionLog>, at: JournalPosition, what: &str) {
         self.give_up(partition, at, what);
         let applied = partition.lock().applied;
@@ -376,11 +375,11 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// True if a batch at `offset` continues the log.
+    /// Returns whether a batch at `offset` continues the log.
     fn continues(&mut self, partition: &Arc<PartitionLog>, offset: i64, at: JournalPosition) -> bool {
         let end = partition.log_end_offset();
-        // A follower's log may have gaps that compaction left; where the journal has one, they can't be told
-        // apart.
+        // A follower's log may have compaction gaps. After a gap in the journal, they are indistinguishable from lost
+        // batches.
         if offset == end || (offset > end && !self.gap) {
             return true;
         }
@@ -389,8 +388,8 @@ impl<'a> Replay<'a> {
         false
     }
 
-    /// The log gets a batch. If that begins a segment after a cut, nothing comes to lie where the journal has what
-    /// was cut off.
+    /// Records that the log gets a batch. If it starts a segment after a truncation, the positions of the truncated
+    /// batches are not reused.
     fn goes_on(&mut self, partition: &PartitionLog, roll: bool) {
         self.rolled_back |= self.shortened.remove(&partition.key()) && !roll;
     }
@@ -416,7 +415,7 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// A batch that went straight to its segment: is it there?
+    /// Replays a marker, verifying that its direct batch is in the segment.
     fn marker(
         &mut self,
         partition: &Arc<PartitionLog>,
@@ -450,7 +449,7 @@ impl<'a> Replay<'a> {
         Ok(())
     }
 
-    /// The log was cut to `to`: what could not be read above it no longer matters.
+    /// Discards the faults above offset `to`, to which the log was truncated.
     fn truncated(&mut self, partition: &Arc<PartitionLog>, to: i64) {
         let key = partition.key();
         if let Some(suspects) = self.suspects.get_mut(&key) {
@@ -462,14 +461,14 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// The log was thrown away: nothing that could not be read of it matters any more.
+    /// Discards all faults of a log that was reset.
     fn on_reset(&mut self, key: &PartitionKey) {
         self.suspects.remove(key);
         self.abandoned.remove(key);
         self.faults.retain(|f| f.partition.as_ref().is_none_or(|p| p.key() != *key));
     }
 
-    /// What ought to be in segments and isn't.
+    /// Decides how to handle the missing direct batches.
     fn judge_suspects(&mut self) -> Result<(), LogError> {
         for (key, suspects) in std::mem::take(&mut self.suspects) {
             let Some(partition) = self.partitions.get(&key).cloned() else { continue };
@@ -485,7 +484,7 @@ impl<'a> Replay<'a> {
                     RecoveryAction::Truncate => drop(partition.apply_truncation(truncation)?),
                     RecoveryAction::Offline => {}
                 }
-                // Where the first one is missing, those behind it tell nothing new.
+                // Further missing batches after the first add no information.
                 self.faults.push(fault);
                 break;
             }
@@ -493,7 +492,7 @@ impl<'a> Replay<'a> {
         Ok(())
     }
 
-    /// Keeps the memory that the replay takes within its limit, and tells how far it is.
+    /// Keeps the replay's memory within its limit, and logs progress.
     fn relieve(&mut self, read_to: JournalPosition) -> Result<(), LogError> {
         use std::sync::atomic::Ordering::Relaxed;
         let house = self.house;
@@ -502,14 +501,14 @@ impl<'a> Replay<'a> {
             house.spill_those(|log| {
                 self.last_truncations.get(&log.key()).is_none_or(|truncation| *truncation < read_to)
             });
-            // Nobody reads yet: no cache is kept.
+            // There are no readers yet, so keep no cache.
             for partition in house.partitions.changed() {
                 partition.evict(i64::MAX);
             }
             if house.storage.is_poisoned() {
                 return Err(LogError::Refused("failed to write segments".to_owned()));
             }
-            // A full disk may have taken nothing. To try again with each entry would take very long.
+            // A full disk may have accepted nothing, and retrying at each entry would be very slow.
             self.relieve_at = 2 * unspilled();
         }
         let done = self.summary.journal_bytes + read_to.position;
@@ -524,13 +523,12 @@ impl<'a> Replay<'a> {
         Ok(())
     }
 
-    /// Tells what was torn from what is damaged: what had been flushed was there for good. Gives the damaged
-    /// files.
+    /// Classifies each fault as a torn tail or, if it had been fsynced, as corruption. Returns the corrupt files.
     fn judge(&mut self) -> Vec<u64> {
         let mut damaged = Vec::new();
         let mut faults = std::mem::take(&mut self.faults);
         faults.sort_by_key(|f| f.at);
-        // Places that had been flushed, and of which nobody can say whose they were.
+        // Fsynced positions that cannot be attributed to a partition.
         let unclaimed: Vec<JournalPosition> =
             faults.iter().filter(|f| f.partition.is_none() && f.at < self.flushed).map(|f| f.at).collect();
         for fault in faults {

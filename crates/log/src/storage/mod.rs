@@ -1,4 +1,4 @@
-//! What the node's storage is like: it takes writes, it is full, or it failed.
+//! The state of the node's storage: writable, full or failed.
 
 mod reserve;
 mod space;
@@ -17,7 +17,7 @@ use space::Space;
 /// With fewer free inodes the disk counts as full. Writes resume at twice as many.
 const MIN_FREE_INODES: u64 = 16;
 
-/// What a full disk has run out of.
+/// The resource that a full disk has run out of.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Shortage {
     /// Free bytes.
@@ -32,7 +32,7 @@ pub enum Shortage {
 }
 
 impl Shortage {
-    /// What an operator can do about it.
+    /// Returns the remedy for operators.
     pub fn remedy(self) -> &'static str {
         match self {
             Shortage::Bytes => {
@@ -63,20 +63,20 @@ impl std::fmt::Display for Shortage {
     }
 }
 
-/// Whether the node's storage takes writes.
+/// Whether the node's storage accepts writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StorageState {
-    /// It does.
+    /// Writes are accepted.
     Writable,
-    /// There is no space; writes are taken again by themselves once there is.
+    /// The disk is full. Writes resume automatically once there is space.
     Full,
-    /// A write or a flush failed. What it covered may or may not be on disk, so nothing is acknowledged any
-    /// more until the node is started again and recovers from what the disk really holds.
+    /// A write or fsync failed, and its data may or may not be on disk. Nothing is acknowledged until the node restarts
+    /// and recovers from the actual disk contents.
     Poisoned(String),
 }
 
 impl StorageState {
-    /// The state without its reason, as [`NodeStorage::code`] keeps it.
+    /// Returns the state without its reason, as stored in [`NodeStorage::code`].
     fn code(&self) -> u8 {
         match self {
             StorageState::Writable => 0,
@@ -89,7 +89,7 @@ impl StorageState {
 const FULL: u8 = 1;
 const POISONED: u8 = 2;
 
-/// The state, and the space on the disk that it depends on.
+/// The storage state, and the disk space that it depends on.
 pub(crate) struct NodeStorage {
     disk: Arc<dyn Disk>,
     root: PathBuf,
@@ -99,14 +99,14 @@ pub(crate) struct NodeStorage {
     /// Why the disk was last found full, and the details.
     shortage: Mutex<(Shortage, String)>,
     state: Mutex<StorageState>,
-    /// The same, to be read without a lock.
+    /// The state's code, readable without a lock.
     code: AtomicU8,
-    /// Held while somebody is told of it.
+    /// Held while the listener is notified of the state.
     notifying: Mutex<()>,
 }
 
 impl NodeStorage {
-    /// Storage that takes writes, below the folder `root`.
+    /// Creates writable storage under the directory `root`.
     pub(crate) fn new(disk: Arc<dyn Disk>, root: PathBuf, keeps_reserve: bool) -> Self {
         let space = Space::new(&*disk, &root);
         let state = StorageState::Writable;
@@ -134,9 +134,10 @@ impl NodeStorage {
         self.code.load(Ordering::Acquire) == FULL
     }
 
-    /// Takes another state, and has the queue `follow` it under the same lock: two threads that find the disk
-    /// full and free again at one moment must not leave a queue that refuses what the state says is taken.
-    /// Gives whether it was another state; `None` if it is poisoned for good.
+    /// Changes the state, and calls `follow` under the same lock to update the queue. Otherwise two threads that
+    /// concurrently find the disk full and free could leave the queue and the state inconsistent.
+    ///
+    /// Returns whether the state changed, or `None` if storage is poisoned.
     pub(crate) fn change<R>(&self, new: StorageState, follow: impl FnOnce() -> R) -> Option<(bool, R)> {
         let mut state = self.state.hold();
         if matches!(*state, StorageState::Poisoned(_)) {
@@ -148,25 +149,25 @@ impl NodeStorage {
         Some((changed, follow()))
     }
 
-    /// Has `notify` say how the storage stands. Whoever comes last tells what is true then.
+    /// Calls `notify` with the current state. Calls are serialized, so the last one reports the latest state.
     pub(crate) fn notify(&self, notify: impl FnOnce(&StorageState)) {
         let _one_at_a_time = self.notifying.hold();
         notify(&self.state());
     }
 
-    /// Bytes that are kept free.
+    /// Returns the number of bytes that must stay free.
     pub(crate) fn min_free_bytes(&self) -> u64 {
         self.space.reserve()
     }
 
-    /// A start found logs of so many bytes. They count towards the disk's size, or each restart of a full node would
+    /// Records the size of the recovered logs. It counts towards the disk's size, or each restart of a full node would
     /// lower [`NodeStorage::min_free_bytes`].
     pub(crate) fn note_stored(&self, bytes: u64) {
         let (Ok(free) | Err(free)) = self.look();
         self.space.note_capacity(free.saturating_add(bytes));
     }
 
-    /// Why the disk was last found full, and the details.
+    /// Returns why the disk was last found full, with details.
     pub(crate) fn shortage(&self) -> (Shortage, String) {
         self.shortage.hold().clone()
     }
@@ -189,7 +190,7 @@ impl NodeStorage {
         self.disk.free_inodes(&self.root).unwrap_or(u64::MAX)
     }
 
-    /// Checks free bytes and inodes. The error says what is too low.
+    /// Checks free bytes and inodes. The error names the one that is too low.
     pub(crate) fn check_free_space(&self) -> Result<(), String> {
         match (self.look(), self.free_inodes()) {
             (_, free @ ..MIN_FREE_INODES) => {
@@ -202,37 +203,36 @@ impl NodeStorage {
         }
     }
 
-    /// Whether a full disk has enough room again. It takes more than the minimum: otherwise the next journal file
-    /// would make the disk full again.
+    /// Returns whether a full disk has enough space again. This requires more than the minimum, or the next journal
+    /// file would fill the disk again.
     pub(crate) fn has_room_to_resume(&self) -> bool {
         self.look().is_ok_and(|free| free >= self.min_free_bytes() / 2 * 3)
             && self.free_inodes() >= 2 * MIN_FREE_INODES
     }
 
-    /// Bytes that may still be appended to a full disk, given that the reserve is claimed and about to be released.
-    /// They are written twice, and half of the room stays for deletions.
+    /// Returns the bytes that may still be appended to a full disk, given that the reserve is claimed and about to be
+    /// released. They are written twice, and half of the space stays for deletions.
     pub(crate) fn reserve_budget(&self) -> u64 {
         let (Ok(free) | Err(free)) = self.look();
         match self.shortage().0 {
             _ if !self.keeps_reserve => 0,
-            // The free bytes say nothing about a quota.
+            // Free bytes do not reflect a quota.
             Shortage::Quota => self.reserve_bytes() / 4,
             _ => (free.min(self.min_free_bytes()) + self.reserve_bytes()) / 4,
         }
     }
 
-    /// The size at which a journal file is left.
+    /// Returns the size at which the journal rolls.
     pub(crate) fn journal_file_bytes(&self, options: &LogOptions) -> u64 {
         self.space.journal_file_bytes(options)
     }
 
-    /// Takes note of bytes written; looks at the disk if it is time. `Some(free)` if there is less than the
-    /// reserve.
+    /// Accounts for written bytes, and checks free space if due. Returns `Some(free)` if it is below the minimum.
     pub(crate) fn wrote(&self, bytes: u64) -> Option<u64> {
         self.space.wrote(&*self.disk, &self.root, bytes)
     }
 
-    /// Looks at the disk. `Err(free)` if there is less than the reserve.
+    /// Checks free space. Returns `Err(free)` if it is below the minimum.
     fn look(&self) -> Result<u64, u64> {
         self.space.look(&*self.disk, &self.root)
     }

@@ -33,12 +33,12 @@ impl NodeStorage {
         self.create_files(0..RESERVE_FILES)
     }
 
-    /// Gives the space of the reserve to whoever writes next.
+    /// Frees the reserve's space for subsequent writes.
     pub(crate) fn release_reserve(&self) {
         self.remove_files(0..2 * RESERVE_FILES);
     }
 
-    /// Releases one file of the deletion reserve. False if none is left.
+    /// Releases one file of the deletion reserve. Returns false if none is left.
     pub(crate) fn release_for_deletion(&self) -> bool {
         DELETION_FILES.rev().filter(|_| self.keeps_reserve).any(|number| {
             let path = self.reserve_dir().join(number.to_string());
@@ -46,15 +46,16 @@ impl NodeStorage {
         })
     }
 
-    /// Releases the deletion reserve too, for a start that has no room otherwise.
+    /// Releases the deletion reserve too, for a recovery that otherwise has no space.
     pub(crate) fn release_all_reserves(&self) {
         self.remove_files(0..DELETION_FILES.end);
     }
 
-    /// Checks that `count` more files fit beside the reserve, [`RESERVE_FILES`] at most. Only a write finds a quota.
+    /// Checks that `count` more files, at most [`RESERVE_FILES`], fit in addition to the reserve. Only a write can
+    /// detect a quota.
     ///
     /// # Errors
-    /// They don't fit.
+    /// The files do not fit.
     pub(crate) fn probe(&self, count: u64) -> io::Result<()> {
         let files = RESERVE_FILES..RESERVE_FILES + count.min(RESERVE_FILES);
         let created = self.create_files(files.clone());
@@ -82,7 +83,7 @@ impl NodeStorage {
             }
         };
         match self.disk.create_dir_all(&dir).and_then(|()| numbers.into_iter().try_for_each(create)) {
-            // The log works without a reserve. If the disk is broken, the log's own writes find that.
+            // The log works without a reserve. If the disk is broken, the log's own writes detect that.
             Err(error) if !is_full(&error) => {
                 tracing::debug!(path = %dir.display(), %error, "failed to create the disk reserve");
                 Ok(())

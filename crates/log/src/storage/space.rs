@@ -1,5 +1,4 @@
-//! Space on the disk: looked at now and then, so that writes are refused before the disk is full to the last
-//! byte.
+//! Monitors free disk space, so that writes are rejected before the disk is completely full.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -7,20 +6,20 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use crate::disk::Disk;
 use crate::options::LogOptions;
 
-/// Kept free at least, on the smallest disks: what a checkpoint and the end of a group need.
+/// Minimum free space on the smallest disks: enough for a checkpoint and the rest of a group.
 const RESERVE_MIN: u64 = 1 << 20;
-/// Kept free on large disks: what waits in memory for its segment can still be written.
+/// Minimum free space on large disks: enough to spill the batches in memory.
 const RESERVE_MAX: u64 = 64 << 20;
-/// The free space is looked at after so many bytes at most.
+/// Maximum bytes written between checks of the free space.
 const CHECK_BYTES: u64 = 8 << 20;
 
-/// What is known of the space.
+/// The tracked state of disk space.
 #[derive(Debug)]
 pub(crate) struct Space {
-    /// The most that was ever seen free: the reserve is a part of it.
+    /// The most free space ever observed. The minimum free space is a fraction of it.
     most_free: AtomicU64,
     written_since: AtomicU64,
-    /// Look again after so many bytes.
+    /// Bytes to write before the next check.
     check_after: AtomicU64,
 }
 
@@ -36,18 +35,17 @@ impl Space {
         space
     }
 
-    /// Bytes that are kept free.
+    /// Returns the number of bytes that must stay free.
     pub(crate) fn reserve(&self) -> u64 {
         (self.most_free.load(Ordering::Relaxed) / 8).clamp(RESERVE_MIN, RESERVE_MAX)
     }
 
-    /// The size at which a journal file is left: on a small disk the journal must not eat what the segments
-    /// need.
+    /// Returns the size at which the journal rolls. On a small disk the journal must leave space for the segments.
     pub(crate) fn journal_file_bytes(&self, options: &LogOptions) -> u64 {
         options.journal_segment_bytes.min(self.most_free.load(Ordering::Relaxed) / 32).max(256 << 10)
     }
 
-    /// Takes note that the logs could use so many bytes if they were empty.
+    /// Records the space that would be available if the logs were empty.
     pub(crate) fn note_capacity(&self, bytes: u64) {
         self.most_free.fetch_max(bytes, Ordering::Relaxed);
     }
@@ -59,8 +57,7 @@ impl Space {
         self.check_after.store((over / 4).clamp(64 << 10, CHECK_BYTES), Ordering::Relaxed);
     }
 
-    /// Takes note of bytes written; looks at the disk if it is time. `Some(free)` if there is less than the
-    /// reserve.
+    /// Accounts for written bytes, and checks free space if due. Returns `Some(free)` if it is below the minimum.
     pub(crate) fn wrote(&self, disk: &dyn Disk, root: &Path, bytes: u64) -> Option<u64> {
         let since = self.written_since.fetch_add(bytes, Ordering::Relaxed) + bytes;
         if since < self.check_after.load(Ordering::Relaxed) {
@@ -69,9 +66,9 @@ impl Space {
         self.look(disk, root).err()
     }
 
-    /// Looks at the disk. `Err(free)` if there is less than the reserve.
+    /// Checks free space. Returns `Err(free)` if it is below the minimum.
     pub(crate) fn look(&self, disk: &dyn Disk, root: &Path) -> Result<u64, u64> {
-        // A file system that doesn't tell shows in the write itself when it is full.
+        // If the file system does not report free space, the write itself fails when it is full.
         let free = disk.free_bytes(root).unwrap_or(u64::MAX);
         self.note(free);
         if free < self.reserve() { Err(free) } else { Ok(free) }

@@ -5,15 +5,15 @@ use std::io::{self, Read};
 
 use super::{Compression, CompressionError};
 
-/// Opens a framed stream; two version numbers of 4 bytes each follow.
+/// Magic number of a framed stream. Two 4-byte version numbers follow.
 const MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 const FRAME_HEADER_SIZE: usize = 16;
 const VERSION: u32 = 1;
 
-/// Bytes of input for each block, as the Java client does it.
+/// Input bytes per block, as in the Java client.
 const BLOCK_SIZE: usize = 32 << 10;
 
-/// The largest possible ratio of output to input. Snappy's densest element stands for 64 bytes in 3.
+/// The largest possible ratio of output to input. Snappy's densest element encodes 64 bytes in 3.
 const EXPANSION_MAX: usize = 22;
 
 pub(super) fn compress(data: &[u8]) -> Result<Vec<u8>, CompressionError> {
@@ -50,13 +50,13 @@ impl<'a> SnappyDecoder<'a> {
         Self { rest, framed, limit, block: Vec::new(), position: 0 }
     }
 
-    /// Cuts the next block off the input; `None` at the end.
+    /// Splits the next block off the input. Returns `None` at the end.
     fn next_block(&mut self) -> Result<Option<&'a [u8]>, CompressionError> {
         if !self.framed {
             let block = std::mem::take(&mut self.rest);
             return Ok((!block.is_empty()).then_some(block));
         }
-        // Streams written one after the other are one stream.
+        // Concatenated streams form one stream.
         while let Some(rest) = strip_header(self.rest) {
             self.rest = rest;
         }

@@ -1,5 +1,4 @@
-//! Decodes zstd frames with a context that each thread keeps, because creating one costs more than a small
-//! batch.
+//! Decodes zstd frames with a thread-local context, because creating one costs more than decoding a small batch.
 
 use std::cell::Cell;
 use std::io::{self, ErrorKind, Read};
@@ -8,17 +7,16 @@ use zstd::zstd_safe::{DCtx, DParameter, InBuffer, OutBuffer, ResetDirective, get
 
 use super::{CompressionError, ZSTD_WINDOW_LOG_MAX};
 
-/// A context that has grown beyond this many bytes is not kept, so that one batch with a large window doesn't
-/// occupy the memory for good.
+/// A context larger than this is not reused, so that one batch with a large window does not occupy memory permanently.
 const KEEP_MAX: usize = 4 << 20;
 
 thread_local! {
     static SPARE: Cell<Option<DCtx<'static>>> = const { Cell::new(None) };
 }
 
-/// Decodes frames that follow each other.
+/// Decodes consecutive frames.
 pub(super) struct ZstdDecoder<'a> {
-    /// There until the decoder is dropped.
+    /// Present until the decoder is dropped.
     context: Option<DCtx<'static>>,
     input: InBuffer<'a>,
     /// True between frames: the input may end here.
@@ -38,7 +36,7 @@ impl<'a> ZstdDecoder<'a> {
                 context
             }
         };
-        // An empty input is no frame.
+        // An empty input is not a valid frame.
         Ok(Self { context: Some(context), input: InBuffer::around(data), frame_done: false })
     }
 }
