@@ -12,6 +12,8 @@ mod matrix;
 mod measures;
 mod neighbours;
 mod results;
+#[path = "../../tools/load-generator/src/run_queue.rs"]
+mod run_queue;
 mod runner;
 mod security;
 mod servers;
@@ -23,6 +25,7 @@ use anyhow::{Context, Result, ensure};
 use matrix::{Row, Setup, TURNS, sections};
 use measures::Tools;
 use results::{Plan, Results, wanted};
+use run_queue::RunQueue;
 use runner::{Contenders, Runner};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -216,15 +219,15 @@ fn measure(args: &Args, rows: &[Row], results: &Results, plan: Plan, generator: 
         row.sides.iter().filter(is_there).count()
     };
     let rounds = if args.quick { 1 } else { args.rounds };
+    let mut queue =
+        RunQueue::new(rows.iter().map(there).sum::<usize>() * rounds as usize, |line| shell::note(line));
+    queue.deadline = args.minutes.map(|minutes| Instant::now() + Duration::from_secs(minutes * 60));
     let mut runner = Runner {
         results,
         plan,
         rounds,
         tools: Tools { generator: generator.to_owned(), chronik: chronik.clone(), quick: plan.quick },
         run: run.clone(),
-        until: args.minutes.map(|minutes| Instant::now() + Duration::from_secs(minutes * 60)),
-        done: 0,
-        all: rows.iter().map(there).sum::<usize>() * rounds as usize,
         missed: 0,
     };
     let contenders = Contenders { chronik, kafka, baseline };
@@ -234,7 +237,7 @@ fn measure(args: &Args, rows: &[Row], results: &Results, plan: Plan, generator: 
     for turn in TURNS {
         let rows: Vec<&Row> = rows.iter().filter(|row| (row.setup, row.sweep) == turn).collect();
         if !rows.is_empty() {
-            runner.measure(&rows, contenders.sides(turn.0, &run)?)?;
+            runner.measure(&mut queue, &rows, contenders.sides(turn.0, &run)?)?;
         }
     }
     ensure!(runner.missed == 0, "{} runs of Chronik could not be made: the reasons are above", runner.missed);

@@ -35,6 +35,7 @@ mod report_page_data;
 mod report_page_standings;
 mod report_page_text;
 mod result;
+mod run_queue;
 mod saturate;
 mod scenario;
 mod security;

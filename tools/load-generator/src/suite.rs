@@ -2,14 +2,14 @@
 //! process of its own.
 
 use crate::print;
+use crate::run_queue::{LoadOutcome, LoadProcess, RunQueue};
 use crate::security::SecurityArgs;
-use crate::suite_plan::{BUILT_IN, Suite, is_done};
+use crate::suite_plan::{BUILT_IN, Suite};
 use crate::units::servers;
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
-use std::time::Instant;
+use std::process::Command;
 
 /// What `suite` takes.
 #[derive(Args)]
@@ -60,42 +60,35 @@ pub fn run(args: &SuiteArgs) -> Result<bool> {
     }
     std::fs::create_dir_all(&args.results).with_context(|| format!("making {}", args.results.display()))?;
     let program = std::env::current_exe().context("finding this program")?;
-    let (mut clean, mut could_not) = (true, Vec::new());
-    for (index, turn) in turns.iter().enumerate() {
-        let at = format!("{:>3}/{} {} round {}", index + 1, turns.len(), turn.name, turn.round);
-        if !args.fresh && is_done(&turn.output) {
-            print::note(format_args!("{at}: done before"));
-            continue;
-        }
-        let began = Instant::now();
-        // The result is in its file; progress goes where ours goes.
-        let status = Command::new(&program)
-            .args(&turn.arguments)
-            .args(args.security.as_flags())
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .status()
-            .with_context(|| format!("starting {}", program.display()))?;
-        let took = began.elapsed().as_secs_f64();
-        match status.code() {
-            Some(0) => print::note(format_args!("{at}: {took:.0} s")),
-            Some(1) => {
-                clean = false;
-                print::note(format_args!(
-                    "{at}: {took:.0} s, FAILED: see failures in {}",
-                    turn.output.display()
-                ));
+    let (mut clean, mut not_run) = (true, Vec::new());
+    let mut queue = RunQueue::new(turns.len(), |line| print::note(line));
+    queue.rerun = args.fresh;
+    for turn in &turns {
+        let label = format!("{} round {}", turn.name, turn.round);
+        let mut aborted = false;
+        let outcome = queue.execute(&label, &turn.output, || {
+            let mut command = Command::new(&program);
+            command.args(&turn.arguments).args(args.security.as_flags());
+            match LoadProcess::start(&mut command, &turn.output)?.wait()? {
+                LoadOutcome::Passed => Ok("passed".to_owned()),
+                LoadOutcome::Failed => {
+                    clean = false;
+                    Ok(format!("FAILED: see failures in {}", turn.output.display()))
+                }
+                LoadOutcome::Aborted(status) => {
+                    aborted = true;
+                    bail!("{label} ended with {status}; run the same command to resume")
+                }
             }
-            Some(2) => {
-                print::note(format_args!("{at}: could not run"));
-                could_not.push(format!("{} round {}", turn.name, turn.round));
-            }
-            // Ctrl-C reaches the run as well; what it left is marked as interrupted, so it is made again.
-            _ => bail!("{at}: ended with {status}; the same command goes on from here"),
+        });
+        match outcome {
+            Err(error) if aborted => return Err(error),
+            Err(_) => not_run.push(label),
+            Ok(()) => {}
         }
     }
-    if !could_not.is_empty() {
-        bail!("could not run: {}", could_not.join(", "));
+    if !not_run.is_empty() {
+        bail!("could not run: {}", not_run.join(", "));
     }
     print::note(format_args!("results in {}", args.results.display()));
     Ok(clean)

@@ -1,6 +1,6 @@
 //! The file of a suite: which runs there are, and which of them are done.
 
-use crate::result::RunResult;
+use crate::run_queue::result_path;
 use crate::units::read_text;
 use anyhow::{Context, Result, bail, ensure};
 use serde::Deserialize;
@@ -110,7 +110,7 @@ impl Suite {
         let mut turns = Vec::new();
         for round in 1..=self.rounds {
             for run in &self.runs {
-                let output = folder.join(format!("{}.{round}.json", run.name));
+                let output = result_path(folder, &run.name, None, round);
                 let mut arguments = vec![run.command.clone()];
                 arguments.extend(["--bootstrap-server".to_owned(), bootstrap.to_owned()]);
                 arguments.extend(self.common.iter().chain(&run.options).cloned());
@@ -118,20 +118,12 @@ impl Suite {
                 {
                     arguments.push("--verify".to_owned());
                 }
-                arguments.extend(["--label".to_owned(), run.name.clone(), "--output".to_owned()]);
-                arguments.push(output.display().to_string());
+                arguments.extend(["--label".to_owned(), run.name.clone()]);
                 turns.push(Turn { name: run.name.clone(), round, arguments, output });
             }
         }
         turns
     }
-}
-
-/// True where a run's file is there and whole: then it need not be made again.
-pub fn is_done(output: &Path) -> bool {
-    let text = std::fs::read_to_string(output).ok();
-    let run = text.and_then(|text| serde_json::from_str::<RunResult>(&text).ok());
-    run.is_some_and(|run| !run.interrupted)
 }
 
 /// Suites that need no file.
@@ -193,8 +185,9 @@ mod tests {
         assert_eq!(order, [("a", 1), ("b", 1), ("a", 2), ("b", 2)]);
         assert_eq!(
             turns[0].arguments.join(" "),
-            "produce --bootstrap-server x:1 --duration 1s --verify --label a --output out/a.1.json"
+            "produce --bootstrap-server x:1 --duration 1s --verify --label a"
         );
+        assert_eq!(turns[0].output, Path::new("out/a.1.json"));
         assert!(!turns[1].arguments.contains(&"--verify".to_owned()));
     }
 
@@ -210,21 +203,5 @@ mod tests {
         assert!(check("[[run]]\nname = \"a\"\ncommand = \"explode\"").contains("explode"));
         assert!(check(&format!("{one}options = [\"--output=x\"]")).contains("--output"));
         assert!(check("runs = 1").contains("runs"));
-    }
-
-    #[test]
-    fn only_whole_results_are_done() {
-        let dir = std::env::temp_dir().join(format!("chronik-bench-suite-{}", std::process::id()));
-        std::fs::create_dir_all(&dir).unwrap();
-        let path = dir.join("a.1.json");
-        assert!(!is_done(&path));
-        for (interrupted, done) in [(false, true), (true, false)] {
-            let run = RunResult { interrupted, ..RunResult::default() };
-            std::fs::write(&path, serde_json::to_string(&run).unwrap()).unwrap();
-            assert_eq!(is_done(&path), done);
-        }
-        std::fs::write(&path, "{\"schema\":").unwrap();
-        assert!(!is_done(&path));
-        std::fs::remove_dir_all(&dir).unwrap();
     }
 }

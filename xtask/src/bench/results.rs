@@ -1,6 +1,7 @@
 //! The folder of results: which are there, what they say, and the layout that the report is made with.
 
 use super::matrix::{Kind, Row, Section};
+use super::run_queue::result_path;
 use crate::shell;
 use anyhow::{Context, Result, bail};
 use serde::Serialize;
@@ -69,35 +70,27 @@ impl Results {
     }
 
     /// Where the result of one row on one side in one round lies.
-    pub fn path(&self, row: &Row, side: &str, round: u32) -> PathBuf {
-        self.folder.join(format!("{}.{side}.{round}.json", row.name))
-    }
-
-    /// True where it is there and whole. A run that could not be made is tried again.
-    pub fn is_done(&self, row: &Row, side: &str, round: u32) -> bool {
-        read(&self.path(row, side, round)).is_some_and(|found| {
-            found.get("interrupted").and_then(Value::as_bool) != Some(true)
-                && found.get("error").is_none_or(Value::is_null)
-        })
+    pub fn path(&self, row: &str, side: &str, round: u32) -> PathBuf {
+        result_path(&self.folder, row, Some(side), round)
     }
 
     /// Writes figures that chronik-bench did not measure.
     pub fn measured(&self, row: &Row, side: &str, round: u32, values: &[(&str, f64)]) -> Result<()> {
         let values: BTreeMap<&str, f64> = values.iter().copied().collect();
         let measure = json!({"schema": MEASURE_SCHEMA, "started_at": now()?, "values": values});
-        write(&self.path(row, side, round), &measure)
+        write(&self.path(&row.name, side, round), &measure)
     }
 
     /// Writes why there are no figures.
     pub fn could_not(&self, row: &Row, side: &str, round: u32, why: &str) -> Result<()> {
         let measure = json!({"schema": MEASURE_SCHEMA, "started_at": now()?, "error": why});
-        write(&self.path(row, side, round), &measure)
+        write(&self.path(&row.name, side, round), &measure)
     }
 
     /// The middle one of the knees that a saturation row found on a side.
     pub fn knee(&self, saturation: &str, side: &str, rounds: u32) -> Option<f64> {
         let of_round = |round| {
-            let path = self.folder.join(format!("{saturation}.{side}.{round}.json"));
+            let path = self.path(saturation, side, round);
             read(&path)?.pointer("/saturation/knee_messages_per_second")?.as_f64()
         };
         let mut knees: Vec<f64> = (1..=rounds).filter_map(of_round).collect();
@@ -107,13 +100,13 @@ impl Results {
 
     /// The rate of the first stream of a result.
     pub fn rate(&self, row: &str, side: &str, round: u32) -> Option<f64> {
-        let path = self.folder.join(format!("{row}.{side}.{round}.json"));
+        let path = self.path(row, side, round);
         read(&path)?.pointer("/streams/0/messages_per_second")?.as_f64()
     }
 
     /// The middle one of these rates, over all rounds that are there.
     fn median_rate(&self, row: &str, side: &str) -> Option<f64> {
-        let is_there = |round: &u32| self.folder.join(format!("{row}.{side}.{round}.json")).exists();
+        let is_there = |round: &u32| self.path(row, side, round).exists();
         let mut rates: Vec<f64> =
             (1..).take_while(is_there).filter_map(|round| self.rate(row, side, round)).collect();
         rates.sort_by(f64::total_cmp);
@@ -282,6 +275,7 @@ pub fn wanted(sections: &[Section], names: &[String], quick: bool) -> Result<Vec
 mod tests {
     use super::*;
     use crate::bench::matrix::sections;
+    use crate::bench::run_queue::is_complete;
 
     #[test]
     fn results_of_another_plan_are_not_mixed_in_and_whole_ones_are_not_made_again() {
@@ -289,16 +283,16 @@ mod tests {
         let plan = Plan { seconds: 10, warmup_seconds: 3.0, quick: false, keep_awake: false };
         let row = sections().remove(0).rows.remove(0);
         let results = Results::open(&folder, Some(plan), true).unwrap();
-        assert!(!results.is_done(&row, "chronik", 1));
+        assert!(!is_complete(&results.path(&row.name, "chronik", 1)));
         results.could_not(&row, "chronik", 1, "no").unwrap();
-        assert!(!results.is_done(&row, "chronik", 1));
+        assert!(!is_complete(&results.path(&row.name, "chronik", 1)));
         results.measured(&row, "chronik", 1, &[("start_ms", 1.0)]).unwrap();
-        assert!(results.is_done(&row, "chronik", 1));
+        assert!(is_complete(&results.path(&row.name, "chronik", 1)));
         let again = Results::open(&folder, Some(plan), false).unwrap();
-        assert!(again.is_done(&row, "chronik", 1));
+        assert!(is_complete(&again.path(&row.name, "chronik", 1)));
         assert!(Results::open(&folder, Some(Plan { seconds: 2, ..plan }), false).is_err());
         let fresh = Results::open(&folder, Some(Plan { seconds: 2, ..plan }), true).unwrap();
-        assert!(!fresh.is_done(&row, "chronik", 1));
+        assert!(!is_complete(&fresh.path(&row.name, "chronik", 1)));
         std::fs::remove_dir_all(&folder).unwrap();
     }
 

@@ -5,13 +5,14 @@ use super::matrix::{Kind, Row, Setup};
 use super::measures::{Tools, idle_connection};
 use super::neighbours::Neighbours;
 use super::results::{Plan, Results};
+use super::run_queue::{LoadOutcome, LoadProcess, RunQueue};
 use super::servers::{Nodes, QUOTA_WINDOWS, Server};
 use crate::apache_kafka::{KafkaCluster, KafkaDistribution};
 use crate::shell;
 use anyhow::{Context, Result, bail};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// A server that takes part, started when it is first needed.
 pub struct Side {
@@ -88,22 +89,17 @@ pub struct Runner<'a> {
     pub tools: Tools,
     /// Where servers keep their data.
     pub run: PathBuf,
-    /// No run begins after this.
-    pub until: Option<Instant>,
-    /// Runs done, and all that there are: for progress.
-    pub done: usize,
-    pub all: usize,
     /// Runs of Chronik that could not be made.
     pub missed: usize,
 }
 
 impl Runner<'_> {
     /// Measures rows of one setup. A row that can't be run is noted with the reason, and the rest goes on.
-    pub fn measure(&mut self, rows: &[&Row], mut sides: Vec<Side>) -> Result<()> {
+    pub fn measure(&mut self, queue: &mut RunQueue, rows: &[&Row], mut sides: Vec<Side>) -> Result<()> {
         for (index, row) in rows.iter().enumerate() {
             for round in 1..=self.rounds {
                 for side in sides.iter_mut().filter(|side| side.takes(row)) {
-                    self.one(row, side, round)?;
+                    self.run_once(queue, row, side, round)?;
                 }
             }
             // Who takes no further part costs the others nothing.
@@ -116,34 +112,20 @@ impl Runner<'_> {
         Ok(())
     }
 
-    fn one(&mut self, row: &Row, side: &mut Side, round: u32) -> Result<()> {
-        self.done += 1;
+    fn run_once(&mut self, queue: &mut RunQueue, row: &Row, side: &mut Side, round: u32) -> Result<()> {
         let name = side.server.side();
-        let at = format!("{:>4}/{} {:28} {name:12} round {round}", self.done, self.all, row.name);
-        if self.results.is_done(row, name, round) {
-            shell::note(format_args!("{at}: done before"));
-            return Ok(());
-        }
-        if self.until.is_some_and(|until| Instant::now() >= until) {
-            shell::note(format_args!("{at}: no time left"));
-            return Ok(());
-        }
-        let began = Instant::now();
-        let outcome = match row.kind {
+        let label = format!("{:28} {name:12} round {round}", row.name);
+        let outcome = queue.execute(&label, &self.results.path(&row.name, name, round), || match row.kind {
             Kind::Handshakes | Kind::Greedy => self.neighbours(row, side, round),
             _ if row.figures().is_empty() => self.load(row, side, round),
             _ => self.figures(row, side, round),
-        };
-        match outcome {
-            Ok(said) => shell::note(format_args!("{at}: {said} ({:.0} s)", began.elapsed().as_secs_f64())),
-            Err(error) => {
-                let why = format!("{error:#}");
-                shell::note(format_args!("{at}: could not run: {why}"));
-                self.missed += usize::from(name.starts_with("chronik"));
-                self.results.could_not(row, name, round, why.lines().last().unwrap_or("no reason"))?;
-                // Whatever state it is in, the next row starts on a new one.
-                side.stop()?;
-            }
+        });
+        if let Err(error) = outcome {
+            self.missed += usize::from(name.starts_with("chronik"));
+            let reason = format!("{error:#}");
+            self.results.could_not(row, name, round, reason.lines().last().unwrap_or("unknown error"))?;
+            // The server's state is unknown, so the next row starts a new one.
+            side.stop()?;
         }
         Ok(())
     }
@@ -225,18 +207,15 @@ impl Runner<'_> {
             shell::output(&mut command).context("letting a first group read")?;
         }
         let name = side.server.side();
-        let output = self.results.path(row, name, round);
+        let output = self.results.path(&row.name, name, round);
         let mut command = self.command(row, &*side.server, round)?;
-        command.arg("--output").arg(&output);
-        let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
-        let child = child.spawn().context("starting chronik-bench")?;
+        let load = LoadProcess::start(command.stderr(Stdio::piped()), &output)?;
         if row.kind == Kind::Killed {
             // In the middle of the measurement: topics, groups and connections take a moment to come to be.
             std::thread::sleep(Duration::from_secs_f64(self.plan.warmup_seconds + 3.0));
             side.server.kill_node(2)?;
         }
-        let ended = child.wait_with_output().context("waiting for chronik-bench")?;
-        let said = String::from_utf8_lossy(&ended.stderr);
+        let outcome = load.wait();
         without_root(&output)?;
         drop(idle);
         match row.kind {
@@ -252,14 +231,10 @@ impl Runner<'_> {
         shell::output(&mut Command::new("sync"))?;
         let rate = self.results.rate(&row.name, name, round);
         let rate = rate.map_or("no rate".to_owned(), |rate| format!("{rate:.0} msg/s"));
-        match ended.status.code() {
-            Some(0) => Ok(rate),
-            Some(1) => Ok(format!("{rate}, with failures: {}", said.lines().last().unwrap_or_default())),
-            _ => {
-                // What is wrong with an argument is said first, and how to learn more last.
-                let first = said.lines().find(|line| line.starts_with("error: "));
-                bail!("{}", first.or_else(|| said.lines().last()).unwrap_or("chronik-bench said nothing"))
-            }
+        match outcome? {
+            LoadOutcome::Passed => Ok(rate),
+            LoadOutcome::Failed => Ok(format!("{rate}, FAILED: see failures in {}", output.display())),
+            LoadOutcome::Aborted(status) => bail!("chronik-bench ended with {status}"),
         }
     }
 
