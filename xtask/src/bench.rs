@@ -1,8 +1,8 @@
-//! `cargo xtask bench`: one matrix of everything that is measured, on Chronik in each mode, on Apache Kafka
-//! and on the floor, and its report.
+//! `cargo xtask bench`: runs the benchmark matrix on Chronik in each mode, on Apache Kafka and on the
+//! baseline server, and generates the report.
 //!
-//! Every run is one result file; chronik-bench makes the report of these files alone, and judges who is
-//! ahead. A run that is cut short goes on where it was.
+//! Each run writes one result file. chronik-bench builds the report from these files alone, and decides which
+//! server is ahead. An interrupted benchmark resumes where it stopped.
 
 mod awake;
 mod certificates;
@@ -33,41 +33,40 @@ use std::time::{Duration, Instant};
 
 #[derive(clap::Args)]
 pub struct Args {
-    /// A small part of the matrix, in seconds each: says whether it works, not how fast. The report stays in
-    /// the target folder.
+    /// Runs part of the matrix for a second each, as a smoke test. The report goes to the target directory.
     #[arg(long)]
     quick: bool,
-    /// Only the rows whose names begin so; --list names them.
+    /// Runs only the rows whose names start with NAME (see --list).
     #[arg(long = "row", value_delimiter = ',', value_name = "NAME")]
     rows: Vec<String>,
-    /// Names the rows and ends.
+    /// Lists the rows and exits.
     #[arg(long)]
     list: bool,
-    /// Runs of each row on each server.
+    /// Number of runs of each row on each server.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
-    /// Measured seconds of each run.
+    /// Measured duration of each run, in seconds.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
-    /// Seconds of load before.
+    /// Warm-up before each run, in seconds.
     #[arg(long, default_value_t = 3.0)]
     warmup: f64,
-    /// Keeps the cores from sleeping, for a virtual machine whose host is slow to give them back.
+    /// Keeps the CPUs from idling, for virtual machines whose host is slow to reschedule them.
     #[arg(long)]
     keep_awake: bool,
-    /// Begins no further run after so many minutes; the same command goes on later.
+    /// Starts no new run after this many minutes. Run the same command again to resume.
     #[arg(long)]
     minutes: Option<u64>,
     /// Servers to skip.
     #[arg(long, value_delimiter = ',', value_name = "NAME")]
     without: Vec<OptionalServer>,
-    /// Where result files are kept (default: benchmarks/results, with --quick in the target folder).
+    /// Directory for result files (default: benchmarks/results, or the target directory with --quick).
     #[arg(long, value_name = "DIR")]
     results: Option<PathBuf>,
-    /// Removes all results that are there, and begins anew.
+    /// Removes all existing results first.
     #[arg(long, conflicts_with = "rows")]
     fresh: bool,
-    /// Measures nothing: writes the report of what is there.
+    /// Generates the report from the existing results, without running anything.
     #[arg(long, conflicts_with = "fresh")]
     report_only: bool,
     /// Directory that Apache Kafka is downloaded to (default: kafka in the target directory).
@@ -76,10 +75,10 @@ pub struct Args {
     /// The baseline server binary (default: built from tools/baseline-server).
     #[arg(long, alias = "floor", value_name = "PATH")]
     baseline: Option<PathBuf>,
-    /// The broker binary (default: built here).
+    /// The broker binary (default: built from this workspace).
     #[arg(long)]
     broker: Option<PathBuf>,
-    /// The binary of chronik-bench (default: built here).
+    /// The chronik-bench binary (default: built from this workspace).
     #[arg(long, value_name = "PATH")]
     generator: Option<PathBuf>,
 }
@@ -93,22 +92,24 @@ enum OptionalServer {
 }
 
 const INTRO: &[&str] = &[
-    "Made by `cargo xtask bench` from the result files in `benchmarks/results/` alone; nothing here is written by hand. The same with series that can be \
-     switched on and off: `benchmarks/report.html`. Figures are medians of the rounds, with the smallest and the largest in brackets; totals and failures are sums over \
-     the rounds, the maximum is the largest of all. Servers take turns, round after round. Rows of the first report stand beside ours as `first report`: they were measured \
-     on another machine, so they say nothing about who is faster.",
-    "**What flushes and what does not.** Chronik answers `acks=all` after a flush to disk on every in-sync replica, and `acks=1` once the leader has written it to the \
-     operating system. Apache Kafka, with the settings of its distribution, flushes for neither: its answers mean page caches. So where both say `acks=all`, Chronik's \
-     answer promises more. Throughput counts acknowledged messages of the measured time only; latency of a closed loop counts from sending, that of a rate from when a \
-     message was due, so a stall shows in full.",
+    "`cargo xtask bench` generates this page from the files in `benchmarks/results/`. It also writes an interactive version to \
+     `target/bench/report/report.html`. Figures are medians of the rounds, with the minimum and maximum in parentheses. Totals and failures are sums over the \
+     rounds, and `max ms` is the highest of any round. The servers alternate within each round.",
+    "**Durability differs.** Chronik acknowledges `acks=all` after an fsync on every in-sync replica, and `acks=1` once the leader has written to the page \
+     cache. Apache Kafka, with its default settings, acknowledges both from the page cache, as does `Chronik, flush=os`. The baseline server does only the \
+     minimum that a Produce request needs: read the frame, verify the checksum, append, optionally fsync, and respond.",
+    "**Throughput and latency.** Throughput counts the messages acknowledged in the measured interval. In a closed loop, latency starts when a message is sent. \
+     At a fixed rate, it starts at the scheduled send time, so stalls are included in full.",
+    "**† marks rows in which Apache Kafka had not warmed up.** These rows can understate Kafka by orders of magnitude (see \"Kafka's warm-up\" in \
+     `performance.md`). Do not use them to compare the servers. They are excluded from every count of wins.",
 ];
 
 const CLOSING: &[&str] = &[
-    "To repeat it on your machine, with nothing else running (docs/benchmarks/running.md has the rest):",
+    "To reproduce this report, run the following on an idle machine (see `running.md`):",
     "    cargo xtask bench --fresh",
 ];
 
-/// Measures what is not measured yet, and writes the report.
+/// Performs the runs that have no result yet, and writes the report.
 pub fn run(args: &Args) -> Result<()> {
     let sections = sections();
     if args.list {
@@ -139,7 +140,7 @@ pub fn run(args: &Args) -> Result<()> {
         quick: args.quick,
         keep_awake: args.keep_awake,
     };
-    // A trial of what is there now; what an earlier one found says nothing about it.
+    // A smoke test checks the current code, so earlier results are discarded.
     let is_trial = args.quick && !args.report_only;
     let results = Results::open(&folder, (!args.report_only).then_some(plan), args.fresh || is_trial)?;
     let mut rows = if args.report_only { Vec::new() } else { wanted(&sections, &args.rows, args.quick)? };
@@ -148,18 +149,16 @@ pub fn run(args: &Args) -> Result<()> {
         None => build_generator(&mut rows)?,
     };
     let measured = if args.report_only { Ok(()) } else { measure(args, &rows, &results, plan, &generator) };
-    // What there is makes a report, also where something went wrong on the way.
+    // Write the report even if some runs failed.
     let published = folder == kept;
-    let (docs, page) = match published {
-        true => (root.join("docs"), root.join("benchmarks/report.html")),
-        false => (home.join("report"), home.join("report/report.html")),
-    };
+    let docs = if published { root.join("docs/benchmarks") } else { home.join("report") };
+    let page = home.join("report/report.html");
     results.write_layout(&sections, CLOSING, INTRO)?;
     report(&generator, &folder, &docs, &page)?;
     measured
 }
 
-/// Builds chronik-bench, with TLS where rows want it. Without OpenSSL these rows are left out.
+/// Builds chronik-bench, with TLS if any row needs it. Drops those rows if OpenSSL is missing.
 fn build_generator(rows: &mut Vec<Row>) -> Result<PathBuf> {
     let wants_tls = rows.iter().any(|row| row.setup == Setup::Secured);
     let has_openssl = || {
@@ -169,19 +168,19 @@ fn build_generator(rows: &mut Vec<Row>) -> Result<PathBuf> {
     let options: &[&str] =
         if wants_tls && has_openssl() { &["--features", "chronik-bench/tls"] } else { &[] };
     if wants_tls && options.is_empty() {
-        shell::step("without the rows with TLS: pkg-config finds no OpenSSL (libssl-dev)");
+        shell::step("skipping the TLS rows: pkg-config cannot find OpenSSL (install libssl-dev)");
         rows.retain(|row| row.setup != Setup::Secured);
     }
     Ok(shell::build_release_with(&["chronik-bench"], options)?.join("chronik-bench"))
 }
 
 fn report(generator: &Path, folder: &Path, docs: &Path, page: &Path) -> Result<()> {
-    let charts = docs.join("benchmark-charts");
+    let charts = docs.join("charts");
     if charts.is_dir() {
-        // Charts of rows that are gone would stay.
-        std::fs::remove_dir_all(&charts).with_context(|| format!("emptying {}", charts.display()))?;
+        // Remove the charts of rows that no longer exist.
+        std::fs::remove_dir_all(&charts).with_context(|| format!("removing {}", charts.display()))?;
     }
-    let markdown = docs.join("benchmark-report.md");
+    let markdown = docs.join("report.md");
     let mut command = Command::new(generator);
     command.arg("report").arg(folder).arg("--markdown").arg(&markdown);
     command.arg("--charts").arg(&charts).arg("--html").arg(page);
@@ -197,7 +196,7 @@ fn measure(args: &Args, rows: &[Row], results: &Results, plan: Plan, generator: 
         Some(given) => given.clone(),
         None => shell::build_release(&["chronik-cli"])?.join("chronik"),
     };
-    ensure!(chronik.is_file(), "there is no broker binary {} (--broker)", chronik.display());
+    ensure!(chronik.is_file(), "broker binary {} does not exist (--broker)", chronik.display());
     let kafka =
         is_needed(OptionalServer::Kafka, "kafka").then(|| KafkaDistribution::fetch(args.kafka.as_deref()));
     let kafka = kafka.transpose().context("Apache Kafka is unavailable (--without kafka skips it)")?;
@@ -209,7 +208,7 @@ fn measure(args: &Args, rows: &[Row], results: &Results, plan: Plan, generator: 
         }
     };
     let run = shell::target_dir()?.join("bench/run");
-    std::fs::create_dir_all(&run).with_context(|| format!("making {}", run.display()))?;
+    std::fs::create_dir_all(&run).with_context(|| format!("creating {}", run.display()))?;
     let there = |row: &Row| {
         let is_there = |side: &&&str| match **side {
             "kafka" => kafka.is_some(),
@@ -240,6 +239,6 @@ fn measure(args: &Args, rows: &[Row], results: &Results, plan: Plan, generator: 
             runner.measure(&mut queue, &rows, contenders.sides(turn.0, &run)?)?;
         }
     }
-    ensure!(runner.missed == 0, "{} runs of Chronik could not be made: the reasons are above", runner.missed);
+    ensure!(runner.missed == 0, "{} Chronik runs could not run; see the errors above", runner.missed);
     Ok(())
 }

@@ -118,7 +118,7 @@ impl Handle {
         let code = error.rdkafka_error_code();
         let reason = match code {
             Some(RDKafkaErrorCode::PurgeQueue | RDKafkaErrorCode::PurgeInflight) => {
-                format!("no answer within {} s of the end", DRAIN.as_secs())
+                format!("no response within {} s of the end", DRAIN.as_secs())
             }
             Some(code) => code.to_string(),
             None => error.to_string(),

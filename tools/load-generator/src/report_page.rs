@@ -1,4 +1,4 @@
-//! `chronik-bench report`: Markdown, charts and one HTML page, of result files alone.
+//! `chronik-bench report`: generates Markdown, charts and an HTML page from result files.
 
 use crate::print;
 use crate::report_page_data::{LAYOUT, Layout, Results};
@@ -10,23 +10,23 @@ use clap::Args;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
-/// What `report` takes.
+/// Arguments of `report`.
 #[derive(Args)]
 #[command(after_help = "Examples:\n  \
     chronik-bench report chronik-bench-results/\n  \
     chronik-bench report results/ --markdown docs/report.md --charts docs/charts --html report.html\n\n\
-    Files are called ROW.SIDE.ROUND.json; a layout.json in the folder says what stands where.")]
+    Files are named ROW.SIDE.ROUND.json. An optional layout.json in the directory arranges the report.")]
 pub struct ReportArgs {
-    /// Folder with result files.
+    /// Directory with result files.
     #[arg(value_name = "DIR")]
     results: PathBuf,
-    /// Where the text goes (default: report.md in DIR).
+    /// Markdown output (default: report.md in DIR).
     #[arg(long, value_name = "FILE")]
     markdown: Option<PathBuf>,
-    /// Where the page goes (default: report.html in DIR).
+    /// HTML output (default: report.html in DIR).
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
-    /// Folder for the charts, which the text refers to (default: beside the text).
+    /// Directory for the charts (default: that of the Markdown file).
     #[arg(long, value_name = "DIR")]
     charts: Option<PathBuf>,
 }
@@ -34,13 +34,14 @@ pub struct ReportArgs {
 /// Writes the report.
 ///
 /// # Errors
-/// A file is no result, or the disk can't be read or written.
+///
+/// A file is not a valid result, or cannot be read or written.
 pub fn run(args: &ReportArgs) -> Result<bool> {
     let results = Results::load(&args.results)?;
     let layout = args.results.join(LAYOUT);
     let layout = match read_text(&layout) {
         Ok(text) => serde_json::from_str::<Layout>(&text)
-            .with_context(|| format!("{} is no layout", layout.display()))?,
+            .with_context(|| format!("{} is not a valid layout", layout.display()))?,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => results.layout(),
         Err(error) => return Err(error).with_context(|| format!("reading {}", layout.display())),
     };
@@ -57,18 +58,18 @@ pub fn run(args: &ReportArgs) -> Result<bool> {
     let prefix = prefix(&beside, &charts);
     write(&markdown, &text(&layout.title, &blocks, &prefix))?;
     write(&html, &page(&layout, &blocks))?;
-    print::note(format_args!("{} and {}", markdown.display(), html.display()));
+    print::note(format_args!("wrote {} and {}", markdown.display(), html.display()));
     Ok(true)
 }
 
 fn write(path: &Path, content: &str) -> Result<()> {
     if let Some(folder) = path.parent().filter(|folder| !folder.as_os_str().is_empty()) {
-        std::fs::create_dir_all(folder).with_context(|| format!("making {}", folder.display()))?;
+        std::fs::create_dir_all(folder).with_context(|| format!("creating {}", folder.display()))?;
     }
     std::fs::write(path, content).with_context(|| format!("writing {}", path.display()))
 }
 
-/// How the text, in one folder, refers to charts in another.
+/// Returns the link prefix from the Markdown file's directory to the charts.
 fn prefix(from: &Path, to: &Path) -> String {
     let relative = to.strip_prefix(from).unwrap_or(to);
     match relative.to_string_lossy() {

@@ -8,11 +8,11 @@ use crate::result::{RunResult, SaturationStep};
 use chronik_charts::{Axis, Bars, Chart, Series, svg};
 use std::cmp::Ordering;
 
-/// What is drawn of each section.
-const DRAWN: [(&str, &str); 2] = [("msg/s", "messages a second"), ("p99.9 ms", "p99.9, ms")];
+/// The figures charted for each section, with their axis titles.
+const DRAWN: [(&str, &str); 2] = [("msg/s", "messages per second"), ("p99.9 ms", "p99.9, ms")];
 
-/// Charts of one section: lines where its rows stand on an axis, bars otherwise; latency over load where
-/// there was a search for saturation.
+/// Returns the charts of a section: lines if its rows have an x axis, otherwise bars, and latency over load
+/// for saturation runs.
 pub fn pictures(section: &Section, layout: &Layout, results: &Results) -> Vec<Block> {
     let mut out = Vec::new();
     let name = file_name(&section.title);
@@ -41,7 +41,7 @@ pub fn pictures(section: &Section, layout: &Layout, results: &Results) -> Vec<Bl
     ));
     out.extend(picture(
         &format!("{name}-distribution"),
-        &format!("{}: how many messages took how long", section.title),
+        &format!("{}: latency distribution", section.title),
         &distributions(section, layout, results),
     ));
     out.extend(picture(
@@ -60,7 +60,7 @@ fn picture(name: &str, title: &str, charts: &[Chart]) -> Option<Block> {
     })
 }
 
-/// A title as a file's name.
+/// Converts a title to a file name.
 fn file_name(title: &str) -> String {
     let plain: String =
         title.chars().map(|c| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '-' }).collect();
@@ -68,7 +68,7 @@ fn file_name(title: &str) -> String {
     format!("benchmark-{}", parts.join("-"))
 }
 
-/// One figure of a row on one side: of the stream that has it first.
+/// Returns a figure of a row and side, from the first stream that has it.
 fn value(section: &Section, row: usize, side: &Side, results: &Results, figure: &str) -> Option<Spread> {
     let figure = FIGURES.iter().find(|known| known.name == figure)?;
     let runs = owned(results, section.rows.get(row)?, side);
@@ -86,7 +86,8 @@ fn lines(
         name: side.title.clone(),
         points: (0..section.rows.len())
             .filter_map(|row| {
-                let x = section.rows.get(row)?.x?;
+                // A line cannot mark single points, so those of a side that had not warmed up are omitted.
+                let x = section.rows.get(row).filter(|row| !row.not_warmed_up.contains_key(&side.name))?.x?;
                 Some((x, value(section, row, side, results, figure)?.median))
             })
             .collect(),
@@ -112,7 +113,7 @@ fn bars(section: &Section, layout: &Layout, results: &Results, figure: &str, y_t
             .map(|side| value(section, index, side, results, figure).map(|found| found.median))
             .collect();
         if values.iter().any(Option::is_some) {
-            groups.push((row.title.clone(), values));
+            groups.push((row.label(), values));
         }
     }
     Bars {
@@ -123,7 +124,7 @@ fn bars(section: &Section, layout: &Layout, results: &Results, figure: &str, y_t
     }
 }
 
-/// Latency over load, of the last round of each side.
+/// Charts latency over load, for the last round of each side.
 fn saturations(section: &Section, layout: &Layout, results: &Results) -> Vec<Chart> {
     let mut charts = Vec::new();
     for row in &section.rows {
@@ -133,7 +134,7 @@ fn saturations(section: &Section, layout: &Layout, results: &Results) -> Vec<Cha
             .filter_map(|side| {
                 let runs = results.runs(&row.name, &side.name);
                 let saturation = runs.iter().rev().find_map(|run| run.saturation.as_ref())?;
-                // Of a rate that was tried twice, the better try.
+                // If a rate was tried twice, use the better attempt.
                 let mut steps: Vec<_> = saturation.steps.iter().collect();
                 let by_rate = |step: &SaturationStep| (step.target_rate, step.p99_ms);
                 steps.sort_by(|one, other| {
@@ -151,8 +152,8 @@ fn saturations(section: &Section, layout: &Layout, results: &Results) -> Vec<Cha
             .collect();
         if !series.is_empty() {
             charts.push(Chart {
-                title: row.title.clone(),
-                x_title: "messages a second".to_owned(),
+                title: row.label(),
+                x_title: "messages per second".to_owned(),
                 y_title: "p99, ms".to_owned(),
                 x_axis: Axis::Linear,
                 series,
@@ -162,7 +163,7 @@ fn saturations(section: &Section, layout: &Layout, results: &Results) -> Vec<Cha
     charts
 }
 
-/// One in so many messages took longer: of all rounds together, where rows are no points of a line.
+/// Charts the tail latency distribution over all rounds, for sections without an x axis.
 fn distributions(section: &Section, layout: &Layout, results: &Results) -> Vec<Chart> {
     if section.x_title.is_some() {
         return Vec::new();
@@ -180,8 +181,8 @@ fn distributions(section: &Section, layout: &Layout, results: &Results) -> Vec<C
         }
         if !series.is_empty() {
             charts.push(Chart {
-                title: row.title.clone(),
-                x_title: "one message in so many took longer".to_owned(),
+                title: row.label(),
+                x_title: "exceeded by one message in N".to_owned(),
                 y_title: "ms".to_owned(),
                 x_axis: Axis::Logarithmic,
                 series,
@@ -192,10 +193,10 @@ fn distributions(section: &Section, layout: &Layout, results: &Results) -> Vec<C
 }
 
 fn distribution(runs: &[RunResult], stream: &str) -> Option<Vec<(f64, f64)>> {
-    // What is read from a file does not grow; a new one does.
+    // A decoded histogram does not resize automatically; a new one does.
     let mut all = Latencies::new().ok()?;
     for found in runs.iter().flat_map(|run| &run.streams).filter(|found| found.name == stream) {
-        // A histogram that can't be read is left out; the percentiles stand in the table all the same.
+        // Skip a histogram that cannot be decoded. Its percentiles are still in the table.
         let Ok(latencies) = Latencies::decode(&found.latency.as_ref()?.histogram) else { continue };
         all.merge(&latencies).ok()?;
     }
@@ -208,11 +209,11 @@ fn distribution(runs: &[RunResult], stream: &str) -> Option<Vec<(f64, f64)>> {
     Some(points.map(|in_so_many| (*in_so_many, all.quantile_ms(1.0 - 1.0 / in_so_many))).collect())
 }
 
-/// Throughput second by second, for rows in which something happens on the way.
+/// Charts throughput and latency per second, for rows with an event during the run.
 fn times(section: &Section, layout: &Layout, results: &Results) -> Vec<Chart> {
     let mut charts = Vec::new();
     for row in section.rows.iter().filter(|row| row.over_time) {
-        for (index, y_title) in ["messages a second", "longest latency, ms"].iter().enumerate() {
+        for (index, y_title) in ["messages per second", "max latency, ms"].iter().enumerate() {
             let mut series = Vec::new();
             for side in &layout.sides {
                 let runs = owned(results, row, side);
@@ -237,7 +238,7 @@ fn times(section: &Section, layout: &Layout, results: &Results) -> Vec<Chart> {
             }
             if !series.is_empty() {
                 charts.push(Chart {
-                    title: row.title.clone(),
+                    title: row.label(),
                     x_title: "seconds".to_owned(),
                     y_title: (*y_title).to_owned(),
                     x_axis: Axis::Linear,

@@ -1,5 +1,4 @@
-//! What a report is made of: result files, measures that other tools took, and the layout that says what
-//! stands where.
+//! The inputs of a report: result files, measurements taken by other tools, and the layout.
 
 use crate::compare_runs::Spread;
 use crate::result::{RunResult, SCHEMA};
@@ -9,134 +8,135 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// What the schema of a measure says.
+/// The `schema` value of a measurement file.
 pub const MEASURE_SCHEMA: &str = "chronik-measure/1";
-/// The layout's name within the folder of the results.
+/// The name of the layout file in the results directory.
 pub const LAYOUT: &str = "layout.json";
 
-/// Figures that no run of chronik-bench gives: the gap of a failover, the time of a start. Or why a run could
-/// not be made.
+/// Figures from outside chronik-bench, such as a failover gap or a startup time, or the reason why a run
+/// failed.
 #[derive(Serialize, Deserialize, Clone, Debug, Default)]
 pub struct Measure {
     /// [`MEASURE_SCHEMA`].
     pub schema: String,
-    /// When it was taken, UTC.
+    /// The time of the measurement, in UTC.
     #[serde(default)]
     pub started_at: String,
-    /// Figures by name; units stand in the names.
+    /// Figures by name. The names include the units.
     #[serde(default)]
     pub values: BTreeMap<String, f64>,
-    /// Why there are none.
+    /// The reason why there are no figures.
     #[serde(default)]
     pub error: Option<String>,
 }
 
-/// One file.
+/// The content of one result file.
 #[derive(Clone, Debug)]
 pub enum Entry {
     /// A result of chronik-bench.
     Run(Box<RunResult>),
-    /// Anything else.
+    /// A measurement by another tool.
     Measure(Measure),
 }
 
-/// All files of a folder by row and side.
+/// All result files of a directory, by row and side.
 #[derive(Debug, Default)]
 pub struct Results {
     by_place: BTreeMap<(String, String), Vec<Entry>>,
 }
 
-/// What stands where in a report.
+/// The structure of a report.
 #[derive(Deserialize, Clone, Debug, Default)]
 pub struct Layout {
     /// The report's title.
     pub title: String,
-    /// Sentences at its start, one paragraph each.
+    /// Introductory paragraphs.
     #[serde(default)]
     pub intro: Vec<String>,
-    /// Who is measured, in the order of the columns; the names are those in the files' names.
+    /// The servers under test, in display order.
     pub sides: Vec<Side>,
     /// The sections.
     pub sections: Vec<Section>,
-    /// Sentences at its end, one paragraph each.
+    /// Closing paragraphs.
     #[serde(default)]
     pub closing: Vec<String>,
 }
 
-/// Who is measured.
+/// A server under test.
 #[derive(Deserialize, Clone, Debug, Default)]
 pub struct Side {
-    /// As in the files' names.
+    /// The name used in file names.
     pub name: String,
-    /// As in the report.
+    /// The title shown in the report.
     pub title: String,
-    /// Another side whose answers promise the same, to compare it with.
+    /// Another side with the same durability, to compare with.
     #[serde(default)]
     pub equals: Option<String>,
 }
 
-/// Rows that belong together.
+/// A group of related rows.
 #[derive(Deserialize, Clone, Debug, Default)]
 pub struct Section {
-    /// Its heading.
+    /// The heading.
     pub title: String,
-    /// What has to be known, one paragraph each.
+    /// Explanatory paragraphs.
     #[serde(default)]
     pub text: Vec<String>,
-    /// What x is, where the rows are points of a line.
+    /// The title of the x axis, if the rows are points on a line.
     #[serde(default)]
     pub x_title: Option<String>,
     /// The rows.
     pub rows: Vec<Row>,
 }
 
-/// One thing that is measured on each side.
+/// A workload that is measured on each side.
 #[derive(Deserialize, Clone, Debug, Default)]
 pub struct Row {
-    /// As in the files' names.
+    /// The name used in file names.
     pub name: String,
-    /// As in the report.
+    /// The title shown in the report.
     pub title: String,
-    /// Its place on the x axis.
+    /// The position on the x axis.
     #[serde(default)]
     pub x: Option<f64>,
-    /// True where something happens on the way, so that it is drawn second by second.
+    /// Whether to chart the row second by second, because an event occurs during the run.
     #[serde(default)]
     pub over_time: bool,
-    /// Whom it is measured on, and what an acknowledgement means there.
+    /// The sides that the row runs on, each with the durability of an acknowledgement.
     pub sides: BTreeMap<String, String>,
-    /// Names of a measure's figures and their titles; empty for runs of chronik-bench.
+    /// Names and titles of a measurement's figures; empty for chronik-bench runs.
     #[serde(default)]
     pub figures: Vec<(String, String)>,
-    /// By the names of these figures: whether more of it is better. Nobody is ahead in the others.
+    /// Whether a higher value is better, by figure name. Figures that are not listed are not compared.
     #[serde(default)]
     pub more_is_better: BTreeMap<String, bool>,
-    /// Figures of another machine that stand beside ours.
+    /// Sides that had not warmed up, each with the reason. Such a row is excluded from the counts of wins.
     #[serde(default)]
-    pub reference: Option<Reference>,
+    pub not_warmed_up: BTreeMap<String, String>,
 }
 
-/// Figures that were measured elsewhere.
-#[derive(Deserialize, Clone, Debug, Default)]
-pub struct Reference {
-    /// Whose they are.
-    pub title: String,
-    /// Messages a second, as written there.
-    pub messages_per_second: String,
-    /// Percentiles in milliseconds: p50, p99, p99.9, max; empty where there are none.
-    #[serde(default)]
-    pub latency_ms: Vec<f64>,
-    /// What came of it, beside the figures.
-    #[serde(default)]
-    pub remark: String,
+impl Row {
+    /// Returns the title, marked with a dagger if a side had not warmed up.
+    pub fn label(&self) -> String {
+        if self.not_warmed_up.is_empty() { self.title.clone() } else { format!("{} †", self.title) }
+    }
+
+    /// Returns the title of `side`, with a note if that side had not warmed up in this row.
+    pub fn side_label(&self, side: &Side) -> String {
+        match self.not_warmed_up.contains_key(&side.name) {
+            true => format!("{} (not warmed up)", side.title),
+            false => side.title.clone(),
+        }
+    }
 }
 
 impl Results {
-    /// Reads every result and measure in a folder. A file's name is ROW.SIDE.ROUND.json, or any other with
-    /// `.json`, which then is a row of its own.
+    /// Reads all results in a directory. Files are named ROW.SIDE.ROUND.json; any other `.json` file becomes
+    /// its own row.
     ///
     /// # Errors
-    /// A file ends in `.json` and is neither.
+    ///
+    /// A `.json` file is neither a result nor a measurement.
     pub fn load(folder: &Path) -> Result<Self> {
         let mut results = Self::default();
         let mut paths = Vec::new();
@@ -148,7 +148,7 @@ impl Results {
             let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
             let Some(stem) = name.strip_suffix(".json").filter(|_| name != LAYOUT) else { continue };
             let text = read_text(&path).with_context(|| format!("reading {}", path.display()))?;
-            let entry = parse(&text).with_context(|| format!("{} is no result file", path.display()))?;
+            let entry = parse(&text).with_context(|| format!("{} is not a result file", path.display()))?;
             if let Some(entry) = entry {
                 results.by_place.entry(place(stem)).or_default().push(entry);
             }
@@ -156,12 +156,12 @@ impl Results {
         Ok(results)
     }
 
-    /// Files of one row on one side.
+    /// Returns the files of a row and side.
     pub fn entries(&self, row: &str, side: &str) -> &[Entry] {
         self.by_place.get(&(row.to_owned(), side.to_owned())).map(Vec::as_slice).unwrap_or_default()
     }
 
-    /// Runs of chronik-bench of one row on one side.
+    /// Returns the chronik-bench runs of a row and side.
     pub fn runs(&self, row: &str, side: &str) -> Vec<&RunResult> {
         let entries = self.entries(row, side).iter();
         entries
@@ -172,7 +172,7 @@ impl Results {
             .collect()
     }
 
-    /// Measures of one row on one side.
+    /// Returns the external measurements of a row and side.
     pub fn measures(&self, row: &str, side: &str) -> Vec<&Measure> {
         let entries = self.entries(row, side).iter();
         entries
@@ -183,13 +183,13 @@ impl Results {
             .collect()
     }
 
-    /// One figure of these measures.
+    /// Returns the spread of one figure over those measurements.
     pub fn measured(&self, row: &str, side: &str, figure: &str) -> Option<Spread> {
         let measures = self.measures(row, side).into_iter();
         Spread::of(&measures.filter_map(|measure| measure.values.get(figure).copied()).collect::<Vec<_>>())
     }
 
-    /// Every run, in the order of the names.
+    /// Returns all runs, sorted by name.
     pub fn all_runs(&self) -> impl Iterator<Item = (&str, &str, &RunResult)> {
         self.by_place.iter().flat_map(|((row, side), entries)| {
             entries.iter().filter_map(move |entry| match entry {
@@ -199,7 +199,7 @@ impl Results {
         })
     }
 
-    /// A layout for results that have none: every row in the order of the names, by command.
+    /// Returns the default layout: one section per command, with rows sorted by name.
     pub fn layout(&self) -> Layout {
         let mut sides: Vec<Side> = Vec::new();
         let mut sections: BTreeMap<String, Vec<Row>> = BTreeMap::new();
@@ -229,7 +229,7 @@ impl Results {
     }
 }
 
-/// `None` for a file that belongs to somebody else's bookkeeping.
+/// Parses a file. Returns `None` if it belongs to another tool.
 fn parse(text: &str) -> Result<Option<Entry>> {
     #[derive(Deserialize)]
     struct Head {
@@ -247,7 +247,7 @@ fn parse(text: &str) -> Result<Option<Entry>> {
     })
 }
 
-/// Row and side of a file: ROW.SIDE.ROUND, ROW.ROUND, or ROW.
+/// Extracts row and side from ROW.SIDE.ROUND, ROW.ROUND or ROW.
 fn place(stem: &str) -> (String, String) {
     let without_round = match stem.rsplit_once('.') {
         Some((rest, round)) if round.parse::<u32>().is_ok() => rest,

@@ -1,12 +1,11 @@
-//! The part of a report that says where somebody else is ahead.
+//! The report sections that count wins and list where another server is ahead.
 
-use crate::compare::number;
 use crate::compare_runs::{FIGURES, Figure, RUNS_NEEDED, Spread, Verdict, spread};
 use crate::report_page_data::{Layout, Results, Row, Side};
 use crate::report_page_text::{Block, owned, stream_names, suffix};
 use crate::result::RunResult;
 
-/// One figure of two sides.
+/// One figure, measured on two sides.
 struct Pair {
     /// The row and the figure.
     what: String,
@@ -15,8 +14,7 @@ struct Pair {
     more_is_better: bool,
 }
 
-/// Where the first side is behind the second, and then each side that promises the same as another one behind
-/// that.
+/// Compares the first side with the second, and then each side with its counterpart of equal durability.
 pub fn standings(layout: &Layout, results: &Results) -> Vec<Block> {
     let [first, second, ..] = layout.sides.as_slice() else { return Vec::new() };
     let mut out = standing(layout, results, first, second, "");
@@ -29,60 +27,76 @@ pub fn standings(layout: &Layout, results: &Results) -> Vec<Block> {
     out
 }
 
-/// Where one side is behind another, and where it may be.
+/// Counts the wins of both sides, and lists the figures in which `first` is behind or has the worse median.
 fn standing(layout: &Layout, results: &Results, first: &Side, second: &Side, condition: &str) -> Vec<Block> {
-    let (mut behind, mut in_doubt, mut ahead, mut same, mut too_few) = (Vec::new(), Vec::new(), 0, 0, 0);
+    let (mut behind, mut overlapping, mut behind_uncounted) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut ahead, mut same, mut too_few, mut excluded_rows) = (0, 0, 0, 0);
     for (section, row) in layout.sections.iter().flat_map(|s| s.rows.iter().map(move |row| (s, row))) {
-        let pairs = of_runs(results, row, first, second).into_iter();
-        for Pair { what, ours, theirs, more_is_better } in
-            pairs.chain(of_measures(results, row, first, second))
-        {
-            let sentence = format!(
-                "{}, {what} {} against {}",
-                section.title,
-                number(ours.median),
-                number(theirs.median)
-            );
-            match (Verdict::of(&theirs, &ours), more_is_better) {
-                (Verdict::TooFewRuns, _) => too_few += 1,
-                (Verdict::NoDifference, _) => {
+        let mut pairs = of_runs(results, row, first, second);
+        pairs.extend(of_measures(results, row, first, second));
+        let is_excluded = [first, second].iter().any(|side| row.not_warmed_up.contains_key(&side.name));
+        excluded_rows += usize::from(is_excluded && !pairs.is_empty());
+        for Pair { what, ours, theirs, more_is_better } in pairs {
+            let sentence = format!("{}, {what} {}", section.title, difference(ours.median, theirs.median));
+            let is_worse = ours.median != theirs.median && (ours.median < theirs.median) == more_is_better;
+            match Verdict::of(&theirs, &ours) {
+                _ if is_excluded => behind_uncounted.extend(is_worse.then_some(sentence)),
+                Verdict::TooFewRuns => too_few += 1,
+                Verdict::NoDifference => {
                     same += 1;
-                    if ours.median != theirs.median && (ours.median < theirs.median) == more_is_better {
-                        in_doubt.push(sentence);
-                    }
+                    overlapping.extend(is_worse.then_some(sentence));
                 }
-                (Verdict::Higher, true) | (Verdict::Lower, false) => ahead += 1,
-                (Verdict::Higher | Verdict::Lower, _) => behind.push(sentence),
+                Verdict::Higher | Verdict::Lower if is_worse => behind.push(sentence),
+                Verdict::Higher | Verdict::Lower => ahead += 1,
             }
         }
     }
-    if behind.len() + same + ahead + too_few == 0 {
+    if behind.len() + same + ahead + too_few + excluded_rows == 0 {
         return Vec::new();
     }
-    let mut out = vec![Block::Heading(format!("Where {} loses{condition}", first.title))];
+    let (ours, theirs) = (&first.title, &second.title);
+    let mut out = vec![Block::Heading(format!("Where {ours} loses{condition}"))];
     if too_few > 0 {
         out.push(Block::Text(format!(
-            "{too_few} pairs of figures have fewer than {RUNS_NEEDED} rounds: nothing can be said of who is ahead in them."
+            "{too_few} figures have fewer than {RUNS_NEEDED} rounds, which is too few to compare them."
         )));
     }
+    let excluded = match excluded_rows {
+        0 => String::new(),
+        count => format!(" Rows marked † are not counted ({count})."),
+    };
     out.push(Block::Text(format!(
-        "Over the rates, percentiles, CPU times and other measures of every row on both, {} is ahead in {ahead}, {} in {}, and {same} show no \
-         difference: \"ahead\" means that every round is better than every round of the other.",
-        first.title,
-        second.title,
+        "{ours} is ahead in {ahead} figures, {theirs} in {}, and {same} show no difference. The figures are the rates, \
+         percentiles, CPU times and other measurements of every row that ran on both. A server is ahead only if each of \
+         its rounds is better than every round of the other.{excluded}",
         behind.len(),
     )));
-    if !behind.is_empty() {
-        out.push(Block::List(behind));
-    }
-    if !in_doubt.is_empty() {
-        out.push(Block::Text(format!("The rounds overlap, but {} has the better median:", second.title)));
-        out.push(Block::List(in_doubt));
+    for (title, items) in [
+        (
+            format!("{theirs} is ahead in these. Each line gives the median of {ours} relative to {theirs}:"),
+            behind,
+        ),
+        (format!("The rounds overlap, but {theirs} has the better median:"), overlapping),
+        (format!("In rows marked †, {theirs} has the better median in these:"), behind_uncounted),
+    ] {
+        if !items.is_empty() {
+            out.extend([Block::Text(title), Block::List(items)]);
+        }
     }
     out
 }
 
-/// The figures of a row's runs of chronik-bench.
+/// Describes a relative difference. The absolute figures appear only in the tables.
+fn difference(ours: f64, theirs: f64) -> String {
+    let direction = if ours > theirs { "higher" } else { "lower" };
+    match (ours / theirs - 1.0).abs() * 100.0 {
+        percent if !percent.is_finite() => direction.to_owned(),
+        percent if percent < 1.0 => format!("less than 1% {direction}"),
+        percent => format!("{percent:.0}% {direction}"),
+    }
+}
+
+/// Returns the comparable figures of a row's chronik-bench runs.
 fn of_runs(results: &Results, row: &Row, first: &Side, second: &Side) -> Vec<Pair> {
     let (ours, theirs) = (owned(results, row, first), owned(results, row, second));
     let is_paced = ours.iter().chain(&theirs).any(runs_at_a_rate);
@@ -90,15 +104,15 @@ fn of_runs(results: &Results, row: &Row, first: &Side, second: &Side) -> Vec<Pai
     for (place, name) in stream_names(&ours).iter().enumerate() {
         let is_judged = |figure: &&Figure| match figure.name {
             "msg/s" => !is_paced,
-            // That of a single message.
+            // The maximum is a single sample.
             "max ms" => false,
-            // It is the whole run's.
+            // CPU time is measured per run, not per stream.
             "server CPU µs/msg" => place == 0,
             _ => true,
         };
         pairs.extend(FIGURES.iter().filter(is_judged).filter_map(|figure| {
             Some(Pair {
-                what: format!("{}{}: {}", row.title, suffix(&ours, name), figure.name),
+                what: format!("{}{}: {}", row.label(), suffix(&ours, name), figure.name),
                 ours: spread(&ours, name, figure)?,
                 theirs: spread(&theirs, name, figure)?,
                 more_is_better: figure.more_is_better,
@@ -108,11 +122,11 @@ fn of_runs(results: &Results, row: &Row, first: &Side, second: &Side) -> Vec<Pai
     pairs
 }
 
-/// The figures of a row's measures of which the layout says what is better.
+/// Returns the figures of a row's measurements for which the layout defines the better direction.
 fn of_measures(results: &Results, row: &Row, first: &Side, second: &Side) -> Vec<Pair> {
     let pair = |(name, title): &(String, String)| {
         Some(Pair {
-            what: format!("{}: {title}", row.title),
+            what: format!("{}: {title}", row.label()),
             ours: results.measured(&row.name, &first.name, name)?,
             theirs: results.measured(&row.name, &second.name, name)?,
             more_is_better: *row.more_is_better.get(name)?,
@@ -121,8 +135,8 @@ fn of_measures(results: &Results, row: &Row, first: &Side, second: &Side) -> Vec
     row.figures.iter().filter_map(pair).collect()
 }
 
-/// Whether the run's messages were sent at a rate that it was told: then its throughput says nothing of the
-/// server. (A search for saturation is told none.)
+/// Returns whether the run had a fixed target rate, so that its throughput says nothing about the server. A
+/// saturation search has none.
 fn runs_at_a_rate(run: &RunResult) -> bool {
     run.saturation.is_none() && run.streams.iter().any(|stream| stream.target_rate.is_some())
 }
@@ -134,7 +148,7 @@ mod tests {
     use crate::report_page_text::tests::{layout, results, run};
     use serde::Serialize;
 
-    /// The headings and lists that come of three rounds of each side, which `round` makes of the side's value.
+    /// Returns the headings and lists for three rounds per side, which `round` builds from the side's value.
     fn said<T: Serialize>(
         layout: &Layout,
         name: &str,
@@ -164,12 +178,32 @@ mod tests {
     fn every_figure_in_which_the_other_is_ahead_is_named() {
         let sides = [("chronik", 100.0), ("kafka", 200.0)];
         let slower = said(&layout(), "slower", &sides, |rate| run(rate, 5.0));
-        assert_eq!(slower, [HEADING, "One, acks=1: msg/s 102 against 202"]);
+        assert_eq!(slower, [HEADING, "One, acks=1: msg/s 50% lower"]);
         let later = said(&layout(), "later", &sides, |value| run(1.0, 400.0 - value));
-        assert_eq!(
-            later,
-            [HEADING, "One, acks=1: p99 ms 298 against 198; One, acks=1: p99.9 ms 596 against 396"]
-        );
+        assert_eq!(later, [HEADING, "One, acks=1: p99 ms 51% higher; One, acks=1: p99.9 ms 51% higher"]);
+    }
+
+    #[test]
+    fn rows_with_a_side_that_had_not_warmed_up_are_not_counted() {
+        let files: Vec<_> = [("chronik", 200.0), ("kafka", 100.0)]
+            .iter()
+            .flat_map(|(side, rate)| {
+                let text = serde_json::to_string(&run(*rate, 5.0)).unwrap();
+                (1..=3).map(move |round| (format!("a.{side}.{round}.json"), text.clone()))
+            })
+            .collect();
+        let files: Vec<_> = files.iter().map(|(name, text)| (name.as_str(), text.clone())).collect();
+        let results = results("cold", &files);
+        let states = |layout: &Layout, words: &str| {
+            standings(layout, &results)
+                .iter()
+                .any(|block| matches!(block, Block::Text(text) if text.contains(words)))
+        };
+        let mut layout = layout();
+        assert!(states(&layout, "CHRONIK is ahead in 1 figures, KAFKA in 0, and 3 show"));
+        layout.sections[0].rows[0].not_warmed_up.insert("kafka".to_owned(), "too short".to_owned());
+        assert!(states(&layout, "CHRONIK is ahead in 0 figures, KAFKA in 0, and 0 show"));
+        assert!(states(&layout, "not counted (1)"));
     }
 
     #[test]
@@ -177,7 +211,7 @@ mod tests {
         let of =
             |name, ours| said(&layout(), name, &[("chronik", ours), ("kafka", 101.0)], |rate| run(rate, 5.0));
         let overlap = "The rounds overlap, but KAFKA has the better median:";
-        assert_eq!(of("below", 100.0), [HEADING, overlap, "One, acks=1: msg/s 102 against 103"]);
+        assert_eq!(of("below", 100.0), [HEADING, overlap, "One, acks=1: msg/s less than 1% lower"]);
         assert_eq!(of("above", 102.0), [HEADING]);
     }
 
@@ -204,7 +238,7 @@ mod tests {
             ..Measure::default()
         };
         let said = said(&layout, "measures", &[("chronik", 200.0), ("kafka", 100.0)], measure);
-        assert_eq!(said, [HEADING, "One, acks=1: WAIT 202 against 102"]);
+        assert_eq!(said, [HEADING, "One, acks=1: WAIT 98% higher"]);
     }
 
     #[test]
@@ -214,9 +248,6 @@ mod tests {
         layout.sides.push(equal);
         let sides = [("chronik", 300.0), ("kafka", 200.0), ("os", 100.0)];
         let said = said(&layout, "equal", &sides, |rate| run(rate, 5.0));
-        assert_eq!(
-            said,
-            [HEADING, "Where OS loses at equal durability", "One, acks=1: msg/s 102 against 202"]
-        );
+        assert_eq!(said, [HEADING, "Where OS loses at equal durability", "One, acks=1: msg/s 50% lower"]);
     }
 }

@@ -1,33 +1,33 @@
-//! The parts of a report, one after the other, out of results and their layout.
+//! Builds the blocks of a report from results and their layout.
 
 use crate::compare::number;
 use crate::compare_runs::{FIGURES, Spread, spread};
 use crate::report_page_charts::pictures;
-use crate::report_page_data::{Entry, Layout, Reference, Results, Row, Section, Side};
+use crate::report_page_data::{Entry, Layout, Results, Row, Section, Side};
 use crate::report_page_standings::standings;
 use crate::result::{RunResult, Stream};
 use std::collections::BTreeSet;
 
-/// One part.
+/// One block of a report.
 pub enum Block {
     /// The heading of a section.
     Heading(String),
     /// A paragraph.
     Text(String),
-    /// A line to type.
+    /// A command line.
     Code(String),
     /// A list of sentences.
     List(Vec<String>),
     /// A chart.
     Picture {
-        /// Its file's name.
+        /// The file name.
         name: String,
-        /// What it shows.
+        /// The caption.
         title: String,
-        /// The picture.
+        /// The SVG source.
         svg: String,
     },
-    /// A table; each row says which side it belongs to, by the side's title.
+    /// A table. Each row carries the title of its side.
     Table {
         /// Names of the columns.
         columns: Vec<String>,
@@ -36,15 +36,17 @@ pub enum Block {
     },
 }
 
-/// What stands where nothing was measured.
+/// The cell text for a missing measurement.
 const NOT_MEASURED: &str = "not measured";
 const NOTHING: &str = "–";
-/// The one column of words.
-pub const MEANING: &str = "an answer means";
-const COLUMNS: [&str; 11] =
-    ["what", "server", "msg/s", "MB/s", "total", "failed", "p50 ms", "p99 ms", "p99.9 ms", "max ms", MEANING];
+/// The title of the only text column after the row and side.
+pub const MEANING: &str = "durability";
+const COLUMNS: [&str; 11] = [
+    "workload", "server", "msg/s", "MB/s", "total", "failed", "p50 ms", "p99 ms", "p99.9 ms", "max ms",
+    MEANING,
+];
 
-/// The whole report.
+/// Returns all blocks of the report.
 pub fn blocks(layout: &Layout, results: &Results) -> Vec<Block> {
     let mut out: Vec<Block> = layout.intro.iter().cloned().map(Block::Text).collect();
     out.extend(conditions(results));
@@ -52,6 +54,7 @@ pub fn blocks(layout: &Layout, results: &Results) -> Vec<Block> {
     for section in &layout.sections {
         out.push(Block::Heading(section.title.clone()));
         out.extend(section.text.iter().cloned().map(Block::Text));
+        out.extend(warmup_notes(section, layout));
         let (runs, measures): (Vec<&Row>, Vec<&Row>) =
             section.rows.iter().partition(|row| row.figures.is_empty());
         if !runs.is_empty() {
@@ -66,7 +69,7 @@ pub fn blocks(layout: &Layout, results: &Results) -> Vec<Block> {
     out.extend(costs(layout, results));
     out.extend(remarks(results));
     for paragraph in &layout.closing {
-        // A line that is indented is one to type.
+        // An indented paragraph is a command line.
         out.push(match paragraph.strip_prefix("    ") {
             Some(line) => Block::Code(line.to_owned()),
             None => Block::Text(paragraph.clone()),
@@ -75,11 +78,20 @@ pub fn blocks(layout: &Layout, results: &Results) -> Vec<Block> {
     out
 }
 
-/// Machine, versions and rounds.
+/// Explains the daggers of a section, once for each side and reason.
+fn warmup_notes(section: &Section, layout: &Layout) -> Vec<Block> {
+    let reasons: BTreeSet<_> = section.rows.iter().flat_map(|row| &row.not_warmed_up).collect();
+    let note = |(name, reason): (&String, &String)| {
+        let side = layout.sides.iter().find(|side| side.name == *name)?;
+        Some(Block::Text(format!("† {} had not warmed up: {reason}.", side.title)))
+    };
+    reasons.into_iter().filter_map(note).collect()
+}
+
+/// Describes the machine, the tool versions and the fsync latency.
 fn conditions(results: &Results) -> Vec<Block> {
     let mut machines = BTreeSet::new();
     let mut tools = BTreeSet::new();
-    let (mut first, mut last) = (None::<&str>, None::<&str>);
     let (mut flush_p50, mut flush_p99) = (Vec::new(), Vec::new());
     for (_, _, run) in results.all_runs() {
         let machine = &run.machine;
@@ -94,42 +106,41 @@ fn conditions(results: &Results) -> Vec<Block> {
             "chronik-bench {} ({} build, librdkafka {})",
             run.tool.version, run.tool.build, run.tool.librdkafka
         ));
-        first = Some(first.map_or(run.started_at.as_str(), |known| known.min(&run.started_at)));
-        last = Some(last.map_or(run.started_at.as_str(), |known| known.max(&run.started_at)));
         if let Some(flush) = &run.machine.disk_flush {
             flush_p50.push(flush.p50_us);
             flush_p99.push(flush.p99_us);
         }
     }
-    let (Some(first), Some(last)) = (first, last) else {
-        return vec![Block::Text("Nothing is measured yet.".to_owned())];
-    };
+    if machines.is_empty() {
+        return vec![Block::Text("There are no results yet.".to_owned())];
+    }
     let mut items: Vec<String> = Vec::new();
     if machines.len() > 1 {
-        items.push("These results are of several machines: do not compare across them.".to_owned());
+        items.push("These results come from several machines; do not compare across them.".to_owned());
     }
     items.extend(machines.into_iter().map(|machine| format!("Machine: {machine}.")));
-    items.extend(tools.into_iter().map(|tool| format!("Load: {tool}, on the same machine as the servers.")));
-    items.push(format!("Measured from {first} to {last}."));
+    items.extend(
+        tools.into_iter().map(|tool| format!("Load generator: {tool}, on the same machine as the servers.")),
+    );
     if let (Some(p50), Some(p99)) = (Spread::of(&flush_p50), Spread::of(&flush_p99)) {
         items.push(format!(
-            "A write of 4 KiB and its flush take {:.0} µs (median; 99th percentile {:.0} µs) on this machine's disk.",
+            "Disk: a 4 KiB write and its fsync take {:.0} µs (median; p99 {:.0} µs).",
             p50.median, p99.median
         ));
     }
     vec![Block::List(items)]
 }
 
-/// What is said of runs without a stream: of a search for saturation that ended where it began.
+/// Explains runs without a stream, such as a saturation search that found no knee.
 fn no_knee(runs: &[RunResult]) -> String {
     let limits = runs.iter().filter_map(|run| run.saturation.as_ref()).map(|found| found.p99_limit_ms);
     match limits.reduce(f64::max) {
         Some(limit) => format!("no rate kept p99 within {limit} ms"),
-        None => "nothing came".to_owned(),
+        None => "no messages".to_owned(),
     }
 }
 
-/// The lines of one row: each side, each of its streams, and what another machine showed.
+/// Returns the table lines of a row: one per side and stream.
 fn run_lines(row: &Row, layout: &Layout, results: &Results) -> Vec<(String, Vec<String>)> {
     let mut lines = Vec::new();
     for side in layout.sides.iter() {
@@ -137,7 +148,7 @@ fn run_lines(row: &Row, layout: &Layout, results: &Results) -> Vec<(String, Vec<
         let runs = owned(results, row, side);
         if runs.is_empty() {
             let why = results.measures(&row.name, &side.name).iter().find_map(|known| known.error.clone());
-            let mut cells = vec![row.title.clone(), side.title.clone()];
+            let mut cells = vec![row.label(), row.side_label(side)];
             cells.push(why.map_or(NOT_MEASURED.to_owned(), |why| format!("could not run: {why}")));
             cells.resize(COLUMNS.len() - 1, NOTHING.to_owned());
             cells.push(meaning.clone());
@@ -148,13 +159,12 @@ fn run_lines(row: &Row, layout: &Layout, results: &Results) -> Vec<(String, Vec<
             lines.push((side.title.clone(), stream_line(row, side, meaning, &runs, &name)));
         }
         if stream_names(&runs).is_empty() {
-            let mut cells = vec![row.title.clone(), side.title.clone(), no_knee(&runs)];
+            let mut cells = vec![row.label(), row.side_label(side), no_knee(&runs)];
             cells.resize(COLUMNS.len() - 1, NOTHING.to_owned());
             cells.push(meaning.clone());
             lines.push((side.title.clone(), cells));
         }
     }
-    lines.extend(row.reference.iter().map(|reference| (String::new(), reference_line(row, reference))));
     lines
 }
 
@@ -178,8 +188,8 @@ fn stream_line(row: &Row, side: &Side, meaning: &str, runs: &[RunResult], name: 
     let total: u64 = streams.iter().map(|stream| stream.messages).sum();
     let failed: u64 = streams.iter().map(|stream| stream.whole_run.failed + stream.counts.unsent).sum();
     vec![
-        format!("{}{}", row.title, suffix(runs, name)),
-        side.title.clone(),
+        format!("{}{}", row.label(), suffix(runs, name)),
+        row.side_label(side),
         shown(figure("msg/s")),
         median(Spread::of(&megabytes)),
         number(total as f64),
@@ -192,23 +202,14 @@ fn stream_line(row: &Row, side: &Side, meaning: &str, runs: &[RunResult], name: 
     ]
 }
 
-fn reference_line(row: &Row, reference: &Reference) -> Vec<String> {
-    let mut cells = vec![row.title.clone(), reference.title.clone(), reference.messages_per_second.clone()];
-    cells.resize(6, NOTHING.to_owned());
-    cells.extend(reference.latency_ms.iter().map(f64::to_string));
-    cells.resize(COLUMNS.len() - 1, NOTHING.to_owned());
-    cells.push(reference.remark.clone());
-    cells
-}
-
 fn measure_table(row: &Row, layout: &Layout, results: &Results) -> Block {
-    let mut columns = vec!["what".to_owned(), "server".to_owned()];
+    let mut columns = vec!["workload".to_owned(), "server".to_owned()];
     columns.extend(row.figures.iter().map(|(_, title)| title.clone()));
     columns.push("rounds".to_owned());
     let mut rows = Vec::new();
     for side in layout.sides.iter().filter(|side| row.sides.contains_key(&side.name)) {
         let found = results.measures(&row.name, &side.name);
-        let mut cells = vec![row.title.clone(), side.title.clone()];
+        let mut cells = vec![row.label(), row.side_label(side)];
         for (name, _) in &row.figures {
             cells.push(match results.measured(&row.name, &side.name, name) {
                 Some(s) if s.runs < 2 => number(s.median),
@@ -225,7 +226,7 @@ fn measure_table(row: &Row, layout: &Layout, results: &Results) -> Block {
     Block::Table { columns, rows }
 }
 
-/// CPU, memory, disk and context switches of every row that writes or reads.
+/// Returns the table of CPU, memory, disk writes and context switches of every load.
 fn costs(layout: &Layout, results: &Results) -> Vec<Block> {
     let mut rows = Vec::new();
     for section in &layout.sections {
@@ -239,19 +240,20 @@ fn costs(layout: &Layout, results: &Results) -> Vec<Block> {
         return Vec::new();
     }
     let columns = [
-        "what",
+        "workload",
         "server",
         "broker CPU µs/msg",
         "client CPU µs/msg",
         "peak memory MiB",
-        "written to disk per byte",
+        "disk bytes per payload byte",
         "context switches per msg",
     ];
     vec![
-        Block::Heading("What it costs".to_owned()),
+        Block::Heading("Resource usage".to_owned()),
         Block::Text(
-            "Medians of the rounds, over all processes of the server. Bytes written are those that the kernel says the processes caused, by the end \
-             of the measurement, for each byte of payload that was acknowledged in it; where nothing was produced, that was read."
+            "Medians of the rounds, summed over the server's processes. Disk bytes are those that the \
+             kernel attributes to these processes by the end of the measurement. They are divided by the \
+             payload bytes acknowledged, or by the bytes consumed if nothing was produced."
                 .to_owned(),
         ),
         Block::Table { columns: columns.map(str::to_owned).to_vec(), rows },
@@ -278,8 +280,8 @@ fn cost_line(
         (if written > 0 { written } else { sum("consume") }) as f64
     };
     let cells = vec![
-        format!("{}: {}", section.title, row.title),
-        side.title.clone(),
+        format!("{}: {}", section.title, row.label()),
+        row.side_label(side),
         median(&|run| run.server_cpu_us_per_message),
         median(&|run| Some(run.client.cpu_seconds * 1e6 / messages(run))),
         median(&|run| {
@@ -300,7 +302,7 @@ fn cost_line(
     Some((side.title.clone(), cells))
 }
 
-/// What was verified, what failed, and what the runs warn of.
+/// Summarizes the verifications, failures and warnings of all runs.
 fn remarks(results: &Results) -> Vec<Block> {
     let (mut verified, mut read_back) = (0, 0);
     let (mut failures, mut warnings) = (Vec::new(), Vec::new());
@@ -316,9 +318,9 @@ fn remarks(results: &Results) -> Vec<Block> {
         return Vec::new();
     }
     let mut out = vec![
-        Block::Heading("What was verified".to_owned()),
+        Block::Heading("Verification and warnings".to_owned()),
         Block::Text(format!(
-            "{verified} runs ended by reading back everything that was acknowledged, {} messages in all, and found all of it.",
+            "{verified} runs read back every acknowledged message and found none missing, {} messages in total.",
             number(read_back as f64)
         )),
     ];
@@ -327,13 +329,13 @@ fn remarks(results: &Results) -> Vec<Block> {
         out.extend([Block::Text("Failures:".to_owned()), Block::List(each.collect())]);
     }
     if !warnings.is_empty() {
-        let title = "Warnings of the load generator, those that differ in their figures alone together:";
+        let title = "Warnings from the load generator, grouped where they differ only in their numbers:";
         out.extend([Block::Text(title.to_owned()), Block::List(alike(&warnings))]);
     }
     out
 }
 
-/// Warnings that say the same but for their figures, once each.
+/// Groups warnings that differ only in their numbers.
 fn alike(warnings: &[(String, &str)]) -> Vec<String> {
     let form = |text: &str| text.replace(|c: char| c.is_ascii_digit(), "").replace('.', "");
     let mut groups: Vec<(String, &(String, &str), usize)> = Vec::new();
@@ -350,7 +352,7 @@ fn alike(warnings: &[(String, &str)]) -> Vec<String> {
     groups.into_iter().map(sentence).collect()
 }
 
-/// A row's runs on one side, as `compare_runs` takes them.
+/// Returns copies of the runs of a row and side, as `compare_runs` needs them.
 pub fn owned(results: &Results, row: &Row, side: &Side) -> Vec<RunResult> {
     let entries = results.entries(&row.name, &side.name).iter();
     entries
@@ -361,7 +363,7 @@ pub fn owned(results: &Results, row: &Row, side: &Side) -> Vec<RunResult> {
         .collect()
 }
 
-/// Names of the streams of some runs, in their order.
+/// Returns the stream names of the runs, in order.
 pub fn stream_names(runs: &[RunResult]) -> Vec<String> {
     let mut names: Vec<String> = Vec::new();
     for stream in runs.iter().flat_map(|run| &run.streams) {
@@ -372,7 +374,7 @@ pub fn stream_names(runs: &[RunResult]) -> Vec<String> {
     names
 }
 
-/// Which stream it is, where there are several.
+/// Returns the stream name as a title suffix, if there are several streams.
 pub fn suffix(runs: &[RunResult], name: &str) -> String {
     if stream_names(runs).len() > 1 { format!(", {name}") } else { String::new() }
 }
@@ -413,12 +415,6 @@ pub mod tests {
                     name: "a".to_owned(),
                     title: "acks=1".to_owned(),
                     sides: sides.map(|name| (name.to_owned(), "written".to_owned())).into(),
-                    reference: Some(Reference {
-                        title: "another machine".to_owned(),
-                        messages_per_second: "53,227".to_owned(),
-                        latency_ms: vec![1.95, 5.34, 10.49, 19.15],
-                        ..Reference::default()
-                    }),
                     ..Row::default()
                 }],
                 ..Section::default()
@@ -455,9 +451,19 @@ pub mod tests {
             [
                 "acks=1|CHRONIK|not measured|–|–|–|–|–|–|–|written",
                 "acks=1|KAFKA|not measured|–|–|–|–|–|–|–|written",
-                "acks=1|another machine|53,227|–|–|–|1.95|5.34|10.49|19.15|",
             ]
         );
+    }
+
+    #[test]
+    fn a_side_that_had_not_warmed_up_is_marked() {
+        let mut layout = layout();
+        layout.sections[0].rows[0].not_warmed_up.insert("kafka".to_owned(), "too short".to_owned());
+        let blocks = blocks(&layout, &results("marked", &[]));
+        assert!(rows(&blocks)[0].starts_with("acks=1 †|CHRONIK|"));
+        assert!(rows(&blocks)[1].starts_with("acks=1 †|KAFKA (not warmed up)|"));
+        let note = "† KAFKA had not warmed up: too short.";
+        assert!(blocks.iter().any(|block| matches!(block, Block::Text(text) if text == note)));
     }
 
     #[test]

@@ -111,15 +111,15 @@ pub fn judge_client(found: &mut Found, measured: bool) {
     }
     if let Some(stolen) = found.processor_time.map(|time| time.stolen_share).filter(|share| *share > STOLEN) {
         found.warnings.push(format!(
-            "THE MACHINE STOOD STILL NOW AND THEN: its host took {:.1} % of the processor time away (steal), which the \
-             highest percentiles show, whatever the broker does",
+            "CPU STEAL: the host took {:.1} % of the CPU time, which raises the highest percentiles \
+             regardless of the broker",
             stolen * 100.0
         ));
     }
     let busy = found.processor_time.filter(|time| time.idle_share + time.nice_share < IDLE);
     if let Some(idle) = busy.map(|time| time.idle_share) {
         found.warnings.push(format!(
-            "this machine was busy all the time ({:.0} % idle), {:.2} cores with this tool: more could not show",
+            "the machine was saturated ({:.0} % idle, {:.2} cores used by this tool), which limits the result",
             idle * 100.0,
             client.cores_busy
         ));
@@ -127,8 +127,8 @@ pub fn judge_client(found: &mut Found, measured: bool) {
     for stream in &found.streams {
         if let Some(lag) = stream.sender_lag_p99_ms.filter(|lag| *lag > LAG_MS) {
             found.warnings.push(format!(
-                "{}: the client did not keep its own schedule: one message in a hundred was sent {lag:.1} ms late or \
-                 more although the queue took it (counted in its latency)",
+                "{}: the client fell behind its schedule: 1 % of the messages were sent at least \
+                 {lag:.1} ms late although the queue had room (included in their latency)",
                 stream.name
             ));
         }
@@ -144,7 +144,7 @@ pub fn near_ceiling(streams: &[Stream], ceiling: Option<f64>) -> Option<String> 
         .sum();
     let ceiling = ceiling.filter(|ceiling| rate > ceiling * NEAR_CEILING)?;
     Some(format!(
-        "{rate:.0} messages a second are {:.0} % of what this tool reaches itself ({ceiling:.0}): the client may be the bottleneck",
+        "{rate:.0} msg/s is {:.0} % of this tool's own ceiling ({ceiling:.0}): the client may be the bottleneck",
         rate / ceiling * 100.0
     ))
 }
@@ -187,7 +187,7 @@ mod tests {
         judge_client(&mut found, true);
         let all = found.warnings.join("\n");
         assert_eq!(found.warnings.len(), 4, "{all}");
-        assert!(all.contains("STOOD STILL") && all.contains("2.0 %"), "{all}");
+        assert!(all.contains("CPU STEAL") && all.contains("2.0 %"), "{all}");
         assert!(all.contains("THE CLIENT WAS THE BOTTLENECK") && all.contains("7.0 ms late"), "{all}");
         let time = ProcessorTime { idle_share: 0.0, nice_share: 0.5, stolen_share: 0.001 };
         let mut idle = Found { processor_time: Some(time), ..Found::default() };

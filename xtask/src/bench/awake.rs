@@ -1,19 +1,19 @@
-//! Keeps the cores of a virtual machine from sleeping.
+//! Keeps the CPUs of a virtual machine from idling.
 //!
-//! A core that sleeps goes back to the host, and a busy host takes milliseconds to return it. Then whoever waits
-//! most often for a disk or a socket is slowest. So each core runs a loop with Linux's policy `SCHED_IDLE`, which
-//! gives way to everything else at once.
+//! An idle virtual CPU is descheduled, and a busy host takes milliseconds to run it again. That penalizes the
+//! server that waits most often for a disk or socket. Each CPU therefore runs a spin loop under Linux's
+//! `SCHED_IDLE` policy, which yields to any other work immediately.
 
 use crate::shell;
 use anyhow::{Context, Result};
 use std::process::Command;
 use std::sync::mpsc;
 
-/// Starts the loops. They end with this process.
+/// Starts the spin loops. They run until this process exits.
 pub fn keep_awake() -> Result<()> {
     let status = std::fs::read_to_string("/proc/self/status").context("--keep-awake needs Linux")?;
     let list = status.lines().find_map(|line| line.strip_prefix("Cpus_allowed_list:"));
-    for core in list.and_then(cores).context("/proc/self/status names no cores")? {
+    for core in list.and_then(cores).context("/proc/self/status has no valid Cpus_allowed_list")? {
         let (tell, told) = mpsc::channel();
         std::thread::spawn(move || {
             let lowered = give_way(core);
@@ -29,17 +29,17 @@ pub fn keep_awake() -> Result<()> {
     Ok(())
 }
 
-/// Binds this thread to a core, with the lowest priority.
+/// Pins this thread to a CPU, at the lowest priority.
 fn give_way(core: u32) -> Result<()> {
     let path = std::fs::read_link("/proc/thread-self")?;
-    let thread = path.file_name().context("/proc/thread-self names no thread")?;
+    let thread = path.file_name().context("/proc/thread-self has no thread id")?;
     shell::output(Command::new("taskset").args(["--cpu-list", "--pid", &core.to_string()]).arg(thread))?;
-    // So that its time counts as `nice` in /proc/stat, and chronik-bench does not take the machine for busy.
+    // Account the time as `nice` in /proc/stat, so that chronik-bench does not report a busy machine.
     shell::output(Command::new("renice").args(["-n", "19", "-p"]).arg(thread))?;
     shell::output(Command::new("chrt").args(["--idle", "--pid", "0"]).arg(thread)).map(drop)
 }
 
-/// The cores of a list like `0-3,8`.
+/// Parses a CPU list such as `0-3,8`.
 fn cores(list: &str) -> Option<Vec<u32>> {
     let mut cores = Vec::new();
     for range in list.trim().split(',') {

@@ -1,4 +1,4 @@
-//! Certificates that all servers of a row show, so that TLS costs each of them the same.
+//! Certificates shared by all servers of a row, so that TLS costs them the same.
 
 use crate::shell;
 use anyhow::{Context, Result};
@@ -8,20 +8,20 @@ use std::path::{Path, PathBuf};
 /// PEM files.
 #[derive(Clone)]
 pub struct Certificates {
-    /// What clients trust.
+    /// The CA certificate that clients trust.
     pub authority: PathBuf,
     pub node: PathBuf,
     pub key: PathBuf,
-    /// Key and certificate in one file, as Apache Kafka takes them.
+    /// Key and certificate in one file, as Apache Kafka requires.
     pub both: PathBuf,
 }
 
 impl Certificates {
-    /// Makes them anew in a folder: `chronik tls dev`.
+    /// Generates new certificates in `directory` with `chronik tls dev`.
     pub fn make(chronik: &Path, folder: &Path) -> Result<Self> {
-        // An earlier run's; nothing is written over.
+        // `tls dev` does not overwrite the files of an earlier run.
         if folder.exists() {
-            fs::remove_dir_all(folder).with_context(|| format!("emptying {}", folder.display()))?;
+            fs::remove_dir_all(folder).with_context(|| format!("removing {}", folder.display()))?;
         }
         shell::output(chronik_node_launcher::chronik(chronik).args(["tls", "dev", "--out"]).arg(folder))?;
         let file = |name: &str| folder.join(name);

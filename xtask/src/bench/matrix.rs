@@ -1,25 +1,25 @@
-//! What is measured: the sections of the report and their rows.
+//! The benchmark matrix: the sections of the report and their rows.
 
 use super::{growth, security, transactions};
 use std::fmt::Display;
 
-/// What is started for a row.
+/// The deployment that a row runs on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Setup {
     /// One node of each server.
     Standalone,
-    /// Two `chronik raft-cluster`.
+    /// Two `chronik raft-cluster` nodes.
     TwoNodes,
     /// Three nodes of each server.
     ThreeNodes,
     /// `chronik standalone` with two followers.
     Followers,
-    /// One node of each server that takes TLS as well.
+    /// One node of each server, with TLS enabled.
     Secured,
 }
 
 impl Setup {
-    /// How many nodes that are, and so how many replicas topics have.
+    /// Returns the number of nodes, which is also the replication factor.
     pub fn nodes(self) -> u16 {
         match self {
             Self::Standalone | Self::Secured => 1,
@@ -29,8 +29,8 @@ impl Setup {
     }
 }
 
-/// In the order in which they are measured, with or without the sweeps: what is compared first comes first,
-/// so that a run that is cut short has it.
+/// The order of execution, as pairs of setup and whether the rows are sweeps. The main comparisons come
+/// first, so that an interrupted benchmark has them.
 pub const TURNS: [(Setup, bool); 6] = [
     (Setup::Standalone, false),
     (Setup::ThreeNodes, false),
@@ -45,37 +45,37 @@ pub const TURNS: [(Setup, bool); 6] = [
 pub enum Kind {
     /// One run of chronik-bench.
     Load,
-    /// The same, while a node is killed with `kill -9`; leaders are spread over all of them.
+    /// A load during which a node is killed with `kill -9`. Leaders are spread over all nodes.
     Killed,
-    /// The same at a part of the rate that a saturation row found.
+    /// A load at a fraction of the rate that a saturation row found.
     PartOf {
-        /// That row.
+        /// The name of the saturation row.
         saturation: &'static str,
-        /// The part, in percent.
+        /// The fraction, in percent.
         percent: u32,
     },
-    /// One run of chronik-bench on a new server that has much else to keep: so many partitions with a message
-    /// each, so many connections that are silent.
+    /// A load on a new server that also has `partitions` other partitions with one message each, and
+    /// `connections` idle connections.
     Beside { partitions: u32, connections: u32 },
-    /// From the start of the process to the first acknowledged write.
+    /// Time from process start to the first acknowledged write.
     Start,
-    /// The same after `kill -9`, on 1,000 partitions that hold 5 GB.
+    /// Time to the first write after `kill -9`, with 1,000 partitions that hold 5 GB.
     Restart,
-    /// Resident memory of a server that has nothing to do.
+    /// Resident memory of an idle server.
     Idle,
-    /// The longest wait of a message while a node is killed, beside so many large topics.
+    /// The highest latency while a node is killed, on a cluster with `beside` additional large topics.
     Failover { beside: u32 },
-    /// Time and memory for so many large topics.
+    /// Creation time and memory of `topics` large topics.
     Growth { topics: u32 },
-    /// A follower that lost its data comes back.
+    /// Recovery of a follower that lost its data.
     CatchUp,
-    /// What new connections do to a client that has one.
+    /// The effect of new connections on a connected client.
     Handshakes,
-    /// What a greedy client does to another one, with a quota and without.
+    /// The effect of a greedy client on another client, with and without a quota.
     Greedy,
 }
 
-/// One row.
+/// One workload of the matrix.
 #[derive(Clone, Debug)]
 pub struct Row {
     pub name: String,
@@ -84,33 +84,23 @@ pub struct Row {
     pub kind: Kind,
     /// Command and options of chronik-bench.
     pub arguments: Vec<String>,
-    /// Which sides take part.
+    /// The servers that the row runs on, named as in result files.
     pub sides: &'static [&'static str],
-    /// True for what `--quick` measures too.
+    /// Whether `--quick` includes the row.
     pub quick: bool,
-    /// One of many sizes of the same thing.
+    /// Whether the row is part of a parameter sweep.
     pub sweep: bool,
-    /// Its place on the section's x axis.
+    /// The position on the section's x axis.
     pub x: Option<f64>,
     /// Clients use TLS.
     pub tls: bool,
-    /// The same row in plain text, to compare it with.
+    /// The name of the equivalent plaintext row.
     pub without_tls: Option<String>,
-    /// Drawn second by second.
+    /// Whether the row is charted second by second.
     pub over_time: bool,
-    /// Figures of the first report, if it had this row.
-    pub reference: Option<Reference>,
 }
 
-/// What the first report said.
-#[derive(Clone, Copy, Debug)]
-pub struct Reference {
-    pub messages_per_second: &'static str,
-    pub latency_ms: &'static [f64],
-    pub remark: &'static str,
-}
-
-/// Rows that belong together.
+/// A group of related rows.
 #[derive(Clone)]
 pub struct Section {
     pub title: &'static str,
@@ -122,32 +112,12 @@ pub struct Section {
 const BOTH: &[&str] = &["chronik", "kafka"];
 const OURS: &[&str] = &["chronik"];
 const WITH_FLOOR: &[&str] = &["chronik", "kafka", "floor"];
-/// With one that promises what Kafka does.
+/// Includes Chronik with the same durability as Kafka.
 const WITH_EQUAL: &[&str] = &["chronik", "kafka", "chronik-os"];
 const WITH_FLUSHED_FLOOR: &[&str] = &["chronik", "kafka", "floor-flush"];
 const WITH_EQUAL_AND_FLUSHED_FLOOR: &[&str] = &["chronik", "kafka", "chronik-os", "floor-flush"];
 
-const FIRST_STANDALONE_1: Reference = Reference {
-    messages_per_second: "53,227",
-    latency_ms: &[1.95, 5.34, 10.49, 19.15],
-    remark: "another machine",
-};
-const FIRST_STANDALONE_ALL: Reference = Reference {
-    messages_per_second: "46,130",
-    latency_ms: &[1.97, 15.51, 28.51, 87.87],
-    remark: "another machine",
-};
-const FIRST_TWO_1: Reference = Reference {
-    messages_per_second: "53,411",
-    latency_ms: &[1.94, 5.32, 11.78, 25.18],
-    remark: "another machine",
-};
-const FIRST_TWO_ALL: Reference =
-    Reference { messages_per_second: "about 10", latency_ms: &[], remark: "another machine; failed" };
-const FIRST_NEVER: Reference =
-    Reference { messages_per_second: "never run", latency_ms: &[], remark: "another machine" };
-
-/// Everything, in the order of the report.
+/// Returns all sections in report order.
 pub fn sections() -> Vec<Section> {
     let mut sections = vec![closed_standalone(), closed_two(), closed_three(), closed_followers(), mixed()];
     sections.extend([
@@ -166,7 +136,7 @@ pub fn sections() -> Vec<Section> {
     sections
 }
 
-/// A load of chronik-bench on both servers, or on Chronik alone where only that has the setup.
+/// Returns a load on Chronik and Kafka, or on Chronik only if Kafka is not run in this setup.
 pub fn row(setup: Setup, name: impl Display, title: impl Display, arguments: &str) -> Row {
     Row {
         name: name.to_string(),
@@ -181,36 +151,32 @@ pub fn row(setup: Setup, name: impl Display, title: impl Display, arguments: &st
         tls: false,
         without_tls: None,
         over_time: false,
-        reference: None,
     }
 }
 
-/// A closed loop with each kind of answer, linger 0 and 1 ms.
-fn closed(setup: Setup, prefix: &str, acks: &[(&str, Option<Reference>)]) -> Vec<Row> {
+/// Returns closed-loop rows for each `acks` value, with linger 0 and 1 ms.
+fn closed(setup: Setup, prefix: &str, acks: &[&str]) -> Vec<Row> {
     let mut rows = Vec::new();
-    for (acks, reference) in acks {
+    for acks in acks {
         for linger in [0, 1] {
             let arguments = format!("produce --acks {acks} --linger {linger}ms --verify");
             let name = format!("{prefix}-acks-{acks}-linger-{linger}");
-            let made = row(setup, name, format!("acks={acks}, linger {linger} ms"), &arguments);
-            rows.push(Row { reference: *reference, ..made });
+            rows.push(row(setup, name, format!("acks={acks}, linger {linger} ms"), &arguments));
         }
     }
     rows
 }
 
 fn closed_standalone() -> Section {
-    let acks = [("1", Some(FIRST_STANDALONE_1)), ("all", Some(FIRST_STANDALONE_ALL))];
+    let acks = ["1", "all"];
     let mut rows = closed(Setup::Standalone, "standalone", &acks);
     for row in &mut rows {
         row.sides = with_floor(if row.name.contains("acks-all") { "all" } else { "1" });
     }
     Section {
         title: "Standalone, closed loop",
-        text: &[
-            "128 messages of 256 bytes wait for their answer at any time; six partitions, one client. `acks=-1` is `acks=all`. The floor is the least that a \
-             server can do for a produce: frame, checksum, append, (flush,) answer.",
-        ],
+        text: &["One client keeps 128 messages of 256 bytes in flight across six partitions. `acks=-1` is \
+             the same as `acks=all`."],
         x_title: None,
         rows,
     }
@@ -220,25 +186,23 @@ fn closed_two() -> Section {
     Section {
         title: "Two nodes, closed loop",
         text: &[
-            "The same with replication factor 2. Apache Kafka is not in it: the scripts that start it here start one node or three.",
+            "The same workload with replication factor 2. Apache Kafka is measured only with one or three nodes.",
         ],
         x_title: None,
-        rows: closed(Setup::TwoNodes, "two", &[("1", Some(FIRST_TWO_1)), ("all", Some(FIRST_TWO_ALL))]),
+        rows: closed(Setup::TwoNodes, "two", &["1", "all"]),
     }
 }
 
 fn closed_three() -> Section {
-    let mut rows =
-        closed(Setup::ThreeNodes, "three", &[("1", Some(FIRST_NEVER)), ("all", Some(FIRST_NEVER))]);
+    let mut rows = closed(Setup::ThreeNodes, "three", &["1", "all"]);
     for row in rows.iter_mut().filter(|row| row.name.contains("acks-all")) {
         row.sides = WITH_FLUSHED_FLOOR;
     }
     Section {
         title: "Three nodes, closed loop",
-        text: &[
-            "The same with replication factor 3 and `min.insync.replicas=2` on both. Here the floor is three servers that do nothing but this: they check, append, send each \
-             write to the others, flush, and answer once all have flushed.",
-        ],
+        text: &["The same workload with replication factor 3 and `min.insync.replicas=2`. The baseline is \
+             three servers that verify and append each write, send it to the others, fsync, and respond \
+             once all three have done so."],
         x_title: None,
         rows,
     }
@@ -247,22 +211,19 @@ fn closed_three() -> Section {
 fn closed_followers() -> Section {
     Section {
         title: "Standalone with two followers, closed loop",
-        text: &["The same with replication factor 3, where one node alone decides on the metadata."],
+        text: &["The same workload with replication factor 3, where a single node controls the metadata."],
         x_title: None,
-        rows: closed(Setup::Followers, "followers", &[("all", Some(FIRST_NEVER))]),
+        rows: closed(Setup::Followers, "followers", &["all"]),
     }
 }
 
 fn mixed() -> Section {
     let arguments = "mixed --share 1=50 --share all=50 --no-consumers --linger 1ms --verify";
-    let mixed = |setup, name, title| Row {
-        reference: Some(FIRST_NEVER),
-        ..row(setup, format!("mixed-{name}"), title, arguments)
-    };
+    let mixed = |setup, name, title| row(setup, format!("mixed-{name}"), title, arguments);
     Section {
         title: "Mixed acks=1 and acks=all",
         text: &[
-            "Half of 128 messages wait for `acks=1`, half for `acks=all`, at the same time on the same topic, linger 1 ms.",
+            "Of 128 messages in flight to one topic, half use `acks=1` and half `acks=all`. Linger is 1 ms.",
         ],
         x_title: None,
         rows: vec![
@@ -272,7 +233,7 @@ fn mixed() -> Section {
     }
 }
 
-/// The floor that promises what Chronik does.
+/// Returns the sides of a row, including the baseline server with the same durability as Chronik.
 fn with_floor(acks: &str) -> &'static [&'static str] {
     if acks == "all" { WITH_EQUAL_AND_FLUSHED_FLOOR } else { WITH_FLOOR }
 }
@@ -280,11 +241,10 @@ fn with_floor(acks: &str) -> &'static [&'static str] {
 fn single() -> Section {
     let arguments = "produce --acks all --verify -X batch.num.messages=1";
     Section {
-        title: "One message a request",
-        text: &[
-            "The closed loop with `acks=all` and linger 0 again. There the client still puts what it has at the moment into one request, and that is more \
-             where answers come together. Here it may not (`batch.num.messages=1`).",
-        ],
+        title: "One message per request",
+        text: &["The closed loop with `acks=all` and linger 0, with batching disabled \
+             (`batch.num.messages=1`). At linger 0 a client otherwise still batches the messages that are \
+             ready, and these batches grow when responses arrive together."],
         x_title: None,
         rows: vec![
             row(Setup::Standalone, "single-standalone", "standalone", arguments),
@@ -303,7 +263,8 @@ fn clients() -> Section {
     Section {
         title: "16 clients, closed loop",
         text: &[
-            "Standalone, linger 0: the same 128 messages, through 16 clients with connections of their own.",
+            "Standalone, linger 0. The 128 messages in flight are spread over 16 clients, each with its \
+             own connections.",
         ],
         x_title: None,
         rows: rows.into(),
@@ -318,10 +279,11 @@ fn bulk() -> Section {
     let (one, three) = (Setup::Standalone, Setup::ThreeNodes);
     Section {
         title: "Bulk",
-        text: &[
-            "256-byte messages as fast as the client's queue takes them, linger 5 ms. Client and disk are the limit for everybody; what differs is what a message \
-             costs (at the end). What the flushing floor reaches is what the disk takes. Latency says how long the queue is.",
-        ],
+        text: &["The client sends 256-byte messages as fast as its queue accepts them, with linger 5 ms. \
+             With `acks=all`, these are librdkafka's default settings. The client and the disk limit all \
+             servers, so the difference is in resource usage (see the end of this page). The baseline \
+             with fsync shows what the disk can sustain. Latency reflects the length of the client's \
+             queue."],
         x_title: None,
         rows: vec![
             bulk(one, "bulk-acks-1", "standalone, acks=1", "1", with_floor("1")),
@@ -342,7 +304,7 @@ fn thousand() -> Section {
     });
     Section {
         title: "1,000 partitions, 200 clients",
-        text: &["Standalone, closed loop of 1,000 messages, `acks=all`, linger 0."],
+        text: &["Standalone, closed loop with 1,000 messages in flight, `acks=all`, linger 0."],
         x_title: None,
         rows: rows.into(),
     }
@@ -369,10 +331,9 @@ fn consumers() -> Section {
     }
     Section {
         title: "Consumers, standalone",
-        text: &[
-            "One group over eight partitions, from the earliest message: once with the machine's page cache dropped before (cold), once warm. \
-             While producing: consumers at the tail of a closed loop of `acks=1`; the rate of each is reported apart.",
-        ],
+        text: &["One consumer group reads eight partitions from the earliest offset, first after the page \
+             cache is dropped (cold) and then again (warm). In the \"while producing\" rows, consumers \
+             follow a closed-loop producer with `acks=1`, and the two rates are reported separately."],
         x_title: None,
         rows,
     }
@@ -384,23 +345,22 @@ fn consumers_cluster() -> Section {
                   -X retry.backoff.max.ms=100 -X topic.metadata.refresh.fast.interval.ms=50";
     Section {
         title: "Consumers, three nodes",
-        text: &[
-            "Replication factor 3. In the second row one of the nodes is killed with `kill -9` in the middle of a steady load of 2,000 messages a \
-             second with `acks=all` and three consumers; what the client library makes of it is part of it.",
-        ],
+        text: &["Replication factor 3. In the second workload, a node is killed with `kill -9` during a \
+             steady load of 2,000 msg/s with `acks=all` and three consumers. The figures include the \
+             client library's recovery."],
         x_title: None,
         rows: vec![
             row(Setup::ThreeNodes, "consume-three", "3 consumers, from the start", reading),
             Row {
                 kind: Kind::Killed,
                 over_time: true,
-                ..row(Setup::ThreeNodes, "consume-leader-killed", "a leader is killed", killed)
+                ..row(Setup::ThreeNodes, "consume-leader-killed", "leader killed", killed)
             },
         ],
     }
 }
 
-/// The rows that the end-to-end rows take their rates from.
+/// The rows from which the end-to-end rows derive their rates.
 const SATURATION_STANDALONE: &str = "saturation-standalone";
 const SATURATION_THREE: &str = "saturation-three";
 
@@ -409,10 +369,8 @@ fn saturation() -> Section {
     let search = |setup, name: &str, title| Row { ..row(setup, name, title, arguments) };
     Section {
         title: "Saturation",
-        text: &[
-            "The rate rises until p99, counted from when each message was due, passes 10 ms; `acks=all`, linger 1 ms. The figures are those at the knee: \
-             the highest rate that kept the limit.",
-        ],
+        text: &["The rate increases until p99 latency exceeds 10 ms, with `acks=all` and linger 1 ms. The \
+             figures are taken at the knee: the highest rate that stayed within the limit."],
         x_title: None,
         rows: vec![
             search(Setup::Standalone, SATURATION_STANDALONE, "standalone"),
@@ -431,17 +389,15 @@ fn end_to_end() -> Section {
         for percent in [10, 50, 80] {
             let title = if name == "three" { "three nodes" } else { name };
             let arguments = "e2e --acks all --linger 1ms --clients 2 --verify";
-            let made =
-                row(setup, format!("e2e-{name}-{percent}"), format!("{title}, {percent} %"), arguments);
+            let made = row(setup, format!("e2e-{name}-{percent}"), format!("{title}, {percent}%"), arguments);
             rows.push(Row { kind: Kind::PartOf { saturation, percent }, quick: percent == 50, ..made });
         }
     }
     Section {
         title: "End-to-end latency",
-        text: &[
-            "From when a message was due to its receipt by a consumer at the tail, `acks=all`, at a part of each server's own knee of the section \
-             before: the rates differ from server to server.",
-        ],
+        text: &["Time from a message's scheduled send time to its receipt by a tailing consumer, with \
+             `acks=all`. Each server runs at a percentage of its own saturation rate, so the rates differ \
+             between servers."],
         x_title: None,
         rows,
     }
@@ -450,8 +406,11 @@ fn end_to_end() -> Section {
 fn steady() -> Section {
     let arguments = "e2e --acks all --rate 2000 --verify";
     Section {
-        title: "End-to-end latency at 2,000 a second",
-        text: &["The same with linger 0, at one low rate for all: most messages travel alone."],
+        title: "End-to-end latency at 2,000 msg/s",
+        text: &[
+            "The same measurement with linger 0 and one low rate for all servers. Most requests contain a \
+         single message.",
+        ],
         x_title: None,
         rows: vec![
             row(Setup::Standalone, "steady-standalone", "standalone", arguments),
@@ -463,19 +422,19 @@ fn steady() -> Section {
 fn sizes() -> Section {
     let sizes = [("64", 64.0), ("256", 256.0), ("1KiB", 1024.0), ("16KiB", 16_384.0), ("1MiB", 1_048_576.0)];
     let rows = sizes.map(|(size, bytes)| {
-        // What is around a message of 1 MiB does not fit into the default limits of either side.
+        // With its framing, a 1 MiB message exceeds the default limits of both broker and client.
         let limits = match size {
             "1MiB" => "--topic-config max.message.bytes=4194304 -X message.max.bytes=4194304",
             _ => "",
         };
         let arguments = format!("produce --acks all --linger 1ms --message-size {size} --verify {limits}");
-        let made = row(Setup::Standalone, format!("size-{size}"), format!("{size} a message"), &arguments);
+        let made = row(Setup::Standalone, format!("size-{size}"), format!("message size {size}"), &arguments);
         Row { quick: matches!(size, "256" | "16KiB"), sides: WITH_EQUAL, sweep: true, x: Some(bytes), ..made }
     });
     Section {
         title: "Message sizes",
-        text: &["Standalone, closed loop of 128, `acks=all`, linger 1 ms."],
-        x_title: Some("bytes a message"),
+        text: &["Standalone, closed loop with 128 messages in flight, `acks=all`, linger 1 ms."],
+        x_title: Some("bytes per message"),
         rows: rows.into(),
     }
 }
@@ -490,10 +449,9 @@ fn compressions() -> Section {
     });
     Section {
         title: "Compression",
-        text: &[
-            "Standalone, 1 KiB messages that compress by 4, as fast as the client's queue takes them, `acks=all`, linger 1 ms. Latency counts from the \
-             hand-over to a queue that is always full, so it says how long that queue is.",
-        ],
+        text: &["Standalone, `acks=all`, linger 1 ms. The client sends 1 KiB messages with a compression \
+             ratio of 4 as fast as its queue accepts them. The queue is always full, so latency reflects \
+             its length."],
         x_title: None,
         rows: rows.into(),
     }
@@ -519,7 +477,9 @@ fn partitions() -> Section {
     });
     Section {
         title: "Partitions",
-        text: &["Standalone, closed loop of 128, `acks=all`, linger 1 ms, spread over so many partitions."],
+        text: &[
+            "Standalone, closed loop with 128 messages in flight, `acks=all`, linger 1 ms, by number of partitions.",
+        ],
         x_title: Some("partitions"),
         rows: rows.into(),
     }
@@ -540,10 +500,8 @@ fn connections() -> Section {
     });
     Section {
         title: "Connections",
-        text: &[
-            "Standalone, closed loop, `acks=all`, linger 0: so many clients with connections of their own, 128 messages under way or as many as there \
-             are clients.",
-        ],
+        text: &["Standalone, closed loop, `acks=all`, linger 0, by number of clients. Each client has its \
+             own connections. There are 128 messages in flight, or one per client if that is more."],
         x_title: Some("clients"),
         rows: rows.into(),
     }
@@ -557,19 +515,21 @@ fn beside(name: &str, size: u32, partitions: u32, connections: u32) -> Row {
 
 fn beside_partitions() -> Section {
     Section {
-        title: "Beside other partitions",
+        title: "Idle partitions",
         text: &[
-            "Chronik alone, a new node for each size: a closed loop of 128 with `acks=all` and linger 0 over six partitions, beside so many others that hold a message each.",
+            "Chronik only, on a new node for each row. A closed loop of 128 messages with `acks=all` and \
+             linger 0 writes to six partitions. The node also has the given number of idle partitions, \
+             each with one message.",
         ],
-        x_title: Some("other partitions"),
+        x_title: Some("idle partitions"),
         rows: [10, 100, 1_000, 10_000].map(|size| beside("partitions", size, size, 0)).into(),
     }
 }
 
 fn beside_connections() -> Section {
     Section {
-        title: "Beside idle connections",
-        text: &["The same beside so many other connections that are open and silent."],
+        title: "Idle connections",
+        text: &["The same workload, with the given number of idle connections open."],
         x_title: Some("idle connections"),
         rows: [1, 10, 100, 1_000, 2_000].map(|size| beside("connections", size, 0, size)).into(),
     }
@@ -580,15 +540,17 @@ fn faults() -> Section {
     Section {
         title: "Failover and recovery",
         text: &[
-            "Failover: 2,000 messages a second with `acks=all` over 100 partitions; one node after the other is killed with `kill -9`. The gap is the \
-             longest that any message waited from when it was due, the client's search for the new leader included.",
-            "Recovery: a node is killed, leaves the in-sync replicas, loses its directory, and starts again. How long it lags is counted from the first byte in \
-             its log, and from the start of its process, to its being in sync in every partition.",
+            "Failover: a producer sends 2,000 msg/s with `acks=all` to 100 partitions, and each round \
+             kills a different node with `kill -9`. The gap is the highest latency of any message, \
+             including the client's discovery of the new leader.",
+            "Recovery: a node is killed, drops out of the ISR, loses its data directory and restarts. \
+             The time until it is in sync for every partition is given from the first byte in its log and \
+             from the start of its process.",
         ],
         x_title: None,
         rows: vec![
-            fault(Kind::Failover { beside: 0 }, "failover", "a leader is killed"),
-            fault(Kind::CatchUp, "catch-up", "an empty follower comes back"),
+            fault(Kind::Failover { beside: 0 }, "failover", "leader killed"),
+            fault(Kind::CatchUp, "catch-up", "empty follower catches up"),
         ],
     }
 }
@@ -596,11 +558,11 @@ fn faults() -> Section {
 fn starts() -> Section {
     let of = |setup, kind, name: &str, title| Row { kind, ..row(setup, name, title, "") };
     Section {
-        title: "Start and idle memory",
-        text: &[
-            "Start: from the start of the process (of the first of three) on an empty directory to the acknowledgement of a first write, by a client that \
-             waits for the port. Kafka's directories are formatted before that time begins. Idle: resident memory of all nodes two seconds after they serve, before any load.",
-        ],
+        title: "Startup and idle memory",
+        text: &["Startup is the time from starting the (first) process on an empty directory to the first \
+             acknowledged write, by a client that is already polling the port. Kafka's storage is \
+             formatted beforehand. Idle memory is the resident memory of all nodes two seconds after they \
+             are ready, before any load."],
         x_title: None,
         rows: vec![
             of(Setup::Standalone, Kind::Start, "start-standalone", "standalone"),
@@ -614,43 +576,70 @@ fn starts() -> Section {
 fn restart() -> Section {
     let made = row(Setup::Standalone, "restart", "standalone", "");
     Section {
-        title: "Start after a kill",
-        text: &["The same after `kill -9`, on 1,000 partitions that hold 5 GB, to a write to one of them."],
+        title: "Restart after a crash",
+        text: &[
+            "Time to the first acknowledged write after `kill -9`, on a node with 1,000 partitions that hold 5 GB.",
+        ],
         x_title: None,
         rows: vec![Row { kind: Kind::Restart, ..made }],
     }
 }
 
 impl Row {
-    /// Names and titles of what a measure of this kind says; empty for runs of chronik-bench.
+    /// Returns why the runner's warm-up is insufficient for Apache Kafka in this row, if it is. The report marks
+    /// such rows and excludes them from its counts of wins.
+    pub fn kafka_warmup_caveat(&self) -> Option<&'static str> {
+        let has = |option: &str| self.arguments.iter().any(|argument| argument == option);
+        let partitions = self.arguments.iter().skip_while(|argument| *argument != "--partitions").nth(1);
+        let partitions = partitions.and_then(|count| count.parse::<u32>().ok()).unwrap_or_default();
+        // A cold JVM is what these rows measure.
+        let measures_startup = matches!(self.kind, Kind::Start | Kind::Restart | Kind::Idle);
+        if measures_startup || !self.sides.contains(&"kafka") {
+            None
+        } else if matches!(self.kind, Kind::Failover { .. } | Kind::CatchUp) {
+            Some("each round starts a new cluster and skips the warm-up")
+        } else if self.setup == Setup::ThreeNodes {
+            Some("three JVMs that share the CPUs need a longer warm-up than the runner provides")
+        } else if partitions >= 1000 {
+            Some("with 1,000 partitions or more, it needs a longer warm-up than the runner provides")
+        } else if has("--transactional") && !has("consume") {
+            Some("the runner's warm-up contains no transactions")
+        } else {
+            None
+        }
+    }
+
+    /// Returns the keys and column titles of the row's figures; empty for plain chronik-bench loads.
     pub fn figures(&self) -> &'static [(&'static str, &'static str)] {
         match self.kind {
             Kind::Load | Kind::Killed | Kind::Beside { .. } | Kind::PartOf { .. } => &[],
-            Kind::Start | Kind::Restart => &[("start_ms", "first write after, ms")],
+            Kind::Start | Kind::Restart => &[("start_ms", "time to first write, ms")],
             Kind::Idle => &[("resident_mib", "resident memory, MiB")],
-            Kind::Growth { .. } => &[("made_ms", "made in, ms"), ("resident_mib", "resident memory, MiB")],
+            Kind::Growth { .. } => {
+                &[("made_ms", "creation time, ms"), ("resident_mib", "resident memory, MiB")]
+            }
             Kind::Failover { .. } => &[("gap_ms", "gap, ms"), ("failed", "failed messages")],
             Kind::CatchUp => &[
                 ("megabytes_per_second", "MB/s"),
-                ("lag_seconds", "lag, s from the first byte"),
-                ("seconds_from_start", "s from the start of the process"),
+                ("lag_seconds", "s from first byte"),
+                ("seconds_from_start", "s from process start"),
             ],
             Kind::Handshakes => &[
-                ("most_per_second", "handshakes/s at most"),
+                ("most_per_second", "max handshakes/s"),
                 ("alone_ms", "p99 alone, ms"),
-                ("beside_ms", "p99 beside handshakes, ms"),
-                ("times", "times as long"),
-                ("handshakes_per_second", "handshakes/s beside it"),
-                ("handshake_ms", "p99 of these, ms"),
+                ("beside_ms", "p99 during handshakes, ms"),
+                ("times", "slowdown"),
+                ("handshakes_per_second", "handshakes/s achieved"),
+                ("handshake_ms", "handshake p99, ms"),
             ],
             Kind::Greedy => &[
                 ("alone_ms", "p99 alone, ms"),
-                ("held_ms", "p99 with a quota, ms"),
-                ("held_times", "times as long with it"),
-                ("held_megabytes", "greedy MB/s with it"),
-                ("free_ms", "p99 without a quota, ms"),
-                ("free_times", "times as long without"),
-                ("free_megabytes", "greedy MB/s without"),
+                ("held_ms", "p99 with quota, ms"),
+                ("held_times", "slowdown with quota"),
+                ("held_megabytes", "greedy MB/s with quota"),
+                ("free_ms", "p99 without quota, ms"),
+                ("free_times", "slowdown without quota"),
+                ("free_megabytes", "greedy MB/s without quota"),
             ],
         }
     }
@@ -691,6 +680,21 @@ mod tests {
                 "{}",
                 row.name
             );
+        }
+    }
+
+    #[test]
+    fn rows_with_a_cold_kafka_are_marked() {
+        let rows: Vec<Row> = sections().into_iter().flat_map(|section| section.rows).collect();
+        let is_marked =
+            |name: &str| rows.iter().find(|row| row.name == name).unwrap().kafka_warmup_caveat().is_some();
+        for name in
+            ["three-acks-all-linger-1", "failover", "thousand-warm", "partitions-1000", "transactions-one"]
+        {
+            assert!(is_marked(name), "{name}");
+        }
+        for name in ["standalone-acks-all-linger-0", "partitions-100", "start-three", "growth-three"] {
+            assert!(!is_marked(name), "{name}");
         }
     }
 

@@ -1,4 +1,4 @@
-//! Figures that no load alone gives: memory at rest, starts, a follower that catches up, a leader that dies.
+//! Measurements that need more than a load: idle memory, startup, follower catch-up and failover.
 
 use super::growth::PARTITIONS_OF_TOPIC;
 use super::matrix::{Kind, Row};
@@ -14,27 +14,27 @@ use std::time::{Duration, Instant};
 
 /// The node that catches up.
 const FOLLOWER: usize = 3;
-/// Times 4 KiB: 512 MiB on each node.
+/// Number of 4 KiB messages: 512 MiB on each node.
 const CAUGHT_UP: u64 = 131_072;
-/// Times 4 KiB: 5 GB.
+/// Number of 4 KiB messages: 5 GB.
 const BEFORE_RESTART: u64 = 1_250_000;
-/// Messages a second while a leader dies.
+/// Messages per second during a failover.
 const STEADY_RATE: u32 = 2_000;
 const WITHIN: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(10);
 
-/// The binaries that measures are made with.
+/// The binaries that perform the measurements.
 pub struct Tools {
     /// chronik-bench.
     pub generator: PathBuf,
-    /// chronik, of which only the administration commands are used here.
+    /// chronik, used here only for its admin commands.
     pub chronik: PathBuf,
-    /// Small data.
+    /// Use small data sets.
     pub quick: bool,
 }
 
 impl Tools {
-    /// A command of chronik-bench at a server, as the clients of a row connect.
+    /// Returns a chronik-bench command that connects to `server` as the row's clients do.
     pub fn client(&self, subcommand: &str, row: &Row, server: &dyn Server) -> Command {
         let mut command = chronik_node_launcher::without_settings(Command::new(&self.generator));
         command.arg(subcommand);
@@ -47,14 +47,14 @@ impl Tools {
         command
     }
 
-    /// The same for a load, with a replica of each partition on each of the server's nodes.
+    /// Returns the command for a load, with a replica of each partition on every node.
     pub fn command(&self, subcommand: &str, row: &Row, server: &dyn Server) -> Command {
         let mut command = self.client(subcommand, row, server);
         command.args(["--json", "--replication-factor", &row.setup.nodes().to_string()]);
         command
     }
 
-    /// Takes the figures of a row on a server that does not run, and leaves it running or not.
+    /// Measures a row on a stopped server, which may be left running.
     pub fn measure(
         &self,
         row: &Row,
@@ -95,11 +95,11 @@ impl Tools {
             Kind::Load | Kind::Killed | Kind::Beside { .. } | Kind::PartOf { .. } => {
                 bail!("{} is a load", row.name)
             }
-            Kind::Handshakes | Kind::Greedy => bail!("{} needs a server that runs", row.name),
+            Kind::Handshakes | Kind::Greedy => bail!("{} requires a running server", row.name),
         }
     }
 
-    /// Makes the row's topic and produces messages of 4 KiB in bulk.
+    /// Creates the row's topic and fills it with 4 KiB messages.
     pub fn fill(&self, row: &Row, server: &dyn Server, partitions: u32, messages: u64) -> Result<()> {
         let mut command = self.command("fill", row, server);
         command.args(["--topic", &row.name, "--partitions", &partitions.to_string()]);
@@ -107,7 +107,7 @@ impl Tools {
         shell::output(&mut command).map(drop)
     }
 
-    /// Makes so many empty topics, with a replica of each partition on each node.
+    /// Creates `count` empty topics, with a replica of each partition on every node.
     fn make_large_topics(&self, row: &Row, server: &dyn Server, count: u32) -> Result<()> {
         let partitions = if self.quick { PARTITIONS_OF_TOPIC / 10 } else { PARTITIONS_OF_TOPIC };
         for number in 0..count {
@@ -119,8 +119,8 @@ impl Tools {
         Ok(())
     }
 
-    /// From the start of the first process to the acknowledgement of a write by a client that waits for the
-    /// port. No topic is made before all nodes that it needs are there.
+    /// Measures from the start of the first process to the acknowledgement of a write by a client that polls
+    /// the port. The topic is created only once enough nodes are up.
     fn first_write(
         &self,
         row: &Row,
@@ -134,10 +134,13 @@ impl Tools {
         let mut client = client.context("starting chronik-bench first-write")?;
         let started = server.start(keep).inspect_err(|_| drop(client.kill()))?;
         let acknowledged = printed(client)?.get("acknowledged_epoch_ms").and_then(Value::as_f64);
-        Ok(vec![("start_ms", acknowledged.context("chronik-bench first-write says no time")? - started)])
+        Ok(vec![(
+            "start_ms",
+            acknowledged.context("chronik-bench first-write printed no timestamp")? - started,
+        )])
     }
 
-    /// Takes one node's data away and measures how it gets them back.
+    /// Wipes one node and measures how fast it replicates the data again.
     fn catch_up(&self, row: &Row, server: &mut dyn Server) -> Result<Vec<(&'static str, f64)>> {
         let messages = if self.quick { CAUGHT_UP / 16 } else { CAUGHT_UP };
         server.start(false)?;
@@ -148,7 +151,11 @@ impl Tools {
         let started = Instant::now();
         let data = server.data_dir(FOLLOWER);
         while log_bytes(&data) == 0 {
-            ensure!(started.elapsed() < WITHIN, "no data came back within {WITHIN:?}: {}", data.display());
+            ensure!(
+                started.elapsed() < WITHIN,
+                "no data was replicated within {WITHIN:?}: {}",
+                data.display()
+            );
             std::thread::sleep(POLL);
         }
         let first_byte = Instant::now();
@@ -161,27 +168,26 @@ impl Tools {
         ])
     }
 
-    /// Kills a node, in each round another one, under a steady load on 100 partitions.
+    /// Kills a different node in each round, under a steady load on 100 partitions.
     fn failover(&self, row: &Row, server: &mut dyn Server, round: u32) -> Result<Vec<(&'static str, f64)>> {
         const PARTITIONS: u32 = 100;
         const KILL_AFTER: Duration = Duration::from_millis(1500);
-        // A gap that is longer than the load counts as long as that. Apache Kafka waits 9 s for a heartbeat
-        // before it chooses another leader.
+        // A gap is capped at the duration of the load. Apache Kafka waits 9 s for a heartbeat before it
+        // elects a new leader.
         let seconds = if server.side() == "kafka" { 20 } else { 6 };
         self.fill(row, server, PARTITIONS, PARTITIONS.into())?;
-        // So that the kill waits for nothing that a first load waits for.
+        // Run a first load, so that one-time initialization is not measured as part of the gap.
         printed(self.steady(row, server, 1)?)?;
         self.wait_for_isr(row, server, "every node is in sync before the kill", |isr| isr.len() == 3)?;
         let load = self.steady(row, server, seconds)?;
-        // The load counts by then, and goes on long enough after the kill.
+        // By then the warm-up is over, and enough of the load remains after the kill.
         std::thread::sleep(KILL_AFTER);
         server.kill_node((round as usize - 1) % 3 + 1)?;
         let visible = Duration::from_secs(1 + seconds) - KILL_AFTER;
         let printed = printed(load)?;
-        let stream =
-            printed.pointer("/streams/0").context("chronik-bench produce says nothing of its load")?;
+        let stream = printed.pointer("/streams/0").context("chronik-bench produce printed no stream")?;
         let figure = |name: &str| stream.pointer(name).and_then(Value::as_f64).unwrap_or_default();
-        // What was not answered when the load ended has waited at least for the rest of it.
+        // A message that was unacknowledged at the end has waited at least for the rest of the load.
         let all_answered = figure("/messages_per_second") > 0.95 * f64::from(STEADY_RATE);
         let at_least = if all_answered { 0.0 } else { visible.as_secs_f64() * 1000.0 };
         let errors = stream.get("errors").and_then(Value::as_object);
@@ -190,8 +196,8 @@ impl Tools {
         Ok(vec![("gap_ms", figure("/latency/max_ms").max(at_least)), ("failed", failed as f64)])
     }
 
-    /// Starts a load with acks=all on the row's topic; latency counts from when a message was due. The first
-    /// second does not count: the client connects.
+    /// Starts a fixed-rate load with acks=all on the row's topic. The first second, in which the client
+    /// connects, is not measured.
     fn steady(&self, row: &Row, server: &dyn Server, seconds: u64) -> Result<Child> {
         let mut command = self.command("produce", row, server);
         command.args(["--topic", &row.name, "--use-existing", "--acks", "all"]);
@@ -202,7 +208,7 @@ impl Tools {
         command.stdout(Stdio::piped()).spawn().context("starting chronik-bench produce")
     }
 
-    /// Waits until the ISR of every partition of the row's topic is as wanted.
+    /// Waits until the ISR of every partition of the row's topic satisfies the condition.
     fn wait_for_isr(
         &self,
         row: &Row,
@@ -215,28 +221,31 @@ impl Tools {
             let mut command = chronik_node_launcher::chronik(&self.chronik);
             command.args(["topic", "describe", &row.name, "--json", "--timeout", "5"]);
             command.args(["--bootstrap-server", &server.bootstrap()]);
-            // A node that has just been killed may be the one that is asked; then it is asked again.
+            // The request may go to the node that was just killed; the loop retries.
             let printed = chronik_node_launcher::output(&mut command).unwrap_or_default();
             let mut all = Vec::new();
             collect_isrs(&serde_json::from_str(&printed).unwrap_or_default(), &mut all);
             if !all.is_empty() && all.iter().all(|isr| wanted(isr)) {
                 return Ok(());
             }
-            ensure!(started.elapsed() < WITHIN, "after {WITHIN:?} still not: {what}; ISRs {all:?}");
+            ensure!(
+                started.elapsed() < WITHIN,
+                "timed out after {WITHIN:?} waiting until {what}; ISRs {all:?}"
+            );
             std::thread::sleep(POLL);
         }
     }
 }
 
-/// What a run of chronik-bench printed, when it has ended. Exit code 1 says that messages failed; how many is
-/// printed, too.
+/// Waits for chronik-bench and parses its output. Exit code 1 is accepted: it means that messages failed, and
+/// the output has their count.
 pub fn printed(client: Child) -> Result<Value> {
     let output = client.wait_with_output().context("waiting for chronik-bench")?;
     ensure!(matches!(output.status.code(), Some(0 | 1)), "chronik-bench ended with {}", output.status);
-    serde_json::from_slice(&output.stdout).context("reading what chronik-bench printed")
+    serde_json::from_slice(&output.stdout).context("parsing the output of chronik-bench")
 }
 
-/// Every `isr` in what `chronik topic describe --json` printed.
+/// Collects every `isr` from the output of `chronik topic describe --json`.
 fn collect_isrs(printed: &Value, found: &mut Vec<Vec<usize>>) {
     match printed {
         Value::Array(items) => items.iter().for_each(|item| collect_isrs(item, found)),
@@ -254,7 +263,7 @@ fn collect_isrs(printed: &Value, found: &mut Vec<Vec<usize>>) {
     }
 }
 
-/// Bytes in the log segments below a folder, without those of topics of the server's own.
+/// Returns the size of the log segments under a directory, excluding internal topics.
 fn log_bytes(folder: &Path) -> u64 {
     let Ok(entries) = std::fs::read_dir(folder) else { return 0 };
     let sizes = entries.flatten().map(|entry| {
@@ -269,12 +278,12 @@ fn log_bytes(folder: &Path) -> u64 {
     sizes.sum()
 }
 
-/// Segments of both servers carry their base offset in twenty digits.
+/// Both servers name segments by their base offset, in twenty digits.
 fn is_segment(name: &str) -> bool {
     name.strip_suffix(".log").is_some_and(|base| base.len() == 20 && base.bytes().all(|b| b.is_ascii_digit()))
 }
 
-/// MiB of all nodes, in two seconds.
+/// Waits two seconds, then returns the resident memory of all nodes in MiB.
 fn resident_at_rest(server: &dyn Server) -> Result<f64> {
     std::thread::sleep(Duration::from_secs(2));
     server.pids().into_iter().map(resident_mib).sum()
@@ -288,17 +297,17 @@ fn resident_mib(pid: u32) -> Result<f64> {
     Ok(kib.with_context(|| format!("{path} has no VmRSS"))? / 1024.0)
 }
 
-/// A connection that has asked for the versions, as every client does first, and then is silent.
+/// Opens a connection that sends ApiVersions, as every client does first, and then stays idle.
 pub fn idle_connection(bootstrap: &str) -> Result<TcpStream> {
     // ApiVersions version 0: length, key 18, version 0, correlation 1, no client id.
     const REQUEST: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff];
     let mut stream = TcpStream::connect(bootstrap).context("opening an idle connection")?;
     stream.set_read_timeout(Some(Duration::from_secs(10)))?;
-    stream.write_all(&REQUEST).context("greeting on an idle connection")?;
+    stream.write_all(&REQUEST).context("sending ApiVersions on an idle connection")?;
     let mut length = [0u8; 4];
-    stream.read_exact(&mut length).context("waiting for the answer on an idle connection")?;
+    stream.read_exact(&mut length).context("waiting for the response on an idle connection")?;
     let mut answer = vec![0u8; u32::from_be_bytes(length) as usize];
-    stream.read_exact(&mut answer).context("reading the answer on an idle connection")?;
+    stream.read_exact(&mut answer).context("reading the response on an idle connection")?;
     Ok(stream)
 }
 

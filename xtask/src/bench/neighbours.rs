@@ -1,4 +1,4 @@
-//! What others do to a client that sends small requests over its open connections.
+//! Measures how other clients affect one that sends small requests over open connections.
 
 use super::matrix::Row;
 use super::measures::{Tools, printed};
@@ -10,18 +10,18 @@ use serde_json::Value;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-/// Small requests a second of the client that is looked at.
+/// Requests per second of the observed client.
 const RATE: &str = "500";
-/// New connections a second while it is.
+/// New connections per second during the measurement.
 const HANDSHAKES: &str = "1000";
-/// What a greedy client may produce in a second, where it has a quota.
+/// The greedy client's produce quota, per second.
 const QUOTA: &str = "10MiB";
-/// Others end when they are told to, long before this.
+/// The duration of background loads, which are interrupted long before it elapses.
 const LONG: &str = "600s";
-/// What others need to come into their stride.
+/// The time for a background load to reach its steady rate.
 const HEAD_START: Duration = Duration::from_millis(1500);
 
-/// Loads of one row on a server that runs.
+/// The loads of one row, on a running server.
 pub struct Neighbours<'a> {
     pub tools: &'a Tools,
     pub row: &'a Row,
@@ -31,12 +31,12 @@ pub struct Neighbours<'a> {
 }
 
 impl Neighbours<'_> {
-    /// Alone, and while others open connections; and how many connections there could be.
+    /// Measures the maximum handshake rate, then the observed client alone and during handshakes.
     pub fn handshakes(&self) -> Result<Vec<(&'static str, f64)>> {
         let most = self.connect(&self.seconds(), &[])?;
         let most = printed(most)?;
         let alone = self.quiet("alone")?;
-        // A trial on a busy machine is to find some that were opened in time.
+        // A low rate lets a smoke test open some connections in time even on a busy machine.
         let rate = if self.plan.quick { "10" } else { HANDSHAKES };
         let others = self.connect(LONG, &["--rate", rate, "--concurrency", "200"])?;
         let (beside, others) = self.beside("beside", others)?;
@@ -50,7 +50,7 @@ impl Neighbours<'_> {
         ])
     }
 
-    /// Alone, beside a greedy client with a quota, and beside one without.
+    /// Measures the observed client alone, then next to a greedy client with and without a quota.
     pub fn greedy(&self) -> Result<Vec<(&'static str, f64)>> {
         let mut quota = self.tools.client("quota", self.row, self.server);
         shell::output(quota.args(["held", QUOTA]))?;
@@ -76,12 +76,12 @@ impl Neighbours<'_> {
         format!("{:.0}ms", self.plan.warmup_seconds * 1000.0)
     }
 
-    /// A topic that no other run has: the last one may still be on its way out.
+    /// Returns a unique topic name, because the previous topic may still be being deleted.
     fn topic(&self, name: &str) -> String {
         format!("{}-{name}-{}", self.row.name, self.round)
     }
 
-    /// The 99th percentile of the client that is looked at, in milliseconds.
+    /// Runs the observed client and returns its p99 latency in milliseconds.
     fn quiet(&self, name: &str) -> Result<f64> {
         let mut command = self.tools.command("produce", self.row, self.server);
         command.args(["--acks", "all", "--rate", RATE, "--topic", &self.topic(name), "--no-disk-probe"]);
@@ -89,11 +89,11 @@ impl Neighbours<'_> {
         figure(&printed(start(&mut command)?)?, "latency/p99_ms")
     }
 
-    /// The same while others are there, and what these found.
+    /// Runs the observed client during a background load. Returns its p99 and the result of that load.
     fn beside(&self, name: &str, mut others: Child) -> Result<(f64, Value)> {
         std::thread::sleep(HEAD_START);
         let found = self.quiet(name);
-        // A load that is interrupted says what it has, and removes its topic.
+        // An interrupted load prints its partial result and deletes its topic.
         let told = shell::run(Command::new("kill").args(["-INT", &others.id().to_string()]));
         if told.is_err() {
             let _ = others.kill();
@@ -121,8 +121,8 @@ fn start(command: &mut Command) -> Result<Child> {
     command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().context("starting chronik-bench")
 }
 
-/// A figure of the one load of a result.
+/// Returns a figure of a result's only stream.
 fn figure(result: &Value, name: &str) -> Result<f64> {
     let found = result.pointer(&format!("/streams/0/{name}")).and_then(Value::as_f64);
-    found.with_context(|| format!("chronik-bench says no {name}"))
+    found.with_context(|| format!("chronik-bench printed no {name}"))
 }

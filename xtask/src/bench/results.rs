@@ -1,4 +1,4 @@
-//! The folder of results: which are there, what they say, and the layout that the report is made with.
+//! The results directory: reads and writes result files, and writes the layout of the report.
 
 use super::matrix::{Kind, Row, Section};
 use super::run_queue::result_path;
@@ -20,24 +20,24 @@ pub struct Results {
     pub folder: PathBuf,
 }
 
-/// What is the same for all results of a folder.
+/// Parameters shared by all results in a directory.
 #[derive(Serialize, PartialEq, Clone, Copy, Debug)]
 pub struct Plan {
-    /// Measured seconds of each run.
+    /// Measured duration of each run, in seconds.
     pub seconds: u64,
-    /// Seconds of warm-up before.
+    /// Warm-up before each run, in seconds.
     pub warmup_seconds: f64,
-    /// Small data, too.
+    /// Use small data sets.
     pub quick: bool,
-    /// No core sleeps.
+    /// Keep the CPUs from idling.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub keep_awake: bool,
 }
 
 impl Results {
-    /// Opens a folder. What lies in it stays, if it was measured by the same plan.
+    /// Opens a directory. Fails if its results were measured with a different plan.
     pub fn open(folder: &Path, plan: Option<Plan>, fresh: bool) -> Result<Self> {
-        std::fs::create_dir_all(folder).with_context(|| format!("making {}", folder.display()))?;
+        std::fs::create_dir_all(folder).with_context(|| format!("creating {}", folder.display()))?;
         let results = Self { folder: folder.to_owned() };
         if fresh {
             results.remove_all()?;
@@ -50,7 +50,9 @@ impl Results {
         }
         match read(&path) {
             Some(found) if found != wanted => bail!(
-                "the results in {} were measured otherwise ({found}, now {wanted}): take the same --seconds, --warmup, --keep-awake and --quick, another --results, or --fresh to begin anew",
+                "the results in {} were measured with different options ({found}, now {wanted}): use the \
+                 same --seconds, --warmup, --keep-awake and --quick, another --results directory, or \
+                 --fresh to start over",
                 folder.display()
             ),
             Some(_) => {}
@@ -69,7 +71,7 @@ impl Results {
         Ok(())
     }
 
-    /// Where the result of one row on one side in one round lies.
+    /// Returns the path of the result for a row, side and round.
     pub fn path(&self, row: &str, side: &str, round: u32) -> PathBuf {
         result_path(&self.folder, row, Some(side), round)
     }
@@ -81,13 +83,13 @@ impl Results {
         write(&self.path(&row.name, side, round), &measure)
     }
 
-    /// Writes why there are no figures.
+    /// Records why a run has no figures.
     pub fn could_not(&self, row: &Row, side: &str, round: u32, why: &str) -> Result<()> {
         let measure = json!({"schema": MEASURE_SCHEMA, "started_at": now()?, "error": why});
         write(&self.path(&row.name, side, round), &measure)
     }
 
-    /// The middle one of the knees that a saturation row found on a side.
+    /// Returns the median knee that a saturation row found on a side.
     pub fn knee(&self, saturation: &str, side: &str, rounds: u32) -> Option<f64> {
         let of_round = |round| {
             let path = self.path(saturation, side, round);
@@ -98,22 +100,22 @@ impl Results {
         knees.get(knees.len() / 2).copied()
     }
 
-    /// The rate of the first stream of a result.
+    /// Returns the rate of the first stream of a result.
     pub fn rate(&self, row: &str, side: &str, round: u32) -> Option<f64> {
         let path = self.path(row, side, round);
         read(&path)?.pointer("/streams/0/messages_per_second")?.as_f64()
     }
 
-    /// The middle one of these rates, over all rounds that are there.
+    /// Returns the median rate over all existing rounds.
     fn median_rate(&self, row: &str, side: &str) -> Option<f64> {
-        let is_there = |round: &u32| self.path(row, side, round).exists();
+        let is_there = |round: &u32| self.path(row, side, *round).exists();
         let mut rates: Vec<f64> =
             (1..).take_while(is_there).filter_map(|round| self.rate(row, side, round)).collect();
         rates.sort_by(f64::total_cmp);
         rates.get(rates.len() / 2).copied()
     }
 
-    /// What TLS leaves of the rate that a row has without.
+    /// Describes how much of its plaintext rate a row retains with TLS.
     fn left_by_tls(&self, row: &Row) -> Option<String> {
         let plain = row.without_tls.as_deref()?;
         let found = |side| {
@@ -121,15 +123,14 @@ impl Results {
             Some((rate, 100.0 * rate / self.median_rate(plain, side)?))
         };
         let (ours, share) = found("chronik")?;
-        let mut sentence = format!("{}: Chronik keeps {share:.0} % of its rate in plain text", row.title);
+        let mut sentence = format!("{}: Chronik reaches {share:.0}% of its plaintext rate", row.title);
         if let Some((theirs, share)) = found("kafka") {
-            sentence +=
-                &format!(", Apache Kafka {share:.0} %. Chronik is {:.2} times as fast", ours / theirs);
+            sentence += &format!(", Apache Kafka {share:.0}%. Chronik is {:.2} times as fast", ours / theirs);
         }
         Some(sentence + ".")
     }
 
-    /// Writes what stands where in the report. Rows of which nothing is measured yet are left out.
+    /// Writes the layout of the report. Rows without results are omitted.
     pub fn write_layout(&self, sections: &[Section], closing: &[&str], intro: &[&str]) -> Result<()> {
         let mut there = BTreeSet::new();
         for entry in std::fs::read_dir(&self.folder)? {
@@ -142,8 +143,8 @@ impl Results {
             {"name": "chronik", "title": "Chronik"},
             {"name": "kafka", "title": "Apache Kafka"},
             {"name": "chronik-os", "title": "Chronik, flush=os", "equals": "kafka"},
-            {"name": "floor", "title": "the floor"},
-            {"name": "floor-flush", "title": "the floor, flushing"},
+            {"name": "floor", "title": "baseline server"},
+            {"name": "floor-flush", "title": "baseline server, fsync"},
         ]);
         let plan = self.plan_in_words();
         let intro: Vec<&str> = intro.iter().copied().chain(plan.as_deref()).collect();
@@ -157,15 +158,15 @@ impl Results {
         write(&self.folder.join(LAYOUT), &layout)
     }
 
-    /// How the results were measured.
+    /// Describes how the results were measured.
     fn plan_in_words(&self) -> Option<String> {
         let plan = read(&self.folder.join(PLAN))?;
         let (seconds, warmup) = (plan.get("seconds")?.as_f64()?, plan.get("warmup_seconds")?.as_f64()?);
         let awake = match plan.get("keep_awake") {
-            Some(_) => " For all servers, the cores were kept from sleeping (`--keep-awake`).",
+            Some(_) => " The CPUs were kept from idling for all servers (`--keep-awake`).",
             None => "",
         };
-        Some(format!("A run is measured for {seconds} s, after a warm-up of {warmup} s.{awake}"))
+        Some(format!("Each run is measured for {seconds} s, after a warm-up of {warmup} s.{awake}"))
     }
 
     fn section(&self, section: &Section) -> Value {
@@ -182,14 +183,8 @@ impl Results {
 
 fn row(row: &Row) -> Value {
     let sides: BTreeMap<&str, &str> = row.sides.iter().map(|side| (*side, meaning(row, side))).collect();
-    let reference = row.reference.map(|reference| {
-        json!({
-            "title": "first report",
-            "messages_per_second": reference.messages_per_second,
-            "latency_ms": reference.latency_ms,
-            "remark": reference.remark,
-        })
-    });
+    let not_warmed_up: BTreeMap<&str, &str> =
+        row.kafka_warmup_caveat().map(|reason| ("kafka", reason)).into_iter().collect();
     let judged = row.figures().iter().filter_map(|(name, _)| Some((*name, is_more_better(name)?)));
     json!({
         "name": row.name,
@@ -199,11 +194,11 @@ fn row(row: &Row) -> Value {
         "sides": sides,
         "figures": row.figures(),
         "more_is_better": judged.collect::<BTreeMap<_, _>>(),
-        "reference": reference,
+        "not_warmed_up": not_warmed_up,
     })
 }
 
-/// Whether more of a measure's figure is better; `None` where it is only what was asked for.
+/// Returns whether a higher value of a figure is better; `None` if the figure is an input of the workload.
 fn is_more_better(figure: &str) -> Option<bool> {
     match figure {
         "held_megabytes" | "handshakes_per_second" => None,
@@ -211,20 +206,20 @@ fn is_more_better(figure: &str) -> Option<bool> {
     }
 }
 
-/// What an acknowledgement of this row says on a side.
+/// Returns the durability that an acknowledgement implies for a row and side.
 fn meaning(row: &Row, side: &str) -> &'static str {
     let says = |words: &str| row.arguments.join(" ").contains(words);
     let (one, all) = (says("--acks 1") || says("share 1=100"), says("--acks all") || says("share all=100"));
     match (side, one, all) {
         _ if !row.figures().is_empty() || says("consume --") => "",
-        ("floor", _, _) => "written",
-        ("floor-flush", _, _) => "flushed",
-        ("chronik", true, _) => "written by the leader",
-        ("chronik", _, true) => "flushed on every in-sync replica",
-        ("chronik", ..) => "written; flushed on every in-sync replica",
-        ("kafka", true, _) => "in the leader's page cache",
-        ("kafka" | "chronik-os", _, true) => "in the page cache of every in-sync replica",
-        _ => "in page caches",
+        ("floor", _, _) => "page cache",
+        ("floor-flush", _, _) => "fsync",
+        ("chronik", true, _) => "page cache of the leader",
+        ("chronik", _, true) => "fsync on every in-sync replica",
+        ("chronik", ..) => "acks=1: page cache; acks=all: fsync",
+        ("kafka", true, _) => "page cache of the leader",
+        ("kafka" | "chronik-os", _, true) => "page cache of every in-sync replica",
+        _ => "page cache",
     }
 }
 
@@ -237,24 +232,24 @@ fn write(path: &Path, value: &Value) -> Result<()> {
     std::fs::write(path, text).with_context(|| format!("writing {}", path.display()))
 }
 
-/// Time of day as result files have it: `2026-11-25T03:10:00Z`.
+/// Returns the current time in the format of result files: `2026-11-25T03:10:00Z`.
 fn now() -> Result<String> {
     Ok(shell::output(Command::new("date").args(["-u", "+%Y-%m-%dT%H:%M:%SZ"]))?.trim().to_owned())
 }
 
-/// Rows that a run is to measure, by the names given; all when none is.
+/// Returns the rows whose names start with one of `names`, or all rows if it is empty.
 pub fn wanted(sections: &[Section], names: &[String], quick: bool) -> Result<Vec<Row>> {
     let mut rows: Vec<Row> = sections.iter().flat_map(|section| section.rows.iter().cloned()).collect();
     for name in names {
         if !rows.iter().any(|row| row.name.starts_with(name.as_str())) {
-            bail!("no row's name begins with {name}; --list shows them");
+            bail!("no row name starts with {name}; see --list");
         }
     }
     rows.retain(|row| match names.is_empty() {
         true => row.quick || !quick,
         false => names.iter().any(|name| row.name.starts_with(name.as_str())),
     });
-    // What others take their rates from comes first, and what breaks a node last.
+    // Rows that others derive their rates from run first, and rows that kill a node run last.
     rows.sort_by_key(|row| match row.kind {
         Kind::Idle => 0,
         Kind::Load => 1,
@@ -313,7 +308,7 @@ mod tests {
         assert_eq!(
             said,
             [
-                "small requests, acks=all, TLS: Chronik keeps 80 % of its rate in plain text, Apache Kafka 40 %. Chronik is 4.00 times as fast."
+                "small requests, acks=all, TLS: Chronik reaches 80% of its plaintext rate, Apache Kafka 40%. Chronik is 4.00 times as fast."
             ]
         );
         std::fs::remove_dir_all(&folder).unwrap();
@@ -323,9 +318,9 @@ mod tests {
     fn a_row_says_what_its_answers_mean() {
         let rows: Vec<Row> = sections().into_iter().flat_map(|section| section.rows).collect();
         let of = |name: &str, side| meaning(rows.iter().find(|row| row.name == name).unwrap(), side);
-        assert_eq!(of("standalone-acks-1-linger-0", "chronik"), "written by the leader");
-        assert_eq!(of("three-acks-all-linger-0", "kafka"), "in the page cache of every in-sync replica");
-        assert_eq!(of("mixed-three", "chronik"), "written; flushed on every in-sync replica");
+        assert_eq!(of("standalone-acks-1-linger-0", "chronik"), "page cache of the leader");
+        assert_eq!(of("three-acks-all-linger-0", "kafka"), "page cache of every in-sync replica");
+        assert_eq!(of("mixed-three", "chronik"), "acks=1: page cache; acks=all: fsync");
         assert_eq!(of("consume-1", "chronik"), "");
     }
 }

@@ -1,4 +1,4 @@
-//! Runs the rows of one setup, the servers in turn, round after round.
+//! Runs the rows of one setup, alternating between the servers in each round.
 
 use super::certificates::Certificates;
 use super::matrix::{Kind, Row, Setup};
@@ -14,13 +14,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-/// A server that takes part, started when it is first needed.
+/// A server under test, started on first use.
 pub struct Side {
     server: Box<dyn Server>,
     is_up: bool,
 }
 
-/// Who there is to be measured.
+/// The servers that are available to measure.
 pub struct Contenders {
     pub chronik: PathBuf,
     pub kafka: Option<KafkaDistribution>,
@@ -28,7 +28,7 @@ pub struct Contenders {
 }
 
 impl Contenders {
-    /// Everything that a setup starts; none of it is started yet. Data go below `run`.
+    /// Configures the servers of a setup, with their data under `run`. Does not start them.
     pub fn sides(&self, setup: Setup, run: &Path) -> Result<Vec<Side>> {
         let chronik = &self.chronik;
         if setup == Setup::Secured {
@@ -50,7 +50,7 @@ impl Contenders {
         Ok(servers.into_iter().map(Side::new).collect())
     }
 
-    /// One node of each with the same certificate.
+    /// Configures one node of each server, with the same certificate.
     fn secured(&self, run: &Path) -> Result<Vec<Side>> {
         let certificates = Certificates::make(&self.chronik, &run.join("certificates"))?;
         let run = run.join("secured");
@@ -81,20 +81,20 @@ impl Side {
     }
 }
 
-/// What all rows share.
+/// State shared by all rows.
 pub struct Runner<'a> {
     pub results: &'a Results,
     pub plan: Plan,
     pub rounds: u32,
     pub tools: Tools,
-    /// Where servers keep their data.
+    /// The parent of the servers' data directories.
     pub run: PathBuf,
-    /// Runs of Chronik that could not be made.
+    /// Number of Chronik runs that could not run.
     pub missed: usize,
 }
 
 impl Runner<'_> {
-    /// Measures rows of one setup. A row that can't be run is noted with the reason, and the rest goes on.
+    /// Measures the rows of one setup. If a run fails, the reason is recorded and the others continue.
     pub fn measure(&mut self, queue: &mut RunQueue, rows: &[&Row], mut sides: Vec<Side>) -> Result<()> {
         for (index, row) in rows.iter().enumerate() {
             for round in 1..=self.rounds {
@@ -102,7 +102,7 @@ impl Runner<'_> {
                     self.run_once(queue, row, side, round)?;
                 }
             }
-            // Who takes no further part costs the others nothing.
+            // Stop servers that are no longer needed, so that they do not affect the others.
             let rest = rows.get(index + 1..).unwrap_or_default();
             for side in sides.iter_mut().filter(|side| side.is_up && !rest.iter().any(|row| side.takes(row)))
             {
@@ -130,7 +130,7 @@ impl Runner<'_> {
         Ok(())
     }
 
-    /// Figures that no load gives, on a server of their own.
+    /// Takes a measurement that needs a dedicated server.
     fn figures(&self, row: &Row, side: &mut Side, round: u32) -> Result<String> {
         side.stop()?;
         let values = self.tools.measure(row, &mut *side.server, round)?;
@@ -138,7 +138,7 @@ impl Runner<'_> {
         self.keep(row, side, round, &values)
     }
 
-    /// Figures of several loads at once, on a server that is warm.
+    /// Measures several concurrent loads on a warm server.
     fn neighbours(&self, row: &Row, side: &mut Side, round: u32) -> Result<String> {
         self.up(row, side)?;
         let neighbours =
@@ -151,15 +151,15 @@ impl Runner<'_> {
         self.keep(row, side, round, &values)
     }
 
-    /// Writes figures, and says them.
+    /// Writes the figures and returns a summary.
     fn keep(&self, row: &Row, side: &Side, round: u32, values: &[(&str, f64)]) -> Result<String> {
         self.results.measured(row, side.server.side(), round, values)?;
         let said: Vec<String> = values.iter().map(|(name, value)| format!("{name} {value:.1}")).collect();
         Ok(said.join(", "))
     }
 
-    /// Starts a server on an empty directory, unless it runs. A JVM is warmed up: its first seconds say
-    /// nothing about the rest.
+    /// Starts a server on an empty directory, unless it is running. Warms up Kafka, because a cold JVM is not
+    /// representative.
     fn up(&self, row: &Row, side: &mut Side) -> Result<()> {
         if side.is_up {
             return Ok(());
@@ -168,26 +168,26 @@ impl Runner<'_> {
         side.is_up = true;
         if side.server.side() == "kafka" {
             let seconds = if self.plan.quick { 2 } else { 20 };
-            // What comes first there is in plain text, and TLS must be warm, too.
+            // The first secured row uses plaintext, but the TLS path must be warm too.
             let loads = [("1", false), ("all", row.setup == Setup::Secured)];
             for (acks, tls) in loads {
                 let row = Row { tls, ..row.clone() };
                 let mut command = self.tools.command("produce", &row, &*side.server);
                 command.args(["--acks", acks, "--warmup", "0s", "--duration", &format!("{seconds}s")]);
-                shell::output(&mut command).context("warming Apache Kafka up")?;
+                shell::output(&mut command).context("warming up Apache Kafka")?;
             }
             if row.setup == Setup::Secured {
                 let row = Row { tls: true, ..row.clone() };
                 let mut command = self.tools.client("connect", &row, &*side.server);
                 command.args(["--warmup", "0s", "--duration", &format!("{}s", seconds / 2)]);
                 shell::output(command.args(["--concurrency", "4", "--no-disk-probe"]))
-                    .context("warming Apache Kafka's handshakes up")?;
+                    .context("warming up Apache Kafka's TLS handshakes")?;
             }
         }
         Ok(())
     }
 
-    /// One run of chronik-bench.
+    /// Runs one chronik-bench load.
     fn load(&self, row: &Row, side: &mut Side, round: u32) -> Result<String> {
         let mut idle = Vec::new();
         if let Kind::Beside { partitions, connections } = row.kind {
@@ -201,25 +201,25 @@ impl Runner<'_> {
         }
         self.up(row, side)?;
         if row.kind == Kind::Killed {
-            // So that what a server makes for its first group is there.
+            // Make the server create the state that its first consumer group needs.
             let mut command = self.tools.command("consume", row, &*side.server);
             command.args(["--messages", "1000", "--topic", "first-group"]);
-            shell::output(&mut command).context("letting a first group read")?;
+            shell::output(&mut command).context("running a first consumer group")?;
         }
         let name = side.server.side();
         let output = self.results.path(&row.name, name, round);
         let mut command = self.command(row, &*side.server, round)?;
         let load = LoadProcess::start(command.stderr(Stdio::piped()), &output)?;
         if row.kind == Kind::Killed {
-            // In the middle of the measurement: topics, groups and connections take a moment to come to be.
+            // Kill during the measurement, allowing time to set up topics, groups and connections.
             std::thread::sleep(Duration::from_secs_f64(self.plan.warmup_seconds + 3.0));
             side.server.kill_node(2)?;
         }
         let outcome = load.wait();
-        without_root(&output)?;
+        compact_result(&output)?;
         drop(idle);
         match row.kind {
-            // All nodes again, for the rows to come.
+            // Restart all nodes for the following rows.
             Kind::Killed => {
                 side.server.kill()?;
                 side.server.start(true)?;
@@ -227,7 +227,7 @@ impl Runner<'_> {
             Kind::Beside { .. } => side.stop()?,
             _ => side.server.discard_data()?,
         }
-        // What one server left to the page cache is not to be written during the other's turn.
+        // Write back this server's dirty pages before the next server runs.
         shell::output(&mut Command::new("sync"))?;
         let rate = self.results.rate(&row.name, name, round);
         let rate = rate.map_or("no rate".to_owned(), |rate| format!("{rate:.0} msg/s"));
@@ -238,13 +238,13 @@ impl Runner<'_> {
         }
     }
 
-    /// The command of a row's load at a server that runs.
+    /// Returns the command for a row's load on a running server.
     fn command(&self, row: &Row, server: &dyn Server, round: u32) -> Result<Command> {
         let side = server.side();
-        let (name, options) = row.arguments.split_first().context("a row without a command")?;
+        let (name, options) = row.arguments.split_first().context("the row has no command")?;
         let mut command = self.tools.command(name, row, server);
         command.arg("--disk-probe").arg(&self.run);
-        // The floor serves no reads, so nothing can be read back from it.
+        // The baseline server does not support Fetch, so records cannot be read back.
         let readable = !side.starts_with("floor");
         command.args(options.iter().filter(|option| readable || *option != "--verify"));
         self.size(&mut command, row, name);
@@ -252,16 +252,16 @@ impl Runner<'_> {
             command.args(["--topic-config", "min.insync.replicas=2"]);
         }
         if let Kind::PartOf { saturation, percent } = row.kind {
-            // A trial on a busy machine may find none, and is to go on.
+            // A smoke test on a busy machine may find no knee, and must continue anyway.
             let knee = self.results.knee(saturation, side, self.rounds);
             let knee = knee.or(self.plan.quick.then_some(2000.0));
-            let knee = knee.with_context(|| format!("{saturation} found no knee to take a part of"))?;
+            let knee = knee.with_context(|| format!("{saturation} found no knee to derive the rate from"))?;
             command.args(["--rate", &format!("{:.0}", knee * f64::from(percent) / 100.0)]);
         }
-        // Each run has a topic of its own: the last one may still be on its way out.
+        // Each run has its own topic, because the previous one may still be being deleted.
         command.args(["--topic", &format!("{}-{side}-{round}", row.name)]);
         command.args(["--label", &format!("{}, {side}", row.title)]);
-        // What is killed can't be asked afterwards.
+        // The resource usage of a killed process cannot be read.
         let pids = if row.kind == Kind::Killed { Vec::new() } else { server.pids() };
         for pid in pids {
             command.args(["--server-pids", &pid.to_string()]);
@@ -272,14 +272,14 @@ impl Runner<'_> {
         Ok(command)
     }
 
-    /// How long it lasts, how much it reads.
+    /// Adds the options for the duration of the load, or for the amount that it reads.
     fn size(&self, command: &mut Command, row: &Row, name: &str) {
         let Plan { seconds, warmup_seconds, quick, .. } = self.plan;
         if name == "consume" {
             command.args(["--messages", if quick { "50000" } else { "2000000" }]);
             return;
         }
-        // Long enough for the slowest server to choose another leader.
+        // Long enough for the slowest server to elect a new leader.
         let seconds =
             if row.kind == Kind::Killed { seconds.max(if quick { 8 } else { 25 }) } else { seconds };
         if !row.arguments.iter().any(|argument| argument == "--warmup") {
@@ -292,16 +292,18 @@ impl Runner<'_> {
         }
     }
 
-    /// What the generator reached against the floor in the same round, with the same linger.
+    /// Returns the rate that the generator reached against the baseline server in the same round, with the
+    /// same linger.
     fn ceiling(&self, row: &Row, round: u32) -> Option<f64> {
         let linger = row.name.strip_prefix("standalone-acks-")?.split_once("linger-")?.1;
         self.results.rate(&format!("standalone-acks-1-linger-{linger}"), "floor", round)
     }
 }
 
-/// Where this checkout lies is nobody's business: results are kept with it.
-fn without_root(result: &Path) -> Result<()> {
+/// Prepares a result file to be committed: removes the path of this checkout, indentation and line breaks.
+fn compact_result(result: &Path) -> Result<()> {
     let Ok(text) = std::fs::read_to_string(result) else { return Ok(()) };
     let root = format!("{}/", shell::root()?.display());
-    std::fs::write(result, text.replace(&root, "")).with_context(|| format!("writing {}", result.display()))
+    let compact: String = text.replace(&root, "").lines().map(str::trim_start).collect();
+    std::fs::write(result, compact + "\n").with_context(|| format!("writing {}", result.display()))
 }

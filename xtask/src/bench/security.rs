@@ -1,8 +1,8 @@
-//! What security costs: the rows with TLS, each beside the same without, and who is disturbed by whom.
+//! Rows that measure the cost of security features: TLS versus plaintext, and interference between clients.
 
 use super::matrix::{Kind, Row, Section, Setup, row};
 
-/// Loads with TLS and without.
+/// Returns the loads with and without TLS.
 pub fn tls() -> Section {
     let pairs = [
         ("bulk", "bulk, acks=1", "produce --acks 1 --linger 5ms --queue"),
@@ -14,35 +14,37 @@ pub fn tls() -> Section {
         let of = |suffix: &str, how: &str| {
             row(Setup::Secured, format!("secured-{name}-{suffix}"), format!("{title}, {how}"), arguments)
         };
-        let plain = of("plain", "plain text");
+        let plain = of("plain", "plaintext");
         let tls = Row { tls: true, without_tls: Some(plain.name.clone()), ..of("tls", "TLS") };
         [plain, tls]
     });
     Section {
         title: "TLS",
-        text: &[
-            "Standalone, 256-byte messages. Both servers have the same certificate (ECDSA with P-256), and take TLS 1.3 and plain text at the same time.",
-        ],
+        text: &["Standalone, 256-byte messages. Both servers use the same certificate (ECDSA with P-256), \
+             and accept TLS 1.3 and plaintext at the same time."],
         x_title: None,
         rows: rows.collect(),
     }
 }
 
-/// A client with small requests, and what others do to it.
+/// Returns the rows in which other clients interfere with one that sends small requests.
 pub fn neighbours() -> Section {
     let beside = |kind, name: &str, title| Row { kind, ..row(Setup::Secured, name, title, "") };
     Section {
-        title: "Neighbours",
+        title: "Interference between clients",
         text: &[
-            "Standalone. One client sends 500 small requests a second over its open connections, `acks=all`: first alone, then while others do what the row says. \
-             Its p99 counts from when a message was due.",
-            "Handshakes: 1,000 new connections a second, each with a whole TLS handshake. How many a server takes when nobody else is there, stands beside it.",
-            "A greedy client produces as fast as it can: once held by a quota of 10 MiB a second (`quota.window.num=2`), once by none.",
+            "Standalone. One client sends 500 small requests per second with `acks=all` over open \
+             connections, first alone and then next to a background load. The tables show its p99 \
+             latency, and the slowdown relative to running alone.",
+            "TLS handshakes: the background load opens 1,000 connections per second, each with a full \
+             handshake. The maximum handshake rate is measured on an otherwise idle server.",
+            "Greedy client: the background load produces as fast as it can, once throttled by a quota of \
+             10 MiB/s (`quota.window.num=2`) and once without a quota.",
         ],
         x_title: None,
         rows: vec![
             Row { tls: true, ..beside(Kind::Handshakes, "secured-handshakes", "TLS handshakes") },
-            beside(Kind::Greedy, "secured-greedy", "a greedy client"),
+            beside(Kind::Greedy, "secured-greedy", "greedy client"),
         ],
     }
 }

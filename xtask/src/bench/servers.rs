@@ -1,4 +1,4 @@
-//! Who is measured: nodes of Chronik, and the floor.
+//! The servers under test: Chronik nodes and the baseline server.
 
 use super::certificates::Certificates;
 use super::matrix::Setup;
@@ -10,38 +10,38 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// `quota.window.num`. By default a client may use up at once what its quota allows in ten seconds, and so would
-/// most of a measurement pass before it is held.
+/// `quota.window.num`. By default a client may burst ten seconds' worth of its quota, so most of a
+/// measurement would pass before it is throttled.
 pub const QUOTA_WINDOWS: &str = "2";
 
-/// One node or several, which clients take for one server. Nodes count from 1.
+/// A server under test, consisting of one or more nodes. Node ids start at 1.
 pub trait Server {
-    /// The side that it is, as result files name it.
+    /// Returns the server's name in result files.
     fn side(&self) -> &'static str;
-    /// HOST:PORT, with commas between several; the same over restarts.
+    /// Returns a comma-separated list of HOST:PORT, which is stable across restarts.
     fn bootstrap(&self) -> String;
-    /// HOST:PORT for clients with TLS, and the certificate that they trust; none where it takes no TLS.
+    /// Returns the TLS address and the CA certificate, or `None` if TLS is disabled.
     fn tls(&self) -> Option<(String, PathBuf)>;
-    /// Processes that run.
+    /// Returns the ids of the running processes.
     fn pids(&self) -> Vec<u32>;
-    /// Starts all nodes, on what they kept or on empty directories, and waits until they serve. Returns when
-    /// the first process was started, in milliseconds since 1970.
+    /// Starts all nodes, on their existing data if `keep` is set, and waits until they are ready. Returns the
+    /// start time of the first process, in milliseconds since the Unix epoch.
     fn start(&mut self, keep: bool) -> Result<f64>;
-    /// Ends all nodes with `kill -9`; data stay.
+    /// Kills all nodes with `kill -9` and keeps their data.
     fn kill(&mut self) -> Result<()>;
-    /// Ends all nodes; data go.
+    /// Stops all nodes and removes their data.
     fn stop(&mut self) -> Result<()>;
-    /// After a measurement whose topic was deleted: gives back space that the server itself keeps.
+    /// Frees the space that the server still holds after a measurement's topic was deleted.
     fn discard_data(&self) -> Result<()>;
-    /// Ends one node with `kill -9`.
+    /// Kills one node with `kill -9`.
     fn kill_node(&mut self, node: usize) -> Result<()>;
-    /// Starts a node that was killed on an empty directory, without waiting until it serves.
+    /// Restarts a killed node on an empty directory, without waiting until it is ready.
     fn start_node_empty(&mut self, node: usize) -> Result<()>;
-    /// Where a node keeps its data.
+    /// Returns a node's data directory.
     fn data_dir(&self, node: usize) -> PathBuf;
 }
 
-/// Processes that are started by ourselves.
+/// The processes of Chronik or of the baseline server.
 pub struct Nodes {
     side: &'static str,
     bootstrap: String,
@@ -50,8 +50,8 @@ pub struct Nodes {
 }
 
 impl Nodes {
-    /// The side `chronik`, or `chronik-os`, which answers when Apache Kafka does: when the operating system
-    /// has the records.
+    /// Configures the side `chronik`, or `chronik-os`, which acknowledges from the page cache as Apache Kafka
+    /// does.
     pub fn chronik(
         side: &'static str,
         setup: Setup,
@@ -84,7 +84,7 @@ impl Nodes {
             Node::new(&command, address, &run.join(format!("{side}-{id}-of-{count}")))
         };
         let nodes = (1..).zip(&addresses).map(node).collect::<Result<_>>()?;
-        // Until a follower has joined it is a node of its own.
+        // A follower is a separate standalone node until it has joined.
         let known = if setup == Setup::Followers { 1 } else { addresses.len() };
         let bootstrap = addresses.into_iter().take(known).collect::<Vec<_>>().join(",");
         Ok(Self { side, bootstrap, nodes, certificates: certificates.cloned() })
@@ -120,7 +120,7 @@ impl Nodes {
     }
 
     fn node(&mut self, node: usize) -> Result<&mut Node> {
-        self.nodes.get_mut(node.wrapping_sub(1)).with_context(|| format!("there is no node {node}"))
+        self.nodes.get_mut(node.wrapping_sub(1)).with_context(|| format!("node {node} does not exist"))
     }
 }
 
@@ -132,7 +132,7 @@ impl Server for Nodes {
         self.bootstrap.clone()
     }
     fn tls(&self) -> Option<(String, PathBuf)> {
-        // One port takes both.
+        // One port serves both TLS and plaintext.
         Some((self.bootstrap(), self.certificates.as_ref()?.authority.clone()))
     }
     fn pids(&self) -> Vec<u32> {
@@ -143,7 +143,7 @@ impl Server for Nodes {
             self.nodes.iter().try_for_each(Node::wipe)?;
         }
         let (began, is_baseline) = (epoch_ms(SystemTime::now()), self.is_baseline());
-        // The first one last: it may look for the others as its followers.
+        // Start the first node last, because it may connect to the others as its followers.
         self.nodes.iter_mut().rev().try_for_each(Node::spawn)?;
         for node in &mut self.nodes {
             let address = node.address().to_owned();
@@ -165,11 +165,11 @@ impl Server for Nodes {
         if !self.is_baseline() {
             return Ok(());
         }
-        // It appends to one file for ever; an append after this goes to the new end.
+        // The baseline server appends to one file forever. The next append goes to the truncated end.
         self.nodes.iter().try_for_each(|node| {
             let log = node.data_dir().join("baseline.log");
             let file = File::options().write(true).open(&log);
-            file.and_then(|file| file.set_len(0)).with_context(|| format!("emptying {}", log.display()))
+            file.and_then(|file| file.set_len(0)).with_context(|| format!("truncating {}", log.display()))
         })
     }
     fn kill_node(&mut self, node: usize) -> Result<()> {

@@ -1,8 +1,8 @@
-//! What transactions cost: to commit them, and to read what is committed.
+//! Rows that measure the cost of committing transactions and of reading committed records.
 
 use super::matrix::{Row, Section, Setup, row};
 
-/// Commits, how far readers are behind them, and reading a topic of transactions.
+/// Returns the rows for commits, consumer latency after a commit, and reading a transactional topic.
 pub fn transactions() -> Section {
     let commits = [
         (Setup::Standalone, "one", "one producer, 1 message each", "--transaction-size 1"),
@@ -16,7 +16,7 @@ pub fn transactions() -> Section {
     let lag = row(
         Setup::Standalone,
         "transactions-lag",
-        "a consumer at the tail, behind the commit",
+        "tailing consumer",
         "e2e --acks all --transactional --transaction-size 10",
     );
     let read = ["read_committed", "read_uncommitted"].map(|level| {
@@ -29,9 +29,10 @@ pub fn transactions() -> Section {
     Section {
         title: "Transactions",
         text: &[
-            "Six partitions, and eight for the three consumers. A message is acknowledged by the commit of its transaction, and its latency lasts until then; each producer has one transaction at a time. \
-             Chronik commits to disk, Apache Kafka to the page cache.",
-            "The consumer at the tail reads with `read_committed`; its latency counts from the answer to the commit.",
+            "Six partitions, or eight in the rows with three consumers. Each producer has one \
+             transaction open at a time. A message counts as acknowledged when its transaction commits. \
+             Chronik commits to disk, and Apache Kafka to the page cache.",
+            "The tailing consumer uses `read_committed`, and its latency starts at the commit response.",
         ],
         x_title: None,
         rows: commits.into_iter().chain([lag]).chain(read).collect(),
