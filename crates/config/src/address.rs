@@ -5,84 +5,83 @@ use std::fmt;
 
 use crate::value::{FromValue, Value};
 
-/// Where a node listens.
+/// A node's address.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HostPort {
-    /// A name or an address, in small letters; an IPv6 address without its brackets.
+    /// A lowercase host name or IP address. An IPv6 address has no brackets.
     pub host: String,
-    /// The port, from 1.
+    /// The port, never 0.
     pub port: u16,
 }
 
-/// A voter of the cluster: its id, and where it listens.
+/// A voter of the cluster: its id and address.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Peer {
-    /// Its `node.id`.
+    /// The voter's `node.id`.
     pub id: i32,
-    /// Where the other nodes reach it.
+    /// The address at which other nodes reach the voter.
     pub address: HostPort,
 }
 
-/// Removes the protocol that Kafka writes in front of listeners, such as `PLAINTEXT://`, if it is the one
-/// that is served here.
+/// Strips a Kafka listener prefix such as `PLAINTEXT://`, if it is the protocol served here.
 fn without_protocol(text: &str) -> Result<&str, String> {
     let Some((protocol, rest)) = text.split_once("://") else { return Ok(text) };
     match protocol.to_ascii_uppercase().as_str() {
         "PLAINTEXT" => Ok(rest),
-        "SSL" | "SASL_SSL" | "SASL_PLAINTEXT" => {
-            Err(format!("a protocol is for `listeners` and `advertised.listeners`: write {rest} here"))
-        }
-        _ => Err(format!("leave out the protocol: write {}", rest.trim_end_matches('/'))),
+        "SSL" | "SASL_SSL" | "SASL_PLAINTEXT" => Err(format!(
+            "a protocol prefix is valid only in `listeners` and `advertised.listeners`: use {rest} here"
+        )),
+        _ => Err(format!("remove the protocol prefix: use {}", rest.trim_end_matches('/'))),
     }
 }
 
-/// The same as [`read_host_port`], also with `PLAINTEXT://` in front.
+/// Like [`read_host_port`], but also accepts a `PLAINTEXT://` prefix.
 fn split(text: &str) -> Result<(&str, u16), String> {
     read_host_port(without_protocol(text)?)
 }
 
-/// The host and the port of HOST:PORT, the host without brackets. Doesn't check whether anybody can connect
-/// there. The error says in a few words what is wrong.
+/// Splits HOST:PORT into the host, without brackets, and the port. Does not check that the address is connectable. The
+/// error is a short description of the problem.
 pub(crate) fn read_host_port(text: &str) -> Result<(&str, u16), String> {
     if let Some((first, _)) = text.split_once(',') {
-        return Err(format!("a node has one address: write {first}"));
+        return Err(format!("expected a single address: use {first}"));
     }
     let end = text.rfind(']').map_or(0, |end| end + 1);
     let Some((host, port)) = text.rsplit_once(':').filter(|(host, _)| host.len() >= end) else {
         return Err(match text {
-            "" => "there is none".to_owned(),
+            "" => "the address is empty".to_owned(),
             port if port.bytes().all(|byte| byte.is_ascii_digit()) => "the host is missing".to_owned(),
-            host => format!("the port is missing: write {host}:9092"),
+            host => format!("the port is missing: use {host}:9092"),
         });
     };
     let port = port.parse::<u16>().map_err(|_| "the port is not a number from 1 to 65535".to_owned());
     let bare = host.strip_prefix('[').and_then(|inner| inner.strip_suffix(']'));
     if bare.is_none() && host.contains(':') {
-        return Err("write an IPv6 address in brackets, [::1]:9092".to_owned());
+        return Err("enclose an IPv6 address in brackets, such as [::1]:9092".to_owned());
     }
     let (host, port) = (bare.unwrap_or(host), port?);
     let is_host_char = |c: char| {
         c.is_alphanumeric() || matches!(c, '.' | '-' | '_') || (bare.is_some() && matches!(c, ':' | '%'))
     };
     if let Some(wrong) = host.chars().find(|c| !is_host_char(*c)) {
-        return Err(format!("no host has a {wrong:?}"));
+        return Err(format!("a host name cannot contain {wrong:?}"));
     }
     let is_number = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
     let is_address = if bare.is_some() {
         host.split('%').next().is_some_and(|address| address.parse::<Ipv6Addr>().is_ok())
     } else {
-        // Four numbers are an IPv4 address or a typing error. The system would also accept shorter forms.
+        // Four numbers are an IPv4 address or a typo. The system resolver would also accept shorter forms.
         host.split('.').count() != 4 || !host.split('.').all(is_number) || host.parse::<Ipv4Addr>().is_ok()
     };
     if !is_address {
-        return Err(format!("{host} is no address"));
+        return Err(format!("{host} is not a valid IP address"));
     }
     Ok((host, port))
 }
 
 impl HostPort {
-    /// Reads `HOST:PORT` or `[IPV6]:PORT`, also with `PLAINTEXT://` in front. The error says in a few words
-    /// what is wrong.
+    /// Parses `HOST:PORT` or `[IPV6]:PORT`, with an optional `PLAINTEXT://` prefix. The error is a short description of
+    /// the problem.
     pub fn parse(text: &str) -> Result<Self, String> {
         let (host, port) = split(text)
             .and_then(|(host, port)| check_reachable(host, port).map(|()| (host, port)))
@@ -91,12 +90,13 @@ impl HostPort {
     }
 }
 
-/// What keeps others from connecting to an address.
+/// Checks that other machines can connect to an address.
 fn check_reachable(host: &str, port: u16) -> Result<(), String> {
     let is_for_nobody = match host.parse::<IpAddr>() {
         Ok(address) if address.is_unspecified() => {
             return Err(
-                "nobody can connect to \"every address\": write the one by which this machine is reached"
+                "clients cannot connect to a wildcard address: use the address at which this machine is \
+                 reachable"
                     .to_owned(),
             );
         }
@@ -107,33 +107,32 @@ fn check_reachable(host: &str, port: u16) -> Result<(), String> {
     match (host, port) {
         ("", _) => Err("the host is missing".to_owned()),
         (_, 0) => Err("the port is not a number from 1 to 65535".to_owned()),
-        _ if is_for_nobody => Err(format!("{host} is no machine's own address")),
+        _ if is_for_nobody => Err(format!("{host} is not a unicast address")),
         _ => Ok(()),
     }
 }
 
-/// An address in the form that clients are told: HOST:PORT.
+/// Normalizes an advertised address to HOST:PORT.
 pub(crate) fn read_advertised(text: &str) -> Result<String, String> {
     HostPort::parse(text)?;
     Ok(without_protocol(text)?.to_owned())
 }
 
-/// An address to listen on, as HOST:PORT. Every address is one, and so is port 0.
+/// Normalizes a listen address to HOST:PORT. Wildcard addresses and port 0 are allowed.
 pub(crate) fn read_listened(text: &str) -> Result<String, String> {
     let wrong = |problem: String| format!("{text:?} is not HOST:PORT: {problem}");
     let bare = without_protocol(text).map_err(wrong)?;
     let port = bare.strip_prefix("*:").or_else(|| bare.strip_prefix(':')).unwrap_or(bare);
     if !port.is_empty() && port.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err(wrong(format!(
-            "write 0.0.0.0:{port} for every IPv4 address of this machine, or [::]:{port} for IPv6 as well"
+            "use 0.0.0.0:{port} for all IPv4 addresses of this machine, or [::]:{port} to include IPv6"
         )));
     }
     split(bare).map_err(wrong)?;
     Ok(bare.to_owned())
 }
 
-/// The names of this node (`http.hosts`) as requests contain them: without the protocol or port that people
-/// may paste with them.
+/// Normalizes `http.hosts` to the form found in requests, by stripping any protocol and port.
 pub(crate) fn read_hosts(parts: &[String]) -> Vec<String> {
     let name = |part: &String| {
         let bare = part.split_once("://").map_or(part.as_str(), |(_, rest)| rest).trim_end_matches('/');
@@ -145,8 +144,8 @@ pub(crate) fn read_hosts(parts: &[String]) -> Vec<String> {
     parts.iter().map(name).collect()
 }
 
-/// Sites (`http.cors.origins`) as browsers name them: without a path, and without the default port of their
-/// protocol. A site without a protocol stands for http and https.
+/// Normalizes `http.cors.origins` to the form that browsers send: no path and no default port. An origin without a
+/// protocol stands for both http and https.
 pub(crate) fn read_origins(parts: &[String]) -> Vec<String> {
     let read = |part: &String| {
         if matches!(part.as_str(), "*" | "null") {
@@ -177,14 +176,14 @@ impl fmt::Display for HostPort {
 }
 
 impl Peer {
-    /// Reads `ID@HOST:PORT`. The error is what is wrong with it, in a few words.
+    /// Parses `ID@HOST:PORT`. The error is a short description of the problem.
     pub fn parse(text: &str) -> Result<Self, String> {
         let Some((id, address)) = text.split_once('@') else {
             return Err(format!("{text:?} is not ID@HOST:PORT: the id is missing"));
         };
         match id.parse() {
             Ok(id) if id >= 0 => Ok(Self { id, address: HostPort::parse(address)? }),
-            _ => Err(format!("{text:?} is not ID@HOST:PORT: the id is not a number from 0 on")),
+            _ => Err(format!("{text:?} is not ID@HOST:PORT: the id is not a non-negative integer")),
         }
     }
 }
@@ -195,7 +194,7 @@ impl fmt::Display for Peer {
     }
 }
 
-/// Reads each part of a list.
+/// Parses each element of a list.
 fn parts<T>(value: Option<&Value>, parse: fn(&str) -> Result<T, String>) -> Option<Vec<T>> {
     match value {
         Some(Value::List(parts)) => parts.iter().map(|part| parse(part).ok()).collect(),
@@ -215,20 +214,20 @@ impl FromValue for Vec<Peer> {
     }
 }
 
-/// A list of addresses in one form, or what is wrong with it.
+/// Validates and normalizes a list of addresses.
 pub(crate) fn read_addresses(parts: &[String]) -> Result<Vec<String>, String> {
     let mut seen: Vec<HostPort> = Vec::new();
     for part in parts {
         let address = HostPort::parse(part)?;
         if seen.contains(&address) {
-            return Err(format!("{address} is named twice"));
+            return Err(format!("{address} is listed twice"));
         }
         seen.push(address);
     }
     Ok(seen.iter().map(ToString::to_string).collect())
 }
 
-/// A list of voters in one form, or what is wrong with it.
+/// Validates and normalizes a list of voters.
 pub(crate) fn read_peers(parts: &[String]) -> Result<Vec<String>, String> {
     let mut seen: Vec<Peer> = Vec::new();
     for part in parts {

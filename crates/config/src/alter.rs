@@ -8,22 +8,22 @@ use crate::setting::Kind;
 use crate::settings::Settings;
 use crate::topic::topic_setting;
 
-/// What to do with one setting, with Kafka's numbers.
+/// An operation on one setting, with Kafka's codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
 pub enum AlterOp {
     /// Set the value.
     Set = 0,
-    /// Go back to the default.
+    /// Reset to the default.
     Delete = 1,
     /// Add the values to a list.
     Append = 2,
-    /// Take the values off a list.
+    /// Remove the values from a list.
     Subtract = 3,
 }
 
 impl AlterOp {
-    /// The operation that a number on the wire stands for.
+    /// Returns the operation for a wire code.
     pub fn from_code(code: i8) -> Option<Self> {
         [AlterOp::Set, AlterOp::Delete, AlterOp::Append, AlterOp::Subtract]
             .into_iter()
@@ -38,20 +38,20 @@ pub enum Scope {
     Topic,
     /// A node's settings.
     Node,
-    /// Another resource, which has no settings here.
+    /// Another resource type, which has no settings in Chronik.
     Other,
 }
 
 /// One change: `Some` sets the value, `None` removes it.
 pub type Change = (String, Option<String>);
 
-/// The result of `op` with `value` on the setting `name`, which is now `current`.
-/// [`validate_topic`](crate::validate_topic) and [`validate_dynamic`](crate::validate_dynamic) check the new
-/// value, and whether the setting exists. Deleting a setting that isn't set is no error, as in Kafka, because
-/// tools delete every setting that has its default elsewhere.
+/// Applies `op` with `value` to the setting `name`, whose value is `current`. [`validate_topic`](crate::validate_topic)
+/// and [`validate_dynamic`](crate::validate_dynamic) check that the setting exists and that the new value is valid. As
+/// in Kafka, deleting an unset setting is not an error, because tools delete every setting that has its default
+/// elsewhere.
 ///
 /// # Errors
-/// APPEND or SUBTRACT on a setting that isn't a list.
+/// APPEND or SUBTRACT on a setting that is not a list.
 pub fn alter(
     scope: Scope,
     name: &str,
@@ -99,7 +99,7 @@ fn split(text: &str) -> Vec<String> {
     text.split(',').map(str::trim).filter(|part| !part.is_empty()).map(str::to_owned).collect()
 }
 
-/// `current` after `changes`.
+/// Returns `current` with `changes` applied.
 pub fn changed(current: &BTreeMap<String, String>, changes: &[Change]) -> BTreeMap<String, String> {
     let mut result = current.clone();
     for (name, value) in changes {
@@ -111,8 +111,8 @@ pub fn changed(current: &BTreeMap<String, String>, changes: &[Change]) -> BTreeM
     result
 }
 
-/// A value as it is kept in the metadata. A check takes `True` for a switch, as Kafka does, and those who read the
-/// metadata look for `true`.
+/// Normalizes a value for storage in the metadata. Validation accepts `True` for a boolean, as Kafka does, but readers
+/// of the metadata compare with `true`.
 pub fn kept(name: &str, value: &str) -> String {
     let kinds =
         [topic_setting(name).map(|setting| setting.kind), node::setting(name).map(|setting| setting.kind)];

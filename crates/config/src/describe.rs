@@ -1,5 +1,4 @@
-//! The answers of DescribeConfigs about topics and nodes: every setting with its value, its source, and its
-//! synonyms (KIP-226, KIP-569).
+//! DescribeConfigs results for topics and nodes: every setting with its value, source and synonyms (KIP-226, KIP-569).
 
 use std::collections::BTreeMap;
 
@@ -10,15 +9,15 @@ use crate::settings::{Settings, Source};
 use crate::topic::{TopicSetting, topic_settings};
 use crate::value::Value;
 
-/// Where a configured value comes from, with Kafka's numbers.
+/// The source of a configured value, with Kafka's codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
 pub enum ConfigSource {
-    /// The topic sets it.
+    /// A topic-level override.
     DynamicTopic = 1,
-    /// Altered over the protocol for one node.
+    /// A dynamic per-broker value.
     DynamicBroker = 2,
-    /// Altered over the protocol for all nodes.
+    /// A dynamic cluster-wide default.
     DynamicDefaultBroker = 3,
     /// The node's flags, environment or file.
     StaticBroker = 4,
@@ -37,39 +36,39 @@ impl From<&Source> for ConfigSource {
     }
 }
 
-/// One setting in an answer to DescribeConfigs.
+/// One setting in a DescribeConfigs response.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Described {
-    /// Its name.
+    /// The setting's name.
     pub name: &'static str,
-    /// Its value; `None` if it is absent.
+    /// The value, or `None` if it is unset.
     pub value: Option<String>,
-    /// True if it cannot be altered over the protocol.
+    /// True if the setting cannot be changed dynamically.
     pub read_only: bool,
-    /// True for a secret, whose value is not told.
+    /// True for a secret, whose value is omitted.
     pub is_sensitive: bool,
     /// Where the value comes from.
     pub source: ConfigSource,
     /// The values that were set, the effective one first.
     pub synonyms: Vec<Synonym>,
-    /// The number of its type: see [`Kind::describe_configs_type`](crate::Kind::describe_configs_type).
+    /// The type code: see [`Kind::describe_configs_type`](crate::Kind::describe_configs_type).
     pub config_type: i8,
     /// The setting's description.
     pub documentation: &'static str,
 }
 
-/// A value of the setting, or of another one that gives it its default.
+/// A value of the setting, or of another setting that provides its default.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Synonym {
     /// The name of the setting.
     pub name: &'static str,
-    /// Its value.
+    /// The value.
     pub value: String,
-    /// Where it comes from.
+    /// The source of the value.
     pub source: ConfigSource,
 }
 
-/// Every setting of a topic that sets `overrides`, on a node with `settings`.
+/// Describes every setting of a topic with `overrides`, on a node with `settings`.
 pub fn describe_topic(overrides: &BTreeMap<String, String>, settings: &Settings) -> Vec<Described> {
     topic_settings().iter().map(|setting| describe_topic_setting(setting, overrides, settings)).collect()
 }
@@ -81,7 +80,7 @@ fn describe_topic_setting(
 ) -> Described {
     let mut synonyms: Vec<Synonym> = Vec::new();
     let own = overrides.get(setting.name).and_then(|text| match setting.parse(text).ok()? {
-        // Each language writes some of these in its own way, and tools compare it with what they have set.
+        // Languages format floating-point numbers differently, and tools compare the text with what they set.
         Value::Double(_) => Some(text.trim().to_owned()),
         value => Some(value.to_string()),
     });
@@ -110,15 +109,15 @@ fn describe_topic_setting(
     }
 }
 
-/// Limits that Kafka tells of only where they are set. Cruise Control deletes those that it has set, and then
-/// waits until it is told of none.
+/// Limits that Kafka reports only when they are set. Cruise Control deletes the ones that it set, and then waits until
+/// they are no longer reported.
 const TOLD_WHERE_SET: [&str; 3] = [
     "leader.replication.throttled.rate",
     "follower.replication.throttled.rate",
     "replica.alter.log.dirs.io.max.bytes.per.second",
 ];
 
-/// Every setting of the node with `settings`, and settings that tools look up under Kafka's names.
+/// Describes every setting of a node, including those that tools look up under Kafka's names.
 pub fn describe_node(settings: &Settings) -> Vec<Described> {
     let in_words_of_kafka: Vec<_> = describe_in_words_of_kafka(settings).collect();
     let is_told = |name: &str| in_words_of_kafka.iter().any(|told| told.name == name);
@@ -129,7 +128,7 @@ pub fn describe_node(settings: &Settings) -> Vec<Described> {
     own.into_iter().chain(in_words_of_kafka).collect()
 }
 
-/// Settings that have another name here, or are not set, under Kafka's name and in Kafka's form. They are
+/// Describes settings that have another name in Chronik, or are unset, with Kafka's names and formats. They are
 /// read-only.
 fn describe_in_words_of_kafka(settings: &Settings) -> impl Iterator<Item = Described> {
     let get = |name| settings.get(name).map(ToString::to_string).filter(|value| !value.is_empty());
@@ -160,14 +159,14 @@ fn describe_in_words_of_kafka(settings: &Settings) -> impl Iterator<Item = Descr
     entries.into_iter().filter_map(|(name, here, value)| {
         let setting = node::settings().iter().find(|setting| setting.name == here)?;
         let described = describe_node_setting(setting, settings);
-        // Even if it is a default here: a Kafka node has these from its file, and the tests of clients expect
+        // Static even if it is a default here: a Kafka broker gets these from its file, and client test suites expect
         // that.
         let source = ConfigSource::StaticBroker;
         Some(Described { name, value, read_only: true, source, synonyms: Vec::new(), ..described })
     })
 }
 
-/// The settings that were altered for all nodes (`cluster`). A broker resource without a name has these.
+/// Describes the dynamic cluster-wide defaults (`cluster`), which belong to the broker resource with an empty name.
 pub fn describe_cluster_defaults(cluster: &BTreeMap<String, String>) -> Vec<Described> {
     let settings = Settings::defaults().with_dynamic(cluster, &BTreeMap::new());
     node::settings()

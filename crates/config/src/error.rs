@@ -1,4 +1,4 @@
-//! What can be wrong with a setting.
+//! Configuration errors.
 
 use crate::kafka_names;
 use crate::node;
@@ -8,12 +8,12 @@ use crate::suggest::{nearest, nearest_within, with_words};
 use crate::topic;
 use crate::value::Value;
 
-/// What is wrong with one setting, in one line that says what to do.
+/// An error in one setting, as one line that includes the remedy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct ConfigError(String);
 
-/// Everything that is wrong with the settings, one line each.
+/// All configuration errors, one per line.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", lines(.0))]
 pub struct ConfigErrors(pub Vec<ConfigError>);
@@ -22,7 +22,7 @@ fn lines(errors: &[ConfigError]) -> String {
     errors.iter().map(|error| error.0.as_str()).collect::<Vec<_>>().join("\n")
 }
 
-/// Settings that can be suggested: those that have an effect.
+/// Returns the settings that can be suggested: those that have an effect.
 fn known() -> impl Iterator<Item = &'static Setting> {
     node::settings().iter().filter(|setting| !setting.inert)
 }
@@ -31,7 +31,7 @@ fn names() -> impl Iterator<Item = &'static str> {
     known().map(|setting| setting.name)
 }
 
-/// Looks up a variable among those of the settings with `find`. Both are without their common beginning.
+/// Uses `find` to match a variable against the settings' variables, ignoring their common prefix.
 fn variable_like(
     variable: &str,
     find: fn(&str, &mut dyn Iterator<Item = &str>) -> Option<String>,
@@ -42,7 +42,7 @@ fn variable_like(
     Some(format!("{VARIABLE_PREFIX}{near}"))
 }
 
-/// The variable of a setting that resembles this unknown one.
+/// Returns the setting variable that resembles this unknown one.
 pub(crate) fn variable_near(variable: &str) -> Option<String> {
     let is_kafkas = |renamed: &&kafka_names::Renamed| {
         variable.strip_prefix(VARIABLE_PREFIX) == Some(&renamed.kafka.replace('.', "_").to_ascii_uppercase())
@@ -59,7 +59,7 @@ fn suggestion(name: Option<String>) -> String {
 }
 
 impl ConfigError {
-    /// Kafka's wording for an unusable value of a topic's or node's setting that came over the protocol.
+    /// Creates the error, in Kafka's wording, for an invalid topic or node setting received over the protocol.
     pub(crate) fn topic(name: &str, text: &str, problem: &str) -> Self {
         Self(format!("Invalid value {text} for configuration {name}: {problem}"))
     }
@@ -85,22 +85,22 @@ impl ConfigError {
         let hint = match (near, topic::topic_setting(name)) {
             (_, Some(setting)) => match setting.defaults.first() {
                 Some(default) => {
-                    format!(" ({name} is a topic's setting; the node's default of it is {})", default.name)
+                    format!(" ({name} is a topic setting; its node-level default is {})", default.name)
                 }
-                None => format!(" ({name} is a topic's setting)"),
+                None => format!(" ({name} is a topic setting)"),
             },
             (near, None) => suggestion(near.map(str::to_owned)),
         };
-        Self(format!("{source}: there is no setting {name}{hint}"))
+        Self(format!("{source}: unknown setting {name}{hint}"))
     }
 
     pub(crate) fn unknown_flag(flag: &str) -> Self {
         let flags: Vec<String> = known().map(Setting::flag).collect();
         let near = nearest(flag, flags.iter().map(String::as_str));
-        Self(format!("there is no flag --{flag}{}", suggestion(near.map(|near| format!("--{near}")))))
+        Self(format!("unknown flag --{flag}{}", suggestion(near.map(|near| format!("--{near}")))))
     }
 
-    /// The error for an unknown variable that is probably a typing error; `None` if it resembles no setting.
+    /// Returns the error for an unknown variable that is probably a typo, or `None` if it resembles no setting.
     pub(crate) fn misspelt_variable(variable: &str) -> Option<Self> {
         let near = variable_like(variable, |name, known| {
             nearest_within(name.len().div_ceil(4), name, known).map(str::to_owned)
@@ -120,29 +120,29 @@ impl ConfigError {
     pub(crate) fn wrong_toml_type(setting: &Setting, found: &str, source: &Source) -> Self {
         let name = setting.name;
         Self(format!(
-            "{name} ({source}): a {found} cannot be the value of this setting of type {}",
+            "{name} ({source}): a {found} is not valid for this setting of type {}",
             setting.kind.kafka_name()
         ))
     }
 
     pub(crate) fn said_twice(name: &str, source: &Source, line: usize) -> Self {
-        Self(format!("{name} ({source}): it is set in line {line} already"))
+        Self(format!("{name} ({source}): already set on line {line}"))
     }
 
     pub(crate) fn file_syntax(path: &str, line: usize, problem: &str) -> Self {
-        Self(format!("{path}:{line}: not valid TOML: {problem}"))
+        Self(format!("{path}:{line}: invalid TOML: {problem}"))
     }
 
     pub(crate) fn at_odds(low: (&str, &Value), high: (&str, &Value)) -> Self {
         Self(format!(
-            "{} = {} is above {} = {}: lower the first or raise the second",
+            "{} = {} exceeds {} = {}: lower the first or raise the second",
             low.0, low.1, high.0, high.1
         ))
     }
 
     pub(crate) fn too_few_beats(beat: (&str, &Value), limit: (&str, &Value)) -> Self {
         Self(format!(
-            "{} = {} is more than a third of {} = {}: lower the first or raise the second",
+            "{} = {} exceeds a third of {} = {}: lower the first or raise the second",
             beat.0, beat.1, limit.0, limit.1
         ))
     }

@@ -1,5 +1,5 @@
-//! The configuration file. It is TOML, and a setting's name may be written with dots, in quotes, or as nested
-//! tables. Or it is a Java properties file, such as Kafka's `server.properties`.
+//! The configuration file: either TOML, where a setting's name may be dotted, quoted or written as nested tables, or a
+//! Java properties file such as Kafka's `server.properties`.
 
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
@@ -12,14 +12,13 @@ use crate::properties;
 pub(crate) struct Entry {
     /// The setting's name, with dots.
     pub(crate) name: String,
-    /// The value as text, or what is there instead of a value.
+    /// The value as text, or a description of the unsupported TOML value found instead.
     pub(crate) text: Result<String, &'static str>,
-    /// The line of the value, from 1.
+    /// The line number of the value, starting at 1.
     pub(crate) line: usize,
 }
 
-/// Reads the file's keys and values; whether they name settings is not looked at. The flag says that it is a
-/// properties file.
+/// Reads the file's keys and values, without checking that they are settings. The flag is true for a properties file.
 pub(crate) fn read(path: &str, text: &str) -> Result<(Vec<Entry>, bool), Vec<ConfigError>> {
     read_toml(path, text).map(|entries| (entries, properties::has_extension(path))).or_else(|errors| {
         let entries = properties::read(text);
@@ -41,8 +40,8 @@ fn read_toml(path: &str, text: &str) -> Result<Vec<Entry>, Vec<ConfigError>> {
     Ok(entries)
 }
 
-/// Puts dotted keys in quotes. Some of Kafka's settings begin with the name of another one (`max.connections`
-/// and `max.connections.per.ip`), which TOML's dotted keys can't express. Lines keep their numbers.
+/// Quotes dotted keys. Some Kafka settings have another setting's name as a prefix (`max.connections` and
+/// `max.connections.per.ip`), which TOML's dotted keys cannot express. Line numbers are preserved.
 fn quote_dotted_keys(text: &str) -> String {
     if text.contains("\"\"\"") || text.contains("'''") {
         return text.to_owned();
@@ -72,21 +71,21 @@ fn flatten(text: &str, prefix: &str, table: &DeTable<'_>, entries: &mut Vec<Entr
     }
 }
 
-/// The value as the text a flag would have; or the name of what has none.
+/// Returns the value as it would be given in a flag, or the name of its type if it has no such form.
 fn plain(value: &Spanned<DeValue<'_>>) -> Result<String, &'static str> {
     match value.get_ref() {
         DeValue::String(text) => Ok(text.to_string()),
         DeValue::Integer(number) if number.radix() == 10 => Ok(number.as_str().replace('_', "")),
         DeValue::Integer(number) => i64::from_str_radix(number.as_str(), number.radix())
             .map(|n| n.to_string())
-            .map_err(|_| "number of over 64 bits"),
+            .map_err(|_| "number wider than 64 bits"),
         DeValue::Float(number) => Ok(number.as_str().to_owned()),
         DeValue::Boolean(value) => Ok(value.to_string()),
         DeValue::Datetime(_) => Err("date"),
         DeValue::Table(_) => Err("table"),
         DeValue::Array(values) => {
-            // A list is passed on as text with commas. If the setting is not a list, its parser would not
-            // notice that this was one.
+            // A list is passed on as comma-separated text. If the setting is not a list, its parser cannot detect that
+            // the value was one.
             let parts: Result<Vec<String>, _> = values.iter().map(plain).collect();
             parts.map_err(|_| "list").and_then(|parts| {
                 if values.iter().all(|value| value.get_ref().is_str()) {

@@ -13,12 +13,12 @@ pub struct IpRange {
 }
 
 impl IpRange {
-    /// Whether it has every address of its family.
+    /// Returns whether the range covers its whole address family.
     pub(crate) fn is_everything(&self) -> bool {
         self.host_bits == if self.network.is_ipv4() { 32 } else { 128 }
     }
 
-    /// Reads `ADDRESS` or `ADDRESS/PREFIX`.
+    /// Parses `ADDRESS` or `ADDRESS/PREFIX`.
     ///
     /// # Errors
     /// A message that names `text` and the problem.
@@ -27,7 +27,10 @@ impl IpRange {
         let (address, prefix) =
             text.split_once('/').map_or((text, None), |(left, right)| (left, Some(right)));
         let network: IpAddr = address.trim_matches(['[', ']']).parse().map_err(|_| {
-            wrong("write 10.0.0.7, 10.0.0.0/24 or fd00::/64, without host names or ports".to_owned())
+            wrong(
+                "expected for example 10.0.0.7, 10.0.0.0/24 or fd00::/64, without host names or ports"
+                    .to_owned(),
+            )
         })?;
         let bits: u32 = if network.is_ipv4() { 32 } else { 128 };
         let host_bits = prefix.map_or(Some(0), |prefix| bits.checked_sub(prefix.parse().ok()?));

@@ -1,28 +1,28 @@
-//! Settings of Kafka's nodes that have no effect here. They are accepted, so that tools and files that set
-//! them still work, and their description says so.
+//! Kafka broker settings that have no effect in Chronik. They are accepted so that tools and files that set them keep
+//! working, and their description says so.
 
 use crate::setting::{Change, Chapter, Kind, Setting, Unit};
 
-/// A name, what values it takes, and its default in Kafka.
+/// A setting's name, type and default in Kafka.
 type Row = (&'static str, Kind, Option<&'static str>);
 
 /// Settings that have no effect for the same reason.
 pub(crate) struct WithoutEffect {
     /// The reason, in a sentence.
     pub(crate) why: &'static str,
-    /// Settings that can be altered over the protocol.
+    /// Settings that can be changed dynamically.
     running: &'static [Row],
-    /// Settings that can only be in the file or the environment.
+    /// Settings that can be set only in the file or the environment.
     at_start: &'static [Row],
 }
 
 const ANY_INT: Kind = Kind::int_from(i32::MIN as i64);
 const ANY_LONG: Kind = Kind::long_from(i64::MIN);
 
-/// Every such setting, by reason.
+/// All settings without effect, grouped by reason.
 pub(crate) static WITHOUT_EFFECT: &[WithoutEffect] = &[
     WithoutEffect {
-        why: "Threads are shared by all work; `worker.threads` sizes them.",
+        why: "All work shares one thread pool, sized by `worker.threads`.",
         running: &[
             ("background.threads", Kind::int_from(1), Some("10")),
             ("log.cleaner.threads", Kind::int_from(0), Some("1")),
@@ -38,7 +38,8 @@ pub(crate) static WITHOUT_EFFECT: &[WithoutEffect] = &[
         ],
     },
     WithoutEffect {
-        why: "The system sizes the buffers of connections; what they take is limited by `max.connections`, `max.connections.per.ip` and `queued.max.request.bytes`.",
+        why: "The operating system sizes socket buffers; connection memory is limited by \
+             `max.connections`, `max.connections.per.ip` and `queued.max.request.bytes`.",
         running: &[
             ("max.connection.creation.rate", Kind::int_from(0), Some("2147483647")),
             ("max.connections.per.ip.overrides", Kind::Text, Some("")),
@@ -53,12 +54,12 @@ pub(crate) static WITHOUT_EFFECT: &[WithoutEffect] = &[
         ],
     },
     WithoutEffect {
-        why: "Delegation tokens that have expired are removed when the next one is made.",
+        why: "Expired delegation tokens are removed when the next token is created.",
         running: &[],
         at_start: &[("delegation.token.expiry.check.interval.ms", Kind::long_from(1), Some("3600000"))],
     },
     WithoutEffect {
-        why: "Whoever waits is woken, and leaves nothing to purge.",
+        why: "There is no purgatory to purge: waiting requests are woken directly.",
         running: &[],
         at_start: &[
             ("delete.records.purgatory.purge.interval.requests", ANY_INT, Some("1")),
@@ -68,7 +69,7 @@ pub(crate) static WITHOUT_EFFECT: &[WithoutEffect] = &[
         ],
     },
     WithoutEffect {
-        why: "Leaders send their followers what they write: nothing is fetched by replicas.",
+        why: "Leaders push records to their followers; there are no replica fetchers.",
         running: &[],
         at_start: &[
             ("controller.socket.timeout.ms", ANY_INT, Some("30000")),
@@ -89,7 +90,8 @@ pub(crate) static WITHOUT_EFFECT: &[WithoutEffect] = &[
         at_start: &[("early.start.listeners", Kind::List(&[]), None)],
     },
     WithoutEffect {
-        why: "The metadata are kept in another way; see `quorum.election.timeout.ms` and `quorum.heartbeat.interval.ms`.",
+        why: "Metadata is stored differently; see `quorum.election.timeout.ms` and \
+             `quorum.heartbeat.interval.ms`.",
         running: &[],
         at_start: &[
             ("controller.quorum.append.linger.ms", Kind::int_from(0), Some("25")),
@@ -113,7 +115,8 @@ pub(crate) static WITHOUT_EFFECT: &[WithoutEffect] = &[
         ],
     },
     WithoutEffect {
-        why: "Quotas are for clients. Replication is limited by `replication.throttle.bytes.per.sec`, from moment to moment.",
+        why: "Quotas apply only to clients. `replication.throttle.bytes.per.sec` throttles replication \
+             continuously, without windows.",
         running: &[],
         at_start: &[
             ("alter.log.dirs.replication.quota.window.num", Kind::int_from(1), Some("11")),
@@ -127,7 +130,7 @@ pub(crate) static WITHOUT_EFFECT: &[WithoutEffect] = &[
         ],
     },
     WithoutEffect {
-        why: "Metrics are at `/metrics` of the same port, and go to `otlp.endpoint`.",
+        why: "Metrics are served at `/metrics` on the same port, and exported to `otlp.endpoint`.",
         running: &[(
             "metric.reporters",
             Kind::List(&[]),
@@ -143,7 +146,8 @@ pub(crate) static WITHOUT_EFFECT: &[WithoutEffect] = &[
         ],
     },
     WithoutEffect {
-        why: "A file's content says what it is, and the node brings its own TLS. Keys that can't be fetched are tried again after ten seconds.",
+        why: "File formats are detected from their content, and TLS is built in. A failed JWKS fetch is \
+             retried after ten seconds.",
         running: &[
             ("ssl.keymanager.algorithm", Kind::Text, Some("SunX509")),
             ("ssl.keystore.type", Kind::Text, Some("JKS")),
@@ -161,7 +165,7 @@ pub(crate) static WITHOUT_EFFECT: &[WithoutEffect] = &[
         ],
     },
     WithoutEffect {
-        why: "Nodes don't sign in as clients do.",
+        why: "Inter-broker authentication does not use the client mechanisms.",
         running: &[
             ("sasl.login.refresh.buffer.seconds", Kind::Short { min: 0, max: 3600 }, Some("300")),
             ("sasl.login.refresh.min.period.seconds", Kind::Short { min: 0, max: 900 }, Some("60")),
@@ -176,7 +180,8 @@ pub(crate) static WITHOUT_EFFECT: &[WithoutEffect] = &[
         ],
     },
     WithoutEffect {
-        why: "Partitions of a transaction are always verified, timeouts need no search, and the coordinators need no buffer. Two-phase commit (KIP-939) is no stable part of Kafka 4.4.",
+        why: "Transaction partitions are always verified, timeouts need no periodic scan, and \
+             coordinators need no load buffer. Two-phase commit (KIP-939) is not stable in Kafka 4.4.",
         running: &[("transaction.partition.verification.enable", Kind::Bool, Some("true"))],
         at_start: &[
             ("add.partitions.to.txn.retry.backoff.max.ms", Kind::int_from(0), Some("100")),
@@ -187,7 +192,8 @@ pub(crate) static WITHOUT_EFFECT: &[WithoutEffect] = &[
         ],
     },
     WithoutEffect {
-        why: "Consumer groups of the new protocol (KIP-848), share groups and streams groups are not served yet.",
+        why: "The new consumer group protocol (KIP-848), share groups and streams groups are not \
+             supported yet.",
         running: &[
             ("errors.deadletterqueue.auto.create.topics.enable", Kind::Bool, Some("false")),
             ("errors.deadletterqueue.topic.name.prefix", Kind::Text, Some("dlq.")),
@@ -274,7 +280,7 @@ pub(crate) static WITHOUT_EFFECT: &[WithoutEffect] = &[
         ],
     },
     WithoutEffect {
-        why: "There is no tiered storage yet.",
+        why: "Tiered storage is not supported yet.",
         running: &[
             ("follower.fetch.last.tiered.offset.enable", Kind::Bool, Some("false")),
             ("remote.fetch.max.wait.ms", Kind::int_from(1), Some("500")),
@@ -322,7 +328,7 @@ pub(crate) static WITHOUT_EFFECT: &[WithoutEffect] = &[
         ],
     },
     WithoutEffect {
-        why: "There is one data directory, and a journal in front of it.",
+        why: "There is one data directory, with a journal (write-ahead log) in front of it.",
         running: &[
             ("log.cleaner.io.buffer.load.factor", Kind::Double { min: f64::MIN, max: f64::MAX }, Some("0.9")),
             ("log.cleaner.io.buffer.size", Kind::int_from(0), Some("524288")),
@@ -334,14 +340,14 @@ pub(crate) static WITHOUT_EFFECT: &[WithoutEffect] = &[
         ],
     },
     WithoutEffect {
-        why: "An answer names 2000 partitions at most.",
+        why: "A response lists at most 2000 partitions.",
         running: &[],
         at_start: &[("max.request.partition.size.limit", Kind::int_from(1), Some("2000"))],
     },
 ];
 
 impl WithoutEffect {
-    /// The settings themselves.
+    /// Returns the settings of this group.
     pub(crate) fn settings(&self) -> impl Iterator<Item = Setting> {
         let running = self.running.iter().map(|row| (row, Change::Running));
         let at_start = self.at_start.iter().map(|row| (row, Change::AtStart));
@@ -359,7 +365,7 @@ impl WithoutEffect {
     }
 }
 
-/// What a plain number counts: the names say it.
+/// Infers the unit of a plain number from the setting's name.
 fn unit(name: &str) -> Unit {
     const ENDINGS: [(&str, Unit); 7] = [
         (".ms", Unit::Millis),

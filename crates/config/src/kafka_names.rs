@@ -1,61 +1,63 @@
-//! Settings of Kafka that have another name or another default here, or that are refused.
+//! Kafka settings that have a different name or default in Chronik, or that are rejected.
 
-/// A setting of Kafka that is called something else here.
+/// A Kafka setting that has a different name in Chronik.
 pub(crate) struct Renamed {
     pub(crate) kafka: &'static str,
-    /// The setting here.
+    /// The name in Chronik.
     pub(crate) here: &'static str,
-    /// What differs, in a sentence or none.
+    /// The difference, in one sentence, or empty.
     pub(crate) note: &'static str,
-    /// Its value here, for a value in Kafka.
+    /// Converts a Kafka value to the Chronik value.
     value: fn(&str) -> String,
 }
 
-/// Settings of Kafka with other names here.
+/// Kafka settings that have different names in Chronik.
 pub(crate) static RENAMED: &[Renamed] = &[
     Renamed { kafka: "broker.id", here: "node.id", note: "", value: str::to_owned },
     Renamed {
         kafka: "log.dirs",
         here: "data.dir",
-        note: "One directory, and an empty one: Kafka's files can't be read.",
+        note: "A single, empty directory: Chronik cannot read Kafka's files.",
         value: directory,
     },
-    Renamed { kafka: "log.dir", here: "data.dir", note: "As for `log.dirs`.", value: directory },
+    Renamed { kafka: "log.dir", here: "data.dir", note: "Same as `log.dirs`.", value: directory },
     Renamed {
         kafka: "controller.quorum.voters",
         here: "peers",
-        note: "With the port of the inter-broker listener, not the controller's; for `chronik raft-cluster`. A lone node has none.",
+        note: "For `chronik raft-cluster`. Use the port of the inter-broker listener, not the \
+             controller's. A single node does not set it.",
         value: |_| "ID@HOST:PORT,…".to_owned(),
     },
     Renamed {
         kafka: "controller.quorum.bootstrap.servers",
         here: "join",
-        note: "For a node without a vote: the inter-broker listener of another node. Voters have `peers` instead, and a lone node has neither.",
+        note: "For an observer (a non-voting node): the inter-broker listener of another node. Voters set \
+             `peers` instead, and a single node sets neither.",
         value: |_| "HOST:PORT".to_owned(),
     },
 ];
 
-/// Settings of Kafka that are refused because they would promise something that is missing here: the
-/// beginnings of their names, and the reason.
+/// Kafka settings that are rejected because they imply a feature that Chronik lacks: name prefixes and the reason.
 pub(crate) static REFUSED: &[(&[&str], &str)] = &[
     (
         &["ssl.endpoint.identification.algorithm", "ssl.engine.factory.class"],
-        "it is for clients, or a class of Java",
+        "it is a client setting or names a Java class",
     ),
-    (&["security.protocol"], "`security` and `tls.required` say it, or `listener.security.protocol.map`"),
+    (&["security.protocol"], "use `security` and `tls.required`, or `listener.security.protocol.map`"),
     (
         &["sasl.jaas.config"],
-        "the cluster keeps its users: `chronik user` creates them, and `admin.password.file` the first. \
-         For a JWKS URL with a private CA, set `sasl.oauthbearer.jwks.endpoint.truststore.location`",
+        "users are stored in the cluster: create them with `chronik user`, and the first one with \
+         `admin.password.file`. For a JWKS URL with a private CA, set \
+         `sasl.oauthbearer.jwks.endpoint.truststore.location`",
     ),
-    (&["sasl.kerberos."], "Kerberos is not served"),
+    (&["sasl.kerberos."], "Kerberos is not supported"),
     (
         &[
             "sasl.mechanism.controller.protocol",
             "sasl.mechanism.inter.broker.protocol",
             "security.inter.broker.protocol",
         ],
-        "nodes don't sign in as clients do",
+        "inter-broker authentication does not use the client mechanisms",
     ),
     (
         &[
@@ -66,7 +68,7 @@ pub(crate) static REFUSED: &[(&[&str], &str)] = &[
             "sasl.oauthbearer.scope",
             "sasl.oauthbearer.token.",
         ],
-        "it is for clients, or a class of Java",
+        "it is a client setting or names a Java class",
     ),
     (
         &[
@@ -82,160 +84,160 @@ pub(crate) static REFUSED: &[(&[&str], &str)] = &[
             "sasl.server.callback.handler.class",
             "security.providers",
         ],
-        "classes of Java can't be loaded",
+        "Java classes cannot be loaded",
     ),
-    (&["process.roles"], "the command says it, `chronik standalone` or `chronik raft-cluster`"),
-    (&["zookeeper."], "there is no ZooKeeper"),
-    (&["inter.broker.protocol.version", "log.message.format.version"], "they are gone in Kafka 4 as well"),
+    (&["process.roles"], "the command determines the role: `chronik standalone` or `chronik raft-cluster`"),
+    (&["zookeeper."], "ZooKeeper is not used"),
+    (&["inter.broker.protocol.version", "log.message.format.version"], "Kafka 4 removed it as well"),
 ];
 
-/// A setting with Kafka's name that differs on purpose.
+/// A setting that has Kafka's name but deliberately differs.
 pub(crate) struct Departure {
     pub(crate) name: &'static str,
-    /// How Kafka has it.
+    /// Kafka's default or range.
     pub(crate) kafka: &'static str,
     pub(crate) why: &'static str,
 }
 
-/// Settings that have Kafka's name, and another default or range.
+/// Settings that have Kafka's name but a different default or range.
 pub(crate) static DEPARTURES: &[Departure] = &[
     Departure {
         name: "authorizer.class.name",
-        kafka: "any class of Java",
+        kafka: "any Java class",
         why: "There is one authorizer, which has two names in Kafka.",
     },
     Departure {
         name: "broker.heartbeat.interval.ms",
         kafka: "`2000`",
-        why: "A node that died is noticed sooner.",
+        why: "A failed node is detected sooner.",
     },
     Departure {
         name: "broker.session.timeout.ms",
         kafka: "`9000`",
-        why: "A node that died is noticed sooner.",
+        why: "A failed node is detected sooner.",
     },
     Departure {
         name: "default.replication.factor",
         kafka: "`1`",
-        why: "A topic has a replica on each node, up to three, without being told.",
+        why: "By default a topic has one replica per node, up to three.",
     },
     Departure {
         name: "group.initial.rebalance.delay.ms",
         kafka: "`3000`",
-        why: "The first message of a new group should not take seconds.",
+        why: "A new group should not wait seconds for its first message.",
     },
     Departure {
         name: "group.coordinator.rebalance.protocols",
         kafka: "`classic,consumer,streams`",
-        why: "The others are not served yet.",
+        why: "The others are not supported yet.",
     },
     Departure {
         name: "listener.security.protocol.map",
-        kafka: "text, with each protocol as a name; can be altered while the node runs",
-        why: "Where it is not set, `security` holds.",
+        kafka: "a string, with each protocol as a listener name; dynamic",
+        why: "If unset, `security` applies.",
     },
     Departure {
         name: "listeners",
-        kafka: "`PLAINTEXT://:9092`; can be altered while the node runs",
-        why: "One listener is in `listen`.",
+        kafka: "`PLAINTEXT://:9092`; dynamic",
+        why: "A single listener is configured with `listen`.",
     },
     Departure {
         name: "log.cleaner.dedupe.buffer.size",
         kafka: "`128MiB`",
-        why: "A node is small until it is told to be large.",
+        why: "A node uses little memory unless configured otherwise.",
     },
     Departure {
         name: "log.cleaner.io.max.bytes.per.second",
-        kafka: "without limit",
-        why: "The disk is there for requests first.",
+        kafka: "unlimited",
+        why: "Requests have priority for disk bandwidth.",
     },
     Departure {
         name: "log.segment.bytes",
         kafka: "at least `1MiB`",
-        why: "From 14 bytes on, as before Kafka 4: tests of several clients set it to some hundred.",
+        why: "The minimum is 14 bytes, as before Kafka 4: several client test suites set it to a few hundred.",
     },
     Departure {
         name: "max.connections",
-        kafka: "without limit; can be altered while the node runs",
-        why: "Each takes memory and a descriptor.",
+        kafka: "unlimited; dynamic",
+        why: "Each connection uses memory and a file descriptor.",
     },
-    Departure {
-        name: "max.connections.per.ip",
-        kafka: "can be 0; can be altered while the node runs",
-        why: "It is set when the node starts.",
-    },
-    Departure { name: "node.id", kafka: "none", why: "A lone node needs no number." },
+    Departure { name: "max.connections.per.ip", kafka: "can be 0; dynamic", why: "Read at startup." },
+    Departure { name: "node.id", kafka: "none", why: "A single node needs no explicit id." },
     Departure {
         name: "offsets.topic.replication.factor",
         kafka: "`3`",
-        why: "As for `default.replication.factor`.",
+        why: "Same as `default.replication.factor`.",
     },
     Departure {
         name: "offsets.topic.segment.bytes",
-        kafka: "from 1 byte on",
-        why: "Smaller segments than 1 KiB would each hold one commit.",
+        kafka: "at least 1 byte",
+        why: "Segments smaller than 1 KiB would hold one commit each.",
     },
-    Departure {
-        name: "producer.id.expiration.ms",
-        kafka: "up to 24 days; can be altered while the node runs",
-        why: "It is set when the node starts.",
-    },
-    Departure { name: "queued.max.request.bytes", kafka: "without limit", why: "Memory is bounded." },
+    Departure { name: "producer.id.expiration.ms", kafka: "up to 24 days; dynamic", why: "Read at startup." },
+    Departure { name: "queued.max.request.bytes", kafka: "unlimited", why: "Memory is bounded." },
     Departure {
         name: "replica.selector.class",
         kafka: "the leader",
-        why: "Consumers that name their rack read there; it costs the others nothing.",
+        why: "Consumers that set `client.rack` fetch from that rack; other consumers are unaffected.",
     },
     Departure {
         name: "sasl.enabled.mechanisms",
-        kafka: "`GSSAPI`; can be altered while the node runs",
-        why: "Kerberos is not served. A listener's rules are those in the file.",
+        kafka: "`GSSAPI`; dynamic",
+        why: "Kerberos is not supported. A listener's security settings are static.",
     },
-    Departure { name: "socket.request.max.bytes", kafka: "from 1 byte on", why: "No request would fit." },
+    Departure {
+        name: "socket.request.max.bytes",
+        kafka: "at least 1 byte",
+        why: "No request would fit in a smaller limit.",
+    },
     Departure {
         name: "transaction.state.log.replication.factor",
         kafka: "`3`",
-        why: "As for `default.replication.factor`.",
+        why: "Same as `default.replication.factor`.",
     },
     Departure {
         name: "transaction.state.log.segment.bytes",
-        kafka: "from 1 byte on",
-        why: "As for `offsets.topic.segment.bytes`.",
+        kafka: "at least 1 byte",
+        why: "Same as `offsets.topic.segment.bytes`.",
     },
 ];
 
-/// Settings that Kafka can alter while a node runs, and that are read at its start here, with the reason.
+/// Settings that are dynamic in Kafka but read only at startup in Chronik, with the reason.
 pub(crate) static READ_AT_START: &[(&[&str], &str)] = &[
     (
         &["ssl.cipher.suites", "ssl.client.auth", "ssl.enabled.protocols"],
-        "A listener's rules are those in the file.",
+        "A listener's security settings are static.",
     ),
     (
         &["ssl.keystore.location", "ssl.truststore.location"],
-        "The path stays: the file is read again when it changes.",
+        "The path is fixed, but the file is reloaded when it changes.",
     ),
     (
         &["ssl.keystore.certificate.chain", "ssl.keystore.key", "ssl.truststore.certificates"],
-        "What is in a file instead is read again when that changes. Certificates are shown; to Kafka they are passwords.",
+        "To reload on change, use a file instead. Certificates are shown, whereas Kafka treats them as \
+         passwords.",
     ),
-    (&["ssl.key.password", "ssl.keystore.password", "ssl.truststore.password"], "Each belongs to its file."),
+    (
+        &["ssl.key.password", "ssl.keystore.password", "ssl.truststore.password"],
+        "Each password belongs to its file.",
+    ),
 ];
 
-/// What to write instead of setting `name` to `value`, if `name` is only known to Kafka.
+/// Returns advice on what to use instead of `name = value`, if `name` exists only in Kafka.
 pub(crate) fn instead(name: &str, value: &str) -> Option<String> {
     if let Some(renamed) = RENAMED.iter().find(|renamed| renamed.kafka == name) {
         let value = (renamed.value)(value);
         let value = if renamed.here == "node.id" { value } else { format!("{value:?}") };
         let note = if renamed.note.is_empty() { String::new() } else { format!(". {}", renamed.note) };
         return Some(format!(
-            "Kafka's {name} is called {} here: write {} = {value}{note}",
+            "Kafka's {name} is called {} in Chronik: use {} = {value}{note}",
             renamed.here, renamed.here
         ));
     }
-    why_refused(name).map(|why| format!("leave out {name}: {why}"))
+    why_refused(name).map(|why| format!("remove {name}: {why}"))
 }
 
-/// Why a setting of Kafka's is not taken.
+/// Returns why a Kafka setting is rejected.
 pub(crate) fn why_refused(name: &str) -> Option<&'static str> {
     let is_meant = |beginning: &&str| match beginning.strip_suffix('.') {
         Some(_) => name.starts_with(*beginning),
@@ -244,7 +246,7 @@ pub(crate) fn why_refused(name: &str) -> Option<&'static str> {
     REFUSED.iter().find(|(beginnings, _)| beginnings.iter().any(is_meant)).map(|(_, why)| *why)
 }
 
-/// Why a setting of Kafka's is another one here, or none.
+/// Returns why a Kafka setting is different or absent in Chronik.
 pub fn departs_from_kafka(name: &str) -> Option<&'static str> {
     let renamed = RENAMED.iter().find(|renamed| renamed.kafka == name).map(|renamed| renamed.here);
     let departs =
@@ -254,7 +256,7 @@ pub fn departs_from_kafka(name: &str) -> Option<&'static str> {
     renamed.or_else(departs).or_else(is_read_at_start).or_else(|| why_refused(name))
 }
 
-/// The first of several directories.
+/// Returns the first of several directories.
 fn directory(value: &str) -> String {
     value.split(',').next().unwrap_or_default().trim().to_owned()
 }

@@ -1,5 +1,5 @@
-//! Kafka's `server.properties` as the configuration file: its names for the node id and the data directory, and
-//! its description of the KRaft quorum.
+//! Support for Kafka's `server.properties` as the configuration file: its names for the node id and the data directory,
+//! and its KRaft quorum settings.
 
 use crate::address::{HostPort, Peer};
 use crate::error::ConfigError;
@@ -13,7 +13,7 @@ const ROLES: &str = "process.roles";
 const VOTERS: &str = "controller.quorum.voters";
 const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
 
-/// The lines of a file that describe the KRaft quorum. They are not settings here.
+/// The lines of a file that describe the KRaft quorum. They are not Chronik settings.
 #[derive(Debug)]
 pub(crate) struct KraftQuorum {
     path: String,
@@ -25,13 +25,13 @@ fn list<'a>(entries: &'a [Entry], name: &str) -> Vec<&'a str> {
     text.unwrap_or_default().split(',').map(str::trim).filter(|part| !part.is_empty()).collect()
 }
 
-/// Rewrites the entries of a properties file as settings of this node, and takes those about the quorum out.
+/// Translates the entries of a properties file to Chronik settings, and extracts those that describe the quorum.
 pub(crate) fn translate(path: &str, entries: &mut Vec<Entry>, warnings: &mut Vec<String>) -> KraftQuorum {
     let is_about_quorum = |entry: &mut Entry| [ROLES, VOTERS, BOOTSTRAP].contains(&entry.name.as_str());
     let lines = entries.extract_if(.., is_about_quorum).collect();
     let repeats_id = list(entries, "broker.id") == list(entries, "node.id");
     let has_dirs = !list(entries, "log.dirs").is_empty();
-    // Kafka advertises the machine's name for a listener without a host; here that needs no entry.
+    // Kafka advertises the machine's name for a listener without a host; Chronik needs no entry for that.
     let (listeners, controllers) = (list(entries, "listeners"), list(entries, "controller.listener.names"));
     let is_needed = |part: &&str| {
         let (name, address) = split_name(part);
@@ -51,7 +51,8 @@ pub(crate) fn translate(path: &str, entries: &mut Vec<Entry>, warnings: &mut Vec
                     && let Some((first, others)) = text.split_once(',')
                 {
                     warnings.push(format!(
-                        "{} ({path}:{}): a node has one data directory, so {first} is used and {others} is not",
+                        "{} ({path}:{}): a node has one data directory, so {first} is used and {others} \
+                         is ignored",
                         entry.name, entry.line
                     ));
                     *text = first.trim().to_owned();
@@ -67,8 +68,8 @@ pub(crate) fn translate(path: &str, entries: &mut Vec<Entry>, warnings: &mut Vec
 }
 
 impl KraftQuorum {
-    /// Refuses the file of a node with other nodes, until `peers` or `join` says where these are. Started as it
-    /// is, each node would form a cluster of its own.
+    /// Rejects the file of a multi-node cluster until `peers` or `join` gives the other nodes' addresses. Started
+    /// unchanged, each node would form its own cluster.
     pub(crate) fn check(&self, settings: &Settings) -> Option<ConfigError> {
         let config = NodeConfig::from_settings(settings);
         let has_role = |role| list(&self.lines, ROLES).contains(&role);
@@ -79,10 +80,10 @@ impl KraftQuorum {
         let listener = settings.listener_of_nodes().map_or("listen", Listener::title);
         if has_role("broker") && !has_role("controller") {
             let advice = format!(
-                "there are no dedicated controllers here: the brokers are the voters. On three brokers (on all, if \
-                 there are fewer), add the line peers=ID@HOST:PORT,… with the node.id and the address of the listener \
-                 {listener} of each of them. On any further broker, add join=HOST:PORT with one of these addresses. \
-                 Start all with `chronik raft-cluster`"
+                "Chronik has no dedicated controllers: the brokers are the voters. On three brokers (on \
+                 all, if there are fewer), add the line peers=ID@HOST:PORT,… with each one's node.id \
+                 and the address of its listener {listener}. On any other broker, add join=HOST:PORT \
+                 with one of these addresses. Start all with `chronik raft-cluster`"
             );
             return self.error(ROLES, &advice);
         }
@@ -103,7 +104,7 @@ impl KraftQuorum {
         if controllers.len() <= 1 && controllers.iter().all(is_this_node) {
             return None;
         }
-        // Where the controllers share a port number, so do the other listeners.
+        // If the controllers share a port number, assume that the other listeners do too.
         let has_one_port = controllers.windows(2).all(|pair| matches!(pair, [a, b] if a.1.port == b.1.port));
         let peer = |controller: &(Option<i32>, HostPort)| {
             let is_own = is_this_node(controller);
@@ -118,18 +119,18 @@ impl KraftQuorum {
             peers.push(format!("{}@HOST:{port}", config.node_id));
         }
         let advice = format!(
-            "it names other nodes, and controller listeners are not opened here. On every node, add the line \
-             peers={} (each node's node.id, and the address of its listener {listener}), and start all with \
-             `chronik raft-cluster`. If this node is the only one, remove this line instead",
+            "it lists other nodes, but Chronik does not open controller listeners. On every node, add \
+             the line peers={} (each node's node.id and the address of its listener {listener}), and \
+             start all with `chronik raft-cluster`. If this is the only node, remove this line instead",
             peers.join(",")
         );
         self.error(name, &advice)
     }
 
-    /// Refuses the file of a dedicated controller, which has no listener that could be opened.
+    /// Rejects the file of a dedicated controller, which has no listener to open.
     pub(crate) fn check_role(&self) -> Option<ConfigError> {
-        let advice = "there are no dedicated controllers here: the brokers are the voters. Don't start this node; \
-                      start the brokers with their own files";
+        let advice = "Chronik has no dedicated controllers: the brokers are the voters. Do not start this node; \
+             start the brokers with their own files";
         self.error(ROLES, advice).filter(|_| list(&self.lines, ROLES) == ["controller"])
     }
 

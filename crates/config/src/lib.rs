@@ -1,8 +1,8 @@
-//! Every setting of the node and of its topics: name, type, range, default, source, and the check of a value.
+//! All node and topic settings: name, type, range, default, source and validation.
 //!
-//! Nothing here does I/O: the caller passes the text of the configuration file, the environment and the flags
-//! as [`Sources`]. [`Settings`] combines them and remembers where each value came from. [`NodeConfig`] and
-//! [`TopicConfig`] have the same values as typed fields, so that fast code need not look them up by name.
+//! This crate does no I/O: the caller passes the text of the configuration file, the environment and the flags as
+//! [`Sources`]. [`Settings`] merges them and records the source of each value. [`NodeConfig`] and [`TopicConfig`] hold
+//! the same values as typed fields, so that hot paths avoid lookups by name.
 //!
 //! ```
 //! use chronik_config::{NodeConfig, Settings, Sources};

@@ -1,4 +1,4 @@
-//! Settings that one listener has for itself: `listener.name.NAME.SETTING`, as in Kafka.
+//! Per-listener settings: `listener.name.NAME.SETTING`, as in Kafka.
 
 use crate::kafka_names;
 use crate::listeners::Listener;
@@ -6,10 +6,10 @@ use crate::node::{NodeConfig, setting};
 use crate::setting::{Setting, VARIABLE_PREFIX};
 use crate::settings::{Layer, Settings};
 
-/// What every such name begins with.
+/// The prefix of per-listener setting names.
 const PREFIX: &str = "listener.name.";
 
-/// The settings that a listener can have for itself.
+/// The settings that can be overridden per listener.
 pub(crate) const SETTINGS: [&str; 17] = [
     "connections.max.reauth.ms",
     "proxy.protocol.trusted.addresses",
@@ -30,8 +30,8 @@ pub(crate) const SETTINGS: [&str; 17] = [
     "tls.key",
 ];
 
-/// Settings that say in several ways where something is. A listener that has one of them for itself has none
-/// of the node's.
+/// Groups of alternative settings for the same thing. A listener that overrides one of a group inherits none of that
+/// group from the node.
 const ALTERNATIVES: [&[&str]; 2] = [
     &[
         "tls.certificate",
@@ -43,7 +43,7 @@ const ALTERNATIVES: [&[&str]; 2] = [
     &["ssl.truststore.location", "ssl.truststore.certificates"],
 ];
 
-/// A setting of one listener.
+/// A per-listener override.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct OwnSetting {
     /// The listener, by its [`key_of`].
@@ -53,45 +53,45 @@ pub(crate) struct OwnSetting {
 }
 
 impl OwnSetting {
-    /// The whole name.
+    /// Returns the full setting name.
     pub(crate) fn title(&self) -> String {
         format!("{PREFIX}{}.{}", self.listener.to_lowercase(), self.setting.name)
     }
 }
 
-/// A listener's name as environment variables can have it.
+/// Returns a listener's name in the form used in environment variables.
 pub(crate) fn key_of(listener: &str) -> String {
     listener.chars().map(|c| if c.is_alphanumeric() { c.to_ascii_uppercase() } else { '_' }).collect()
 }
 
-/// The listener and the setting that a name of the file means; `None` if it is no such name.
+/// Resolves a name in the file to a listener and a setting. Returns `None` if it is not a per-listener name.
 ///
 /// # Errors
-/// No listener can have that for itself.
+/// The setting cannot be overridden per listener.
 pub(crate) fn find(name: &str) -> Option<Result<(String, &'static Setting), String>> {
     let rest = name.strip_prefix(PREFIX)?;
     let own = SETTINGS.iter().find_map(|own| Some((rest.strip_suffix(own)?.strip_suffix('.')?, *own)));
     if let Some((listener, own)) = own.filter(|(listener, _)| !listener.is_empty()) {
         return Some(setting(own).map(|own| (key_of(listener), own)).ok_or_else(|| not_taken(name, "")));
     }
-    // A mechanism may stand between the listener and the setting.
+    // A SASL mechanism may appear between the listener and the setting.
     let mut behind = rest.match_indices('.').filter_map(|(at, _)| rest.get(at + 1..));
     let why = behind.clone().find_map(kafka_names::why_refused);
     let why = why.or_else(|| {
         behind.find_map(setting).map(|known| match known.inert {
             true => known.doc,
-            false => "it holds for the whole node",
+            false => "it applies to the whole node",
         })
     });
     Some(Err(not_taken(name, why.unwrap_or_default())))
 }
 
 fn not_taken(name: &str, why: &str) -> String {
-    let why = if why.is_empty() { "there is no such setting" } else { why };
-    format!("leave out {name}: {why}. A listener can have for itself: {}", SETTINGS.join(", "))
+    let why = if why.is_empty() { "unknown setting" } else { why };
+    format!("remove {name}: {why}. These can be set per listener: {}", SETTINGS.join(", "))
 }
 
-/// The same for an environment variable.
+/// Resolves an environment variable to a listener and a setting.
 pub(crate) fn find_variable(variable: &str) -> Option<(String, &'static Setting)> {
     let rest = variable.strip_prefix(VARIABLE_PREFIX)?.strip_prefix("LISTENER_NAME_")?;
     SETTINGS.iter().find_map(|own| {
@@ -103,7 +103,7 @@ pub(crate) fn find_variable(variable: &str) -> Option<(String, &'static Setting)
 }
 
 impl Settings {
-    /// The node's settings as they are for one listener.
+    /// Returns the node's settings with one listener's overrides applied.
     pub fn config_of(&self, listener: &Listener) -> NodeConfig {
         let Some(key) = listener.name.as_deref().map(key_of) else { return NodeConfig::from_settings(self) };
         let own = || self.of_listeners.iter().filter(|own| own.listener == key);
@@ -113,7 +113,7 @@ impl Settings {
                 group.iter().for_each(|name| settings.forget(name));
             }
         }
-        // The one that counts comes last.
+        // The effective one comes last.
         let mut by_precedence: Vec<&OwnSetting> = own().collect();
         by_precedence.sort_by(|a, b| b.layer.source.cmp(&a.layer.source));
         for own in by_precedence {
@@ -122,13 +122,13 @@ impl Settings {
         NodeConfig::from_settings(&settings)
     }
 
-    /// Whether a listener has settings for itself.
+    /// Returns whether a listener has overrides.
     pub fn has_own(&self, listener: &Listener) -> bool {
         let key = listener.name.as_deref().map(key_of);
         self.of_listeners.iter().any(|own| Some(&own.listener) == key.as_ref())
     }
 
-    /// The settings of single listeners, by their whole names.
+    /// Returns the per-listener overrides, by full name.
     pub fn of_listeners(&self) -> impl Iterator<Item = (String, &Layer)> {
         self.of_listeners.iter().map(|own| (own.title(), &own.layer))
     }

@@ -1,9 +1,9 @@
-//! Reads the lists of listeners as people write them, and gives them in one form.
+//! Parses and normalizes listener lists.
 
 use crate::address::{read_advertised, read_host_port};
 use crate::listeners::Protocol;
 
-/// Splits `NAME://ADDRESS`. The name is in capitals then; it may be missing.
+/// Splits `NAME://ADDRESS`. The name is optional, and is returned in uppercase.
 pub(crate) fn split_name(text: &str) -> (Option<String>, &str) {
     match text.split_once("://") {
         Some((name, address)) => (Some(name.trim().to_uppercase()), address.trim_end_matches('/')),
@@ -15,12 +15,12 @@ fn check_name(name: &str) -> Result<(), String> {
     let is_name_char = |c: char| c.is_alphanumeric() || matches!(c, '_' | '-' | '.');
     match name.chars().find(|c| !is_name_char(*c)) {
         _ if name.is_empty() => Err("the name is missing".to_owned()),
-        Some(wrong) => Err(format!("no name has a {wrong:?}")),
+        Some(wrong) => Err(format!("a listener name cannot contain {wrong:?}")),
         None => Ok(()),
     }
 }
 
-/// Reads each part of a list of addresses with names, and gives the list in one form.
+/// Parses and normalizes a list of named addresses.
 fn read_named(parts: &[String], read: fn(&str) -> Result<String, String>) -> Result<Vec<String>, String> {
     let read_one = |part: &String| {
         let (name, address) = split_name(part);
@@ -31,7 +31,7 @@ fn read_named(parts: &[String], read: fn(&str) -> Result<String, String>) -> Res
     parts.iter().map(read_one).collect()
 }
 
-/// `listeners` in one form. Without a host, or with `*`, a listener is at every address of the machine.
+/// Normalizes `listeners`. Without a host, or with `*`, a listener binds all addresses of the machine.
 pub(crate) fn read_listeners(parts: &[String]) -> Result<Vec<String>, String> {
     read_named(parts, |address| {
         let port = address.strip_prefix("*:").or_else(|| address.strip_prefix(':'));
@@ -41,12 +41,12 @@ pub(crate) fn read_listeners(parts: &[String]) -> Result<Vec<String>, String> {
     })
 }
 
-/// `advertised.listeners` in one form.
+/// Normalizes `advertised.listeners`.
 pub(crate) fn read_advertised_listeners(parts: &[String]) -> Result<Vec<String>, String> {
     read_named(parts, read_advertised)
 }
 
-/// `listener.security.protocol.map` in one form.
+/// Normalizes `listener.security.protocol.map`.
 pub(crate) fn read_protocols(parts: &[String]) -> Result<Vec<String>, String> {
     let mut seen: Vec<(String, &str)> = Vec::new();
     for part in parts {
@@ -55,10 +55,10 @@ pub(crate) fn read_protocols(parts: &[String]) -> Result<Vec<String>, String> {
         let name = name.trim().to_uppercase();
         check_name(&name).map_err(|problem| wrong(&problem))?;
         let protocol = Protocol::parse(protocol.trim())
-            .ok_or_else(|| wrong("the protocols are PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL"))?;
+            .ok_or_else(|| wrong("expected PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL"))?;
         if let Some((_, other)) = seen.iter().find(|(other, _)| *other == name) {
             return Err(format!(
-                "the listener {name} has two protocols, {other} and {}: leave out one",
+                "the listener {name} has two protocols, {other} and {}: remove one",
                 protocol.name()
             ));
         }

@@ -1,24 +1,24 @@
-//! Where a node listens: at the one address of `listen`, or at several that `listeners` names, as in Kafka.
-//! Each has its own address, tells its clients its own address, and may have its own rules.
+//! A node's listeners: the single address in `listen`, or several in `listeners`, as in Kafka. Each has its own bind
+//! address and advertised address, and may have its own security protocol.
 
 use crate::error::ConfigError;
 use crate::listener_text::split_name;
 use crate::settings::{Layer, Settings, Source};
 use crate::value::Value;
 
-/// The name that Kafka gives a listener whose file names none.
+/// Kafka's default listener name.
 const PLAINTEXT: &str = "PLAINTEXT";
 
-/// What a listener asks of its clients, in Kafka's words.
+/// A listener's security protocol, as in Kafka.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
-    /// Nothing.
+    /// Neither TLS nor SASL.
     Plaintext,
     /// TLS.
     Ssl,
-    /// That they sign in.
+    /// SASL authentication.
     SaslPlaintext,
-    /// Both.
+    /// TLS and SASL authentication.
     SaslSsl,
 }
 
@@ -34,69 +34,69 @@ impl Protocol {
         Self::ALL.iter().find(|(known, _)| name.eq_ignore_ascii_case(known)).map(|(_, protocol)| *protocol)
     }
 
-    /// Kafka's name for it.
+    /// Returns Kafka's name for the protocol.
     pub fn name(self) -> &'static str {
         Self::ALL.iter().find(|(_, protocol)| *protocol == self).map_or(PLAINTEXT, |(name, _)| name)
     }
 
-    /// Whether clients speak TLS; others must not.
+    /// Whether clients must use TLS. Otherwise they must not.
     pub fn is_over_tls(self) -> bool {
         matches!(self, Self::Ssl | Self::SaslSsl)
     }
 
-    /// Whether clients sign in.
+    /// Whether clients must authenticate with SASL.
     pub fn signs_in(self) -> bool {
         matches!(self, Self::SaslPlaintext | Self::SaslSsl)
     }
 }
 
-/// One place where the node listens.
+/// One of the node's listeners.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listener {
-    /// Its name, in capitals. The one of `listen` has none.
+    /// The uppercase name. The listener of `listen` has none.
     pub name: Option<String>,
-    /// Where it listens, as HOST:PORT.
+    /// The bind address, as HOST:PORT.
     pub listen: String,
-    /// The address that its clients are told, as HOST:PORT. Without it they are told the one that they used.
+    /// The advertised address, as HOST:PORT. Defaults to the address that the client connected to.
     pub advertise: Option<String>,
-    /// Its own rules. Without them, `security` and `tls.required` say what it asks of clients.
+    /// The security protocol. If unset, `security` and `tls.required` apply.
     pub protocol: Option<Protocol>,
-    /// Whether other nodes connect to it.
+    /// Whether this is the inter-broker listener.
     pub is_for_nodes: bool,
 }
 
 impl Listener {
-    /// The name for messages.
+    /// Returns the name to use in messages.
     pub fn title(&self) -> &str {
         self.name.as_deref().unwrap_or("listen")
     }
 
-    /// The port; 0 is any.
+    /// Returns the port; 0 means any free port.
     pub fn port(&self) -> Option<u16> {
         self.listen.rsplit_once(':').and_then(|(_, port)| port.parse().ok())
     }
 }
 
 impl Settings {
-    /// Where the node listens. The first is the main one: nodes that know nothing of listeners send clients
-    /// there.
+    /// Returns the node's listeners. The first is the main one, which nodes without listener support advertise to
+    /// clients.
     pub fn listeners(&self) -> &[Listener] {
         &self.listeners
     }
 
-    /// The listener that other nodes connect to.
+    /// Returns the inter-broker listener.
     pub fn listener_of_nodes(&self) -> Option<&Listener> {
         self.listeners.iter().find(|listener| listener.is_for_nodes)
     }
 
-    /// The names of listeners that are not opened, since Kafka keeps them for its controllers.
+    /// Returns the names of Kafka controller listeners, which are not opened.
     pub(crate) fn unopened_listeners(&self) -> impl Iterator<Item = String> {
         let names = list(self, "listeners").iter().filter_map(|part| split_name(part).0);
         names.filter(|name| is_controllers(self, name))
     }
 }
 
-/// Finds the listeners, and sets `listen` and `advertise` to those of the main one.
+/// Resolves the listeners, and sets `listen` and `advertise` from the main one.
 pub(crate) fn settle(settings: &mut Settings) -> Vec<ConfigError> {
     let found = match list(settings, "listeners") {
         [] => alone(settings).map(|listener| vec![listener]),
@@ -129,19 +129,19 @@ fn list<'a>(settings: &'a Settings, name: &str) -> &'a [String] {
     }
 }
 
-/// Whether Kafka keeps a listener for its controllers.
+/// Returns whether a listener is a Kafka controller listener.
 fn is_controllers(settings: &Settings, name: &str) -> bool {
     list(settings, "controller.listener.names").iter().any(|other| other.eq_ignore_ascii_case(name))
 }
 
-/// A setting as messages have it: its name, value and source.
+/// Formats a setting for messages: its name, value and source.
 fn said(settings: &Settings, name: &str) -> String {
     let value = settings.get(name).map(ToString::to_string).unwrap_or_default();
     format!("{name} = {value} ({})", settings.source(name))
 }
 
-/// Makes sure that `name` counts and not `other`, which says the same in another way: that is so where
-/// `other` is not set, or in a source that gives way.
+/// Checks that `name` takes precedence over its alternative `other`: `other` must be unset or come from a
+/// lower-priority source.
 fn goes_before(settings: &Settings, name: &str, other: &str) -> Result<(), String> {
     let rank = |source: &Source| match source {
         Source::DynamicNode | Source::DynamicCluster | Source::Flag => 0,
@@ -153,17 +153,17 @@ fn goes_before(settings: &Settings, name: &str, other: &str) -> Result<(), Strin
         return Ok(());
     }
     Err(format!(
-        "{} and {} mean the same: leave out one of them",
+        "{} and {} configure the same thing: remove one of them",
         said(settings, other),
         said(settings, name)
     ))
 }
 
-/// The listener of `listen`.
+/// Returns the single listener defined by `listen`.
 fn alone(settings: &Settings) -> Result<Listener, String> {
     if settings.source("listener.security.protocol.map") != &Source::Default {
         return Err(format!(
-            "{} is for `listeners`, which is not set: set it, or say with security and tls.required what clients must do",
+            "{} requires `listeners`, which is not set: set it, or use security and tls.required instead",
             said(settings, "listener.security.protocol.map")
         ));
     }
@@ -176,7 +176,7 @@ fn alone(settings: &Settings) -> Result<Listener, String> {
         }
         _ => {
             return Err(format!(
-                "{} names listeners, and there is only {}: name the same ones in `listeners`",
+                "{} refers to named listeners, but only {} is set: define the same names in `listeners`",
                 said(settings, "advertised.listeners"),
                 said(settings, "listen")
             ));
@@ -186,7 +186,7 @@ fn alone(settings: &Settings) -> Result<Listener, String> {
     Ok(Listener { name: None, listen, advertise, protocol: None, is_for_nodes: true })
 }
 
-/// The listeners of `listeners`, without those of Kafka's controllers.
+/// Returns the listeners in `listeners`, except Kafka controller listeners.
 fn several(settings: &Settings) -> Result<Vec<Listener>, String> {
     goes_before(settings, "listeners", "listen")?;
     let listeners = said(settings, "listeners");
@@ -202,15 +202,17 @@ fn several(settings: &Settings) -> Result<Vec<Listener>, String> {
         if let Some(other) = found.iter().find(|other| other.name == listener.name) {
             return Err(match &listener.name {
                 Some(name) => format!(
-                    "listeners has two of the name {name}, at {} and {}: give one of them another name",
+                    "listeners has two entries named {name}, at {} and {}: rename one of them",
                     other.listen, listener.listen
                 ),
-                None => format!("{listeners}: each of several needs a name, as in INNER://{listen}"),
+                None => {
+                    format!("{listeners}: with multiple listeners, each needs a name, as in INNER://{listen}")
+                }
             });
         }
         if let Some(other) = found.iter().find(|other| overlap(other, &listener)) {
             return Err(format!(
-                "the listeners {} ({}) and {} ({}) are at the same address: give one of them another port",
+                "the listeners {} ({}) and {} ({}) have the same address: give one of them another port",
                 other.title(),
                 other.listen,
                 listener.title(),
@@ -220,32 +222,32 @@ fn several(settings: &Settings) -> Result<Vec<Listener>, String> {
         found.push(listener);
     }
     if found.len() > 1 && found.iter().any(|listener| listener.name.is_none()) {
-        return Err(format!("{listeners}: each of several needs a name, as in INNER://:9092"));
+        return Err(format!("{listeners}: with multiple listeners, each needs a name, as in INNER://:9092"));
     }
     advertise(settings, &mut found)?;
     choose_for_nodes(settings, &mut found)?;
     Ok(found)
 }
 
-/// The rules of a listener with this name.
+/// Returns the security protocol of the listener with this name.
 fn protocol_of(settings: &Settings, name: &str) -> Result<Option<Protocol>, String> {
     let mut map =
         list(settings, "listener.security.protocol.map").iter().filter_map(|one| one.split_once(':'));
     match (map.find(|(named, _)| *named == name), Protocol::parse(name)) {
         (Some((_, protocol)), _) => Ok(Protocol::parse(protocol)),
-        // This name was understood before there were several listeners, and followed `security`: it must not
-        // open a port that was closed.
+        // This name was accepted before multiple listeners existed, and followed `security`: it must not open a port
+        // that was secured.
         (None, Some(Protocol::Plaintext)) => Ok(None),
         (None, Some(protocol)) => Ok(Some(protocol)),
         (None, None) if settings.source("listener.security.protocol.map") == &Source::Default => Ok(None),
         (None, None) => Err(format!(
-            "the listener {name} has no protocol in {}: add {name}:SASL_SSL, or another one",
+            "the listener {name} has no protocol in {}: add {name}:SASL_SSL, or another protocol",
             said(settings, "listener.security.protocol.map")
         )),
     }
 }
 
-/// Whether two listeners certainly need the same port of the same address. Names are not looked up.
+/// Returns whether two listeners certainly bind the same address and port. Names are not resolved.
 fn overlap(one: &Listener, other: &Listener) -> bool {
     let host = |listener: &Listener| listener.listen.rsplit_once(':').map(|(host, _)| host.to_lowercase());
     let (Some(a), Some(b)) = (host(one), host(other)) else { return false };
@@ -258,7 +260,7 @@ fn names(listeners: &[Listener]) -> String {
     listeners.iter().map(Listener::title).collect::<Vec<_>>().join(", ")
 }
 
-/// Gives each listener the address that its clients are told.
+/// Assigns each listener its advertised address.
 fn advertise(settings: &Settings, listeners: &mut [Listener]) -> Result<(), String> {
     let known = names(listeners);
     for part in list(settings, "advertised.listeners") {
@@ -270,7 +272,8 @@ fn advertise(settings: &Settings, listeners: &mut [Listener]) -> Result<(), Stri
         let found = listeners.iter_mut().find(|listener| listener.name == name || is_alone && name.is_none());
         let Some(listener) = found else {
             return Err(format!(
-                "advertised.listeners has {part} ({}), and `listeners` has only {known}: use one of these names, or add the listener",
+                "advertised.listeners has {part} ({}), but `listeners` has only {known}: use one of \
+                 these names, or add the listener",
                 settings.source("advertised.listeners")
             ));
         };
@@ -291,7 +294,7 @@ fn advertise(settings: &Settings, listeners: &mut [Listener]) -> Result<(), Stri
     Ok(())
 }
 
-/// Marks the listener that other nodes connect to.
+/// Marks the inter-broker listener.
 fn choose_for_nodes(settings: &Settings, listeners: &mut [Listener]) -> Result<(), String> {
     let known = names(listeners);
     let wanted = settings.get("inter.broker.listener.name").map(|name| name.to_string().to_uppercase());
@@ -303,14 +306,15 @@ fn choose_for_nodes(settings: &Settings, listeners: &mut [Listener]) -> Result<(
         Some(listener) => listener.is_for_nodes = true,
         None if known.is_empty() => {
             return Err(format!(
-                "{} has only listeners of {}, which are not opened: add one for clients and nodes",
+                "{} has only listeners named in {}, which are not opened: add one for clients and \
+                 inter-broker traffic",
                 said(settings, "listeners"),
                 said(settings, "controller.listener.names")
             ));
         }
         None => {
             return Err(format!(
-                "{} is none of the listeners {known}: use one of these names, or add it to `listeners`",
+                "{} is not one of the listeners {known}: use one of these names, or add it to `listeners`",
                 said(settings, "inter.broker.listener.name")
             ));
         }
@@ -318,7 +322,7 @@ fn choose_for_nodes(settings: &Settings, listeners: &mut [Listener]) -> Result<(
     Ok(())
 }
 
-/// Makes sure that settings of single listeners are for listeners that there are.
+/// Checks that per-listener settings refer to existing listeners.
 fn own_settings_fit(settings: &Settings, listeners: &[Listener]) -> Result<(), String> {
     let is_known = |key: &str| {
         listeners
@@ -328,7 +332,7 @@ fn own_settings_fit(settings: &Settings, listeners: &[Listener]) -> Result<(), S
     };
     match settings.of_listeners.iter().find(|own| !is_known(&own.listener)) {
         Some(own) => Err(format!(
-            "{} ({}) is for a listener that there is not: `listeners` has {}",
+            "{} ({}) refers to an unknown listener: `listeners` has {}",
             own.title(),
             own.layer.source,
             if list(settings, "listeners").is_empty() { "none".to_owned() } else { names(listeners) }

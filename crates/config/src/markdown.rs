@@ -1,4 +1,4 @@
-//! The reference of all settings, as a page of the documentation.
+//! Generates the settings reference page.
 
 use std::fmt::Write;
 
@@ -12,24 +12,25 @@ use crate::topic;
 /// node.
 const DECIDED_BY_QUORUM: [&str; 2] = ["min.insync.replicas", "unclean.leader.election.enable"];
 
-/// The page `docs/reference/settings.md`.
+/// Renders `docs/reference/settings.md`.
 pub fn render_markdown() -> String {
     let mut page = String::from(HEAD);
     for chapter in Chapter::ALL.into_iter().filter(|chapter| *chapter != Chapter::Kafka) {
         let _ = write!(page, "\n## {}\n\n", chapter.title());
-        page.push_str("| setting | type and range | default | |\n|---|---|---|---|\n");
+        page.push_str("| setting | type and range | default | description |\n|---|---|---|---|\n");
         for setting in node::settings().iter().filter(|setting| setting.chapter == chapter) {
             let mut doc = setting.doc.trim().to_owned();
             if let Some(topic) = setting.topic_setting {
-                doc = format!("Default of the topic setting `{topic}`.");
+                doc = format!("Default for the topic setting `{topic}`.");
                 if DECIDED_BY_QUORUM.contains(&topic) {
                     doc.push_str(
-                        " Elections go by the topic's own setting, or by the default that was altered for all nodes, not by one node's file.",
+                        " Leader elections use the topic's override or the dynamic cluster-wide \
+                         default, not a single node's file.",
                     );
                 }
             }
             if setting.change == Change::Running && setting.topic_setting.is_none() {
-                doc.push_str(" Can be altered while the node runs.");
+                doc.push_str(" Dynamic.");
             }
             let default = setting.default.filter(|text| !text.is_empty());
             let default = default.map_or("none".to_owned(), |text| format!("`{text}`"));
@@ -59,7 +60,7 @@ pub fn render_markdown() -> String {
     page
 }
 
-/// The part for people who know Kafka's settings.
+/// Renders the section on differences from Kafka's settings.
 fn kafka(page: &mut String) {
     page.push_str(KAFKA);
     for renamed in RENAMED {
@@ -79,7 +80,7 @@ fn kafka(page: &mut String) {
     let defaults = node::settings().iter().filter(|setting| setting.inert && setting.topic_setting.is_some());
     let _ = writeln!(
         page,
-        "| Defaults of topic settings that have no effect. | {} |",
+        "| Defaults for topic settings that have no effect. | {} |",
         names(defaults.map(|setting| setting.name))
     );
     for ignored in WITHOUT_EFFECT {
@@ -100,7 +101,7 @@ fn names<'a>(names: impl Iterator<Item = &'a str>) -> String {
 fn kind(kind: Kind, unit: Unit) -> String {
     let name = match kind {
         Kind::Bool => return "true or false".to_owned(),
-        Kind::Short { .. } | Kind::Int { .. } | Kind::Long { .. } => "whole number",
+        Kind::Short { .. } | Kind::Int { .. } | Kind::Long { .. } => "integer",
         Kind::Double { .. } => "number",
         Kind::Text => return "text".to_owned(),
         Kind::Secret => return "secret text".to_owned(),
@@ -118,89 +119,89 @@ fn kind(kind: Kind, unit: Unit) -> String {
     }
 }
 
-const HEAD: &str = "# Configuration
+const HEAD: &str = "# Settings
 
-This page is generated from the table of settings in `crates/config`; do not edit it.
+This page is generated from the settings table in `crates/config`; do not edit it.
 
-Every setting has one name in three forms: `message.max.bytes` is the flag `--message-max-bytes`, the environment variable
-`CHRONIK_MESSAGE_MAX_BYTES`, and the key `message.max.bytes` in the TOML file of `--config` (or `CHRONIK_CONFIG`). In the file, names may have dots or
-quotes, or be nested tables. Flags have priority over the environment, the environment over the file, and the file over the default. `chronik config`
-shows each value and its source.
+Every setting has three forms: `message.max.bytes` is the flag `--message-max-bytes`, the environment variable
+`CHRONIK_MESSAGE_MAX_BYTES`, and the key `message.max.bytes` in the TOML file given by `--config` (or `CHRONIK_CONFIG`). In the file, names may be dotted,
+quoted, or written as nested tables. Flags override the environment, which overrides the file, which overrides the default. `chronik config`
+shows each value and its source. Settings marked *Dynamic* can be changed at runtime with an admin client; the other node settings require a restart.
 
-**Unknown names** of flags and in the file are errors. So is a variable that resembles a setting. Any other variable that begins with `CHRONIK_` is ignored
-with a warning, in the log and in `chronik config`, because it may belong to another program: Kubernetes sets such variables for a service of that name.
-An empty variable counts as not set.
+**Unknown names** are errors in flags and in the file. So is an environment variable that resembles a setting. Any other variable that begins with `CHRONIK_` is
+ignored with a warning, in the log and in `chronik config`, because it may belong to another program: Kubernetes sets such variables for a service of that name.
+An empty variable is treated as unset.
 
-**Units.** Plain numbers are in the unit of the table, as in Kafka. Sizes may be written as `64MiB`, `64Mi` or `64M` (1024 each), `64MB` (1000 each) or
-`1.5GiB`, times as `500ms`, `5s`, `10min`, `2h`, `7d` or `2 weeks`. The file may be in UTF-8 or UTF-16, with line ends of Unix or Windows.
+**Units.** Plain numbers are in the unit shown in the table, as in Kafka. Sizes may be written as `64MiB`, `64Mi` or `64M` (powers of 1024), `64MB` (powers of 1000) or
+`1.5GiB`, and durations as `500ms`, `5s`, `10min`, `2h`, `7d` or `2 weeks`. The file may be UTF-8 or UTF-16, with Unix or Windows line endings.
 
-## Where to listen
+## Listen addresses
 
-| address | who can connect |
+| address | accepts connections |
 |---|---|
-| `127.0.0.1:9092` | this machine |
-| `0.0.0.0:9092` | every machine that reaches this one, by IPv4 |
-| `[::]:9092` | the same, by IPv6 and IPv4 |
-| `kafka.example.com:9092` | by every address that the name has on this machine |
+| `127.0.0.1:9092` | from this machine only |
+| `0.0.0.0:9092` | on all IPv4 addresses |
+| `[::]:9092` | on all IPv6 and IPv4 addresses |
+| `kafka.example.com:9092` | on every local address that the name resolves to |
 
-`advertise` is the address that clients are told to connect to, so it can't be `0.0.0.0`. Both may have `PLAINTEXT://` in front. Several addresses with rules of their own are in
-`listeners`: see [operations](operations.md#an-inner-and-an-outer-network).
+`advertise` is the address that clients connect to, so it cannot be `0.0.0.0`. Both settings accept a `PLAINTEXT://` prefix. For multiple addresses with their own security
+protocols, use [`listeners`](#listeners).
 ";
 
 const KAFKA: &str = "
 ## Coming from Kafka
 
-Settings that Kafka also has keep their name and their meaning. `--config` also accepts Kafka's `server.properties`: a file that is named `*.properties` or sets
+Settings that also exist in Kafka keep their name and meaning. `--config` also accepts Kafka's `server.properties`: a file that is named `*.properties` or sets
 `process.roles`, and has no quoted values, is read as Java properties.
 
-| the file is of | result |
+| the file belongs to | result |
 |---|---|
-| a single KRaft node | `chronik standalone --config server.properties` runs it. `log.dirs` must not hold Kafka's data. Controller listeners are not opened |
-| a node of a KRaft cluster | the start is refused with the `peers` line to add. With that line, `chronik raft-cluster` runs it |
-| a dedicated controller | the start is refused: the brokers are the voters here |
+| a single KRaft node | `chronik standalone --config server.properties` runs it. `log.dirs` must not contain Kafka's data. Controller listeners are not opened |
+| a node of a KRaft cluster | startup fails and prints the `peers` line to add. With that line, `chronik raft-cluster` runs it |
+| a dedicated controller | startup fails: in Chronik the brokers are the voters |
 
-In TOML, flags and variables, these settings have another name:
+In TOML, flags and environment variables, these settings have a different name:
 
-| Kafka | here | |
+| Kafka | Chronik | notes |
 |---|---|---|
 ";
 
 const DEFAULTS: &str = "
-These have another default or range than in Kafka:
+These have a different default or range than in Kafka:
 
-| setting | Kafka | default here | why |
+| setting | Kafka | Chronik default | reason |
 |---|---|---|---|
 ";
 
 const FIXED: &str = "
-Kafka can alter these while a node runs. Here they are read when it starts:
+These are dynamic in Kafka, but read only at startup in Chronik:
 
-| settings | why |
+| settings | reason |
 |---|---|
 ";
 
 const INERT: &str = "
-These have no effect. They are accepted in the file, in the environment and from admin clients, which also see them. A node that has one in its file or environment
-logs that at the start.
+These have no effect. They are accepted in the file, in the environment and from admin clients, which can also describe them. A node logs a warning at startup for each
+one in its file or environment.
 
-| why | settings |
+| reason | settings |
 |---|---|
 ";
 
 const NOT_TAKEN: &str = "
-These are refused, because they would promise something that is missing here:
+These are rejected, because they imply a feature that Chronik lacks:
 
-| settings | why |
+| settings | reason |
 |---|---|
 ";
 
 const TOPICS: &str = "
 ## Topic settings
 
-Set them with `chronik topic create --config NAME=VALUE`, `chronik topic alter`, or any Kafka admin client. Otherwise a topic has the node's default. It comes from
-the first of the settings in the column that is set.
+Set them with `chronik topic create --config NAME=VALUE`, `chronik topic alter`, or any Kafka admin client. Otherwise a topic uses the node's default, which comes from
+the first setting in that column that is set.
 
-| setting | type and range | default | the node's default | |
+| setting | type and range | default | node default | description |
 |---|---|---|---|---|
 ";
 

@@ -1,4 +1,4 @@
-//! How a node is started, and which settings go with that.
+//! A node's mode, and the settings that are valid in each mode.
 
 use crate::address::{HostPort, Peer};
 use crate::error::ConfigError;
@@ -6,24 +6,23 @@ use crate::listeners::Listener;
 use crate::node::NodeConfig;
 use crate::settings::{Settings, Source};
 
-/// How a node is started: the command says it, no setting does.
+/// A node's mode. It is chosen by the command, not by a setting.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Mode {
-    /// `chronik standalone`: the only voter, with or without followers, or a follower of it.
+    /// `chronik standalone`: the only voter, with or without followers, or one of its followers.
     #[default]
     Standalone,
-    /// `chronik raft-cluster`: one of several voters, or a node that follows them.
+    /// `chronik raft-cluster`: one of several voters, or an observer.
     RaftCluster,
 }
 
-/// More voters than this make every change of the metadata slower, without making the cluster safer.
+/// More voters than this slow down every metadata change without making the cluster safer.
 const VOTERS_SENSIBLE_MAX: usize = 7;
 
-/// The most replicas that `auto` gives a topic in a Raft cluster: any one node may fail while another one is
-/// being repaired.
+/// The maximum automatic replication factor in a Raft cluster: any one node may fail while another is being repaired.
 const AUTO_REPLICAS_MAX: usize = 3;
 
-/// What is wrong with the settings in this mode.
+/// Validates the settings for this mode.
 pub(crate) fn check(mode: Mode, settings: &Settings) -> Vec<ConfigError> {
     let config = NodeConfig::from_settings(settings);
     let mut errors = Vec::new();
@@ -33,13 +32,15 @@ pub(crate) fn check(mode: Mode, settings: &Settings) -> Vec<ConfigError> {
         Mode::Standalone => {
             if !config.peers.is_empty() {
                 error(format!(
-                    "peers ({}) is for `chronik raft-cluster`; the followers of a standalone node are named with replication.followers",
+                    "peers ({}) is for `chronik raft-cluster`; list the followers of a standalone node \
+                     in replication.followers",
                     settings.source("peers")
                 ));
             }
             if !config.join.is_empty() && !config.replication_followers.is_empty() {
                 error(
-                    "join and replication.followers are both set: a follower has no followers of its own; name all of them at the leader"
+                    "join and replication.followers are both set: a follower cannot have followers; \
+                     list all of them on the leader"
                         .to_owned(),
                 );
             }
@@ -47,17 +48,20 @@ pub(crate) fn check(mode: Mode, settings: &Settings) -> Vec<ConfigError> {
         Mode::RaftCluster => {
             if !config.replication_followers.is_empty() {
                 error(format!(
-                    "replication.followers ({}) is for `chronik standalone`; in a raft cluster every node has replicas, as many as default.replication.factor says",
+                    "replication.followers ({}) is for `chronik standalone`; in a raft cluster every \
+                     node hosts replicas, according to default.replication.factor",
                     settings.source("replication.followers")
                 ));
             }
             match (config.peers.is_empty(), config.join.is_empty()) {
                 (true, true) => error(
-                    "a raft cluster needs peers or join: --peers 1@HOST:PORT,2@HOST:PORT,3@HOST:PORT names its voters, this node among them; --join HOST:PORT follows the cluster of the node there, without a vote"
+                    "a raft cluster needs peers or join: --peers 1@HOST:PORT,2@HOST:PORT,3@HOST:PORT \
+                     lists the voters, including this node; --join HOST:PORT joins that node's cluster \
+                     as an observer"
                         .to_owned(),
                 ),
                 (false, false) => error(
-                    "peers and join are both set: give peers to a voter, join to a node that follows without a vote".to_owned(),
+                    "peers and join are both set: set peers on a voter, and join on an observer".to_owned(),
                 ),
                 (false, true) => check_peers_hold_node(settings, &config, own_port, &mut error),
                 (true, false) => {}
@@ -66,7 +70,8 @@ pub(crate) fn check(mode: Mode, settings: &Settings) -> Vec<ConfigError> {
                 && !(config.peers.len() == 1 && config.peers.iter().all(|peer| peer.id == config.node_id))
             {
                 error(
-                    "node.id is not set: give each node of the cluster its own, for example --node-id 1"
+                    "node.id is not set: give each node of the cluster a unique id, for example \
+                     --node-id 1"
                         .to_owned(),
                 );
             }
@@ -81,7 +86,7 @@ pub(crate) fn check(mode: Mode, settings: &Settings) -> Vec<ConfigError> {
         let addresses = if name == "join" { &config.join } else { &config.replication_followers };
         if let Some(address) = addresses.iter().find(is_this_node) {
             errors.push(ConfigError::conflict(format!(
-                "{name} names {address}, which is this node itself (listen = {}): name other nodes only",
+                "{name} lists {address}, which is this node (listen = {}): list other nodes only",
                 config.listen
             )));
         }
@@ -96,11 +101,12 @@ fn check_peers_hold_node(
     error: &mut impl FnMut(String),
 ) {
     let listed = || config.peers.iter().map(Peer::to_string).collect::<Vec<_>>().join(",");
-    // Without an id of its own it is told to have one.
+    // A missing node.id is reported separately.
     let has_id = settings.source("node.id") != &Source::Default || config.peers.len() == 1;
     if has_id && !config.peers.iter().any(|peer| peer.id == config.node_id) {
         error(format!(
-            "node.id = {} is not among peers = {}: list this node as {}@HOST:PORT; to add it to a cluster that runs, start it with --join HOST:PORT instead, then `chronik cluster add-voter`",
+            "node.id = {} is not in peers = {}: list this node as {}@HOST:PORT; to add it to a running \
+             cluster, start it with --join HOST:PORT instead, then run `chronik cluster add-voter`",
             config.node_id,
             listed(),
             config.node_id
@@ -108,14 +114,15 @@ fn check_peers_hold_node(
     }
     if own_port == Some(0) && config.peers.len() > 1 {
         error(format!(
-            "listen = {} takes any free port, so the other peers can't find this node: listen on the port that peers = {} says",
+            "listen = {} binds a random port, so the other peers cannot find this node: listen on the \
+             port given in peers = {}",
             config.listen,
             listed()
         ));
     }
 }
 
-/// True if `listen` certainly is at `host`. Names are not looked up.
+/// Returns true if `listen` is certainly at `host`. Names are not resolved.
 fn is_host_of_listen(listen: &str, host: &str) -> bool {
     let Some((own, _)) = listen.rsplit_once(':') else { return false };
     let own = own.trim_start_matches('[').trim_end_matches(']').to_lowercase();
@@ -124,27 +131,24 @@ fn is_host_of_listen(listen: &str, host: &str) -> bool {
 }
 
 impl Settings {
-    /// How the node is started.
+    /// Returns the node's mode.
     pub fn mode(&self) -> Mode {
         self.mode.unwrap_or_default()
     }
 
-    /// Warnings for the log at the start: settings that are allowed, but probably not intended. One line
-    /// each.
+    /// Returns the startup warnings, one line each, for settings that are allowed but probably unintended.
     pub fn warnings(&self) -> Vec<String> {
         let config = NodeConfig::from_settings(self);
         let mut warnings = self.file_warnings.clone();
         if !self.ignored_variables().is_empty() {
             let names: Vec<String> = self.ignored_variables().iter().map(ToString::to_string).collect();
-            warnings.push(format!(
-                "environment variables that are not settings, and ignored: {}",
-                names.join(", ")
-            ));
+            warnings
+                .push(format!("ignoring environment variables that are not settings: {}", names.join(", ")));
         }
         for (setting, _, source) in self.effective().filter(|(setting, ..)| setting.inert) {
             if matches!(source, Source::Flag | Source::Environment | Source::File { .. }) {
-                let why = setting.doc.trim().trim_start_matches("Accepted and without effect: ");
-                warnings.push(format!("{} ({source}) has no effect here: {why}", setting.name));
+                let why = setting.doc.trim().trim_start_matches("Accepted but has no effect: ");
+                warnings.push(format!("{} ({source}) has no effect: {why}", setting.name));
             }
         }
         if config.proxy_protocol_trusted_addresses.iter().any(crate::ip_range::IpRange::is_everything) {
@@ -157,26 +161,31 @@ impl Settings {
                 let source = self.source(name);
                 if *source != Source::Default {
                     warnings.push(format!(
-                        "{name} ({source}) has no effect here: there is one listener, for all"
+                        "{name} ({source}) has no effect: a single listener serves all traffic"
                     ));
                 }
             }
         }
         warnings.extend(self.unopened_listeners().map(|name| {
             let nodes = self.listener_of_nodes().map_or("listen", Listener::title);
-            format!("the listener {name} is not opened: controller.listener.names names it, and nodes use {nodes} for everything")
+            format!(
+                "the listener {name} is not opened: it is in controller.listener.names, and all \
+                 inter-broker traffic uses {nodes}"
+            )
         }));
         let voters = config.peers.len();
         if voters > 2 && voters.is_multiple_of(2) {
             warnings.push(format!(
-                "{voters} peers survive the loss of {} of them, as {} would: an odd number is better",
+                "{voters} peers tolerate the loss of {}, the same as {} would: prefer an odd number of \
+                 voters",
                 (voters - 1) / 2,
                 voters - 1
             ));
         }
         if voters > VOTERS_SENSIBLE_MAX {
             warnings.push(format!(
-                "{voters} peers all vote on every change of the metadata; with 3 or 5, and --join for the other nodes, it is faster"
+                "{voters} peers all vote on every metadata change; 3 or 5 voters, with --join for the \
+                 other nodes, are faster"
             ));
         }
         let own = config.peers.iter().find(|peer| peer.id == config.node_id);
@@ -184,32 +193,30 @@ impl Settings {
             && port != own.address.port
         {
             warnings.push(format!(
-                "this node listens on port {port}, and peers says that it is at {own}: right only if that port is forwarded"
+                "this node listens on port {port}, but peers lists it at {own}: this is correct only if \
+                 that port is forwarded"
             ));
         }
         warnings
     }
 
-    /// The number of replicas for a topic that is created without one: `default.replication.factor`, with
-    /// `nodes` registered nodes.
+    /// Returns the effective `default.replication.factor`, given `nodes` registered nodes.
     pub fn default_replication_factor(&self, nodes: usize) -> usize {
         self.replication_factor("default.replication.factor", nodes)
     }
 
-    /// The number of replicas for the topic of committed offsets when it is created:
-    /// `offsets.topic.replication.factor`, with `nodes` registered nodes.
+    /// Returns the effective `offsets.topic.replication.factor`, given `nodes` registered nodes.
     pub fn offsets_replication_factor(&self, nodes: usize) -> usize {
         self.replication_factor("offsets.topic.replication.factor", nodes)
     }
 
-    /// The number of replicas for the topic of transactions when it is created:
-    /// `transaction.state.log.replication.factor`, with `nodes` registered nodes.
+    /// Returns the effective `transaction.state.log.replication.factor`, given `nodes` registered nodes.
     pub fn transactions_replication_factor(&self, nodes: usize) -> usize {
         self.replication_factor("transaction.state.log.replication.factor", nodes)
     }
 
-    /// In a Raft cluster every voter counts, even before it was started. Otherwise the first topics would
-    /// keep fewer replicas than the others.
+    /// In a Raft cluster every voter counts, even one that has not started yet. Otherwise the first topics would
+    /// permanently have fewer replicas than later ones.
     fn replication_factor(&self, name: &str, nodes: usize) -> usize {
         if let Some(crate::Value::Int(number @ 1..)) = self.get(name) {
             return usize::try_from(*number).unwrap_or(1);

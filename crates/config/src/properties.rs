@@ -8,8 +8,8 @@ use crate::kafka_names;
 use crate::node;
 use crate::setting::Kind;
 
-/// Whether a file that is not valid TOML is meant as a properties file. Quoted values show that it is TOML with a
-/// mistake, whatever its name: read as properties, the quotes would become part of the values.
+/// Returns whether a file that is not valid TOML is meant as a properties file. Quoted values indicate TOML with a
+/// syntax error, regardless of the file name: read as properties, the quotes would become part of the values.
 pub(crate) fn is_properties(path: &str, entries: &[Entry]) -> bool {
     let has_quotes = |entry: &Entry| entry.text.as_ref().is_ok_and(|text| text.starts_with(['"', '\'']));
     (has_extension(path) || entries.iter().any(|entry| entry.name == "process.roles"))
@@ -21,7 +21,7 @@ pub(crate) fn has_extension(path: &str) -> bool {
     path.ends_with(".properties")
 }
 
-/// Reads the format of `java.util.Properties`. Of several lines with one key the last one counts.
+/// Parses the `java.util.Properties` format. For a repeated key, the last line wins.
 pub(crate) fn read(text: &str) -> Vec<Entry> {
     let mut entries = std::collections::BTreeMap::new();
     let mut lines = text.trim_start_matches('\u{feff}').lines().map(str::trim_start).zip(1..);
@@ -70,26 +70,25 @@ fn unescape(text: &str) -> String {
     result
 }
 
-/// What to write in a TOML file instead of `name = value`, if it has to change.
+/// Returns advice on what to write in a TOML file instead of `name = value`, if it has to change.
 fn instead(name: &str, value: &str) -> Option<String> {
     if let Some(instead) = kafka_names::instead(name, value) {
         return Some(instead);
     }
     let text = || match node::setting(name) {
-        Some(setting) if setting.inert => format!("leave out {name}: it has no effect here"),
+        Some(setting) if setting.inert => format!("remove {name}: it has no effect"),
         Some(setting) if setting.kind != Kind::Secret => {
-            format!("text stands in quotes: write {name} = {value:?}")
+            format!("strings must be quoted: use {name} = {value:?}")
         }
         // It may be a password, and errors end up in logs.
-        _ => format!("text stands in quotes: write {name} = \"…\""),
+        _ => format!("strings must be quoted: use {name} = \"…\""),
     };
     // TOML accepts the value as it is, or quotes would not help.
     let is_toml = DeTable::parse(&format!("x = {value}")).is_ok() || value.contains(['=', '"', '\'']);
     (!is_toml).then(text)
 }
 
-/// For a TOML file with lines in the style of properties: what to write instead of each. `None` if that is not
-/// the problem of the file.
+/// Returns advice for each properties-style line of a TOML file, or `None` if the file has a different problem.
 pub(crate) fn advice(path: &str, text: &str) -> Option<Vec<ConfigError>> {
     let mut errors = Vec::new();
     for (line, number) in text.lines().map(str::trim).zip(1..) {

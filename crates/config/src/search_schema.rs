@@ -5,22 +5,22 @@ use std::collections::BTreeMap;
 /// How a field is indexed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum FieldType {
-    /// By what its values are.
+    /// Inferred from the values.
     #[default]
     Auto,
-    /// As one word, up to 255 bytes.
+    /// As a single token of up to 255 bytes.
     Keyword,
-    /// As words.
+    /// As tokenized text.
     Text,
-    /// As a whole number.
+    /// As an integer.
     Long,
-    /// As a number.
+    /// As a floating-point number.
     Double,
-    /// As true or false.
+    /// As a boolean.
     Boolean,
     /// As a time: RFC 3339, or milliseconds since the Unix epoch.
     Date,
-    /// Not at all.
+    /// Not indexed.
     None,
 }
 
@@ -37,7 +37,7 @@ impl FieldType {
     ];
 }
 
-/// The fields that `search.schema` names.
+/// The field types declared in `search.schema`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SearchSchema {
     named: BTreeMap<String, FieldType>,
@@ -45,24 +45,24 @@ pub struct SearchSchema {
 }
 
 impl SearchSchema {
-    /// Reads `NAME:TYPE,NAME:TYPE…`. The name `*` stands for all other fields. With an empty text, the values
-    /// decide for themselves.
+    /// Parses `NAME:TYPE,NAME:TYPE…`. The name `*` matches all other fields. If the text is empty, all types are
+    /// inferred from the values.
     ///
     /// # Errors
-    /// A text that says what is wrong.
+    /// A description of the problem.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut schema = Self::default();
         for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
             let types = || FieldType::WORDS.iter().map(|(word, _)| *word).collect::<Vec<_>>().join(", ");
             let (name, word) = part.rsplit_once(':').ok_or_else(|| {
-                format!("{part:?} is no NAME:TYPE, such as user.id:long; types are {}", types())
+                format!("{part:?} is not NAME:TYPE, such as user.id:long; the types are {}", types())
             })?;
             let (name, word) = (name.trim(), word.trim());
             let kind = FieldType::WORDS.iter().find(|(known, _)| *known == word);
             let (_, kind) =
-                kind.ok_or_else(|| format!("the type {word:?} of {name:?} is none of {}", types()))?;
+                kind.ok_or_else(|| format!("the type {word:?} of {name:?} is not one of {}", types()))?;
             match name {
-                "" => return Err(format!("{part:?} names no field before its colon")),
+                "" => return Err(format!("{part:?} has no field name before the colon")),
                 "*" => schema.others = *kind,
                 _ => {
                     schema.named.insert(name.to_owned(), *kind);

@@ -1,23 +1,23 @@
-//! Values of the settings of security.
+//! Value types of the security settings.
 
 use chronik_access::Principal;
 
 use crate::value::{FromValue, Value};
 
-/// Who is served (`security`).
+/// The authentication mode (`security`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Security {
-    /// Everybody, and nobody is asked who they are.
+    /// No authentication.
     #[default]
     Open,
-    /// Everybody; who signs in is held to the access control lists.
+    /// Authentication is optional; ACLs apply to authenticated clients.
     Mixed,
-    /// Only who signed in or has shown a certificate.
+    /// Clients must authenticate with SASL or a certificate.
     Required,
 }
 
 impl Security {
-    /// The accepted words.
+    /// The accepted values.
     pub const WORDS: &'static [&'static str] = &["open", "mixed", "required"];
 }
 
@@ -33,20 +33,20 @@ impl FromValue for Security {
     }
 }
 
-/// Whether nodes encrypt what they send to each other (`cluster.encryption`).
+/// Whether inter-broker traffic is encrypted (`cluster.encryption`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum ClusterEncryption {
     /// Never.
     Off,
-    /// With every node that can.
+    /// With every node that supports it.
     #[default]
     Preferred,
-    /// Always: nodes that don't are refused.
+    /// Always: nodes that do not encrypt are rejected.
     Required,
 }
 
 impl ClusterEncryption {
-    /// The accepted words.
+    /// The accepted values.
     pub const WORDS: &'static [&'static str] = &["off", "preferred", "required"];
 }
 
@@ -62,16 +62,16 @@ impl FromValue for ClusterEncryption {
     }
 }
 
-/// What looks at access control lists (`authorizer.class.name`).
+/// The authorizer (`authorizer.class.name`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Authorizer {
-    /// The one that there is, with the rules of Kafka's.
+    /// The built-in ACL authorizer, which follows Kafka's rules.
     #[default]
     Acl,
 }
 
 impl Authorizer {
-    /// The accepted words: ours, then the names of Kafka's classes with the same effect.
+    /// The accepted values: Chronik's name, then the equivalent Kafka class names.
     pub const WORDS: &'static [&'static str] = &[
         "acl",
         "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -85,19 +85,20 @@ impl FromValue for Authorizer {
     }
 }
 
-/// Principals, as `super.users` and `cluster.principals` have them.
+/// A list of principals, as in `super.users` and `cluster.principals`.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Principals(pub Vec<Principal>);
 
 impl Principals {
-    /// Reads principals with semicolons between them, as Kafka has it: names of certificates have commas.
+    /// Parses semicolon-separated principals, as in Kafka; distinguished names contain commas.
     ///
     /// # Errors
-    /// What is no principal.
+    /// An element is not a valid principal.
     pub fn parse(text: &str) -> Result<Self, String> {
         let names = text.split(';').map(str::trim).filter(|name| !name.is_empty());
         let parsed = names.map(|name| {
-            let problem = |_| format!("{name:?} is no principal: write User:NAME, with ; between several");
+            let problem =
+                |_| format!("invalid principal {name:?}: expected User:NAME, with ; between principals");
             name.parse().map_err(problem)
         });
         parsed.collect::<Result<_, _>>().map(Self)

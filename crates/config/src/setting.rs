@@ -1,4 +1,4 @@
-//! What a setting is: its name in three forms, its type, its range, its default.
+//! The definition of a setting: its name in three forms, type, range and default.
 
 use std::fmt;
 
@@ -7,23 +7,23 @@ use crate::kafka_names::RENAMED;
 /// One setting of the node.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Setting {
-    /// The name, with dots; Kafka's own where Kafka has the setting.
+    /// The dotted name; the same as Kafka's if Kafka has the setting.
     pub name: &'static str,
-    /// What values it takes.
+    /// The value's type and range.
     pub kind: Kind,
-    /// What a plain number counts.
+    /// The unit of a plain number.
     pub unit: Unit,
-    /// The default as text; `None` for a setting that may be missing.
+    /// The default as text; `None` for an optional setting.
     pub default: Option<&'static str>,
     /// When a change takes effect.
     pub change: Change,
-    /// The chapter of the documentation it belongs to.
+    /// The section of the settings reference.
     pub chapter: Chapter,
-    /// What it does, in a sentence or two.
+    /// The description, in a sentence or two.
     pub doc: &'static str,
-    /// The topic setting it is the default of, if it is one.
+    /// The topic setting for which this is the default, if any.
     pub topic_setting: Option<&'static str>,
-    /// True if the setting is accepted because Kafka has it, but has no effect here. `doc` gives the reason.
+    /// True if the setting is accepted for Kafka compatibility but has no effect. `doc` gives the reason.
     pub inert: bool,
 }
 
@@ -32,28 +32,28 @@ pub struct Setting {
 pub enum Kind {
     /// `true` or `false`.
     Bool,
-    /// A whole number that Kafka calls SHORT.
+    /// An integer of Kafka's type SHORT.
     Short {
         /// The smallest value allowed.
         min: i64,
         /// The largest value allowed.
         max: i64,
     },
-    /// A whole number that Kafka calls INT.
+    /// An integer of Kafka's type INT.
     Int {
         /// The smallest value allowed.
         min: i64,
         /// The largest value allowed.
         max: i64,
     },
-    /// A whole number that Kafka calls LONG.
+    /// An integer of Kafka's type LONG.
     Long {
         /// The smallest value allowed.
         min: i64,
         /// The largest value allowed.
         max: i64,
     },
-    /// A number with a fraction.
+    /// A floating-point number.
     Double {
         /// The smallest value allowed.
         min: f64,
@@ -62,18 +62,18 @@ pub enum Kind {
     },
     /// Any text.
     Text,
-    /// A password or key. It is never shown, and has no flag: others can see those.
+    /// A password or key. It is never shown, and has no flag because other users can see a process's arguments.
     Secret,
-    /// One of these words.
+    /// One of these values.
     Choice(&'static [&'static str]),
-    /// Words separated by commas, each one of these; with none given, any.
+    /// A comma-separated list of these values, or of any values if none are given.
     List(&'static [&'static str]),
 }
 
 /// The unit of a plain number. If there is one, text such as `64MiB` or `5s` is accepted too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
-    /// A number of things, or not a number.
+    /// A count, or not a number.
     None,
     /// Bytes.
     Bytes,
@@ -87,18 +87,18 @@ pub enum Unit {
     Hours,
 }
 
-/// When a change of a setting takes effect.
+/// When a change to a setting takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// At the next start of the node; refused over the protocol.
+    /// At the next startup; dynamic changes are rejected.
     AtStart,
-    /// At once. It can be altered over the protocol (IncrementalAlterConfigs on a broker).
+    /// Immediately. The setting is dynamic (IncrementalAlterConfigs on a broker).
     Running,
 }
 
-/// Chapters of the documentation.
+/// Sections of the settings reference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the titles below say it")]
+#[allow(missing_docs, reason = "the titles below describe the variants")]
 pub enum Chapter {
     Node,
     Cluster,
@@ -144,15 +144,15 @@ impl Chapter {
     /// The chapter's heading.
     pub fn title(self) -> &'static str {
         match self {
-            Chapter::Node => "The node",
-            Chapter::Cluster => "The cluster",
+            Chapter::Node => "Node",
+            Chapter::Cluster => "Cluster",
             Chapter::Replication => "Replication",
             Chapter::Durability => "Durability",
             Chapter::Limits => "Limits",
-            Chapter::Listeners => "Several listeners",
+            Chapter::Listeners => "Listeners",
             Chapter::Security => "Security",
             Chapter::Topics => "Topics",
-            Chapter::TopicDefaults => "Defaults of topic settings",
+            Chapter::TopicDefaults => "Topic defaults",
             Chapter::Groups => "Consumer groups",
             Chapter::Transactions => "Transactions",
             Chapter::Fetching => "Fetching",
@@ -160,14 +160,14 @@ impl Chapter {
             Chapter::Http => "HTTP",
             Chapter::Observability => "Metrics, slow requests and traces",
             Chapter::Search => "Search",
-            Chapter::Kafka => "Settings of Kafka without effect",
+            Chapter::Kafka => "Kafka settings without effect",
         }
     }
 }
 
 impl Setting {
-    /// Whether there is a flag for it: not for what has no effect, nor for secrets, since everybody on the
-    /// machine sees the flags of a process.
+    /// Returns whether the setting has a flag. Settings without effect have none, and neither do secrets, because every
+    /// user of the machine can see a process's arguments.
     pub fn has_flag(&self) -> bool {
         !self.inert && self.kind != Kind::Secret
     }
@@ -177,7 +177,7 @@ impl Setting {
         self.name.replace(['.', '_'], "-")
     }
 
-    /// The flags by Kafka's name for the setting, for people who know that one: `log-dirs` for `data-dir`.
+    /// Returns the flag aliases derived from Kafka's names for the setting: `log-dirs` for `data-dir`.
     pub fn flags_in_kafka(&self) -> impl Iterator<Item = String> {
         RENAMED
             .iter()
@@ -191,15 +191,15 @@ impl Setting {
     }
 }
 
-/// What every environment variable of a setting begins with.
+/// The prefix of every setting's environment variable.
 pub const VARIABLE_PREFIX: &str = "CHRONIK_";
 
 /// The environment variable that names the configuration file. It is not a setting, because the file can't
 /// name itself.
 pub const CONFIG_FILE_VARIABLE: &str = "CHRONIK_CONFIG";
 
-/// The environment variable that names the client properties of the commands. Whoever administers a cluster has
-/// set it, also where a node is started.
+/// The environment variable that names the CLI's client properties file. Administrators may have it set in the
+/// environment in which a node is started.
 pub const COMMAND_CONFIG_VARIABLE: &str = "CHRONIK_COMMAND_CONFIG";
 
 impl Kind {
@@ -218,7 +218,7 @@ impl Kind {
         Kind::Long { min, max: i64::MAX }
     }
 
-    /// The number DescribeConfigs version 3 gives this type (KIP-569).
+    /// Returns this type's code in DescribeConfigs version 3 (KIP-569).
     pub fn describe_configs_type(self) -> i8 {
         match self {
             Kind::Bool => 1,
@@ -246,7 +246,7 @@ impl Kind {
         }
     }
 
-    /// What is allowed, in words; `None` if anything is.
+    /// Describes the allowed values. Returns `None` if any value is allowed.
     pub fn range(self) -> Option<String> {
         fn bounds(min: i64, max: i64, natural_max: i64) -> Option<String> {
             match (min == i64::MIN, max == natural_max || max == i64::MAX) {
@@ -271,7 +271,7 @@ impl Kind {
 }
 
 impl Unit {
-    /// How many milliseconds one unit is, for units of time.
+    /// Returns the number of milliseconds in one unit, for units of time.
     pub(crate) fn millis(self) -> Option<i64> {
         match self {
             Unit::None | Unit::Bytes => None,

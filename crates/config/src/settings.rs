@@ -1,4 +1,4 @@
-//! The effective settings: the values of all sources combined, each with its source.
+//! The effective settings: the merged values of all sources, each with its source.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,12 +17,12 @@ use crate::security::Principals;
 use crate::setting::{COMMAND_CONFIG_VARIABLE, CONFIG_FILE_VARIABLE, Change, Setting, VARIABLE_PREFIX};
 use crate::value::{self, Style, Value};
 
-/// Where a value comes from. The order is the precedence: an earlier one wins.
+/// The source of a value, in order of precedence: an earlier variant wins.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Source {
-    /// Altered over the protocol for this node.
+    /// A dynamic setting of this node.
     DynamicNode,
-    /// Altered over the protocol for all nodes.
+    /// A dynamic cluster-wide default.
     DynamicCluster,
     /// A command line flag.
     Flag,
@@ -30,20 +30,20 @@ pub enum Source {
     Environment,
     /// The configuration file.
     File {
-        /// Its path, as it was given.
+        /// The path, as given.
         path: String,
-        /// The line, from 1.
+        /// The line number, starting at 1.
         line: usize,
     },
-    /// It has its default.
+    /// The default.
     Default,
 }
 
 impl fmt::Display for Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Source::DynamicNode => f.write_str("altered for this node"),
-            Source::DynamicCluster => f.write_str("altered for the cluster"),
+            Source::DynamicNode => f.write_str("dynamic, for this node"),
+            Source::DynamicCluster => f.write_str("dynamic, for the cluster"),
             Source::Flag => f.write_str("flag"),
             Source::Environment => f.write_str("environment"),
             Source::File { path, line } => write!(f, "{path}:{line}"),
@@ -52,14 +52,12 @@ impl fmt::Display for Source {
     }
 }
 
-/// The sources of settings. The caller collects them; nothing here reads from the system.
+/// The sources of settings. The caller collects them; this crate reads nothing from the system.
 #[derive(Clone, Debug, Default)]
 pub struct Sources {
-    /// How the node is started. `None` if no node is started, and the settings are only shown; then settings
-    /// of every mode are accepted.
+    /// The node's mode. `None` if the settings are only displayed, in which case settings of every mode are accepted.
     pub mode: Option<Mode>,
-    /// Flags as (name, value). The name is without the dashes in front, as in `message-max-bytes`; dots count
-    /// as dashes.
+    /// Flags as (name, value). The name has no leading dashes, as in `message-max-bytes`; dots are treated as dashes.
     pub flags: Vec<(String, String)>,
     /// The environment. You may pass all variables: those that don't begin with `CHRONIK_` are ignored.
     pub environment: Vec<(String, String)>,
@@ -67,40 +65,40 @@ pub struct Sources {
     pub file: Option<(String, String)>,
 }
 
-/// One value and where it comes from.
+/// A value and its source.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Layer {
-    /// Where it comes from.
+    /// The source.
     pub source: Source,
     /// The value.
     pub value: Value,
 }
 
-/// An environment variable that begins like a setting, but isn't one.
+/// An environment variable that has the settings prefix but is not a setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IgnoredVariable {
-    /// Its name.
+    /// The variable's name.
     pub name: String,
-    /// The setting's variable that is most like it, where one is.
+    /// The most similar setting variable, if any.
     pub near: Option<String>,
 }
 
 impl fmt::Display for IgnoredVariable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.near {
-            Some(near) => write!(f, "{} (the nearest setting is {near})", self.name),
+            Some(near) => write!(f, "{} (the closest setting is {near})", self.name),
             None => f.write_str(&self.name),
         }
     }
 }
 
-/// Every setting with everything that was said about it.
+/// Every setting with its values from all sources.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Settings {
-    /// In the order of [`settings`]; of each, the layers by precedence.
+    /// Indexed like [`settings`]; each setting's layers are in order of precedence.
     layers: Vec<Vec<Layer>>,
     ignored_variables: Vec<IgnoredVariable>,
-    /// What was dropped of a properties file.
+    /// Warnings about ignored parts of a properties file.
     pub(crate) file_warnings: Vec<String>,
     pub(crate) mode: Option<Mode>,
     pub(crate) listeners: Vec<Listener>,
@@ -108,14 +106,14 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Every setting at its default.
+    /// Returns the default settings.
     pub fn defaults() -> Self {
         let layers = settings()
             .iter()
             .map(|setting| {
                 let default =
                     setting.default.map(|text| value::parse(setting.kind, setting.unit, text, Style::Human));
-                // The tables' own test reads every default.
+                // A test of the tables checks that every default parses.
                 default.into_iter().flatten().map(|value| Layer { source: Source::Default, value }).collect()
             })
             .collect();
@@ -127,12 +125,12 @@ impl Settings {
             listeners: Vec::new(),
             of_listeners: Vec::new(),
         };
-        // Nothing is at odds among defaults.
+        // The defaults never conflict.
         let _ = listeners::settle(&mut defaults);
         defaults
     }
 
-    /// Puts the sources one over the other. All that is wrong is reported at once.
+    /// Merges the sources by precedence. All errors are reported at once.
     pub fn load(sources: &Sources) -> Result<Self, ConfigErrors> {
         let mut loaded = Self { mode: sources.mode, ..Self::defaults() };
         let mut errors = Vec::new();
@@ -179,7 +177,7 @@ impl Settings {
         }
         errors.extend(quorum.as_ref().and_then(kraft::KraftQuorum::check_role));
         errors.extend(loaded.at_odds());
-        // A list that can't be read counts as empty: that it can't be is said already.
+        // An unparsable list counts as empty, and its error has already been reported.
         if errors.is_empty() {
             errors.extend(listeners::settle(&mut loaded));
         }
@@ -194,8 +192,8 @@ impl Settings {
         if errors.is_empty() { Ok(loaded) } else { Err(ConfigErrors(errors)) }
     }
 
-    /// Environment variables that begin like settings and resemble none. They are not errors, because other
-    /// programs use such names too: Kubernetes does for a service that is called chronik.
+    /// Returns the environment variables that have the settings prefix but resemble no setting. They are not errors,
+    /// because other programs use such names too: Kubernetes does for a service named chronik.
     pub fn ignored_variables(&self) -> &[IgnoredVariable] {
         &self.ignored_variables
     }
@@ -222,7 +220,7 @@ impl Settings {
         if errors.is_empty() { Ok(()) } else { Err(ConfigErrors(errors)) }
     }
 
-    /// Settings given as flags: for tests and tools.
+    /// Loads settings given as flags, for tests and tools.
     pub fn from_pairs(pairs: &[(&str, &str)]) -> Result<Self, ConfigErrors> {
         let flags = pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         Self::load(&Sources { flags, ..Sources::default() })
@@ -251,7 +249,7 @@ impl Settings {
         }
     }
 
-    /// The line of the file that already has the setting. TOML sees no duplicate if the name is spelled in
+    /// Returns the line of the file that already sets the setting. TOML does not detect a duplicate that is spelled in
     /// two ways.
     fn said_in_file(&self, name: &str) -> Option<usize> {
         self.layers(name).iter().find_map(|layer| match layer.source {
@@ -262,8 +260,7 @@ impl Settings {
 
     fn read(&mut self, setting: &Setting, text: &str, source: Source, errors: &mut Vec<ConfigError>) {
         if text.trim().is_empty() && setting.default.is_none() {
-            // For a setting that may be missing, an empty value means "not set". So scripts can pass on an
-            // empty variable.
+            // For an optional setting, an empty value means unset, so that scripts can pass on an empty variable.
             return;
         }
         match read_value(setting, text, Style::Human) {
@@ -272,7 +269,7 @@ impl Settings {
         }
     }
 
-    /// Reads a setting that a listener has for itself.
+    /// Parses a per-listener override.
     fn read_own(
         &mut self,
         listener: String,
@@ -290,14 +287,14 @@ impl Settings {
         }
     }
 
-    /// Forgets all that was said about a setting.
+    /// Removes all values of a setting.
     pub(crate) fn forget(&mut self, name: &str) {
         if let Some(layers) = index_of(name).and_then(|index| self.layers.get_mut(index)) {
             layers.retain(|layer| layer.source == Source::Default);
         }
     }
 
-    /// Makes this the effective value, whatever the source.
+    /// Makes this the effective value, regardless of its source.
     pub(crate) fn put_first(&mut self, name: &str, layer: Layer) {
         if let Some(layers) = index_of(name).and_then(|index| self.layers.get_mut(index)) {
             layers.insert(0, layer);
@@ -311,7 +308,7 @@ impl Settings {
         }
     }
 
-    /// Pairs of settings of which one must not be above the other.
+    /// Checks the pairs of settings in which one must not exceed the other.
     fn at_odds(&self) -> Vec<ConfigError> {
         const ORDERED: [(&str, &str); 2] = [
             ("group.min.session.timeout.ms", "group.max.session.timeout.ms"),
@@ -326,7 +323,7 @@ impl Settings {
                 errors.push(ConfigError::at_odds((low, low_value), (high, high_value)));
             }
         }
-        // A single heartbeat that is late or lost must not make a node count as dead.
+        // A single late or lost heartbeat must not get a node fenced.
         const BEATS: [(&str, &str); 2] = [
             ("broker.heartbeat.interval.ms", "broker.session.timeout.ms"),
             ("quorum.heartbeat.interval.ms", "quorum.election.timeout.ms"),
@@ -342,29 +339,28 @@ impl Settings {
         errors
     }
 
-    /// The effective value, `None` if the setting is absent or unknown.
+    /// Returns the effective value, or `None` if the setting is unset or unknown.
     pub fn get(&self, name: &str) -> Option<&Value> {
         self.layers(name).first().map(|layer| &layer.value)
     }
 
-    /// Where the effective value comes from.
+    /// Returns the source of the effective value.
     pub fn source(&self, name: &str) -> &Source {
         self.layers(name).first().map_or(&Source::Default, |layer| &layer.source)
     }
 
-    /// Everything that was said about a setting, the effective value first.
+    /// Returns a setting's values from all sources, the effective one first.
     pub fn layers(&self, name: &str) -> &[Layer] {
         index_of(name).and_then(|index| self.layers.get(index)).map_or(&[], Vec::as_slice)
     }
 
-    /// Each setting with its effective value (`None`: missing) and its source, in the order of the
-    /// documentation.
+    /// Returns each setting with its effective value (`None` if unset) and source, in documentation order.
     pub fn effective(&self) -> impl Iterator<Item = (&'static Setting, Option<&Value>, &Source)> {
         settings().iter().map(|setting| (setting, self.get(setting.name), self.source(setting.name)))
     }
 
-    /// These settings with the values that were altered over the protocol, for all nodes and for this one. An
-    /// entry that can't be read is ignored: [`validate_dynamic`] has checked it when it was set.
+    /// Returns these settings with the dynamic cluster-wide and per-node values applied. An unparsable entry is
+    /// ignored: [`validate_dynamic`] checked it when it was set.
     pub fn with_dynamic(&self, cluster: &BTreeMap<String, String>, node: &BTreeMap<String, String>) -> Self {
         let mut result = self.clone();
         for layers in &mut result.layers {
@@ -403,7 +399,7 @@ fn is_service_link(variable: &str, value: &str) -> bool {
         || words.windows(3).any(is_port)
 }
 
-/// Reads a value, and checks what its type alone doesn't say.
+/// Parses a value, and applies the checks that its type does not express.
 fn read_value(setting: &Setting, text: &str, style: Style) -> Result<Value, String> {
     let value = value::parse(setting.kind, setting.unit, text, style)?;
     match (setting.name, &value) {
@@ -430,7 +426,7 @@ fn read_value(setting: &Setting, text: &str, style: Style) -> Result<Value, Stri
         ("http.hosts", Value::List(parts)) => return Ok(Value::List(read_hosts(parts))),
         ("http.cors.origins", Value::List(parts)) => return Ok(Value::List(read_origins(parts))),
         ("remote.log.storage.system.enable", Value::Bool(true)) => {
-            return Err("There is no tiered storage yet: only false is taken".to_owned());
+            return Err("Tiered storage is not supported yet: only false is accepted".to_owned());
         }
         (
             "default.replication.factor"
@@ -438,23 +434,22 @@ fn read_value(setting: &Setting, text: &str, style: Style) -> Result<Value, Stri
             | "transaction.state.log.replication.factor",
             Value::Int(0),
         ) => {
-            return Err("Value must be at least 1, or -1 for as many as the cluster has nodes for".to_owned());
+            return Err("Value must be at least 1, or -1 to derive it from the number of nodes".to_owned());
         }
         _ => {}
     }
     Ok(value)
 }
 
-/// The name of a topic that clients may write to.
+/// Validates the name of a topic that clients may write to.
 fn read_topic(name: &str) -> Result<String, String> {
     if name.starts_with("__") {
-        return Err("names that begin with __ are for what the nodes keep there themselves".to_owned());
+        return Err("names that begin with __ are reserved for internal topics".to_owned());
     }
     chronik_base::topic_name(name)
 }
 
-/// Checks new values for a node's settings that came over the protocol: the names must be known, the settings
-/// changeable at run time, and the values in range.
+/// Validates dynamic node settings: each name must be known, each setting dynamic, and each value in range.
 pub fn validate_dynamic(entries: &BTreeMap<String, String>) -> Result<(), ConfigError> {
     for (name, text) in entries {
         let setting = setting(name).ok_or_else(|| ConfigError::unknown_node_setting(name))?;

@@ -1,19 +1,19 @@
-//! Finds the known name that is nearest to an unknown one.
+//! Finds the known name that is closest to an unknown one.
 
-/// The name in `known` nearest to `name`, if one is near enough to be meant.
+/// Returns the name in `known` that is closest to `name`, if it is close enough to be a typo.
 pub fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    // Characters, not bytes: else a long name of others than ASCII would be near to everything.
+    // Count characters, not bytes: otherwise a long non-ASCII name would be close to everything.
     nearest_within((name.chars().count() / 3).max(2), name, known)
 }
 
-/// The name in `known` nearest to `name`, if at most `limit` characters differ.
+/// Returns the name in `known` that is closest to `name`, if at most `limit` characters differ.
 pub(crate) fn nearest_within<'a>(
     limit: usize,
     name: &str,
     known: impl Iterator<Item = &'a str>,
 ) -> Option<&'a str> {
-    // Names of another length are far in any case. To compare one of megabytes, which a client can send, takes
-    // minutes.
+    // Names of very different length cannot be close. Comparing a name of several megabytes, which a client can send,
+    // would take minutes.
     let length = name.chars().count();
     known
         .filter(|candidate| candidate.chars().count().abs_diff(length) <= limit)
@@ -23,7 +23,7 @@ pub(crate) fn nearest_within<'a>(
         .map(|(_, candidate)| candidate)
 }
 
-/// The shortest name in `known` that has every word of `name`.
+/// Returns the shortest name in `known` that contains every word of `name`.
 pub(crate) fn with_words<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let words = |name: &'a str| name.split(['.', '_', '-']);
     let has_all =
@@ -31,7 +31,7 @@ pub(crate) fn with_words<'a>(name: &str, known: impl Iterator<Item = &'a str>) -
     known.filter(has_all).min_by_key(|candidate| candidate.len())
 }
 
-/// The number of characters to insert, delete or replace (Levenshtein).
+/// Returns the Levenshtein distance.
 fn distance(a: &str, b: &str) -> usize {
     let b: Vec<char> = b.chars().collect();
     let mut row: Vec<usize> = (0..=b.len()).collect();

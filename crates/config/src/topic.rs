@@ -1,4 +1,4 @@
-//! The table of topic settings: Kafka's names, and for each the settings of the node that hold its default.
+//! The table of topic settings: Kafka's names, and the node settings that hold their defaults.
 
 use std::collections::BTreeMap;
 
@@ -15,36 +15,35 @@ use crate::value::{
 pub struct TopicSetting {
     /// Kafka's name.
     pub name: &'static str,
-    /// What values it takes.
+    /// The value's type and range.
     pub kind: Kind,
-    /// What a plain number counts.
+    /// The unit of a plain number.
     pub unit: Unit,
-    /// Settings of the node that hold its default, in order of precedence. The last one has a default of its
-    /// own.
+    /// The node settings that hold the default, in order of precedence. The last one has its own default.
     pub defaults: &'static [NodeDefault],
-    /// The default where no setting of the node has one.
+    /// The default if no node setting provides one.
     pub fallback: &'static str,
-    /// True if the setting is accepted because clients set it, and changes nothing here; `doc` says why.
+    /// True if the setting is accepted because clients set it, but has no effect. `doc` gives the reason.
     pub inert: bool,
-    /// What it does, in a sentence or two.
+    /// The description, in a sentence or two.
     pub doc: &'static str,
 }
 
-/// A setting of the node that is the default of a topic setting.
+/// A node setting that is the default for a topic setting.
 #[derive(Clone, Copy, Debug)]
 pub struct NodeDefault {
-    /// Its name.
+    /// The node setting's name.
     pub name: &'static str,
-    /// What its plain number counts; where this is not the topic setting's unit, the value is converted.
+    /// The unit of a plain number. If it differs from the topic setting's unit, the value is converted.
     pub unit: Unit,
-    /// Its default, as text.
+    /// The default, as text.
     pub default: Option<&'static str>,
 }
 
 macro_rules! topic_settings {
     ($($(#[doc = $doc:literal])+ $field:ident: $ty:ty = $name:literal, $kind:expr, $unit:ident, $fallback:literal,
         [$($default_name:literal $default_unit:ident $default:expr),*] $(, $inert:ident)?;)*) => {
-        /// The settings of one topic as plain fields: the topic's own where it has them, else the node's.
+        /// A topic's effective settings as plain fields: its overrides, otherwise the node's defaults.
         #[derive(Clone, Debug, PartialEq)]
         pub struct TopicConfig {
             $($(#[doc = $doc])+ #[doc = concat!("\n\nSetting `", $name, "`.")] pub $field: $ty,)*
@@ -80,65 +79,64 @@ macro_rules! topic_settings {
 }
 
 topic_settings! {
-    /// What happens to old records: `delete` removes segments past the retention limits, `compact` keeps the
-    /// last record of each key, both do both. With neither, everything is kept.
+    /// The cleanup policy: `delete` removes segments that exceed the retention limits, and `compact` keeps the last
+    /// record of each key. Both may be combined. With neither, everything is kept.
     cleanup_policy: CleanupPolicy = "cleanup.policy", Kind::List(&["compact", "delete"]), None, "delete",
         ["log.cleanup.policy" None Some("delete")];
-    /// Level of gzip where the broker compresses; -1 is the default one.
+    /// The gzip level for broker-side compression; -1 is gzip's default.
     compression_gzip_level: i32 = "compression.gzip.level", Kind::Int { min: -1, max: 9 }, None, "-1",
         ["compression.gzip.level" None Some("-1")];
-    /// Accepted and without effect: the broker's LZ4 has one level.
+    /// Accepted but has no effect: the broker's LZ4 has a single level.
     compression_lz4_level: i32 = "compression.lz4.level", Kind::Int { min: 1, max: 17 }, None, "9",
         ["compression.lz4.level" None Some("9")], inert;
-    /// How records are stored: `producer` keeps what the producer sent, anything else recompresses what
-    /// differs.
+    /// The compression of stored records: `producer` keeps the producer's compression; any other value recompresses
+    /// batches that use a different codec.
     compression_type: CompressionType = "compression.type", Kind::Choice(CompressionType::WORDS), None, "producer",
         ["compression.type" None Some("producer")];
-    /// Level of Zstandard where the broker compresses.
+    /// The Zstandard level for broker-side compression.
     compression_zstd_level: i32 = "compression.zstd.level", Kind::Int { min: -131_072, max: 22 }, None, "3",
         ["compression.zstd.level" None Some("3")];
-    /// How long a tombstone stays in a compacted topic after its key was cleaned, so that consumers can see
-    /// it.
+    /// How long a tombstone is retained in a compacted topic after its key was cleaned, so that consumers can see it.
     delete_retention_ms: i64 = "delete.retention.ms", Kind::long_from(0), Millis, "1d",
         ["log.cleaner.delete.retention.ms" Millis Some("1d")];
-    /// Accepted and without effect: share groups, whose failed records may go to the topic, are not served
+    /// Accepted but has no effect: share groups, which would use the topic as a dead-letter queue, are not supported
     /// yet.
     errors_deadletterqueue_group_enable: bool = "errors.deadletterqueue.group.enable", Kind::Bool, None, "false",
         [], inert;
-    /// Accepted and without effect: files of deleted segments go when the last reader lets go of them.
+    /// Accepted but has no effect: a deleted segment's files are removed when their last reader closes them.
     file_delete_delay_ms: i64 = "file.delete.delay.ms", Kind::long_from(0), Millis, "60000",
         ["log.segment.delete.delay.ms" Millis Some("60000")], inert;
-    /// Accepted and without effect: `acks=all` is answered after a flush (`flush=disk`), whatever their
-    /// number.
+    /// Accepted but has no effect: with `flush=disk`, `acks=all` is acknowledged after an fsync, regardless of the
+    /// number of records.
     flush_messages: i64 = "flush.messages", Kind::long_from(1), None, "9223372036854775807",
         ["log.flush.interval.messages" None Some("9223372036854775807")], inert;
-    /// Accepted and without effect: the node's `flush.ms` says when records that nobody waits for are
-    /// flushed.
+    /// Accepted but has no effect: the node's `flush.ms` controls when records produced with `acks=1` or `acks=0` are
+    /// fsynced.
     flush_ms: i64 = "flush.ms", Kind::long_from(0), Millis, "9223372036854775807",
         ["log.flush.interval.ms" Millis None, "log.flush.scheduler.interval.ms" Millis Some("9223372036854775807")], inert;
-    /// Accepted and without effect, for Kafka's tools: the throttle holds for every replica that catches up.
+    /// Accepted but has no effect: Kafka's tools set it, but the throttle applies to every replica that is catching up.
     follower_replication_throttled_replicas: Vec<String> = "follower.replication.throttled.replicas", Kind::List(&[]), None, "",
         [], inert;
-    /// A new entry of the offset index every so many bytes.
+    /// The number of bytes between entries of the offset index.
     index_interval_bytes: i32 = "index.interval.bytes", Kind::int_from(0), Bytes, "4096",
         ["log.index.interval.bytes" Bytes Some("4096")];
-    /// Accepted and without effect, for Kafka's tools: the throttle holds for every replica that catches up.
+    /// Accepted but has no effect: Kafka's tools set it, but the throttle applies to every replica that is catching up.
     leader_replication_throttled_replicas: Vec<String> = "leader.replication.throttled.replicas", Kind::List(&[]), None, "",
         [], inert;
-    /// Accepted and without effect: there is no tiered storage yet, so all that is kept is local.
+    /// Accepted but has no effect: tiered storage is not supported yet, so all retained data is local.
     local_retention_bytes: i64 = "local.retention.bytes", Kind::long_from(-2), Bytes, "-2",
         ["log.local.retention.bytes" Bytes Some("-2")], inert;
-    /// Accepted and without effect: there is no tiered storage yet, so all that is kept is local.
+    /// Accepted but has no effect: tiered storage is not supported yet, so all retained data is local.
     local_retention_ms: i64 = "local.retention.ms", Kind::long_from(-2), Millis, "-2",
         ["log.local.retention.ms" Millis Some("-2")], inert;
-    /// A record stays uncompacted no longer than this.
+    /// The maximum time that a record remains uncompacted.
     max_compaction_lag_ms: i64 = "max.compaction.lag.ms", Kind::long_from(1), Millis, "9223372036854775807",
         ["log.cleaner.max.compaction.lag.ms" Millis Some("9223372036854775807")];
-    /// How large one batch of records may become when it is decompressed for checking. The node's
-    /// `max.decompressed.bytes` limits it as well; the smaller one of the two holds.
+    /// The maximum size of a record batch when it is decompressed for validation. The lower of this and the node's
+    /// `max.decompressed.bytes` applies.
     max_decompressed_message_bytes: i32 = "max.decompressed.message.bytes", Kind::Int { min: 1, max: 2_147_483_639 }, Bytes, "2147483639",
         ["max.decompressed.message.bytes" Bytes Some("2147483639")];
-    /// The largest batch of records, as the producer sent it.
+    /// The maximum size of a record batch, as sent by the producer.
     max_message_bytes: i32 = "max.message.bytes", Kind::int_from(0), Bytes, "1048588",
         ["message.max.bytes" Bytes Some("1048588")];
     /// How far ahead of the broker's clock a record's timestamp may be.
@@ -147,85 +145,85 @@ topic_settings! {
     /// How far behind the broker's clock a record's timestamp may be.
     message_timestamp_before_max_ms: i64 = "message.timestamp.before.max.ms", Kind::long_from(0), Millis, "9223372036854775807",
         ["log.message.timestamp.before.max.ms" Millis Some("9223372036854775807")];
-    /// Whose clock stamps a record: the producer's, or the broker's when it appends.
+    /// The source of a record's timestamp: the producer's clock, or the broker's clock at append time.
     message_timestamp_type: TimestampType = "message.timestamp.type", Kind::Choice(TimestampType::WORDS), None, "CreateTime",
         ["log.message.timestamp.type" None Some("CreateTime")];
-    /// A compacted topic is cleaned when this part of its log was not cleaned yet.
+    /// A compacted topic is cleaned when this fraction of its log is dirty.
     min_cleanable_dirty_ratio: f64 = "min.cleanable.dirty.ratio", Kind::Double { min: 0.0, max: 1.0 }, None, "0.5",
         ["log.cleaner.min.cleanable.ratio" None Some("0.5")];
-    /// A record stays uncompacted at least this long.
+    /// The minimum time that a record remains uncompacted.
     min_compaction_lag_ms: i64 = "min.compaction.lag.ms", Kind::long_from(0), Millis, "0",
         ["log.cleaner.min.compaction.lag.ms" Millis Some("0")];
-    /// `acks=all` is refused while fewer replicas than this are in sync. It is capped at the replication factor.
+    /// `acks=all` writes are rejected while the ISR has fewer replicas than this. It is capped at the replication
+    /// factor.
     min_insync_replicas: i32 = "min.insync.replicas", Kind::int_from(1), None, "1",
         ["min.insync.replicas" None Some("1")];
-    /// Accepted and without effect: segments are not allocated in advance.
+    /// Accepted but has no effect: segments are not preallocated.
     preallocate: bool = "preallocate", Kind::Bool, None, "false",
         ["log.preallocate" None Some("false")], inert;
-    /// Accepted and without effect: there is no tiered storage yet, so nothing is copied.
+    /// Accepted but has no effect: tiered storage is not supported yet.
     remote_copy_lag_bytes: i64 = "remote.copy.lag.bytes", Kind::long_from(-1), Bytes, "-1",
         ["log.remote.copy.lag.bytes" Bytes Some("-1")], inert;
-    /// Accepted and without effect: there is no tiered storage yet, so nothing is copied.
+    /// Accepted but has no effect: tiered storage is not supported yet.
     remote_copy_lag_ms: i64 = "remote.copy.lag.ms", Kind::long_from(-1), Millis, "0",
         ["log.remote.copy.lag.ms" Millis Some("0")], inert;
-    /// Accepted and without effect: there is no tiered storage yet, so nothing is copied.
+    /// Accepted but has no effect: tiered storage is not supported yet.
     remote_log_copy_disable: bool = "remote.log.copy.disable", Kind::Bool, None, "false",
         [], inert;
-    /// Accepted and without effect: there is no tiered storage yet, so nothing is to be deleted there.
+    /// Accepted but has no effect: tiered storage is not supported yet.
     remote_log_delete_on_disable: bool = "remote.log.delete.on.disable", Kind::Bool, None, "false",
         [], inert;
-    /// Tiered storage is not there yet: only `false` is accepted.
+    /// Tiered storage is not supported yet: only `false` is accepted.
     remote_storage_enable: bool = "remote.storage.enable", Kind::Bool, None, "false", [];
-    /// The oldest segments of a partition are deleted when it is larger than this; negative is without limit.
+    /// A partition's oldest segments are deleted when it exceeds this size; a negative value is unlimited.
     retention_bytes: i64 = "retention.bytes", Kind::long_from(i64::MIN), Bytes, "-1",
         ["log.retention.bytes" Bytes Some("-1")];
-    /// Segments are deleted when their newest record is older than this; -1 keeps them.
+    /// Segments are deleted when their newest record is older than this; -1 is unlimited.
     retention_ms: i64 = "retention.ms", Kind::long_from(-1), Millis, "7d",
         ["log.retention.ms" Millis None, "log.retention.minutes" Minutes None, "log.retention.hours" Hours Some("168")];
-    /// Refuse records whose keys were not written by a schema that the registry has for the topic.
+    /// Reject records whose keys do not use a schema that is registered for the topic.
     schema_validation_key: bool = "schema.validation.key", Kind::Bool, None, "false", [];
-    /// In which subjects of the registry the schemas of records may be: in `TOPIC-key` and `TOPIC-value`, in
-    /// those that begin with `TOPIC-`, or in any. The words are the serializers' names for how they choose.
+    /// The subjects under which a record's schema must be registered: `TOPIC-key` and `TOPIC-value`, those with the
+    /// prefix `TOPIC-`, or any. The values are the serializers' subject name strategies.
     schema_validation_subject: SubjectNameStrategy = "schema.validation.subject.name.strategy", Kind::Choice(SubjectNameStrategy::WORDS), None, "TopicNameStrategy", [];
-    /// Refuse records whose values were not written by a schema that the registry has for the topic.
-    /// Tombstones pass.
+    /// Reject records whose values do not use a schema that is registered for the topic. Tombstones are accepted.
     schema_validation_value: bool = "schema.validation.value", Kind::Bool, None, "false", [];
-    /// Make the topic's records searchable. Those that are there already are indexed first.
+    /// Index the topic's records for search. Existing records are indexed first.
     search_enabled: bool = "search.enabled", Kind::Bool, None, "false", [];
-    /// How fields of JSON values are indexed: `NAME:TYPE,…` with the types `auto`, `keyword`, `text`, `long`,
-    /// `double`, `boolean`, `date` and `none`; the name `*` stands for all that are not named. Without it, by
-    /// what the values are. A change builds the index anew.
+    /// How fields of JSON values are indexed: `NAME:TYPE,…` with the types `auto`, `keyword`, `text`, `long`, `double`,
+    /// `boolean`, `date` and `none`; the name `*` matches all other fields. If empty, types are inferred from the
+    /// values. A change rebuilds the index.
     search_schema: String = "search.schema", Kind::Text, None, "", [];
-    /// A segment is left for the next one at this size.
+    /// The size at which the log rolls to a new segment.
     segment_bytes: i32 = "segment.bytes", Kind::int_from(14), Bytes, "1GiB",
         ["log.segment.bytes" Bytes Some("1GiB")];
-    /// Accepted and without effect: indexes grow with their segment.
+    /// Accepted but has no effect: indexes grow with their segment.
     segment_index_bytes: i32 = "segment.index.bytes", Kind::int_from(4), Bytes, "10MiB",
         ["log.index.size.max.bytes" Bytes Some("10MiB")], inert;
-    /// Up to so much is taken from `segment.ms`, drawn at random for each topic, so that they do not all roll
-    /// at once.
+    /// The maximum jitter subtracted from `segment.ms`, chosen at random for each topic, so that segments do not all
+    /// roll at once.
     segment_jitter_ms: i64 = "segment.jitter.ms", Kind::long_from(0), Millis, "0",
         ["log.roll.jitter.ms" Millis None, "log.roll.jitter.hours" Hours Some("0")];
-    /// A segment is left for the next one when its first record is older than this.
+    /// The log rolls to a new segment when the current segment's first record is older than this.
     segment_ms: i64 = "segment.ms", Kind::long_from(1), Millis, "7d",
         ["log.roll.ms" Millis None, "log.roll.hours" Hours Some("168")];
-    /// Make a replica leader that is not in sync when no other is left: the partition goes on, and
-    /// acknowledged records are lost.
+    /// Elect an out-of-sync replica when no in-sync replica remains. The partition stays available, but acknowledged
+    /// records are lost.
     unclean_leader_election_enable: bool = "unclean.leader.election.enable", Kind::Bool, None, "false",
         ["unclean.leader.election.enable" None Some("false")];
 }
 
-/// Every topic setting, ordered by name.
+/// Returns every topic setting, ordered by name.
 pub fn topic_settings() -> &'static [TopicSetting] {
     TOPIC_SETTINGS
 }
 
-/// The topic setting of that name.
+/// Looks up a topic setting by name.
 pub fn topic_setting(name: &str) -> Option<&'static TopicSetting> {
     TOPIC_SETTINGS.iter().find(|setting| setting.name == name)
 }
 
-/// The settings of the node that the topic settings make.
+/// Returns the node settings that are derived from the topic settings.
 pub(crate) fn node_defaults() -> impl Iterator<Item = Setting> {
     TOPIC_SETTINGS.iter().flat_map(|topic| {
         topic.defaults.iter().map(|default| Setting {
@@ -242,7 +240,7 @@ pub(crate) fn node_defaults() -> impl Iterator<Item = Setting> {
     })
 }
 
-/// The kind of a setting in minutes or hours: Kafka's INT, with a lower bound of the same sense.
+/// Returns the type of a setting in minutes or hours: Kafka's INT, with an equivalent lower bound.
 fn whole_units(kind: Kind) -> Kind {
     match kind {
         Kind::Long { min, .. } => Kind::int_from(min.max(i64::from(i32::MIN))),
@@ -251,20 +249,20 @@ fn whole_units(kind: Kind) -> Kind {
 }
 
 impl TopicSetting {
-    /// Reads a value as Kafka's protocol carries it. The error is Kafka's wording.
+    /// Parses a value in Kafka's wire form. The error uses Kafka's wording.
     pub fn parse(&self, text: &str) -> Result<Value, ConfigError> {
         value::parse(self.kind, self.unit, text, Style::Kafka)
             .map_err(|problem| ConfigError::topic(self.name, text, &problem))
     }
 
-    /// Reads a value as people write it (`7d`, `64MiB`) and gives it back in Kafka's form.
+    /// Converts a human-readable value (`7d`, `64MiB`) to Kafka's form.
     pub fn normalize(&self, text: &str) -> Result<String, ConfigError> {
         value::parse(self.kind, self.unit, text, Style::Human)
             .map(|value| value.to_string())
             .map_err(|problem| ConfigError::topic(self.name, text, &problem))
     }
 
-    /// The value for topics that do not set it.
+    /// Returns the value for topics without an override.
     pub fn default_value(&self, settings: &Settings) -> Value {
         let from_node = self.defaults.iter().find_map(|default| {
             settings.get(default.name).map(|value| convert(value, default.unit, self.unit))
@@ -277,7 +275,7 @@ impl TopicSetting {
     }
 }
 
-/// A number of units of time as a number of others; negative ones (`no limit`) stay as they are.
+/// Converts a number between units of time. Negative numbers (`no limit`) are unchanged.
 pub(crate) fn convert(value: &Value, from: Unit, to: Unit) -> Value {
     match (value, from.millis(), to.millis()) {
         (Value::Int(number), Some(from), Some(to)) if *number >= 0 => {
@@ -288,9 +286,8 @@ pub(crate) fn convert(value: &Value, from: Unit, to: Unit) -> Value {
 }
 
 impl TopicConfig {
-    /// The configuration of a topic that sets `overrides` on a node with `settings`. An override that cannot
-    /// be read counts as not set: they were checked when they were set, so only a change of the table can
-    /// make one unreadable.
+    /// Resolves the configuration of a topic with `overrides`, on a node with `settings`. An unparsable override is
+    /// treated as unset: overrides are validated when they are set, so only a change to the table can cause this.
     pub fn resolve(overrides: &BTreeMap<String, String>, settings: &Settings) -> Self {
         Self::from_lookup(|name| lookup(name, overrides, settings))
     }
@@ -304,9 +301,8 @@ fn lookup(name: &'static str, overrides: &BTreeMap<String, String>, settings: &S
         .unwrap_or_else(|| setting.default_value(settings))
 }
 
-/// Checks what a topic is to be created with, or altered to: every name known, every value in its range, and
-/// no two values at odds with each other, as Kafka's own check does it. The error is what `INVALID_CONFIG`
-/// says.
+/// Validates the configuration of a topic that is created or altered, as Kafka does: every name is known, every value
+/// is in range, and no two values conflict. The error is the `INVALID_CONFIG` message.
 pub fn validate_topic(overrides: &BTreeMap<String, String>, settings: &Settings) -> Result<(), ConfigError> {
     for (name, text) in overrides {
         let setting = topic_setting(name).ok_or_else(|| ConfigError::unknown_topic_setting(name))?;
@@ -370,7 +366,7 @@ mod tests {
         assert!(TOPIC_SETTINGS.iter().is_sorted_by_key(|setting| setting.name));
         for setting in TOPIC_SETTINGS {
             assert_eq!(Some(setting.default_value(&settings)), setting.fallback_value(), "{}", setting.name);
-            assert_eq!(setting.inert, setting.doc.contains("without effect"), "{}", setting.name);
+            assert_eq!(setting.inert, setting.doc.contains("has no effect"), "{}", setting.name);
         }
     }
 

@@ -1,4 +1,4 @@
-//! Values: reads them from text, writes them in Kafka's form, and converts them to typed fields.
+//! Setting values: parsing, formatting in Kafka's form, and conversion to typed fields.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -24,7 +24,7 @@ pub enum Value {
     List(Vec<String>),
 }
 
-/// A password or key among the settings. It is never shown.
+/// A password or key in the settings. It is never displayed.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Password(String);
 
@@ -32,7 +32,7 @@ pub struct Password(String);
 pub const HIDDEN: &str = "[hidden]";
 
 impl Password {
-    /// The text itself, for the one place that needs it.
+    /// Returns the plaintext, for the code that needs it.
     pub fn expose(&self) -> &str {
         &self.0
     }
@@ -59,24 +59,24 @@ impl fmt::Display for Value {
     }
 }
 
-/// A value in Kafka's form, from text as people write it.
+/// Converts a human-readable value to Kafka's form.
 ///
 /// # Errors
-/// The text doesn't fit this kind. The reason, in Kafka's wording.
+/// The text is not valid for this kind. The message uses Kafka's wording.
 pub fn normalized(kind: Kind, unit: Unit, text: &str) -> Result<String, String> {
     parse(kind, unit, text, Style::Human).map(|value| value.to_string())
 }
 
-/// How liberal to be in reading a number.
+/// Which number formats are accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Style {
-    /// Plain numbers only: what Kafka's protocol carries.
+    /// Plain numbers only, as in the Kafka protocol.
     Kafka,
-    /// `64MiB`, `5s`, `1_000` too: what people write.
+    /// Also human-readable forms: `64MiB`, `5s`, `1_000`.
     Human,
 }
 
-/// Reads `text` as a value of `kind`. The error is in Kafka's wording.
+/// Parses `text` as a value of `kind`. The error uses Kafka's wording.
 pub(crate) fn parse(kind: Kind, unit: Unit, text: &str, style: Style) -> Result<Value, String> {
     let text = text.trim();
     match kind {
@@ -133,8 +133,8 @@ pub(crate) fn parse(kind: Kind, unit: Unit, text: &str, style: Style) -> Result<
     }
 }
 
-/// Reads a whole number, or a number with a unit (`64MiB`, `1.5 GB`, `7 days`), and converts it to `unit`.
-/// `None` if that fails, does not fit 64 bits, or is not a whole number.
+/// Parses an integer, or a number with a unit (`64MiB`, `1.5 GB`, `7 days`), and converts it to `unit`. Returns `None`
+/// if that fails, overflows 64 bits, or does not give an integer.
 fn human_number(unit: Unit, text: &str) -> Option<i64> {
     let (sign, number) = match text.strip_prefix('-') {
         Some(number) => (-1, number),
@@ -144,7 +144,7 @@ fn human_number(unit: Unit, text: &str) -> Option<i64> {
         return None;
     }
     if number.ends_with(|c: char| c.is_ascii_digit()) {
-        // Not by way of the positive one: the smallest number has none.
+        // Do not negate the positive value: `i64::MIN` has none.
         return text.replace('_', "").parse().ok();
     }
     let count = match unit {
@@ -158,24 +158,25 @@ fn human_number(unit: Unit, text: &str) -> Option<i64> {
     i64::try_from(count).ok()?.checked_mul(sign)
 }
 
-/// Kafka's words for it; people are told what they may write.
+/// Returns Kafka's error message, plus the accepted forms for human input.
 fn not_a_number(kind: Kind, unit: Unit, style: Style) -> String {
     let hint = match (style, unit) {
         (Style::Kafka, _) | (_, Unit::None) => String::new(),
         (Style::Human, Unit::Bytes) => {
-            "; write a number of bytes, or a size such as 64KiB, 1.5GiB or 64MB".to_owned()
+            "; use a number of bytes, or a size such as 64KiB, 1.5GiB or 64MB".to_owned()
         }
         (Style::Human, unit) => format!(
-            "; write a number of {unit}, or a time such as 500ms, 5s, 10min, 2h or 7d that is a whole number of them"
+            "; use a number of {unit}, or a duration such as 500ms, 5s, 10min, 2h or 7d that is a whole \
+             number of them"
         ),
     };
     format!("Not a number of type {}{hint}", kind.kafka_name())
 }
 
-/// The type of a field that gets a setting's value. `None` stands for a setting that is missing.
+/// The type of a field that holds a setting's value. `None` stands for an unset setting.
 pub(crate) trait FromValue: Sized {
-    /// The typed value. `None` if the setting's kind does not fit the field's type; a test of the tables
-    /// makes sure that this can't happen.
+    /// Converts the value. Returns `None` if the setting's kind does not match the field's type, which a test of the
+    /// tables rules out.
     fn from_value(value: Option<&Value>) -> Option<Self>;
 }
 
@@ -250,14 +251,14 @@ impl<T: FromValue> FromValue for Option<T> {
 /// When `acks=all` counts as durable (setting `flush`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Flush {
-    /// After a flush to disk: it survives a power loss.
+    /// After an fsync: the data survives a power loss.
     #[default]
     Disk,
-    /// When the operating system has it, as in Kafka. It survives a kill of the process, not a power loss.
+    /// Once the data is in the page cache, as in Kafka. It survives a process crash, but not a power loss.
     Os,
 }
 
-/// Who sets a record's timestamp (`message.timestamp.type`).
+/// The source of a record's timestamp (`message.timestamp.type`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum TimestampType {
     /// The producer.
@@ -297,7 +298,7 @@ pub enum CompressionType {
     Zstd,
 }
 
-/// What happens to old records (`cleanup.policy`). With neither, which Kafka allows, everything is kept.
+/// The cleanup policy (`cleanup.policy`). With neither flag, which Kafka allows, everything is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct CleanupPolicy {
     /// Segments past the retention limits are deleted.
@@ -309,51 +310,51 @@ pub struct CleanupPolicy {
 /// Whether HTTP requests may change state (`http.writes`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum HttpWrites {
-    /// Where only this machine reaches the listener, or clients must sign in.
+    /// Only on listeners that are loopback or require authentication.
     #[default]
     Local,
-    /// Wherever the listener is.
+    /// On every listener.
     On,
     /// Never.
     Off,
 }
 
-/// What the background balancer does (`balancer.mode`).
+/// The background balancer's mode (`balancer.mode`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum BalancerMode {
-    /// Nothing.
+    /// Disabled.
     #[default]
     Off,
-    /// It plans, and changes nothing.
+    /// Plan only.
     DryRun,
-    /// It executes its plans.
+    /// Plan and execute.
     On,
 }
 
-/// When the cluster uses what a later version of Chronik brings (`features.upgrade`).
+/// When the cluster enables the features of a newer Chronik version (`features.upgrade`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum FeaturesUpgrade {
-    /// As soon as all nodes can.
+    /// As soon as all nodes support them.
     #[default]
     Automatic,
-    /// When an operator says so.
+    /// When an operator requests it.
     Manual,
 }
 
-/// How lines of the log are written (`log.format`).
+/// The log format (`log.format`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     #[default]
     Text,
-    /// Each an object of JSON.
+    /// One JSON object per line.
     Json,
 }
 
 /// Which replica a consumer reads from (`replica.selector.class`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum ReplicaSelector {
-    /// An in-sync one in the consumer's rack, else the leader (KIP-392).
+    /// An in-sync replica in the consumer's rack, otherwise the leader (KIP-392).
     #[default]
     Rack,
     /// The leader.
@@ -361,7 +362,7 @@ pub enum ReplicaSelector {
 }
 
 impl ReplicaSelector {
-    /// The accepted words: ours, then the names of Kafka's classes with the same effect.
+    /// The accepted values: Chronik's names, then the equivalent Kafka class names.
     pub const WORDS: &'static [&'static str] = &[
         "rack",
         "leader",
@@ -396,10 +397,10 @@ macro_rules! from_choice {
         }
 
         impl $ty {
-            /// The words of the setting.
+            /// The setting's accepted values.
             pub const WORDS: &'static [&'static str] = &[$($word),*];
 
-            /// The word that the setting has for it.
+            /// Returns the setting value for this variant.
             pub fn word(self) -> &'static str {
                 match self {
                     $($ty::$variant => $word,)*

@@ -16,14 +16,14 @@ use crate::start_error::StartError;
 
 /// The file of the [`AddressRecord`].
 const FILE: &str = "addresses.txt";
-/// A larger file is damaged.
+/// A larger file is corrupt.
 const FILE_BYTES: u64 = 16 << 20;
 
-/// Marks every address that is stored in a data directory as former: from its next start on, the node neither
-/// dials it nor names it to clients, unless the settings name it. The node must not be running.
+/// Marks every address stored in a data directory as former: from its next startup, the node neither dials it nor
+/// advertises it to clients, unless it is in the settings. The node must not be running.
 ///
 /// # Errors
-/// The data directory can't be read or written.
+/// The data directory cannot be read or written.
 pub(crate) fn mark_addresses_former(data_dir: &Path) -> Result<(), StartError> {
     let mut record = match read(data_dir)? {
         Some(record) => record,
@@ -65,7 +65,8 @@ pub(crate) fn load(data_dir: &Path, place: &Place) -> Result<AddressRecord, Star
     })
 }
 
-/// The address that a standalone node registered in its previous run. The start reports unreadable metadata.
+/// Returns the address that a standalone node registered in its previous run. Unreadable metadata is reported later,
+/// during startup.
 fn registered_address(data_dir: &Path, node: NodeId) -> Option<(NodeId, String)> {
     let options = StoreOptions { existing: true, ..StoreOptions::default() };
     let directory = Some(data_dir.join("meta")).filter(|directory| directory.exists())?;

@@ -1,5 +1,4 @@
-//! The secret by which the nodes of a cluster know each other (`cluster.secret.file`), and whether they
-//! encrypt.
+//! The shared secret for inter-broker authentication (`cluster.secret.file`), and inter-broker encryption.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -17,10 +16,11 @@ use crate::start_error::StartError;
 
 const SETTING: &str = "cluster.secret.file";
 
-/// How often the file is read again: 2 s.
+/// How often the file is reloaded: 2 s.
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// What this node asks of other nodes, by its settings. `certificates` are those by which nodes are known.
+/// Builds the inter-broker authentication requirements from the settings. `certificates` is the inter-broker mTLS
+/// configuration.
 pub(crate) fn of(
     settings: &Settings,
     config: &NodeConfig,
@@ -33,8 +33,8 @@ pub(crate) fn of(
     };
     if config.cluster_encryption == ClusterEncryption::Required && !config.cluster_secret_required {
         return Err(StartError::Config(
-            "cluster.encryption = required, and cluster.secret.required = false lets in nodes that can't encrypt: leave out \
-             one of the two"
+            "cluster.encryption = required conflicts with cluster.secret.required = false, which \
+             accepts nodes that cannot encrypt: remove one of the two"
                 .to_owned(),
         ));
     }
@@ -45,8 +45,7 @@ pub(crate) fn of(
     if !config.cluster_secret_required {
         tracing::warn!(
             remedy = format!("remove cluster.secret.required once every node has {setting}"),
-            "inter-broker authentication is optional (cluster.secret.required = false): anybody who reaches the \
-             inter-broker listener can connect as a node, and bypass TLS, authentication and ACLs"
+            "inter-broker authentication is optional (cluster.secret.required = false): any client that reaches the inter-broker listener can connect as a node, and bypass TLS, authentication and ACLs"
         );
     }
     Ok(secret)
@@ -61,7 +60,7 @@ fn without(settings: &Settings, config: &NodeConfig) -> Result<ClusterSecret, St
         let source = settings.source(setting.split(' ').next().unwrap_or(setting));
         if is_asked && *source != Source::Default {
             return Err(StartError::Config(format!(
-                "{setting} ({source}), and there is no secret: set cluster.secret.file"
+                "{setting} ({source}), but no secret is configured: set cluster.secret.file"
             )));
         }
     }
@@ -74,10 +73,10 @@ fn without(settings: &Settings, config: &NodeConfig) -> Result<ClusterSecret, St
     if is_alone { Ok(ClusterSecret::none(true)) } else { Err(missing_because(&restriction)) }
 }
 
-/// What keeps an anonymous plaintext client of `listener` from doing everything, as text for an error.
+/// Describes what restricts an anonymous plaintext client of `listener`, for use in an error.
 ///
-/// A node may do everything, and starts its connections in plaintext. So whenever the inter-broker listener
-/// has such a restriction, nodes must authenticate, or the peer protocol would be a way around it.
+/// A node is allowed every operation, and starts its connections in plaintext. So whenever the inter-broker listener
+/// has such a restriction, nodes must authenticate, or the peer protocol would bypass it.
 fn client_restriction(settings: &Settings, listener: &Listener) -> Option<String> {
     let config = settings.config_of(listener);
     let protocol = listener.protocol.filter(|protocol| *protocol != Protocol::Plaintext);
@@ -120,18 +119,19 @@ pub(crate) fn missing() -> StartError {
 
 fn missing_because(restriction: &str) -> StartError {
     StartError::Config(format!(
-        "the inter-broker listener restricts clients ({restriction}), so nodes must authenticate too: write the same \
-         random secret into a file on each node and set cluster.secret.file to it, or list the nodes' certificates in \
-         cluster.principals. In a running cluster, also set cluster.secret.required = false until every node has the \
-         secret (docs/security.md, \"Add inter-broker authentication to a running cluster\")"
+        "the inter-broker listener restricts clients ({restriction}), so nodes must authenticate too: \
+         write the same random secret into a file on each node and set cluster.secret.file to it, or \
+         list the nodes' certificates in cluster.principals. In a running cluster, also set \
+         cluster.secret.required = false until every node has the secret \
+         (docs/guides/inter-broker-authentication.md)"
     ))
 }
 
-/// The secrets, or none if there is no file for them.
+/// Reads the secrets. Returns none if no file is configured.
 fn read(config: &NodeConfig) -> Result<Vec<Secret>, StartError> {
     let Some(path) = &config.cluster_secret_file else { return Ok(Vec::new()) };
     let (first, second) = secrets::first_lines(SETTING, path)?;
-    // Spaces at an end can't be seen, and the file must be the same on every node.
+    // Leading and trailing spaces are invisible, and the secret must be identical on every node.
     let trimmed = |secret: Secret| Secret::from(secret.expose().trim());
     let second = second.map(trimmed).filter(|secret| !secret.expose().is_empty());
     Ok([trimmed(first)].into_iter().chain(second).collect())
@@ -159,7 +159,7 @@ fn made_of(
     Ok(secret.known_as(config.cluster_principals.0.clone()))
 }
 
-/// Reads the files again and again, and takes what differs from `taken`.
+/// Reloads the files periodically, and applies any content that differs from `taken`.
 pub(crate) async fn keep_current(
     config: NodeConfig,
     certificates: Option<Live<LinkSettings>>,
@@ -177,7 +177,7 @@ pub(crate) async fn keep_current(
         tokio::time::sleep(INTERVAL).await;
         if let Some(certificates) = certificates.clone() {
             let clock = SystemClock::new();
-            // What is wrong with a file is told by those who show the same certificate to clients.
+            // File errors are logged by the client listeners, which use the same certificate.
             let look = move || Ok(certificates.refresh(clock.wall_ms()).unwrap_or(false));
             is_renewed |= in_background(look).await.unwrap_or(false);
         }
@@ -188,7 +188,7 @@ pub(crate) async fn keep_current(
         let now = now.await;
         times = if now == last { times + 1 } else { 1 };
         last = now;
-        // While the file is written, it may have half a secret. So it counts when it was the same twice.
+        // A file that is being written may hold a partial secret, so apply it only after two identical reads.
         if times < 2 || times > 2 && !is_renewed {
             continue;
         }
@@ -207,17 +207,19 @@ pub(crate) async fn keep_current(
                 if let (Some(path), Ok(secrets)) = (&config.cluster_secret_file, &last)
                     && !taken.is_made_of(secrets)
                 {
-                    tracing::info!("{SETTING} = {path} has changed, and counts from now on");
+                    tracing::info!(%path, "reloaded cluster.secret.file");
                 }
                 taken = secret.clone();
                 peers.set_secret(secret);
             }
-            Err(problem) => tracing::warn!("{problem}; what was read before still counts"),
+            Err(problem) => {
+                tracing::warn!(error = %problem, "failed to reload the inter-broker credentials; keeping the previous ones")
+            }
         }
     }
 }
 
-/// Does what takes a while on a thread where nobody waits.
+/// Runs slow work on a blocking thread.
 async fn in_background<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, StartError> + Send + 'static,
 ) -> Result<T, String> {

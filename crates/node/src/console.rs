@@ -1,4 +1,4 @@
-//! Connects the pages for browsers to the node, and takes the figures that they show.
+//! Connects the web console to the node, and samples the statistics that it shows.
 
 use std::sync::Arc;
 
@@ -28,12 +28,12 @@ impl Node for ConsoleNode {
     }
 }
 
-/// The pages of a node.
+/// Returns the console's routes.
 pub(crate) fn routes(broker: &Arc<Broker>, history: &Arc<History>, registry: &Arc<Registry>) -> Routes {
     chronik_console::routes(Arc::new(ConsoleNode(broker.clone())), history.clone(), registry.clone())
 }
 
-/// Takes figures until it is aborted.
+/// Samples statistics until the task is aborted.
 pub(crate) fn spawn_history(broker: Arc<Broker>, history: Arc<History>) -> JoinHandle<()> {
     tokio::spawn(async move {
         let mut ticks = tokio::time::interval(SAMPLE_INTERVAL);
@@ -44,7 +44,7 @@ pub(crate) fn spawn_history(broker: Arc<Broker>, history: Arc<History>) -> JoinH
     })
 }
 
-/// Notes the lag of groups until it is aborted.
+/// Samples consumer group lag until the task is aborted.
 pub(crate) fn spawn_lags(broker: Arc<Broker>) -> JoinHandle<()> {
     tokio::spawn(async move {
         let mut ticks = tokio::time::interval(LAG_INTERVAL);
@@ -52,7 +52,7 @@ pub(crate) fn spawn_lags(broker: Arc<Broker>) -> JoinHandle<()> {
         loop {
             ticks.tick().await;
             let broker = broker.clone();
-            // It waits for the leaders of partitions, on a thread of its own.
+            // This waits for partition leaders, so it runs on a blocking thread.
             let _ = tokio::task::spawn_blocking(move || broker.note_group_lags()).await;
         }
     })

@@ -1,4 +1,4 @@
-//! The node's view of a connection's task: when it was last active, what it waits for, and a way to end it.
+//! The node's handle on a connection task: its last activity, its phase, and a way to close it.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
@@ -7,7 +7,7 @@ use std::task::{Poll, Waker};
 
 use tokio::task::AbortHandle;
 
-/// Milliseconds since the node started, updated by its sweep: a time stamp that costs no system call.
+/// Milliseconds since the node started, updated by the sweep: a timestamp that needs no system call.
 #[derive(Debug, Default)]
 pub struct CoarseClock {
     now_ms: AtomicU64,
@@ -25,7 +25,7 @@ impl CoarseClock {
     }
 }
 
-/// The state of a connection, which decides how long it may be silent.
+/// The state of a connection, which determines how long it may be idle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Phase {
@@ -33,18 +33,18 @@ pub enum Phase {
     New,
     /// Too few bytes have arrived to recognise the protocol.
     FirstBytes,
-    /// It speaks Kafka's protocol.
+    /// The connection uses the Kafka protocol.
     Kafka,
-    /// It speaks Kafka's protocol, and requests wait for the broker. The client can't be blamed for the
-    /// silence.
+    /// The connection uses the Kafka protocol, and requests are pending in the broker. This does not count as client
+    /// idleness.
     Waiting,
-    /// It speaks HTTP.
+    /// The connection uses HTTP.
     Http,
-    /// It speaks HTTP, and its request is worked on. That has a time limit of its own.
+    /// The connection uses HTTP, and a request is in progress, with its own timeout.
     HttpWaiting,
-    /// Another node. That connection checks by itself whether the other end is alive.
+    /// An inter-broker connection, which does its own liveness checks.
     Peer,
-    /// The client sends nothing more; the last answers go out.
+    /// The client has stopped sending; the last responses are being sent.
     Ending,
 }
 
@@ -63,7 +63,7 @@ impl Phase {
     }
 }
 
-/// One connection, from the side of the node.
+/// The node's handle on one connection.
 #[derive(Debug)]
 pub struct Control {
     peer: SocketAddr,
@@ -99,7 +99,7 @@ impl Control {
         }
     }
 
-    /// Where the client is.
+    /// Returns the client's address.
     pub fn peer(&self) -> SocketAddr {
         self.peer
     }
@@ -116,14 +116,14 @@ impl Control {
         }
     }
 
-    /// The client need not sign in, or has.
+    /// Records that the client has authenticated, or does not need to.
     pub fn set_served(&self) {
         self.is_served.store(true, Ordering::Relaxed);
     }
 
-    /// For how many milliseconds a client that must sign in has not done so; 0 for everybody else.
+    /// Returns how many milliseconds a client that must authenticate has been unauthenticated; 0 for other clients.
     pub fn unknown_ms(&self) -> u64 {
-        // Requests over HTTP each say who asks, and nodes have a limit of their own.
+        // HTTP requests authenticate individually, and nodes have their own timeout.
         let is_known = self.is_served.load(Ordering::Relaxed)
             || matches!(self.phase(), Phase::Http | Phase::HttpWaiting | Phase::Peer);
         if is_known { 0 } else { self.age_ms() }
@@ -139,7 +139,7 @@ impl Control {
         self.clock.now_ms()
     }
 
-    /// Bytes came or went.
+    /// Records that bytes were received or sent.
     pub fn touch(&self) {
         let now_ms = self.clock.now_ms();
         if self.active_at_ms.load(Ordering::Relaxed) != now_ms {
@@ -152,7 +152,7 @@ impl Control {
         self.clock.now_ms().saturating_sub(self.active_at_ms.load(Ordering::Relaxed))
     }
 
-    /// Has every sweep from `at_ms` on wake the task.
+    /// Makes every sweep from `at_ms` on wake the task.
     pub fn wake_at(&self, at_ms: Option<u64>) {
         self.wake_at_ms.store(at_ms.unwrap_or(u64::MAX), Ordering::Relaxed);
     }
@@ -166,12 +166,12 @@ impl Control {
         }
     }
 
-    /// The connection's task, to wake it when the node stops.
+    /// Registers the connection's waker, to wake it at shutdown.
     pub fn set_waker(&self, waker: &Waker) {
         *self.waker.lock().unwrap_or_else(PoisonError::into_inner) = Some(waker.clone());
     }
 
-    /// The connection's task, to end it.
+    /// Registers the connection's task, to abort it.
     pub fn set_task(&self, task: AbortHandle) {
         let _ = self.task.set(task);
         if self.is_aborted() {
@@ -179,12 +179,12 @@ impl Control {
         }
     }
 
-    /// True when no more requests may be taken.
+    /// Returns true if no more requests may be accepted.
     pub fn is_draining(&self) -> bool {
         self.draining.load(Ordering::SeqCst)
     }
 
-    /// Lets the connection answer the requests that it has taken, and then end.
+    /// Lets the connection respond to the requests that it has accepted, and then close.
     pub fn drain(&self) {
         self.draining.store(true, Ordering::SeqCst);
         let waker = self.waker.lock().unwrap_or_else(PoisonError::into_inner).take();
@@ -193,7 +193,7 @@ impl Control {
         }
     }
 
-    /// Waits until the node stops, for a connection that has taken no request yet.
+    /// Waits until the node shuts down, for a connection that has not accepted a request yet.
     pub async fn drained(&self) {
         std::future::poll_fn(|cx| {
             self.set_waker(cx.waker());
@@ -207,7 +207,7 @@ impl Control {
         self.is_aborted.load(Ordering::SeqCst)
     }
 
-    /// Ends the connection at once.
+    /// Closes the connection immediately.
     pub fn abort(&self) {
         self.is_aborted.store(true, Ordering::SeqCst);
         if let Some(task) = self.task.get() {

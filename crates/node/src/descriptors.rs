@@ -1,4 +1,4 @@
-//! The limit on open files, and the process that listens on a port.
+//! The open file limit, and identifying the process that listens on a port.
 
 use std::fs;
 use std::net::{IpAddr, SocketAddr};
@@ -16,7 +16,7 @@ pub(crate) fn raise_limit() -> u64 {
     soft
 }
 
-/// The process that listens on `address`, if the system and this user's rights tell.
+/// Describes the process that listens on `address`, if the system exposes it to this user.
 pub(crate) fn owner_of(address: SocketAddr) -> Option<String> {
     let inode = listening_inode(address)?;
     let link = format!("socket:[{inode}]");
@@ -37,7 +37,7 @@ pub(crate) fn owner_of(address: SocketAddr) -> Option<String> {
     None
 }
 
-/// The socket that listens on `address`, or on the same port of all addresses.
+/// Returns the inode of the socket that listens on `address`, or on the wildcard address with the same port.
 fn listening_inode(address: SocketAddr) -> Option<String> {
     const LISTENING: &str = "0A";
     let port = format!(":{:04X}", address.port());
@@ -53,8 +53,8 @@ fn listening_inode(address: SocketAddr) -> Option<String> {
     })
 }
 
-/// Whether `local` is `address` or "all addresses". The kernel writes it as hexadecimal words in the
-/// machine's byte order.
+/// Returns whether `local` is `address` or the wildcard address. The kernel writes it as hexadecimal words in native
+/// byte order.
 fn is_address(local: &str, address: IpAddr) -> bool {
     let hex = local.split(':').next().unwrap_or_default();
     let IpAddr::V4(v4) = address else { return true };

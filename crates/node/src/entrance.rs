@@ -1,4 +1,5 @@
-//! What the connections of one listener share: how it speaks, and what it asks of clients.
+//! The listener context: the state shared by the connections of one listener, including its protocols and security
+//! requirements.
 
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -17,19 +18,19 @@ use crate::start_error::StartError;
 use crate::tls::Tls;
 use crate::{console, http};
 
-/// One listener, from the side of its connections.
+/// The state shared by the connections of one listener.
 pub(crate) struct Entrance {
     pub(crate) shared: Arc<Shared>,
-    /// Made for the first request: there are many, and a node whose port only Kafka's clients use does
-    /// without them.
+    /// Built lazily on the first HTTP request: there are many routes, and a node that serves only Kafka clients never
+    /// needs them.
     pub(crate) routes: LazyLock<chronik_http::Router, MakeRoutes>,
-    /// What clients of a listener with a name are told, and how they sign in.
+    /// The advertised address and authentication settings of a named listener.
     pub(crate) listener: Option<Arc<Listener>>,
-    /// The certificate, if it takes TLS.
+    /// The TLS configuration, if the listener accepts TLS.
     pub(crate) tls: Option<Arc<Tls>>,
-    /// Whether clients must speak TLS.
+    /// Whether clients must use TLS.
     pub(crate) tls_required: bool,
-    /// Why it takes no other nodes, if so.
+    /// Why inter-broker connections are rejected, if they are.
     pub(crate) nodes_refused: Option<String>,
     /// The addresses whose connections begin with a PROXY protocol header.
     pub(crate) trusted_proxies: Vec<IpRange>,
@@ -41,12 +42,12 @@ type MakeRoutes = Box<dyn FnOnce() -> chronik_http::Router + Send + Sync>;
 pub(crate) struct Certificates {
     /// In the order of the listeners.
     of_listeners: Vec<Option<Arc<Tls>>>,
-    /// Each once.
+    /// Without duplicates.
     pub(crate) all: Vec<Arc<Tls>>,
 }
 
 impl Certificates {
-    /// Reads the files that the settings name.
+    /// Reads the configured certificate files.
     pub(crate) fn from_settings(settings: &Settings, clock: SystemClock) -> Result<Self, StartError> {
         let of_node = Tls::from_settings(&NodeConfig::from_settings(settings), clock)?.map(Arc::new);
         let mut all: Vec<Arc<Tls>> = of_node.iter().cloned().collect();
@@ -64,7 +65,8 @@ impl Certificates {
             };
             if tls.is_none() && over_tls == Some(true) {
                 return Err(StartError::Config(format!(
-                    "the listener {} speaks TLS ({}), and there is no certificate: set tls.certificate, or listener.name.{}.tls.certificate for this one",
+                    "the listener {} uses TLS ({}), but no certificate is configured: set \
+                     tls.certificate, or listener.name.{}.tls.certificate for this listener only",
                     listener.title(),
                     listener.protocol.map_or("", Protocol::name),
                     listener.title().to_lowercase()
@@ -75,13 +77,13 @@ impl Certificates {
         Ok(Self { of_listeners, all })
     }
 
-    /// The certificate of the listener at `index`, if it takes TLS.
+    /// Returns the TLS configuration of the listener at `index`, if it accepts TLS.
     pub(crate) fn of_listener(&self, index: usize) -> Option<Arc<Tls>> {
         self.of_listeners.get(index).cloned().flatten()
     }
 }
 
-/// The entrances of all listeners, in their order.
+/// Builds the contexts of all listeners, in order.
 pub(crate) fn entrances(
     open: &[OpenListener],
     settings: &Settings,
@@ -104,7 +106,7 @@ pub(crate) fn entrances(
             http::options(&config, settings, own, shared.broker.clone(), listener.clone(), sessions.clone());
         let refused = || {
             format!(
-                "nodes connect to the listener {of_nodes} (inter.broker.listener.name), not to {}",
+                "nodes must connect to the listener {of_nodes} (inter.broker.listener.name), not to {}",
                 own.title()
             )
         };

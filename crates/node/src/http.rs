@@ -1,4 +1,4 @@
-//! HTTP on a connection whose first bytes have been read.
+//! Serves HTTP on a connection whose first bytes have already been read.
 
 use std::convert::Infallible;
 use std::io::{self, IoSlice};
@@ -33,22 +33,21 @@ use crate::registry::RegisteredConnection;
 use crate::sessions::Sessions;
 use crate::socket::Socket;
 
-/// How long a request's headers may take to arrive: 10 s. From then on until it is answered it has the time
-/// that its route gives it, the arrival of its body included. While the answer goes out, the node's sweep
-/// limits the silence, as for every connection.
+/// The timeout for receiving a request's headers: 10 s. From then until the response, including receiving the body, the
+/// route's timeout applies. While the response is sent, the node's sweep limits idle time, as for every connection.
 const HEADERS_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The most a request's headers may take up, in bytes.
+/// The maximum size of a request's headers, in bytes.
 const BUFFER_BYTES_MAX: usize = 64 << 10;
 
-/// The type of answers that go on until somebody ends them.
+/// The content type of streaming responses, which never end on their own.
 const EVENT_STREAM: &str = "text/event-stream";
 
-/// Where Linux has the name of the machine.
+/// The Linux file that holds the host name.
 const HOST_NAME_FILE: &str = "/proc/sys/kernel/hostname";
 
-/// The options of all routes at one listener, which is `own` of those in `settings`. `config` are the settings as
-/// they are for it, and `listener` is what the broker knows of it.
+/// Builds the route options for the listener `own` of `settings`. `config` has that listener's overrides applied, and
+/// `listener` is the broker's view of it.
 pub(crate) fn options(
     config: &NodeConfig,
     settings: &Settings,
@@ -74,7 +73,7 @@ pub(crate) fn options(
         guard: Some(guard.clone()),
         recorder: Some(guard),
         writes: match config.http_writes {
-            // Access control lists say who may.
+            // ACLs authorize writes.
             HttpWrites::Local if config.security == Security::Required || signs_in => Writes::On,
             HttpWrites::Local => Writes::Local,
             HttpWrites::On => Writes::On,
@@ -87,7 +86,7 @@ pub(crate) fn options(
     }
 }
 
-/// What the node knows of an HTTP connection.
+/// The node's state for an HTTP connection.
 pub(crate) struct HttpConnection {
     pub(crate) control: Arc<Control>,
     pub(crate) registered: Arc<RegisteredConnection>,
@@ -97,8 +96,8 @@ pub(crate) struct HttpConnection {
     pub(crate) keep_alive: bool,
 }
 
-/// Charges the connection to the principal of its latest request, and refuses a request that gets no slot. Routes
-/// that need no authentication, such as the health probes, don't come here.
+/// Charges the connection to the principal of its latest request, and rejects a request that gets no slot. Not called
+/// for routes without authentication, such as the health probes.
 fn on_authenticated(
     registered: Arc<RegisteredConnection>,
     memory: Arc<HttpMemory>,
@@ -144,7 +143,7 @@ pub(crate) async fn serve(
     let stream =
         Watched { stream: ReadAhead::new(read, stream), control: control.clone(), memory: memory.clone() };
     let service = TowerToHyperService::new(routes);
-    // An answer without an end does not keep the node from stopping: whoever follows something asks again.
+    // A streaming response must not delay shutdown: its client reconnects.
     let is_endless = Arc::new(AtomicBool::new(false));
     let (began_endless, asked, charged) = (is_endless.clone(), control.clone(), memory.clone());
     let service = service_fn(move |mut request: Request<Incoming>| {
@@ -191,7 +190,7 @@ pub(crate) async fn serve(
         }
         if let Poll::Ready(ended) = connection.as_mut().poll(cx) {
             if let Err(error) = ended {
-                tracing::debug!("the HTTP connection of {} failed: {error}", control.peer());
+                tracing::debug!(peer = %control.peer(), %error, "HTTP connection failed");
             }
             return Poll::Ready(Ok(()));
         }

@@ -1,5 +1,5 @@
-//! Who asks over HTTP, and whether they may: the broker decides, as for Kafka's clients. It also has the
-//! record of changes.
+//! Authentication and authorization of HTTP requests. The broker decides, as it does for Kafka clients, and writes the
+//! audit log.
 
 mod scram;
 
@@ -22,19 +22,19 @@ use chronik_http::{
 use crate::sessions::Sessions;
 pub(crate) use scram::PendingExchanges;
 
-/// Where browsers sign in, for the record of changes.
+/// The console's login path, for the audit log.
 const SIGN_IN: &str = "/console/sign-in";
 
-/// Asks the broker.
+/// Delegates authentication and authorization to the broker.
 pub(crate) struct HttpGuard {
     pub(crate) broker: Arc<Broker>,
-    /// The listener that the requests come by, where it has a name.
+    /// The listener that receives the requests, if it is named.
     pub(crate) listener: Option<Arc<Listener>>,
-    /// Nobody is asked who they are, so it doesn't matter what they say.
+    /// Authentication is disabled, so credentials are ignored.
     pub(crate) is_open: bool,
     /// Whether the operator has left `sasl.enabled.mechanisms` at its default.
     pub(crate) has_default_mechanisms: bool,
-    /// Browsers that have signed in.
+    /// Authenticated browser sessions.
     pub(crate) sessions: Arc<Sessions>,
 }
 
@@ -49,11 +49,11 @@ impl Guard for HttpGuard {
         let (broker, listener, is_open) = (self.broker.clone(), self.listener.clone(), self.is_open);
         let (sessions, is_default) = (self.sessions.clone(), self.has_default_mechanisms);
         Box::pin(async move {
-            let Some(caller) = caller else { return Err(unknown("nobody asks")) };
+            let Some(caller) = caller else { return Err(unknown("the request has no client connection")) };
             let enabled = Enabled::new(broker.http_mechanisms(listener.as_deref()), is_default, &caller);
             let Caller { peer, certified, .. } = caller;
             let Credentials { authorization, session } = credentials;
-            // A session stands for a password, and may have begun at another listener.
+            // A session stands in for a password, and may have been created on another listener.
             let session = session.filter(|_| enabled.takes_passwords());
             let passwords_of = |user: &str| broker.passwords_of(user);
             let signed_in = session.as_deref().and_then(|session| sessions.principal(session, passwords_of));
@@ -90,7 +90,7 @@ impl Guard for HttpGuard {
             let admitted = broker.admit_http(asker, wanted).await.map_err(|unwelcome| match unwelcome {
                 Unwelcome::Unknown(reason) => enabled.with_challenge(unknown(&reason)),
                 Unwelcome::Forbidden(reason) => ApiError::new(StatusCode::FORBIDDEN, "forbidden", reason)
-                    .hint("an administrator allows it with `chronik acl allow`"),
+                    .hint("an administrator can grant the permission with `chronik acl allow`"),
             })?;
             let principal = admitted.principal.clone();
             let on_behalf = broker.on_behalf_of(admitted);
@@ -114,7 +114,8 @@ impl Guard for HttpGuard {
             Enabled::new(broker.http_mechanisms(listener.as_deref()), is_default, &caller)
                 .check_password()?;
             broker.wait_for_user(&user).await;
-            // Before the password is looked at: one that is changed meanwhile must not begin a session that lasts.
+            // Read this before verifying the password: if the password changes meanwhile, the session must not stay
+            // valid.
             let passwords = broker.passwords_of(&user);
             let asker = HttpAsker {
                 path: SIGN_IN,
@@ -135,7 +136,7 @@ impl Guard for HttpGuard {
     }
 }
 
-/// The ways to authenticate that the listener's `sasl.enabled.mechanisms` leaves to one caller.
+/// The authentication methods that the listener's `sasl.enabled.mechanisms` allows for one caller.
 struct Enabled<'a> {
     mechanisms: &'a [Mechanism],
     /// Whether a SCRAM mechanism also allows the password itself.
@@ -143,9 +144,9 @@ struct Enabled<'a> {
 }
 
 impl<'a> Enabled<'a> {
-    /// Browsers and most HTTP clients have no SCRAM, so they may send the password where the network can't read
-    /// it. They also may if the mechanisms are the default, which says nothing about what the operator wants: TLS
-    /// may end at a proxy.
+    /// Browsers and most HTTP clients do not support SCRAM, so they may send the password if it cannot be read on the
+    /// network. They also may if the mechanisms are the default, which does not express the operator's intent: TLS may
+    /// terminate at a proxy.
     fn new(mechanisms: &'a [Mechanism], is_default: bool, caller: &Caller) -> Self {
         let is_confidential = caller.is_over_tls || caller.peer.ip().to_canonical().is_loopback();
         Self { mechanisms, scram_allows_passwords: is_confidential || is_default }
@@ -186,7 +187,7 @@ impl<'a> Enabled<'a> {
         )
     }
 
-    /// Keeps a response from asking for a password that would be rejected.
+    /// Prevents a response from prompting for a password that would be rejected.
     fn with_challenge(&self, error: ApiError) -> ApiError {
         if self.takes_passwords() {
             return error;
@@ -208,25 +209,25 @@ struct Authenticated {
     info: String,
 }
 
-/// What somebody may do, as the broker knows it.
+/// A principal's permissions, as decided by the broker.
 struct Granted {
     on_behalf: OnBehalf,
-    /// Whose per-principal limits apply. None on an open listener, where all clients are the same principal.
+    /// The principal whose limits apply. `None` on an open listener, where all clients are the same principal.
     limited: Option<Arc<Principal>>,
     proven: Proven,
     broker: Arc<Broker>,
     sessions: Arc<Sessions>,
 }
 
-/// What says who somebody is.
+/// The credential with which a client authenticated.
 enum Proven {
-    /// A user's password, which was one of these.
+    /// A user's password, which matched one of these.
     Password(String, Passwords),
     Token(Secret),
     Session(String),
-    /// A delegation token that expires at this time, in milliseconds since 1970.
+    /// A delegation token that expires at this time, in milliseconds since the Unix epoch.
     Until(i64),
-    /// The connection's certificate, or nothing.
+    /// The connection's certificate, or no credential. Never expires.
     ForGood,
 }
 
@@ -292,7 +293,7 @@ impl Recorder for HttpGuard {
         let Some(Caller { peer, .. }) = caller else { return };
         let error = match status {
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => ErrorCode::ClusterAuthorizationFailed,
-            // It may still be carried out.
+            // The change may still be applied.
             StatusCode::SERVICE_UNAVAILABLE => ErrorCode::RequestTimedOut,
             status if status.is_success() => ErrorCode::None,
             status if status.is_client_error() => ErrorCode::InvalidRequest,
@@ -316,7 +317,7 @@ fn scram_message(header: &HeaderValue) -> Option<(Mechanism, ScramParameters)> {
     Some((mechanism, ScramParameters::parse(parameters)?))
 }
 
-/// What a client sends to prove who it is: a user and a password (RFC 7617), or a token (RFC 6750).
+/// Parses a client's credentials: a user and password (RFC 7617), or a token (RFC 6750).
 fn proof(header: &HeaderValue) -> Option<HttpProof> {
     let (scheme, value) = header.to_str().ok()?.split_once(' ')?;
     let value = value.trim();

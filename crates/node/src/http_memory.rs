@@ -57,7 +57,7 @@ impl HttpMemory {
         state.lease.release();
     }
 
-    /// The socket took `bytes`, or with `None` is full.
+    /// Records that the socket accepted `bytes`; `None` means that it is full.
     pub(crate) fn wrote(&self, bytes: Option<usize>) {
         let mut state = self.state();
         state.is_socket_full = bytes.is_none();
@@ -99,7 +99,7 @@ impl Body for ChargedBody {
     ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
         let Self { body, memory } = &mut *self;
         let mut state = memory.state();
-        // A body of unknown length may be as long as any. A longer one is about to be rejected by its route.
+        // A body of unknown length may have the maximum size. A longer one is about to be rejected by its route.
         let (held, most) = (state.body_bytes, memory.pool.request_bytes_max());
         let length = body.size_hint().exact().and_then(|bytes| usize::try_from(bytes).ok());
         let missing = length.unwrap_or(usize::MAX).min(most.saturating_sub(held));

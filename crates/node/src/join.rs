@@ -1,5 +1,5 @@
-//! How nodes find each other: a node asks for a place in a cluster (`join`), or a standalone node invites
-//! others to follow it (`replication.followers`).
+//! Cluster membership: a node requests to join a cluster (`join`), or a standalone node invites others to follow it
+//! (`replication.followers`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,20 +14,20 @@ use chronik_quorum::{Invitation, InviteAnswer, JoinRequest, Joined, kind};
 use crate::membership::{Place, UNASKED_ID, reachable};
 use crate::start_error::StartError;
 
-/// The time limit for another node's answer.
+/// The timeout for another node's response.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
-/// The wait before the first retry. It doubles each time.
+/// The initial retry backoff. It doubles with each retry.
 const RETRY_FIRST: Duration = Duration::from_millis(100);
 const RETRY_MOST: Duration = Duration::from_secs(2);
-/// A node that accepted an invitation restarts. It is asked again after this time.
+/// A node that accepts an invitation restarts. It is contacted again after this time.
 const RESTART_TIME: Duration = Duration::from_millis(500);
-/// How often a follower is checked: it may have come back with an empty disk.
+/// How often a follower is checked: it may have returned with an empty disk.
 const CARE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Asks the nodes at `addresses` for a place in their cluster, in turn, until one of them gives it.
+/// Sends join requests to the nodes at `addresses` in turn, until one accepts.
 ///
 /// # Errors
-/// A running process has the node id that this one wants.
+/// A running process already has the requested node id.
 pub(crate) async fn join(
     peers: &Peers,
     addresses: &[String],
@@ -54,17 +54,13 @@ pub(crate) async fn join(
             {
                 Ok((answer, _)) => match Joined::decode(answer) {
                     Ok(joined) => {
-                        tracing::info!(
-                            "node {} of cluster {}, joined at {address}",
-                            joined.node_id,
-                            joined.cluster_id
-                        );
+                        tracing::info!(node = joined.node_id, cluster = %joined.cluster_id, %address, "joined the cluster");
                         return Ok(joined);
                     }
                     Err(error) => error.to_string(),
                 },
                 Err(error @ AddressCallError::Call(CallError::Refused { .. })) if wanted.is_some() => {
-                    // A node whose disk was replaced is refused too, until its predecessor is fenced.
+                    // A node whose disk was replaced is also rejected, until its predecessor is fenced.
                     if let Err(error @ (DialError::Rejected(_) | DialError::SameNodeId { .. })) =
                         peers.check_node_id(address).await
                     {
@@ -74,9 +70,9 @@ pub(crate) async fn join(
                 }
                 Err(error) => error.to_string(),
             };
-            // One line for each problem, not for each try.
+            // Log once per distinct error, not per attempt.
             if problem != told {
-                tracing::warn!("can't join the cluster at {address}, trying on: {problem}");
+                tracing::warn!(%address, error = %problem, "failed to join the cluster; retrying");
                 told = problem;
             }
         }
@@ -96,21 +92,21 @@ pub(crate) async fn keep_follower(
     let mut told = None;
     loop {
         let now = match invite(&broker, &peers, &address, own).await {
-            Ok(InviteAnswer::Joining) => Ok("comes to follow"),
-            Ok(InviteAnswer::Member) if broker.quorum().is_leader() => Ok("follows"),
-            Ok(InviteAnswer::Member) => Ok("is in the cluster"),
+            Ok(InviteAnswer::Joining) => Ok("joining"),
+            Ok(InviteAnswer::Member) if broker.quorum().is_leader() => Ok("following"),
+            Ok(InviteAnswer::Member) => Ok("member"),
             Ok(InviteAnswer::Refused(why)) | Err(why) => Err(why),
         };
         broker.set_follower_problem(&address, now.as_ref().err().cloned());
         if told.as_ref() != Some(&now) {
             match &now {
-                Ok(what) => tracing::info!("the node at {address} {what}"),
-                Err(why) => tracing::warn!("no follower at {address}, trying on: {why}"),
+                Ok(what) => tracing::info!(%address, state = *what, "follower state changed"),
+                Err(why) => tracing::warn!(%address, error = %why, "failed to add a follower; retrying"),
             }
         }
         let wait = match &now {
-            // It restarts first.
-            Ok("comes to follow") => RESTART_TIME,
+            // The follower restarts first.
+            Ok("joining") => RESTART_TIME,
             Ok(_) => CARE_INTERVAL,
             Err(_) => retry,
         };
@@ -132,15 +128,15 @@ async fn invite(
     let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
     let [kafka, internal] = [chronik_broker::KAFKA_LISTENER, chronik_broker::INTERNAL_LISTENER]
         .map(|listener| Endpoint { listener: listener.to_owned(), host: host.clone(), port });
-    // What the node really understands it says itself when it has joined.
+    // The node reports the features that it actually supports once it has joined.
     let endpoints = [kafka, internal].into_iter().chain(feature_endpoints()).collect();
     let quorum = broker.quorum();
     let cluster_id = quorum.image().cluster_id();
     if quorum.leader() == Some(hello.node_id) && hello.cluster_id == cluster_id {
-        // It was promoted while this node was away, and this node follows it.
+        // That node was promoted while this node was down, and this node follows it.
         return Ok(InviteAnswer::Member);
     }
-    // A node of an earlier version doesn't say whether the operator chose its id.
+    // A node of an earlier version does not report whether the operator chose its id.
     let keeps_id = hello.keeps_id.unwrap_or(hello.node_id != UNASKED_ID);
     let joined = quorum
         .join(JoinRequest {
@@ -166,7 +162,7 @@ async fn invite(
     InviteAnswer::decode(answer).map_err(|error| error.to_string())
 }
 
-/// The host as it is written before a port.
+/// Formats a host for use before a port, with brackets for IPv6.
 pub(crate) fn bracketed(host: &str) -> String {
     if host.contains(':') { format!("[{host}]") } else { host.to_owned() }
 }

@@ -1,8 +1,8 @@
-//! The node: its listener, the real clock, disk and network, start and stop.
+//! The node: its listeners, the real clock, disk and network, startup and shutdown.
 //!
 //! [`Node::start`] starts a node. [`Connection`] is the hot path: from a socket's bytes to
-//! [`chronik_broker::Broker::handle`] and back, in one task for each connection. [`RequestMemory`] limits the memory
-//! for requests over all connections. The registry limits the number of connections, and ends silent ones.
+//! [`chronik_broker::Broker::handle`] and back, in one task per connection. [`RequestMemory`] limits the memory for
+//! requests across all connections. The connection registry limits the number of connections, and closes idle ones.
 
 mod addresses;
 mod bearers;

@@ -1,4 +1,4 @@
-//! Accepts connections, and ends those that were silent for too long.
+//! Accepts connections, and closes idle ones.
 
 use std::io;
 use std::sync::Arc;
@@ -23,10 +23,10 @@ use crate::serve::{self, Origin};
 use crate::status::Status;
 use crate::tls::Tls;
 
-/// How long to wait if no connection can be accepted because descriptors or memory are short: 100 ms.
+/// The backoff after `accept` fails for lack of descriptors or memory: 100 ms.
 const ACCEPT_BACK_OFF: Duration = Duration::from_millis(100);
 
-/// What the connections of all listeners share.
+/// The state shared by the connections of all listeners.
 pub(crate) struct Shared {
     pub(crate) broker: Arc<chronik_broker::Broker>,
     pub(crate) peers: chronik_peer::Peers,
@@ -42,7 +42,7 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// The shared state of connections, from the settings.
+    /// Builds the shared state from the settings.
     pub(crate) fn new(
         broker: Arc<chronik_broker::Broker>,
         peers: chronik_peer::Peers,
@@ -91,7 +91,7 @@ impl Shared {
         }
     }
 
-    /// Writes a warning about `reason`, unless there was one a moment ago.
+    /// Logs a warning about `reason`, with rate limiting.
     pub(crate) fn warn(&self, reason: &'static str, text: impl FnOnce() -> String) {
         self.log_limit.warn(reason, self.clock.now_ms(), text);
     }
@@ -139,22 +139,23 @@ pub(crate) fn admit(stream: TcpStream, origin: Origin, entrance: &Arc<Entrance>)
 }
 
 async fn refused(error: &io::Error, shared: &Shared) {
-    // The peer was gone before its connection was accepted. Go on with the next one.
+    // The peer disconnected before its connection was accepted. Continue with the next one.
     if matches!(error.kind(), io::ErrorKind::ConnectionAborted | io::ErrorKind::ConnectionReset) {
         return;
     }
     shared.warn("accept failed", || match Errno::from_io_error(error) {
         Some(Errno::MFILE | Errno::NFILE) => format!(
-            "no connection can be taken: {error}; {} are open and go on (raise `ulimit -n` and start again)",
+            "failed to accept a connection: {error}; {} open connections are still served (raise \
+             `ulimit -n` and restart)",
             shared.registry.count()
         ),
-        _ => format!("no connection can be taken: {error}; trying again"),
+        _ => format!("failed to accept a connection: {error}; retrying"),
     });
     tokio::time::sleep(ACCEPT_BACK_OFF).await;
 }
 
-/// Updates the coarse clock, and ends connections that were silent for too long or whose client does not sign
-/// in, until it is aborted.
+/// Updates the coarse clock, and closes connections that are idle or unauthenticated for too long, until the task is
+/// aborted.
 pub(crate) fn spawn_sweep(shared: Arc<Shared>) -> JoinHandle<()> {
     let ConnectionTimeouts { idle_ms, authentication_ms } = shared.timeouts;
     let period = Duration::from_millis((idle_ms.min(authentication_ms) / 4).clamp(50, 1_000));
@@ -171,8 +172,8 @@ pub(crate) fn spawn_sweep(shared: Arc<Shared>) -> JoinHandle<()> {
                 if reason == Expired::Unauthenticated {
                     shared.warn("authentication.timeout.ms", || {
                         format!(
-                            "closed {peer}: it had not signed in after {authentication_ms} ms \
-                             (authentication.timeout.ms)"
+                            "authentication timed out: closed the connection from {peer} after \
+                             {authentication_ms} ms (authentication.timeout.ms)"
                         )
                     });
                 } else {

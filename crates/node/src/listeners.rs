@@ -1,4 +1,4 @@
-//! Opens the listeners that the settings name.
+//! Opens the configured listeners.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
@@ -11,23 +11,22 @@ use tokio::net::{TcpListener, TcpSocket};
 use crate::descriptors;
 use crate::start_error::StartError;
 
-/// How many connections the operating system queues until they are accepted. `net.core.somaxconn` limits
-/// this.
+/// The listen backlog. `net.core.somaxconn` caps it.
 const BACKLOG: u32 = 4_096;
 
-/// A listener that is open.
+/// An open listener.
 #[derive(Clone, Debug)]
 pub(crate) struct OpenListener {
     pub(crate) settings: Listener,
-    /// One for each address of its name.
+    /// One socket for each address that the host name resolves to.
     pub(crate) sockets: Vec<Arc<TcpListener>>,
-    /// The address to show: an IPv4 one if there is one, as every client can use that.
+    /// The address to display: IPv4 if available, because every client can use it.
     pub(crate) address: SocketAddr,
-    /// The host and port that its clients are told, if the settings say so.
+    /// The advertised host and port, if configured.
     pub(crate) advertised: Option<(String, u16)>,
 }
 
-/// Opens every listener of the settings, the main one first.
+/// Opens all configured listeners, the main one first.
 pub(crate) fn open_all(settings: &Settings) -> Result<Vec<OpenListener>, StartError> {
     let mut open: Vec<OpenListener> = Vec::new();
     for listener in settings.listeners() {
@@ -40,12 +39,12 @@ pub(crate) fn open_all(settings: &Settings) -> Result<Vec<OpenListener>, StartEr
     Ok(open)
 }
 
-/// The one of the listeners that other nodes connect to.
+/// Returns the inter-broker listener.
 pub(crate) fn of_nodes(open: &[OpenListener]) -> Option<&OpenListener> {
     open.iter().find(|listener| listener.settings.is_for_nodes)
 }
 
-/// Why a listener can't be opened beside those that are open.
+/// Explains why a listener cannot be opened, given those that are already open.
 fn why_not(listener: &Listener, error: io::Error, open: &[OpenListener]) -> StartError {
     let address = listener.listen.clone();
     let setting = match &listener.name {
@@ -58,7 +57,8 @@ fn why_not(listener: &Listener, error: io::Error, open: &[OpenListener]) -> Star
             let is_there = |other: &&OpenListener| wanted.iter().any(|address| other.is_at(*address));
             if let Some(other) = open.iter().find(is_there) {
                 return StartError::Config(format!(
-                    "the listeners {} ({}) and {} ({address}) are at the same address: give one of them another port",
+                    "the listeners {} ({}) and {} ({address}) have the same address: give one of them \
+                     another port",
                     other.settings.title(),
                     other.settings.listen,
                     listener.title()
@@ -80,7 +80,7 @@ fn why_not(listener: &Listener, error: io::Error, open: &[OpenListener]) -> Star
 }
 
 impl OpenListener {
-    /// Whether one of its sockets takes what comes to an address.
+    /// Returns whether one of the listener's sockets accepts connections to `address`.
     fn is_at(&self, address: SocketAddr) -> bool {
         let sockets = self.sockets.iter().filter_map(|socket| socket.local_addr().ok());
         let covers =
@@ -109,16 +109,16 @@ fn first_address(sockets: &[TcpListener]) -> io::Result<SocketAddr> {
     first.ok_or_else(|| io::ErrorKind::AddrNotAvailable.into())
 }
 
-/// Binds HOST:PORT: every address of the name on this machine, on one port.
+/// Binds HOST:PORT: every local address that the name resolves to, on one port.
 fn bind(listen: &str) -> io::Result<Vec<TcpListener>> {
     let mut sockets: Vec<TcpListener> = Vec::new();
-    let mut not_here = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    let mut not_here = io::Error::new(io::ErrorKind::NotFound, "the host name resolves to no address");
     for mut address in listen.to_socket_addrs()? {
         if let (0, Some(first)) = (address.port(), sockets.first()) {
             address.set_port(first.local_addr()?.port());
         }
         let bound = match bind_address(address) {
-            // All addresses of a machine without IPv6 are those of IPv4.
+            // Without IPv6, the wildcard address falls back to IPv4.
             Err(error) if is_not_here(&error) && address.ip().is_unspecified() => {
                 bind_address((Ipv4Addr::UNSPECIFIED, address.port()).into())
             }

@@ -1,15 +1,15 @@
-//! Limits log lines about bad input: one for each reason in five seconds, with the number of those left out.
+//! Rate-limits log lines about bad input: one per reason every five seconds, with the number of suppressed lines.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 
-/// A reason is logged once in this time, in milliseconds.
+/// The minimum interval between lines with the same reason, in milliseconds.
 const INTERVAL_MS: u64 = 5_000;
 
-/// How many reasons are remembered. Further ones share one entry.
+/// The number of reasons tracked. Additional ones share one entry.
 const REASONS_MAX: usize = 64;
 
-/// Decides which lines are written. Reasons are fixed words, so a client can't create new ones.
+/// Decides which lines are logged. Reasons are fixed strings, so a client cannot create new ones.
 #[derive(Debug, Default)]
 pub struct LogLimit {
     reasons: Mutex<HashMap<&'static str, Reason>>,
@@ -22,8 +22,8 @@ struct Reason {
 }
 
 impl LogLimit {
-    /// Whether a line about `reason` may be written at `now_ms`. If so, returns how many were left out since
-    /// the last one.
+    /// Checks whether a line about `reason` may be logged at `now_ms`. If so, returns the number of lines suppressed
+    /// since the last one.
     pub fn admit(&self, reason: &'static str, now_ms: u64) -> Option<u64> {
         let mut reasons = self.reasons.lock().unwrap_or_else(PoisonError::into_inner);
         let key = if reasons.len() < REASONS_MAX || reasons.contains_key(reason) { reason } else { "other" };
@@ -43,12 +43,12 @@ impl LogLimit {
         }
     }
 
-    /// Writes `text()` as a warning, if a line about `reason` may be written at `now_ms`.
+    /// Logs `text()` as a warning, unless the rate limit for `reason` suppresses it at `now_ms`.
     pub fn warn(&self, reason: &'static str, now_ms: u64, text: impl FnOnce() -> String) {
         match self.admit(reason, now_ms) {
             Some(0) => tracing::warn!("{}", text()),
             Some(left_out) => {
-                tracing::warn!("{} (and {left_out} more like this since the last line)", text())
+                tracing::warn!(suppressed = left_out, "{}", text())
             }
             None => {}
         }

@@ -1,5 +1,4 @@
-//! The place of this node in its cluster: from the settings and the data directory, and what happens when it
-//! changes.
+//! This node's cluster membership: derived from the settings and the data directory, and persisted when it changes.
 
 use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
 use std::path::{Path, PathBuf};
@@ -16,29 +15,29 @@ use chronik_quorum::{Joined, Mode, QuorumError, Restart, Started, has_voted, los
 use crate::listeners::{self, OpenListener};
 use crate::start_error::StartError;
 
-/// The last known addresses of the nodes, for a node that has to find its cluster before it has the metadata.
+/// The last known node addresses, for a node that must find its cluster before it has the metadata.
 const PEERS_FILE: &str = "peers.txt";
 
-/// The id of a node that the operator didn't choose: the default of `node.id`.
+/// The node id if the operator did not choose one: the default of `node.id`.
 pub(crate) const UNASKED_ID: NodeId = 1;
 
-/// The node's identity, and the nodes that it knows at the start.
+/// The node's identity, and the nodes that it knows at startup.
 #[derive(Debug)]
 pub(crate) struct Place {
     pub(crate) identity: Identity,
-    /// The operator chose its id, so it accepts no other.
+    /// The operator chose the node's id, so it accepts no other.
     pub(crate) keeps_id: bool,
     pub(crate) mode: Mode,
     /// Addresses of other nodes, for the time before the node has the metadata.
     pub(crate) peers: Vec<(NodeId, String)>,
-    /// The address of the node to ask for a place in the cluster first.
+    /// The address to which the node must first send a join request.
     pub(crate) join: Option<String>,
-    /// The file has to be written.
+    /// The identity has not been persisted yet.
     is_new: bool,
 }
 
 impl Place {
-    /// Finds the place from the settings and the data directory. `port` is the port that the node listens on.
+    /// Derives the membership from the settings and the data directory. `port` is the port that the node listens on.
     pub(crate) fn find(
         settings: &Settings,
         config: &NodeConfig,
@@ -67,7 +66,7 @@ impl Place {
             identity.directory = random_uuid();
             is_new = true;
         }
-        // An id that was given at an earlier start counts too.
+        // An id that was set at an earlier startup counts too.
         let keeps_id = node_id.is_some() || identity.node_id != UNASKED_ID;
         let listed: Vec<(NodeId, String)> =
             config.peers.iter().map(|peer| (peer.id, peer.address.to_string())).collect();
@@ -75,15 +74,15 @@ impl Place {
         let has_logs = has_logs(data_dir);
         let is_lost = identity.role == IdentityRole::Observer && saved.is_empty() && !has_logs;
         if is_lost && !knows_cluster(data_dir, &identity)? {
-            // A power cut took the addresses of its cluster before it had the metadata. It joins again, and
-            // gets the same id.
+            // A power loss destroyed the cluster's addresses before the node had the metadata. It rejoins, and gets the
+            // same id.
             identity.cluster_id = None;
             identity.role = IdentityRole::Standalone;
             is_new = true;
         }
         let join = config.join.first().map(ToString::to_string);
         let belongs = identity.cluster_id.is_some();
-        // Its vote was taken, and `peers` is of the first start.
+        // The node was removed from the voters, and `peers` still has its initial value.
         let is_dismissed = belongs
             && identity.role == IdentityRole::Observer
             && has_voted(data_dir).map_err(QuorumError::from)?;
@@ -110,7 +109,8 @@ impl Place {
             && !data_dir.join("meta").exists()
         {
             return Err(StartError::Unusable(format!(
-                "{} holds logs and no metadata, by which they have names: restore the folders `meta` and `raft` and the file `node.toml`, or use another --data-dir",
+                "{} contains logs but not the metadata that identifies them: restore the directories \
+                 `meta` and `raft` and the file `node.toml`, or use another --data-dir",
                 data_dir.display()
             )));
         }
@@ -119,13 +119,13 @@ impl Place {
         Ok(Self { identity, keeps_id, mode, peers, join, is_new })
     }
 
-    /// True if the node belongs to a cluster of several for good. A node that is still alone and holds no
-    /// data may be invited.
+    /// Returns true if the node permanently belongs to a multi-node cluster. A node that is still alone and has no data
+    /// may be invited.
     pub(crate) fn is_bound(&self) -> bool {
         self.identity.role != IdentityRole::Standalone
     }
 
-    /// Takes the place that the cluster gave.
+    /// Applies the membership that the cluster assigned.
     pub(crate) fn joined(&mut self, joined: Joined) {
         self.identity.node_id = joined.node_id;
         self.identity.cluster_id = Some(joined.cluster_id);
@@ -137,7 +137,7 @@ impl Place {
         self.is_new = true;
     }
 
-    /// Writes the node's identity to disk, if it has changed.
+    /// Persists the node's identity, if it has changed.
     pub(crate) fn save(&mut self, data_dir: &Path, durable: bool) -> Result<(), StartError> {
         if std::mem::take(&mut self.is_new) {
             write(&self.identity, &self.peers, data_dir, durable)?;
@@ -146,10 +146,10 @@ impl Place {
     }
 }
 
-/// The node's identity on disk. Only one change is written at a time, and none after the node was told to
-/// restart in another place.
+/// The node's identity on disk. Changes are written one at a time, and none is written once a restart with a different
+/// membership is pending.
 pub(crate) struct IdentityFile {
-    /// `None` after the node was told to restart as another one.
+    /// `None` once a restart with a different identity is pending.
     identity: Mutex<Option<Identity>>,
     data_dir: PathBuf,
     durable: bool,
@@ -160,7 +160,7 @@ impl IdentityFile {
         Self { identity: Mutex::new(Some(identity)), data_dir, durable }
     }
 
-    /// Writes the node's cluster to disk, if it has changed.
+    /// Persists the node's cluster id, if it has changed.
     pub(crate) fn remember_cluster(&self, id: Uuid) -> Result<(), StartError> {
         let mut identity = self.identity.lock().unwrap_or_else(PoisonError::into_inner);
         match &mut *identity {
@@ -172,8 +172,7 @@ impl IdentityFile {
         }
     }
 
-    /// Writes what the node becomes at its next start. `cluster_id` is its present cluster, zero if it does
-    /// not know.
+    /// Persists the node's identity for its next startup. `cluster_id` is its current cluster, or zero if unknown.
     pub(crate) fn become_other(&self, restart: &Restart, cluster_id: Uuid) -> Result<(), StartError> {
         let mut kept = self.identity.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(mut identity) = kept.take() else { return Ok(()) };
@@ -201,8 +200,8 @@ impl IdentityFile {
     }
 }
 
-/// Writes a node's identity. The addresses of its cluster are written first: a node that belongs to one must
-/// be able to find it.
+/// Persists a node's identity. The cluster's addresses are written first, because a member must be able to find its
+/// cluster.
 fn write(
     identity: &Identity,
     peers: &[(NodeId, String)],
@@ -214,7 +213,7 @@ fn write(
     Ok(identity.write(data_dir, durable)?)
 }
 
-/// The last known addresses of the nodes. Unreadable lines are skipped: the metadata have the addresses too.
+/// Reads the last known node addresses. Invalid lines are skipped: the metadata has the addresses too.
 pub(crate) fn read_peers(data_dir: &Path) -> Result<Vec<(NodeId, String)>, StartError> {
     let path = data_dir.join(PEERS_FILE);
     let text = chronik_files::read(&path)?.unwrap_or_default();
@@ -229,19 +228,19 @@ pub(crate) fn read_peers(data_dir: &Path) -> Result<Vec<(NodeId, String)>, Start
     let peer = |line| {
         let peer = read(line);
         if peer.is_none() {
-            tracing::warn!("{}: the line {line:?} is not ID@HOST:PORT, and left aside", path.display());
+            tracing::warn!(path = %path.display(), ?line, "skipping a line that is not ID@HOST:PORT");
         }
         peer
     };
     Ok(lines.filter_map(peer).collect())
 }
 
-/// Whether the data directory has logs of partitions.
+/// Returns whether the data directory contains partition logs.
 fn has_logs(data_dir: &Path) -> bool {
     std::fs::read_dir(data_dir.join("partitions")).is_ok_and(|mut logs| logs.next().is_some())
 }
 
-/// Whether the data directory has metadata of the node's cluster, which name the other nodes' addresses.
+/// Returns whether the data directory has the cluster's metadata, which includes the other nodes' addresses.
 fn knows_cluster(data_dir: &Path, identity: &Identity) -> Result<bool, StartError> {
     let directory = data_dir.join("meta");
     if !directory.exists() {
@@ -262,7 +261,7 @@ pub(crate) fn endpoints(
 ) -> Vec<Endpoint> {
     let at = |listener: &OpenListener| (reachable(listener.address, towards), listener.address.port());
     let peer = config.peers.iter().find(|peer| peer.id == node);
-    // What clients are told may be an address that nodes can't use, unless the listener was named for them.
+    // The advertised address may be unusable for other nodes, unless the listener was explicitly chosen for them.
     let is_named = !config.listeners.is_empty() && config.inter_broker_listener_name.is_some();
     let internal = listeners::of_nodes(open).map(|listener| match (peer, &listener.advertised) {
         (Some(peer), _) => (peer.address.host.clone(), peer.address.port),
@@ -284,8 +283,8 @@ pub(crate) fn endpoints(
     all.map(endpoint).chain(feature_endpoints()).collect()
 }
 
-/// The host at which others reach a listener. If it listens on all addresses, this is the address of the
-/// interface that leads to `towards`. If no other node is known, it is this machine's loopback address.
+/// Returns the host at which others reach a listener. For a wildcard address, this is the address of the interface that
+/// routes to `towards`, or the loopback address if no other node is known.
 pub(crate) fn reachable(listen: SocketAddr, towards: Option<&str>) -> String {
     if !listen.ip().is_unspecified() {
         return listen.ip().to_string();
@@ -294,14 +293,14 @@ pub(crate) fn reachable(listen: SocketAddr, towards: Option<&str>) -> String {
         let target = towards.to_socket_addrs().ok()?.next()?;
         let any: SocketAddr = if target.is_ipv4() { ([0, 0, 0, 0], 0).into() } else { ([0u16; 8], 0).into() };
         let socket = UdpSocket::bind(any).ok()?;
-        // Nothing is sent. This only asks the routing table.
+        // Nothing is sent. This only consults the routing table.
         socket.connect(target).ok()?;
         Some(socket.local_addr().ok()?.ip())
     });
     found.map_or_else(|| "127.0.0.1".to_owned(), |ip| ip.to_string())
 }
 
-/// A random identifier, from the operating system.
+/// Generates a random UUID from the operating system's random source.
 pub(crate) fn random_uuid() -> Uuid {
     chronik_broker::random_uuid()
 }

@@ -1,4 +1,4 @@
-//! Start and stop of a node.
+//! Node startup and shutdown.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -37,13 +37,13 @@ use crate::start_error::{SPARE_DESCRIPTORS, StartError};
 use crate::startup::StartupServer;
 use crate::tls::Tls;
 
-/// How long a node that stops waits for unanswered requests: 5 s.
+/// How long shutdown waits for in-flight requests: 5 s.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How often a node of a new cluster checks whether the cluster has an id yet.
 const CLUSTER_ID_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A node that serves, until [`RunningNode::stop`].
+/// A node that serves requests until [`RunningNode::stop`].
 pub struct RunningNode {
     address: SocketAddr,
     listeners: Vec<OpenListener>,
@@ -51,17 +51,17 @@ pub struct RunningNode {
     search: Arc<Search>,
     shared: Arc<Shared>,
     accept: Vec<JoinHandle<()>>,
-    /// Tasks that end with the node.
+    /// Tasks that are aborted at shutdown.
     tasks: Vec<JoinHandle<()>>,
     identity: Arc<IdentityFile>,
     restart: mpsc::UnboundedReceiver<Restart>,
     export: Option<Export>,
-    /// The directory of temporary data. It is deleted with the node.
+    /// The temporary data directory, which is deleted at shutdown.
     temp_dir: Option<TempDir>,
 }
 
-/// What a node keeps when it stops only to restart: its ports, which no other process can take meanwhile, and
-/// data that live as long as the process.
+/// The state that survives an in-process restart: the node's ports, so that no other process can take them, and data
+/// that lives as long as the process.
 pub struct Kept {
     listeners: Vec<OpenListener>,
     temp_dir: Option<TempDir>,
@@ -71,12 +71,13 @@ pub struct Kept {
 pub struct Node;
 
 impl Node {
-    /// Starts a node with these settings. When this returns, it serves. Call it within a tokio runtime.
+    /// Starts a node with these settings. When this returns, the node is serving. Must be called within a tokio
+    /// runtime.
     ///
-    /// A node that has to join a cluster waits here until it has a place in it.
+    /// A node that has to join a cluster waits here until it has joined.
     ///
     /// # Errors
-    /// Each says in one line what to do, and has an exit code.
+    /// Each error has a one-line message with a remedy, and an exit code.
     pub async fn start(settings: Settings) -> Result<RunningNode, StartError> {
         Self::start_with(settings, None).await
     }
@@ -106,7 +107,7 @@ impl Node {
             None => (listeners::open_all(&settings)?, None),
         };
         let (Some(main), Some(of_nodes)) = (listeners.first(), listeners::of_nodes(&listeners)) else {
-            return Err(StartError::Config("there is no listener: set listen or listeners".to_owned()));
+            return Err(StartError::Config("no listener is configured: set listen or listeners".to_owned()));
         };
         let (address, address_of_nodes, advertised) =
             (main.address, of_nodes.address, main.advertised.clone());
@@ -200,7 +201,7 @@ impl Node {
                 replicate_everything: place.mode == Mode::Single,
                 is_bound: place.mode != Mode::Single || !followers.is_empty(),
                 on_restart: Box::new(move |how| {
-                    // Without a receiver, the node is already stopping.
+                    // Without a receiver, the node is already shutting down.
                     let _ = restarts.send(how);
                 }),
             },
@@ -218,14 +219,16 @@ impl Node {
         log_start(&config, &place.identity, &listeners, &path, &recovery, started_at.elapsed());
         if config.max_connections < wanted {
             tracing::info!(
-                "`ulimit -n` of {descriptors} leaves room for {} connections (max.connections = {wanted})",
-                config.max_connections
+                open_files_limit = descriptors,
+                effective = config.max_connections,
+                configured = wanted,
+                "`ulimit -n` lowers max.connections"
             );
         }
 
         let schemas = schema_registry::registry(&broker);
         let search = search::start(&broker, &schemas, &config, &path, &ear)
-            .map_err(|error| StartError::System(format!("search can't be started: {error}")))?;
+            .map_err(|error| StartError::System(format!("failed to start search: {error}")))?;
         let shared =
             Arc::new(Shared::new(broker.clone(), peers.clone(), search.clone(), shown.all.clone(), &config));
         let history = Arc::new(chronik_console::History::default());
@@ -270,7 +273,7 @@ impl Node {
 }
 
 impl RunningNode {
-    /// Where the node listens; with several listeners, the main one.
+    /// Returns the listen address; with several listeners, that of the main one.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -280,17 +283,16 @@ impl RunningNode {
         &self.broker
     }
 
-    /// The directory of the data, if they are temporary.
+    /// Returns the data directory, if it is temporary.
     pub fn temp_dir(&self) -> Option<&Path> {
         self.temp_dir.as_ref().map(TempDir::path)
     }
 
-    /// Ends when the node has to be stopped and restarted with the same settings, because its place in the
-    /// cluster has changed: it was invited to follow, or became a voter, or lost its vote. The new place is
-    /// on disk by then.
+    /// Completes when the node must be restarted with the same settings because its membership has changed: it was
+    /// invited to follow, became a voter, or was removed from the voters. The new membership is already persisted.
     ///
     /// # Errors
-    /// It could not be written to disk. Or another process has this node's id, and this one must exit.
+    /// The membership could not be persisted, or another process has this node's id and this one must exit.
     pub async fn restart_wanted(&mut self) -> Result<(), StartError> {
         let how = tokio::select! {
             how = self.restart.recv() => how,
@@ -298,7 +300,7 @@ impl RunningNode {
         };
         match how {
             Some(how) => {
-                tracing::info!("starting anew: {}", in_words(&how));
+                tracing::info!(reason = in_words(&how), "restarting the node");
                 let (identity, cluster_id) =
                     (self.identity.clone(), self.broker.quorum().image().cluster_id());
                 let written = tokio::task::spawn_blocking(move || identity.become_other(&how, cluster_id));
@@ -308,17 +310,16 @@ impl RunningNode {
         }
     }
 
-    /// Stops the node. First its leaderships move to other nodes, if there are any. Then it takes no more
-    /// connections and requests, answers those that it has (for five seconds at most), and flushes and
-    /// checkpoints the log.
+    /// Shuts the node down. First transfers its partition leadership to other nodes, if any. Then stops accepting
+    /// connections and requests, completes in-flight requests (for at most five seconds), and fsyncs and checkpoints
+    /// the log.
     pub async fn stop(mut self) {
         self.broker.leave().await;
         self.listeners.clear();
         self.end().await;
     }
 
-    /// Stops like [`RunningNode::stop`], for a restart with [`Node::restart`] right after it. New connections
-    /// wait until then.
+    /// Shuts down like [`RunningNode::stop`], for an immediate [`Node::restart`]. New connections wait until then.
     pub async fn stop_to_restart(mut self) -> Kept {
         let kept = Kept { listeners: self.listeners.clone(), temp_dir: self.temp_dir.take() };
         self.broker.leave().await;
@@ -336,25 +337,23 @@ impl RunningNode {
         }
         let unanswered = self.shared.registry.abort();
         if unanswered > 0 {
-            tracing::warn!(
-                "{unanswered} connections still waited for answers after {DRAIN_TIMEOUT:?}; they were closed"
-            );
+            tracing::warn!(connections = unanswered, timeout = ?DRAIN_TIMEOUT, "closed connections with in-flight requests after the shutdown timeout");
         }
         self.tasks.iter().for_each(JoinHandle::abort);
         if let Some(export) = self.export {
-            // The exporter logs how it ended.
+            // The exporter logs its own result.
             let _ = tokio::task::spawn_blocking(move || export.stop()).await;
         }
-        // Search reads the log, so it ends first.
+        // Search reads the log, so it stops first.
         let search = self.search;
         if let Err(error) = tokio::task::spawn_blocking(move || search.stop()).await {
-            tracing::error!("search was not stopped: {error}");
+            tracing::error!(%error, "failed to stop search");
         }
         self.broker.shutdown().await;
     }
 }
 
-/// Ends when the cluster has rejected this process for good, because another one has its node id.
+/// Completes when the cluster has permanently rejected this process because another one has its node id.
 async fn id_in_use(broker: &Broker, listener: SocketAddr) -> StartError {
     let mut rejections = broker.peers().rejections();
     loop {
@@ -374,14 +373,14 @@ async fn id_in_use(broker: &Broker, listener: SocketAddr) -> StartError {
     }
 }
 
-/// Writes the node's cluster to disk as soon as it is known. That may take until other nodes are there.
+/// Persists the cluster id as soon as it is known, which may require other nodes to be running.
 async fn remember_cluster(broker: Arc<Broker>, identity: Arc<IdentityFile>) {
     loop {
         let id = broker.quorum().image().cluster_id();
         if !id.is_zero() {
             let written = tokio::task::spawn_blocking(move || identity.remember_cluster(id)).await;
             if let Ok(Err(error)) = written {
-                tracing::error!("the cluster's id can't be written down: {error}");
+                tracing::error!(%error, "failed to persist the cluster id");
             }
             return;
         }
@@ -391,10 +390,10 @@ async fn remember_cluster(broker: Arc<Broker>, identity: Arc<IdentityFile>) {
 
 fn in_words(restart: &Restart) -> &'static str {
     match restart {
-        Restart::Follow(_) => "this node was empty and follows another one from now on",
-        Restart::Rejoin => "this node discards metadata of another history",
+        Restart::Follow(_) => "this empty node becomes a follower of another node",
+        Restart::Rejoin => "this node discards metadata from a divergent history",
         Restart::Vote { .. } => "this node becomes a voter",
-        Restart::Observe { .. } => "this node is no voter any more",
+        Restart::Observe { .. } => "this node is no longer a voter",
     }
 }
 
@@ -405,22 +404,23 @@ fn enough_descriptors(config: &NodeConfig) -> Result<u64, StartError> {
     if limit < needed { Err(StartError::TooFewDescriptors { limit, needed, files }) } else { Ok(limit) }
 }
 
-/// Refuses a data directory of Kafka's: its files can't be read here, and Kafka would no longer start with
-/// foreign files beside its own.
+/// Rejects a Kafka data directory: Chronik cannot read its files, and Kafka would no longer start with foreign files in
+/// it.
 pub(crate) fn not_kafkas(path: &Path) -> Result<(), StartError> {
     if path.join("meta.properties").is_file()
         && !["format", "journal"].iter().any(|own| path.join(own).exists())
     {
         return Err(StartError::Unusable(format!(
-            "{} holds data of Apache Kafka (meta.properties), which can't be read: name a directory of its own with data.dir, and bring topics over with MirrorMaker",
+            "{} contains Apache Kafka data (meta.properties), which Chronik cannot read: set data.dir \
+             to a separate directory, and migrate topics with MirrorMaker",
             path.display()
         )));
     }
     Ok(())
 }
 
-/// Refuses `ephemeral` together with a data directory. It passes if `ephemeral` is a flag and the directory
-/// comes from the file or the environment, where it is meant for other runs.
+/// Rejects `ephemeral` combined with a data directory, unless `ephemeral` is a flag and the directory comes from the
+/// file or the environment, where it is meant for other runs.
 fn excludes_data_dir(settings: &Settings, config: &NodeConfig) -> Result<(), StartError> {
     let (dir, ephemeral) = (settings.source("data.dir"), settings.source("ephemeral"));
     let is_overridden = *ephemeral == Source::Flag && *dir != Source::Flag;
@@ -428,8 +428,9 @@ fn excludes_data_dir(settings: &Settings, config: &NodeConfig) -> Result<(), Sta
         return Ok(());
     }
     Err(StartError::Config(format!(
-        "ephemeral = true ({ephemeral}) and data.dir = {:?} ({dir}) exclude each other: an ephemeral node keeps its data in \
-         a temporary directory that goes when it ends; leave out one of the two",
+        "ephemeral = true ({ephemeral}) and data.dir = {:?} ({dir}) are mutually exclusive: an \
+         ephemeral node stores its data in a temporary directory that is deleted on shutdown; remove \
+         one of the two",
         config.data_dir
     )))
 }
@@ -437,7 +438,7 @@ fn excludes_data_dir(settings: &Settings, config: &NodeConfig) -> Result<(), Sta
 fn new_temp_dir() -> Result<TempDir, StartError> {
     tempfile::Builder::new().prefix("chronik-").tempdir().map_err(|error| {
         StartError::NotWritable(format!(
-            "can't make a temporary directory in {}: {error}",
+            "failed to create a temporary directory in {}: {error}",
             std::env::temp_dir().display()
         ))
     })
@@ -452,34 +453,31 @@ fn log_start(
     elapsed: Duration,
 ) {
     let version = env!("CARGO_PKG_VERSION");
-    tracing::info!("chronik {version}, node {}, process {}", identity.node_id, std::process::id());
-    let lent = if config.ephemeral { " (goes when the node ends)" } else { "" };
-    tracing::info!("data directory {}{lent}", path.display());
+    tracing::info!(%version, node = identity.node_id, pid = std::process::id(), "starting chronik");
+    tracing::info!(path = %path.display(), ephemeral = config.ephemeral, "using data directory");
     match config.flush {
         Flush::Disk => tracing::info!(
-            "acks=all is answered after a flush to disk (flush = disk): it survives a power loss"
+            "acks=all is acknowledged after fsync (flush = disk): acknowledged records survive a power loss"
         ),
         Flush::Os => tracing::info!(
-            "acks=all is answered without a flush (flush = os): a power loss loses what the operating system had not written"
+            "acks=all is acknowledged without fsync (flush = os): a power loss loses records that are still in the page cache"
         ),
     }
     log_recovery(recovery);
-    // The main one comes last: it says that the node serves.
+    // The main listener comes last: its line signals that the node is ready, and programs parse it.
     for (at, listener) in listeners.iter().enumerate().rev() {
         let (address, settings) = (listener.address, &listener.settings);
         let told =
-            settings.advertise.as_deref().map(|to| format!(", clients are told {to}")).unwrap_or_default();
+            settings.advertise.as_deref().map(|to| format!(", advertised as {to}")).unwrap_or_default();
         let served = match at {
             0 => format!("serving Kafka and HTTP on {address}{told}, ready after {} ms", elapsed.as_millis()),
-            _ => format!("the listener {} is on {address}{told}", settings.title()),
+            _ => format!("listener {} is open on {address}{told}", settings.title()),
         };
         tracing::info!("{served}");
         let signs_in = settings.protocol.is_some_and(Protocol::signs_in);
         let has_authorizer = config.authorizer_class_name.is_some();
         if config.security == Security::Open && !signs_in && !has_authorizer && !address.ip().is_loopback() {
-            tracing::warn!(
-                "everybody who reaches {address} may read, write and delete everything (security = open): docs/security.md says how to change that"
-            );
+            tracing::warn!(%address, "authentication is disabled (security = open): any client that reaches this address can read, write and delete everything; see docs/guides/security.md");
         }
     }
 }
@@ -488,17 +486,21 @@ fn log_recovery(recovery: &RecoverySummary) {
     let RecoverySummary { clean, partitions, journal_bytes, batches, rebuilt, cut, offline, elapsed_ms } =
         recovery;
     if *partitions == 0 && *journal_bytes == 0 {
-        tracing::info!("no partitions yet");
+        tracing::info!("no partitions to load");
     } else if *clean {
-        tracing::info!("{partitions} partitions, closed cleanly");
+        tracing::info!(partitions, "loaded the log after a clean shutdown");
     } else {
         tracing::info!(
-            "{partitions} partitions, recovered in {elapsed_ms} ms: {journal_bytes} bytes of journal read, {batches} batches \
-             kept, {rebuilt} partitions read from their start, {} places cut",
-            cut.len()
+            partitions,
+            elapsed_ms,
+            journal_bytes,
+            batches_kept = batches,
+            partitions_rebuilt = rebuilt,
+            truncations = cut.len(),
+            "recovered the log after an unclean shutdown"
         );
     }
     if let Some((key, reason)) = offline.first() {
-        tracing::error!("{} partitions are offline, {key:?} among them: {reason}", offline.len());
+        tracing::error!(count = offline.len(), first = ?key, error = %reason, "partitions are offline after recovery");
     }
 }

@@ -1,4 +1,4 @@
-//! Certificates by which the nodes of a cluster know each other (`cluster.principals`).
+//! Certificates for inter-broker mTLS (`cluster.principals`).
 
 use chronik_auth::{LinkSettings, Live, PrincipalRules};
 use chronik_base::Clock;
@@ -8,29 +8,27 @@ use crate::clock::SystemClock;
 use crate::start_error::StartError;
 use crate::tls;
 
-/// What this node shows to others, and whose certificates it takes; `None` if nodes are not known by them.
+/// Loads this node's certificate and the certificates that it accepts. Returns `None` if inter-broker mTLS is not
+/// configured.
 pub(crate) fn of(config: &NodeConfig, clock: SystemClock) -> Result<Option<Live<LinkSettings>>, StartError> {
     if config.cluster_principals.0.is_empty() {
         return Ok(None);
     }
-    let missing = |what: &str| {
-        StartError::Config(format!("cluster.principals names the certificates of nodes, {what}"))
-    };
+    let missing =
+        |what: &str| StartError::Config(format!("cluster.principals enables inter-broker mTLS, {what}"));
     if config.cluster_encryption == ClusterEncryption::Off {
-        return Err(missing(
-            "and these are shown on encrypted connections only: leave out cluster.encryption = off",
-        ));
+        return Err(missing("which requires encrypted connections: remove cluster.encryption = off"));
     }
     let identity = tls::identity(config)?
-        .ok_or_else(|| missing("and this node has none: set tls.certificate and tls.key"))?;
+        .ok_or_else(|| missing("but this node has no certificate: set tls.certificate and tls.key"))?;
     let trust =
-        tls::trust(config)?.ok_or_else(|| missing("and none is trusted: set ssl.truststore.location"))?;
+        tls::trust(config)?.ok_or_else(|| missing("but no CA is trusted: set ssl.truststore.location"))?;
     let problem = |problem| StartError::Config(format!("ssl.principal.mapping.rules: {problem}"));
     let rules: PrincipalRules = config.ssl_principal_mapping_rules.parse().map_err(problem)?;
     let live = Live::new(LinkSettings { identity, trust, rules }, clock.wall_ms())
         .map_err(|problem| StartError::Config(problem.to_string()))?;
     if let Some(problem) = &live.current().invalid {
-        tracing::error!("{problem}: until the file is replaced, other nodes refuse this one");
+        tracing::error!(error = %problem, "invalid node certificate: other nodes reject this node until the file is replaced");
     }
     Ok(Some(live))
 }

@@ -41,7 +41,7 @@ impl StoppedNode {
         Ok(Self { directory, identity, metadata })
     }
 
-    /// Raises the data format, as a start does: earlier versions may not understand what is written next.
+    /// Upgrades the data format, as startup does: earlier versions may not understand what is written next.
     fn for_writing(self) -> Result<Self, StartError> {
         let path = self.directory.path().to_owned();
         drop(self);
@@ -64,11 +64,11 @@ impl StoppedNode {
         Ok(identity.write(directory.path(), true)?)
     }
 
-    /// Changes the cluster id to `wanted`, and returns it. Without one, it completes an interrupted change, or else
-    /// chooses a random id. A directory that has the id already stays as it is.
+    /// Changes the cluster id and returns it. If no id is given, completes an interrupted change, or otherwise chooses
+    /// a random id. A directory that already has the id is unchanged.
     ///
     /// # Errors
-    /// The directory can't be read or written.
+    /// The directory cannot be read or written.
     pub fn set_cluster_id(self, wanted: Option<Uuid>) -> Result<Uuid, StartError> {
         let stored = self.metadata.image.cluster_id();
         let is_interrupted = self.identity.cluster_id.is_some_and(|id| id != stored);

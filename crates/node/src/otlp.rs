@@ -1,6 +1,6 @@
-//! Traces and metrics for a collector (`otlp.endpoint`, or OpenTelemetry's own environment variables), if the
-//! binary is built with the feature `otlp`. Without it the setting is refused. For the variables there is
-//! only a warning, as they may be meant for other programs.
+//! OTLP export of traces and metrics (`otlp.endpoint`, or the standard OpenTelemetry environment variables). Requires
+//! the `otlp` feature. Without it the setting is rejected, while the variables only cause a warning because they may be
+//! meant for other programs.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use chronik_config::NodeConfig;
 use crate::start_error::StartError;
 use crate::status::Status;
 
-/// Sends traces and metrics until it is stopped.
+/// Exports traces and metrics until it is stopped.
 pub(crate) struct Export {
     #[cfg(feature = "otlp")]
     exporter: Arc<chronik_otlp::Exporter>,
@@ -18,7 +18,7 @@ pub(crate) struct Export {
 
 #[cfg(feature = "otlp")]
 impl Export {
-    /// Begins to send, if the settings say so.
+    /// Starts the export, if it is configured.
     pub(crate) fn start(
         config: &NodeConfig,
         broker: &Arc<Broker>,
@@ -50,18 +50,18 @@ impl Export {
             Err(error) => {
                 // The variables may be meant for other programs on the machine, so an error must not keep the
                 // node from starting.
-                tracing::warn!("no traces and metrics are sent: {error}");
+                tracing::warn!(%error, "OTLP export of traces and metrics is disabled");
                 return Ok(None);
             }
         };
         if has_traces {
             broker.set_traces(Arc::new(Traces(exporter.clone())), config.otlp_trace_every);
         }
-        tracing::info!("metrics and one of {} produce requests go to {said}", config.otlp_trace_every);
+        tracing::info!(endpoint = %said, trace_every = config.otlp_trace_every, "exporting metrics and sampled produce traces over OTLP");
         Ok(Some(Self { exporter }))
     }
 
-    /// Sends the rest, for a few seconds at most. Blocks the thread.
+    /// Flushes the remaining data, for at most a few seconds. Blocks the thread.
     pub(crate) fn stop(self) {
         self.exporter.stop();
     }
@@ -81,7 +81,7 @@ impl chronik_broker::TraceSink for Traces {
 
 #[cfg(not(feature = "otlp"))]
 impl Export {
-    /// Refuses a setting that this binary doesn't support.
+    /// Rejects the setting, which this binary does not support.
     pub(crate) fn start(
         config: &NodeConfig,
         _: &Arc<Broker>,
@@ -92,13 +92,16 @@ impl Export {
                 const VARIABLE: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
                 if let Some(endpoint) = std::env::var_os(VARIABLE).filter(|endpoint| !endpoint.is_empty()) {
                     tracing::warn!(
-                        "{VARIABLE} = {endpoint:?}: this binary can't send traces and metrics; build it with `--features otlp`"
+                        variable = VARIABLE,
+                        ?endpoint,
+                        "this binary cannot export traces and metrics; build it with `--features otlp`"
                     );
                 }
                 Ok(None)
             }
             Some(endpoint) => Err(StartError::Config(format!(
-                "otlp.endpoint = {endpoint:?}: this binary can't send traces; build it with `--features otlp`, or leave the setting out"
+                "otlp.endpoint = {endpoint:?}: this binary cannot export traces; build it with \
+                 `--features otlp`, or remove the setting"
             ))),
         }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use chronik_access::Principal;
 
-/// Whom a connection and its memory are charged to.
+/// The party that a connection and its memory are charged to.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Owner {
     /// An authenticated client.

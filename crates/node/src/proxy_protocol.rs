@@ -42,7 +42,7 @@ const PENDING_MAX: usize = 64;
 /// A pending connection is not displaced before it has had this long: 100 ms. A burst waits in the backlog instead.
 const PENDING_GRACE: Duration = Duration::from_millis(100);
 
-/// The pause between two looks at first bytes that are too few to recognise: 20 ms.
+/// The interval between peeks while there are too few bytes to recognise the protocol: 20 ms.
 const PEEK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Whether `peer` is a trusted proxy.
@@ -169,7 +169,7 @@ async fn read(stream: &mut TcpStream, proxy: Origin) -> Result<Option<Origin>, C
             match ProxyHeader::parse(buffer.get(..consumed + count).unwrap_or_default(), config) {
                 Ok((header, length)) => (length, Some(header.proxied_address().cloned())),
                 Err(proxy_header::Error::BufferTooShort) => (consumed + count, None),
-                Err(_) => return Err(malformed("it is neither of version 1 nor of version 2".to_owned())),
+                Err(_) => return Err(malformed("it is neither version 1 nor version 2".to_owned())),
             };
         if stream.read_exact(buffer.get_mut(consumed..end).unwrap_or_default()).await.is_err() {
             return Ok(None);

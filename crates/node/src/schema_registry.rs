@@ -1,4 +1,4 @@
-//! Connects the registry of schemas to the broker, which has its topic.
+//! Connects the schema registry to the broker, which stores its topic.
 
 use std::sync::Arc;
 
@@ -9,13 +9,13 @@ use chronik_schema_registry::{Log, LogError, Position, Read, RegisteredSchemas, 
 
 use crate::clock::SystemClock;
 
-/// The topic, from the side of the registry.
+/// The schemas topic, as used by the registry.
 struct SchemasTopic {
     topic: SharedTopic,
     clock: SystemClock,
 }
 
-/// The registry of this node. It costs nothing until somebody asks it, or a topic wants records with schemas.
+/// Creates this node's registry. It uses no resources until it gets a request or a topic requires schema validation.
 pub(crate) fn registry(broker: &Broker) -> Arc<Registry> {
     let topic = SchemasTopic { topic: broker.shared_topic(TOPIC), clock: SystemClock::new() };
     let bytes_max = broker.startup_config().schema_registry_max_bytes;

@@ -1,4 +1,4 @@
-//! Connects search to the node: how it reads records from the broker, and how it asks other nodes.
+//! Connects search to the node: reading records from the broker, and calling other nodes.
 
 use std::path::Path;
 use std::sync::{Arc, Weak};
@@ -14,20 +14,20 @@ use chronik_schema_registry::{ParsedSchema, Registry, SchemaScope};
 use chronik_search::{Bounds, CommittedBatches, Host, HostError, Options, Search, TopicInfo};
 use tokio::runtime::Handle;
 
-/// Below the data directory.
+/// The index directory, relative to the data directory.
 const DIRECTORY: &str = "search";
-/// Topic settings of search.
+/// The topic settings for search.
 const ENABLED: &str = "search.enabled";
 const SCHEMA: &str = "search.schema";
 
-/// How long search waits for the registry of schemas.
+/// How long search waits for the schema registry.
 const SCHEMA_WAIT: Duration = Duration::from_secs(1);
 
-/// The broker, from the side of search.
+/// The broker, as used by search.
 struct BrokerHost {
     broker: Arc<Broker>,
     schemas: Arc<Registry>,
-    /// Answers the threads of search, which wait.
+    /// Runs the async calls of the search threads, which block on them.
     runtime: Handle,
 }
 
@@ -96,7 +96,7 @@ impl Host for BrokerHost {
             tokio::time::timeout(SCHEMA_WAIT, self.schemas.schema_in(scope, &topic.name, schema)).await
         };
         let found = self.runtime.block_on(found);
-        found.unwrap_or_else(|_| Err(format!("the registry did not answer within {SCHEMA_WAIT:?}")))
+        found.unwrap_or_else(|_| Err(format!("the schema registry did not respond within {SCHEMA_WAIT:?}")))
     }
 
     fn restricts_schemas(&self) -> bool {
@@ -111,7 +111,7 @@ impl Host for BrokerHost {
 
 impl BrokerHost {
     fn info(&self, image: &Image, topic: &Topic) -> TopicInfo {
-        // This node's own partitions are indexed even if the others take the node for dead.
+        // This node's own partitions are indexed even while it is fenced.
         let usable = |id: &NodeId| {
             *id == self.broker.node_id() || image.broker(*id).is_some_and(|broker| !broker.fenced)
         };
@@ -135,7 +135,7 @@ impl BrokerHost {
     }
 }
 
-/// Starts search with the settings, and lets other nodes call it.
+/// Starts search, and registers its handler for calls from other nodes.
 pub(crate) fn start(
     broker: &Arc<Broker>,
     schemas: &Arc<Registry>,
@@ -155,7 +155,7 @@ pub(crate) fn start(
     let asked: Weak<Search> = Arc::downgrade(&search);
     ear.set_beside(Box::new(move |payload| match asked.upgrade() {
         Some(search) => search.answer(&payload),
-        None => Box::pin(std::future::ready(Err("the node is stopping".to_owned()))),
+        None => Box::pin(std::future::ready(Err("the node is shutting down".to_owned()))),
     }));
     Ok(search)
 }

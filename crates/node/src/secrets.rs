@@ -1,4 +1,4 @@
-//! Reads what must not be seen from the files that settings name.
+//! Reads secrets from the files named in the settings.
 
 use std::fs;
 
@@ -9,7 +9,7 @@ use chronik_peer::ClusterSecret;
 
 use crate::start_error::StartError;
 
-/// The administrator whose password is in a file (`admin.password.file`), if there is one.
+/// Loads the administrator whose password is in `admin.password.file`, if set.
 pub(crate) fn administrator(
     config: &NodeConfig,
     secret: &ClusterSecret,
@@ -21,14 +21,15 @@ pub(crate) fn administrator(
         .map_err(|problem| StartError::Config(format!("admin.password.file = {path}: {problem}")))
 }
 
-/// The first line of a file, as people write it with an editor or `echo`, and the second if there is one.
+/// Returns the first line of a file written by an editor or `echo`, and the second line if there is one.
 pub(crate) fn first_lines(setting: &str, path: &str) -> Result<(Secret, Option<Secret>), StartError> {
     let unusable = |problem: String| StartError::Config(format!("{setting} = {path}: {problem}"));
-    let text = fs::read_to_string(path).map_err(|error| unusable(format!("it can't be read: {error}")))?;
+    let text =
+        fs::read_to_string(path).map_err(|error| unusable(format!("failed to read the file: {error}")))?;
     let mut lines = text.trim_start_matches('\u{feff}').lines();
     let first = lines.next().unwrap_or_default();
     if first.is_empty() {
-        return Err(unusable("its first line is empty: write the secret there".to_owned()));
+        return Err(unusable("the first line is empty: write the secret there".to_owned()));
     }
     Ok((Secret::from(first), lines.next().map(Secret::from)))
 }

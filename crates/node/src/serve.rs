@@ -1,5 +1,5 @@
-//! The life of one connection. Its first bytes decide between TLS, Kafka's protocol, HTTP, and that between
-//! nodes; within TLS they do so again.
+//! The lifecycle of one connection. Its first bytes select TLS, the Kafka protocol, HTTP or the peer protocol; the
+//! detection is repeated inside TLS.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::service::BrokerService;
 use crate::sniff;
 use crate::socket::{PlainSocket, Socket};
 
-/// Where a connection comes from: as its socket says, or as a trusted proxy does.
+/// A connection's origin, as reported by its socket or by a trusted proxy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Origin {
     /// The client.
@@ -41,7 +41,7 @@ impl Origin {
     }
 }
 
-/// Serves a connection to its end.
+/// Serves a connection until it closes.
 pub(crate) async fn serve(
     stream: TcpStream,
     control: Arc<Control>,
@@ -49,7 +49,7 @@ pub(crate) async fn serve(
     entrance: Arc<Entrance>,
     origin: Origin,
 ) {
-    // Answers are small, and the client waits for each.
+    // Responses are small, and the client waits for each.
     let _ = stream.set_nodelay(true);
     let throttle = entrance.shared.broker.admit_connection(control.peer().ip()).err();
     if let Some(wait) = throttle {
@@ -59,7 +59,7 @@ pub(crate) async fn serve(
             let first = sniff::peek(&stream, wait).await;
             let is_exempt = sniff::is_health_probe(&first) || first_bytes(&first, 0) == FirstBytes::Peer;
             if !is_exempt {
-                // A client that is refused at once would come again at once.
+                // A client that is rejected immediately would reconnect immediately.
                 tokio::time::sleep_until(until).await;
             }
             is_exempt
@@ -82,13 +82,12 @@ pub(crate) async fn serve(
         Some((socket, Opened::Tls(read))) => Box::pin(served.serve_tls(socket.into_inner(), read)).await,
         Some((_, Opened::Peer(_))) if let Some(detail) = &served.entrance.nodes_refused => {
             served.refused(&CloseReason {
-                kind: "a node came to a listener for clients",
+                kind: "a node connected to a client listener",
                 detail: detail.clone(),
             });
         }
         Some((socket, Opened::Peer(read))) => {
-            // Connections of nodes check by themselves whether the other end is alive, so the sweep ignores
-            // them.
+            // Inter-broker connections do their own liveness checks, so the sweep ignores them.
             served.control.set_phase(Phase::Peer);
             let on_authenticated = || served.registered.exempt_as_node();
             let peers = &served.entrance.shared.peers;
@@ -98,7 +97,7 @@ pub(crate) async fn serve(
     }
 }
 
-/// What a connection is served with.
+/// The state needed to serve a connection.
 struct Served {
     control: Arc<Control>,
     registered: Arc<RegisteredConnection>,
@@ -109,19 +108,19 @@ struct Served {
     is_probe_only: bool,
 }
 
-/// A connection that turned out to be of another kind, with what was read of it.
+/// A connection that turned out to use another protocol, with the bytes already read.
 enum Opened {
     Tls(Bytes),
     Peer(Bytes),
 }
 
 impl Served {
-    /// What the broker knows of the connection at first.
+    /// Builds the broker's initial context for the connection.
     fn context(&self) -> ConnectionContext {
         ConnectionContext::new(self.control.peer(), self.local).by(self.entrance.listener.clone())
     }
 
-    /// Serves a connection in Kafka's protocol or HTTP to its end, or gives it back.
+    /// Serves a Kafka or HTTP connection until it closes. Returns the socket if it uses another protocol.
     async fn serve<T: Socket>(&self, socket: T, context: Arc<ConnectionContext>) -> Option<(T, Opened)> {
         let (control, entrance, peer) = (&self.control, &self.entrance, self.control.peer());
         let shared = &entrance.shared;
@@ -158,7 +157,7 @@ impl Served {
             Ending::Refused(reason) => self.refused(&reason),
             Ending::Tls(read) => return Some((connection.into_socket(), Opened::Tls(read))),
             Ending::Peer(read) => return Some((connection.into_socket(), Opened::Peer(read))),
-            Ending::Socket(error) => tracing::debug!("the connection of {peer} failed: {error}"),
+            Ending::Socket(error) => tracing::debug!(%peer, %error, "connection failed"),
             Ending::Client | Ending::Answered | Ending::Draining => {
                 let _ = connection.socket_mut().shutdown().await;
             }
@@ -169,12 +168,14 @@ impl Served {
     async fn serve_tls(&self, stream: TcpStream, read: Bytes) {
         let refuse = |kind, detail| self.refused(&CloseReason { kind, detail });
         let Some(tls) = &self.entrance.tls else {
-            let detail = "set security.protocol=PLAINTEXT in the client, or http:// instead of https://; or give the node a certificate (tls.certificate), and the listener a protocol with TLS (listener.security.protocol.map)";
+            let detail = "set security.protocol=PLAINTEXT in the client, or use http:// instead of https://; or \
+                 configure a certificate (tls.certificate) and a TLS protocol for the listener \
+                 (listener.security.protocol.map)";
             return refuse("a TLS client hello arrived on the plaintext listener", detail.to_owned());
         };
         let accepted = tokio::select! {
             accepted = tls.accept(stream, read) => accepted,
-            // The client has asked for nothing yet.
+            // The client has not sent a request yet.
             () = self.control.drained() => return,
         };
         let accepted = match accepted {
@@ -190,8 +191,8 @@ impl Served {
             Ok(None) | Err(_) => {}
         }
         if self.serve(accepted.socket, Arc::new(context)).await.is_some() {
-            let detail = "clients speak Kafka's protocol or HTTP there";
-            refuse("neither Kafka's protocol nor HTTP within TLS", detail.to_owned());
+            let detail = "only the Kafka protocol and HTTP are supported inside TLS";
+            refuse("unrecognised protocol inside TLS", detail.to_owned());
         }
     }
 
@@ -199,11 +200,11 @@ impl Served {
         let (peer, local) = (self.control.peer(), self.local);
         self.entrance
             .shared
-            .warn(reason.kind, || format!("closed the connection of {peer} to {local}: {reason}"));
+            .warn(reason.kind, || format!("closed the connection from {peer} to {local}: {reason}"));
     }
 }
 
-/// Turns the IPv6 form of an IPv4 client's address into IPv4, for logs and answers.
+/// Converts an IPv4-mapped IPv6 address to IPv4, for logs and responses.
 pub(crate) fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }

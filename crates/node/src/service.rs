@@ -11,29 +11,31 @@ use tokio::sync::Semaphore;
 use crate::owner::Owner;
 use crate::registry::RegisteredConnection;
 
-/// Takes the request frames of one connection, in order.
+/// Handles the request frames of one connection, in order.
 pub trait Service: Send + Unpin + 'static {
-    /// Takes one frame, without its length prefix. Everything that fixes the order of requests happens before
-    /// this returns, or before an [`Outcome::Later`] ends.
+    /// Handles one frame, without its length prefix. The request is sequenced before this returns, or before an
+    /// [`Outcome::Later`] completes.
     fn handle(&self, frame: Bytes) -> Outcome;
 
-    /// Whether the client is served: where it must sign in, once it has. From then on it always is.
+    /// Returns whether the client is served, which is after authentication if that is required. Once true, it stays
+    /// true.
     fn serves_client(&self) -> bool;
 
-    /// Called once, when the client is served and speaks Kafka's protocol. Returns whom it is charged to.
+    /// Called once, when the client is served and uses the Kafka protocol. Returns the owner that it is charged to.
     ///
     /// # Errors
-    /// A limit on connections leaves no room for it.
+    /// A connection limit is reached.
     fn admit(&self) -> Result<Owner, CloseReason>;
 
-    /// All frames of one read were handled. They had so many bytes.
+    /// Signals that all frames of one read, `bytes` in total, were handled.
     fn end_of_read(&mut self, bytes: usize);
 
     /// Ready if more requests may be read. Otherwise the task is woken when they may.
     fn poll_unpressured(&mut self, cx: &mut Context<'_>) -> Poll<()>;
 }
 
-/// A connection whose read brought so many bytes sends in bulk, and gives way while the log has a backlog: 32 KiB.
+/// A connection whose read returned this many bytes is a bulk sender, and gets backpressure while the log has a
+/// backlog: 32 KiB.
 const BULK_BYTES: usize = 32 << 10;
 
 /// A request of this size may have enough elements to occupy a thread for tens of milliseconds: 256 KiB. That does
@@ -43,13 +45,13 @@ const LARGE_REQUEST_BYTES: usize = 256 << 10;
 /// The first bytes of a Produce request: its API key.
 const PRODUCE: [u8; 2] = [0, 0];
 
-/// The broker, from the side of one connection.
+/// The broker, as used by one connection.
 pub struct BrokerService {
     broker: Arc<Broker>,
     context: Arc<ConnectionContext>,
     registered: Arc<RegisteredConnection>,
     large_requests: Arc<Semaphore>,
-    /// Ends when storage has caught up. Only present while it is behind.
+    /// Completes when storage has caught up. Present only while storage is behind.
     relief: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
 }
 

@@ -1,5 +1,5 @@
-//! Browsers that have signed in. A session is known to this node only, and ends with it, and with the password
-//! that it began with.
+//! Authenticated browser sessions. A session is local to this node, and ends when the node stops or the user's password
+//! changes.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -12,12 +12,12 @@ use chronik_http::Slots;
 
 use crate::http_guard::PendingExchanges;
 
-/// With more, the principal that has the most loses its least recently used one.
+/// Beyond this number, the principal with the most sessions loses its least recently used one.
 const SESSIONS_MAX: usize = 10_000;
 
-/// Who has signed in.
+/// The authenticated HTTP sessions.
 pub(crate) struct Sessions {
-    /// How long one may be unused (`http.session.timeout.ms`).
+    /// The idle timeout of a session (`http.session.timeout.ms`).
     timeout: Duration,
     by_id: Mutex<HashMap<String, Session>>,
     /// Clients that are in the middle of authenticating with SCRAM.
@@ -30,7 +30,7 @@ pub(crate) struct Sessions {
 
 struct Session {
     principal: Arc<Principal>,
-    /// Those of the user when it began.
+    /// The user's passwords when the session was created.
     passwords: Passwords,
     used: Instant,
 }
@@ -46,7 +46,7 @@ impl Sessions {
         }
     }
 
-    /// Begins a session of a user with these passwords, and returns its id: a secret.
+    /// Creates a session for a user with these passwords, and returns its secret id.
     pub(crate) fn begin(&self, principal: Arc<Principal>, passwords: Passwords) -> String {
         let id = chronik_auth::random_id();
         let mut sessions = self.by_id.lock().unwrap_or_else(PoisonError::into_inner);
@@ -62,8 +62,8 @@ impl Sessions {
         id
     }
 
-    /// Whose session it is, if it has not ended. It ends when the user is gone or has another password:
-    /// `passwords_of` says what there is of a user now.
+    /// Returns the session's principal, if the session is still valid. It becomes invalid when the user is deleted or
+    /// its password changes; `passwords_of` returns a user's current passwords.
     pub(crate) fn principal(
         &self,
         id: &str,

@@ -1,5 +1,4 @@
-//! Recognises the protocol by a connection's first bytes, and has the messages for protocols that this
-//! listener does not speak.
+//! Detects the protocol from a connection's first bytes, and provides the errors for unsupported protocols.
 
 use std::time::Duration;
 
@@ -12,21 +11,21 @@ use crate::proxy_protocol;
 /// The protocol that a connection's first bytes belong to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Opening {
-    /// Too few bytes to tell.
+    /// Too few bytes to decide.
     Undecided,
-    /// A request of Kafka's protocol.
+    /// A Kafka protocol request.
     Kafka,
     /// An HTTP request.
     Http,
-    /// The handshake of TLS.
+    /// A TLS handshake.
     Tls,
-    /// The first bytes of another node.
+    /// The peer protocol.
     Peer,
     /// None of these.
     Refused(CloseReason),
 }
 
-/// Looks at the first bytes of a connection that takes requests of up to `request_bytes_max` bytes.
+/// Detects the protocol of a connection that accepts requests of up to `request_bytes_max` bytes.
 pub(crate) fn opening(bytes: &[u8], request_bytes_max: usize) -> Opening {
     if let Some(reason) = proxy_protocol::unexpected_header(bytes) {
         return Opening::Refused(reason);
@@ -39,17 +38,17 @@ pub(crate) fn opening(bytes: &[u8], request_bytes_max: usize) -> Opening {
         FirstBytes::Peer => Opening::Peer,
         FirstBytes::TlsClientHello => Opening::Tls,
         FirstBytes::Unknown { length } => Opening::Refused(CloseReason {
-            kind: "neither Kafka's protocol nor HTTP",
+            kind: "unrecognised protocol: neither Kafka nor HTTP",
             detail: format!(
-                "the first bytes are \"{}\"; as a Kafka request's length they would be {length}, where 10 to {limit} \
-                 (socket.request.max.bytes) are taken",
+                "the first bytes are \"{}\"; as a Kafka request length they would be {length}, but the \
+                 valid range is 10 to {limit} (socket.request.max.bytes)",
                 bytes.get(..4).unwrap_or(bytes).escape_ascii()
             ),
         }),
     }
 }
 
-/// The first bytes of a connection, which stay in the socket; none if nothing arrives within `limit`.
+/// Peeks at a connection's first bytes. Returns none if nothing arrives within `limit`.
 pub(crate) async fn peek(stream: &TcpStream, limit: Duration) -> Vec<u8> {
     let mut bytes = vec![0; 16];
     let peeked = tokio::time::timeout(limit, stream.peek(&mut bytes)).await;

@@ -1,4 +1,4 @@
-//! The socket of a connection: reading, writing, and sending a piece of a file.
+//! A connection's socket: reading, writing, and sending file ranges.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -9,20 +9,20 @@ use chronik_peer::FileSender;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-/// A stream of bytes in both directions that can send a piece of a file.
+/// A bidirectional byte stream that can send a file range.
 pub trait Socket: AsyncRead + AsyncWrite + Send + Unpin + 'static {
-    /// Sends as much of the start of `range` as the other side takes now, and returns the number of bytes. If
-    /// the file ends before the range does, the error is `UnexpectedEof`.
+    /// Sends as much of the start of `range` as the socket accepts now, and returns the number of bytes. Fails with
+    /// `UnexpectedEof` if the file ends before the range does.
     fn poll_send_file(&mut self, cx: &mut Context<'_>, range: &FileRange) -> Poll<io::Result<u64>>;
 
-    /// Everything that came was read. The next request lacks `missing` bytes, so the task needn't be woken
-    /// sooner. 0 stands for any number.
+    /// Signals that all available data was read and the next request lacks `missing` bytes, so the task need not be
+    /// woken sooner. 0 means any number.
     fn sleep_for(&mut self, missing: usize) {
         let _ = missing;
     }
 }
 
-/// A TCP socket without encryption. It sends pieces of files from the system's cache, without copying them.
+/// A plaintext TCP socket. It sends file ranges from the page cache with zero-copy I/O.
 #[derive(Debug)]
 pub struct PlainSocket {
     stream: TcpStream,
@@ -30,12 +30,12 @@ pub struct PlainSocket {
 }
 
 impl PlainSocket {
-    /// A socket that is connected.
+    /// Wraps a connected stream.
     pub fn new(stream: TcpStream) -> Self {
         Self { stream, files: FileSender::default() }
     }
 
-    /// The socket itself.
+    /// Returns the underlying stream.
     pub fn into_inner(self) -> TcpStream {
         self.stream
     }

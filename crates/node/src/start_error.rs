@@ -1,4 +1,4 @@
-//! Why a node doesn't start: one line that says what to do, and an exit code for scripts.
+//! Startup errors: a one-line message with a remedy, and an exit code for scripts.
 
 use std::error::Error;
 use std::io;
@@ -9,33 +9,35 @@ use chronik_log::{LayoutError, LogError};
 use chronik_meta::IdentityError;
 use chronik_quorum::QuorumError;
 
-/// Why a node doesn't start.
+/// Why a node failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// A setting can't be used.
+    /// A setting is invalid.
     #[error("{0}")]
     Config(String),
     /// Another running process has this node's id.
     #[error("{0}")]
     NodeIdInUse(String),
-    /// Another process listens there.
-    #[error("address {address} is in use by {owner}; stop it, or choose another with {setting}")]
+    /// Another process listens on the address.
+    #[error(
+        "address {address} is in use by {owner}; stop that process, or choose another address with {setting}"
+    )]
     AddressInUse {
         /// The address.
         address: String,
         /// The process, or "another process".
         owner: String,
-        /// Where the address is set.
+        /// The setting that holds the address.
         setting: String,
     },
-    /// It is not possible to listen on the address.
-    #[error("can't listen on {address}: {source}; choose an address of this machine with {setting}")]
+    /// Binding the address failed.
+    #[error("cannot listen on {address}: {source}; choose an address of this machine with {setting}")]
     Listen {
         /// The address.
         address: String,
         /// The operating system's error.
         source: io::Error,
-        /// Where the address is set.
+        /// The setting that holds the address.
         setting: String,
     },
     /// Another process holds the data directory.
@@ -52,23 +54,24 @@ pub enum StartError {
     /// There is no space left.
     #[error("the disk is full: {0}; free some space, or choose another disk with --data-dir")]
     DiskFull(String),
-    /// The process may not open enough files.
+    /// The open file limit is too low.
     #[error(
-        "`ulimit -n` is {limit}, too low: {needed} are needed (max.open.files = {files}, and {SPARE_DESCRIPTORS} for \
-         connections and the node itself); raise it, or lower max.open.files"
+        "`ulimit -n` is {limit}, but {needed} file descriptors are needed (max.open.files = {files}, \
+         plus {SPARE_DESCRIPTORS} for connections and the node itself); raise it, or lower \
+         max.open.files"
     )]
     TooFewDescriptors {
         /// The hard limit.
         limit: u64,
-        /// What is needed.
+        /// The required limit.
         needed: u64,
         /// `max.open.files`.
         files: u64,
     },
-    /// The content of the data directory can't be used.
+    /// The data directory contains unusable data.
     #[error("{0}")]
     Unusable(String),
-    /// Anything else that the operating system refuses.
+    /// Any other operating system error.
     #[error("{0}")]
     System(String),
 }
@@ -79,17 +82,17 @@ pub const SPARE_DESCRIPTORS: u64 = 256;
 impl StartError {
     /// Every exit code with its meaning, for the documentation.
     pub const EXIT_CODES: [(u8, &'static str); 11] = [
-        (0, "the node ended as it was told to"),
-        (1, "the operating system refused something else"),
-        (2, "a flag or a setting is wrong"),
+        (0, "clean shutdown"),
+        (1, "another operating system error"),
+        (2, "invalid flag or setting"),
         (10, "the address is in use"),
-        (11, "the address can't be listened on"),
+        (11, "cannot listen on the address"),
         (12, "the data directory is in use"),
-        (13, "the data directory is of a newer version"),
+        (13, "the data directory has a newer format version"),
         (14, "the data directory is not writable"),
         (15, "the disk is full"),
         (16, "ulimit -n is too low"),
-        (17, "the data directory holds what can't be used"),
+        (17, "the data directory contains unusable data"),
     ];
 
     /// The process's exit code; [`StartError::EXIT_CODES`] lists them all.
@@ -108,7 +111,7 @@ impl StartError {
         }
     }
 
-    /// Finds the exit code by the operating system's error, if there is one.
+    /// Classifies an error by its underlying operating system error, if there is one.
     fn by_cause(error: &(dyn Error + 'static)) -> Option<StartError> {
         let mut cause = Some(error);
         while let Some(error_now) = cause {
@@ -135,7 +138,7 @@ impl From<LayoutError> for StartError {
             LayoutError::InUse { .. } => StartError::DirectoryInUse(error),
             LayoutError::NewerFormat { .. } => StartError::NewerFormat(error.to_string()),
             LayoutError::Io { action, path, source } => {
-                let text = format!("can't {action} {}: {source}", path.display());
+                let text = format!("failed to {action} {}: {source}", path.display());
                 match StartError::by_cause(&source) {
                     Some(StartError::DiskFull(_)) => StartError::DiskFull(text),
                     Some(StartError::NotWritable(_)) => StartError::NotWritable(text),

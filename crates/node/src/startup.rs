@@ -34,7 +34,7 @@ const QUICK_START: Duration = Duration::from_millis(200);
 /// How long a connection is kept for the started node, and how long its request may take: 5 s.
 const HOLD_TIME: Duration = Duration::from_secs(5);
 
-/// Connections at once on each socket. A further one displaces the oldest, so that probes never wait.
+/// The maximum number of connections on each socket. A new one displaces the oldest, so that probes never wait.
 const CONNECTIONS_MAX: usize = 128;
 
 #[derive(Clone)]

@@ -1,5 +1,4 @@
-//! The node's status over HTTP: what the broker knows of itself and of the cluster, its metrics, and those of
-//! the connections.
+//! The node's status over HTTP: the broker's view of itself and of the cluster, and the broker and connection metrics.
 
 use std::sync::Arc;
 
@@ -17,7 +16,7 @@ use crate::metrics::NodeFigures;
 use crate::registry::Registry;
 use crate::tls::Tls;
 
-/// The parts of the node with a status.
+/// The node's components that report a status.
 pub(crate) struct Status {
     pub(crate) broker: Arc<Broker>,
     pub(crate) registry: Arc<Registry>,

@@ -1,4 +1,4 @@
-//! The signals that stop a node: SIGTERM, SIGINT, and, if asked for, the end of standard input.
+//! The signals that shut a node down: SIGTERM, SIGINT and, if configured, the end of standard input.
 
 use std::io::{self, Read};
 
@@ -17,7 +17,7 @@ pub enum StopReason {
 }
 
 impl StopReason {
-    /// The exit code of a process that ends at once for this reason.
+    /// Returns the exit code of a process that exits immediately for this reason.
     pub fn exit_code(self) -> u8 {
         match self {
             StopReason::Terminate => 128 + 15,
@@ -27,7 +27,7 @@ impl StopReason {
     }
 }
 
-/// Waits for a signal to stop.
+/// Waits for a shutdown signal.
 pub struct StopSignals {
     terminate: Signal,
     interrupt: Signal,
@@ -35,10 +35,10 @@ pub struct StopSignals {
 }
 
 impl StopSignals {
-    /// From now on the signals no longer end the process.
+    /// Installs the handlers, so that the signals no longer terminate the process.
     ///
     /// # Errors
-    /// The operating system refuses.
+    /// The operating system rejects the handlers.
     pub fn install(until_stdin_closes: bool) -> io::Result<Self> {
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
@@ -47,7 +47,7 @@ impl StopSignals {
         })
     }
 
-    /// Waits for the next one.
+    /// Waits for the next signal.
     pub async fn next(&mut self) -> StopReason {
         let stdin = async {
             match &mut self.stdin {
@@ -69,8 +69,7 @@ impl StopSignals {
     }
 }
 
-/// Reads standard input on a thread of its own: such a read can't be cancelled, and must not keep the runtime
-/// from ending.
+/// Reads standard input on a dedicated thread: the read cannot be cancelled, and must not block the runtime's shutdown.
 fn watch_stdin() -> io::Result<oneshot::Receiver<()>> {
     let (closed, wait) = oneshot::channel();
     std::thread::Builder::new().name("chronik-stdin".to_owned()).spawn(move || {

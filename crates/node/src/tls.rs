@@ -1,4 +1,4 @@
-//! TLS on the node's port: the settings, the handshake, and a socket that speaks it.
+//! TLS on the node's port: the settings, the handshake and the TLS socket.
 
 use std::io;
 use std::pin::Pin;
@@ -30,36 +30,37 @@ use crate::socket::Socket;
 use crate::start_error::StartError;
 use crate::tls_records::RecordStream;
 
-/// How often the files of certificates are looked at: 5 s.
+/// How often certificate files are checked for changes: 5 s.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The node's certificate, and what its clients' certificates mean.
+/// The node's certificate, and the mapping from client certificates to principals.
 pub(crate) struct Tls {
     live: Live<ServerTls>,
     rules: PrincipalRules,
     /// The principal that no certificate may authenticate: see [`Administrator::reserved_principal`].
     reserved: Option<Principal>,
     clock: SystemClock,
-    /// How long a client may take for the handshake.
+    /// The handshake timeout.
     timeout: Duration,
-    /// Handshakes that may be computed at once.
+    /// Limits the number of handshakes computed concurrently.
     turns: Semaphore,
 }
 
-/// A client whose handshake is done.
+/// A client that has completed the handshake.
 pub(crate) struct Accepted {
     pub(crate) socket: TlsSocket,
-    /// Whom its certificate names, if it has shown one; or why it names nobody, for the log.
+    /// The principal of the client's certificate, if it presented one; or why it maps to no principal, for the log.
     pub(crate) principal: Result<Option<Principal>, String>,
 }
 
 impl Tls {
-    /// What the settings say; `None` without a certificate. Reads files.
+    /// Builds the configuration from the settings, reading the files. Returns `None` if no certificate is configured.
     pub(crate) fn from_settings(config: &NodeConfig, clock: SystemClock) -> Result<Option<Self>, StartError> {
         let Some(identity) = identity(config)? else {
             if config.tls_required {
                 return Err(StartError::Config(
-                    "tls.required = true, and there is no certificate: set tls.certificate, or make some to try things out with `chronik tls dev`"
+                    "tls.required = true, but no certificate is configured: set tls.certificate, or \
+                     generate development certificates with `chronik tls dev`"
                         .to_owned(),
                 ));
             }
@@ -83,21 +84,19 @@ impl Tls {
             tracing::warn!("{warning}");
         }
         if let Some(problem) = &loaded.invalid {
-            tracing::error!(
-                "{problem}: replace the file, and new connections get the new one within seconds. Until then clients with TLS refuse this node, and only those without are served"
-            );
+            tracing::error!(error = %problem, "invalid TLS certificate: replace the file, and new connections use it within seconds. Until then TLS clients reject this node, and only plaintext clients are served");
         }
         let timeout = Duration::from_millis(config.authentication_timeout_ms);
-        // The other half of the processors is for those who are connected.
+        // Leave half of the CPUs for established connections.
         let turns = std::thread::available_parallelism().map_or(1, |count| count.get().div_ceil(2));
         let reserved = config.admin_password_file.as_ref().and(Administrator::reserved_principal(config));
         Ok(Some(Self { live, rules, reserved, clock, timeout, turns: Semaphore::new(turns) }))
     }
 
-    /// Speaks with a client whose first bytes, `read`, begin a handshake.
+    /// Performs the handshake with a client whose first bytes, `read`, have already been read.
     ///
     /// # Errors
-    /// Why it failed, for the log.
+    /// The cause of the failure, for the log.
     pub(crate) async fn accept(&self, stream: TcpStream, read: Bytes) -> Result<Accepted, String> {
         let handshake = self.handshake(RecordStream::new(ReadAhead::new(read, stream)));
         let stream = match tokio::time::timeout(self.timeout, handshake).await {
@@ -105,7 +104,7 @@ impl Tls {
             Ok(Err(error)) => return Err(error.to_string()),
             Err(_) => {
                 let ms = self.timeout.as_millis();
-                return Err(format!("it took longer than {ms} ms (authentication.timeout.ms)"));
+                return Err(format!("timed out after {ms} ms (authentication.timeout.ms)"));
             }
         };
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
@@ -122,14 +121,15 @@ impl Tls {
                  super user"
             }
             None => {
-                "no rule fits the name of the client's certificate (ssl.principal.mapping.rules): add DEFAULT, or a rule"
+                "no rule matches the name in the client's certificate (ssl.principal.mapping.rules): \
+                 add DEFAULT, or a matching rule"
             }
         };
         Err(problem.to_owned())
     }
 
-    /// Nearly all work is in the answer to the client's first message. Clients take turns at it, and between
-    /// two turns everybody else is served: otherwise a request would wait for all who come at the same time.
+    /// Nearly all of the work is in the response to the ClientHello. Handshakes take turns at it, and other tasks run
+    /// between turns: otherwise a request would wait for every client that connects at the same time.
     async fn handshake(&self, stream: RecordStream) -> io::Result<TlsStream<RecordStream>> {
         let begun = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
         let turn = self.turns.acquire().await;
@@ -140,7 +140,7 @@ impl Tls {
         handshake.await
     }
 
-    /// Reads the files again whenever they change, until it is aborted.
+    /// Reloads the files whenever they change, until the task is aborted.
     pub(crate) fn spawn_refresh(self: Arc<Self>) -> JoinHandle<()> {
         tokio::spawn(async move {
             let mut ticks = tokio::time::interval(REFRESH_INTERVAL);
@@ -149,15 +149,17 @@ impl Tls {
                 let tls = self.clone();
                 let refreshed = tokio::task::spawn_blocking(move || tls.live.refresh(tls.clock.wall_ms()));
                 match refreshed.await {
-                    Ok(Ok(true)) => tracing::info!("new connections get the new certificate"),
+                    Ok(Ok(true)) => tracing::info!("reloaded the TLS certificate; new connections use it"),
                     Ok(Ok(false)) | Err(_) => {}
-                    Ok(Err(problem)) => tracing::warn!("the old certificate stays: {problem}"),
+                    Ok(Err(problem)) => {
+                        tracing::warn!(error = %problem, "failed to reload the TLS certificate; keeping the previous one")
+                    }
                 }
             }
         })
     }
 
-    /// The node's certificate and those that vouch for it.
+    /// Returns the dates of the node's certificate and its CA chain.
     pub(crate) fn certificates(&self) -> Vec<CertificateDates> {
         self.live.current().certificates.clone()
     }
@@ -174,7 +176,7 @@ pub(crate) fn identity(config: &NodeConfig) -> Result<Option<Identity>, StartErr
     let key = one_source(&[("tls.key", config.tls_key.as_ref())], ("ssl.keystore.key", key))?;
     match (certificate, key) {
         (None, Some(_)) => Err(StartError::Config(
-            "there is a key for TLS, and no certificate: set tls.certificate".to_owned(),
+            "a TLS key is configured without a certificate: set tls.certificate".to_owned(),
         )),
         (None, None) => Ok(None),
         (Some(certificate), key) => Ok(Some(Identity {
@@ -194,7 +196,7 @@ pub(crate) fn trust(config: &NodeConfig) -> Result<Option<TrustStore>, StartErro
     Ok(source.map(|source| TrustStore { source, password }))
 }
 
-/// What one of these settings names. Only one of them may be set.
+/// Returns the source named by one of these mutually exclusive settings.
 fn one_source(
     files: &[(&str, Option<&String>)],
     (text_setting, text): (&str, Option<&str>),
@@ -204,9 +206,9 @@ fn one_source(
     let files = files.iter().filter_map(|(name, path)| Some((*name, Source::File((*path)?.into()))));
     let mut set = files.chain(text);
     match (set.next(), set.next()) {
-        (Some((one, _)), Some((other, _))) => {
-            Err(StartError::Config(format!("{one} and {other} mean the same: set only one of them")))
-        }
+        (Some((one, _)), Some((other, _))) => Err(StartError::Config(format!(
+            "{one} and {other} configure the same thing: set only one of them"
+        ))),
         (one, _) => Ok(one.map(|(_, source)| source)),
     }
 }
@@ -215,7 +217,7 @@ fn secret(password: &Password) -> Secret {
     Secret::from(password.expose())
 }
 
-/// A socket with TLS. It reads pieces of files and encrypts them.
+/// A TLS socket. It reads file ranges and encrypts them.
 pub(crate) struct TlsSocket {
     stream: TlsStream<RecordStream>,
     files: FileCopier,

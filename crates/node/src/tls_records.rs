@@ -1,8 +1,8 @@
-//! Where the records of TLS begin and end in what a client sends, and how long a connection can sleep.
+//! Tracks TLS record boundaries in a client's stream, to decide how long a connection can sleep.
 //!
-//! Some clients send a request as several records, each by a system call of its own. Waking a task for each
-//! of them costs more than everything else that a small request needs. So while the rest of a request is on
-//! its way, the system wakes the task only when that rest can be there (`SO_RCVLOWAT`).
+//! Some clients send a request as several records, each with its own system call. Waking a task for each of them costs
+//! more than everything else that a small request needs. So while the rest of a request is in transit, the kernel wakes
+//! the task only when that rest can have arrived (`SO_RCVLOWAT`).
 
 use std::io;
 use std::pin::Pin;
@@ -15,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 sockopt_impl!(
-    /// How many bytes must be there for a socket to count as readable.
+    /// The number of bytes that make a socket readable.
     ReceiveLowWater,
     SetOnly,
     libc::SOL_SOCKET,
@@ -26,26 +26,26 @@ sockopt_impl!(
 /// The type, the version and the length of a record.
 const HEADER_BYTES: usize = 5;
 
-/// What a record has at least beside its header and what is sent in it: the proof that it is genuine.
+/// The minimum overhead of a record besides its header and payload: the authentication tag.
 const TAG_BYTES: usize = 16;
 
-/// A task never sleeps for more than this: it decrypts the first part of a large request while the next one
-/// comes.
+/// A task never waits for more bytes than this, so that it decrypts the first part of a large request while the next
+/// part arrives.
 const SLEEP_BYTES_MAX: usize = 64 << 10;
 
-/// Follows the records in a stream.
+/// Tracks the record boundaries in a stream.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Records {
-    /// Bytes of the next header that have passed.
+    /// Bytes of the next header seen so far.
     header: usize,
-    /// The length of the record that has begun.
+    /// The length of the current record.
     length: usize,
-    /// Bytes of it that have not passed yet.
+    /// Bytes of the current record not seen yet.
     missing: usize,
 }
 
 impl Records {
-    /// These bytes pass.
+    /// Advances over these bytes.
     fn pass(&mut self, mut bytes: &[u8]) {
         while let Some((first, rest)) = bytes.split_first() {
             if self.missing > 0 {
@@ -67,8 +67,7 @@ impl Records {
         }
     }
 
-    /// How many bytes have to come before `wanted` more bytes can be read in plain text: never more than are
-    /// needed.
+    /// Returns a lower bound on the bytes that must arrive before the given number of plaintext bytes can be read.
     fn before(&self, wanted: usize) -> usize {
         if wanted == 0 {
             return 1;
@@ -83,12 +82,12 @@ impl Records {
     }
 }
 
-/// A client's stream below TLS.
+/// A client's stream underneath TLS.
 #[derive(Debug)]
 pub(crate) struct RecordStream {
     stream: ReadAhead<TcpStream>,
     records: Records,
-    /// How many bytes wake the task.
+    /// The number of bytes that wake the task.
     wakes_from: usize,
 }
 
@@ -97,11 +96,11 @@ impl RecordStream {
         Self { stream, records: Records::default(), wakes_from: 1 }
     }
 
-    /// Everything that came was read, and the task is about to wait for `wanted` more bytes of plain text. 0
-    /// stands for any.
+    /// Signals that all available data was read, and that the task is about to wait for the given number of plaintext
+    /// bytes. 0 means any number.
     pub(crate) fn sleep_for(&mut self, wanted: usize) {
         let bytes = self.records.before(wanted);
-        // If the system refuses, the task is woken more often than it needs to be.
+        // If this fails, the task is only woken more often than necessary.
         if bytes != self.wakes_from && setsockopt(self.stream.get_ref(), ReceiveLowWater, &bytes).is_ok() {
             self.wakes_from = bytes;
         }

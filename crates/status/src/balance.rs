@@ -16,9 +16,9 @@ pub struct BalanceReport {
     pub mode: String,
     /// The age of the plan; `null` if there is none.
     pub plan_age_ms: Option<u64>,
-    /// Why the balancer leaves something undone.
+    /// Why the balancer is deferring changes.
     pub waiting: Vec<String>,
-    /// What each node carries once the reassignments in progress have completed.
+    /// Each node's disk use and load once the reassignments in progress have completed.
     pub nodes: Vec<BalanceNode>,
     /// The balancer's reassignments that are in progress.
     pub in_progress: Vec<BalanceMove>,
@@ -30,17 +30,17 @@ pub struct BalanceReport {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct BalanceNode {
-    /// Its id.
+    /// The node id.
     pub id: NodeId,
     /// `up`, `down`, `maintenance`, `cordoned` or `not writable`. Only a node that is `up` is a target.
     pub state: String,
-    /// Bytes of its replicas.
+    /// The total size of the node's replicas.
     pub replica_bytes: u64,
-    /// The size of its file system; 0 if it is unknown.
+    /// The size of the node's file system; 0 if unknown.
     pub disk_bytes: u64,
-    /// The bytes of it that are not available.
+    /// The bytes of the file system that are not available.
     pub disk_used_bytes: u64,
-    /// Bytes per second that it receives and sends for producers, followers and consumers.
+    /// Bytes per second that the node receives and sends for producers, followers and consumers.
     pub load_bytes_per_sec: u64,
 }
 
@@ -56,11 +56,11 @@ pub struct BalanceMove {
     pub from: Vec<NodeId>,
     /// The replicas afterwards.
     pub to: Vec<NodeId>,
-    /// The goal that it serves.
+    /// The goal of the change.
     pub kind: BalanceKind,
     /// The partition's size.
     pub bytes: u64,
-    /// Why it was planned.
+    /// Why the change was planned.
     pub reason: String,
 }
 
@@ -83,7 +83,7 @@ impl BalanceKind {
     /// Every kind, in the order of declaration.
     pub const ALL: [Self; 4] = [Self::Disk, Self::Leader, Self::DeadNode, Self::Cancel];
 
-    /// Its name in JSON, logs and metrics.
+    /// Returns the name used in JSON, logs and metrics.
     pub fn name(self) -> &'static str {
         match self {
             Self::Disk => "disk",

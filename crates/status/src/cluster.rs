@@ -1,4 +1,4 @@
-//! The state of the cluster as one node knows it.
+//! The cluster's state as seen by one node.
 
 use chronik_base::NodeId;
 use schemars::JsonSchema;
@@ -8,32 +8,32 @@ use crate::lag::FollowerTotal;
 use crate::problem::Problem;
 use crate::storage::StorageStatus;
 
-/// The most partitions that [`ClusterStatus::partitions`] lists.
+/// The maximum number of entries in [`ClusterStatus::partitions`].
 pub const PARTITIONS_MAX: usize = 1_000;
 
-/// What one node knows of its cluster: the answer to `GET /v1/cluster/status`.
+/// One node's view of its cluster: the response to `GET /v1/cluster/status`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ClusterStatus {
-    /// The node that answers.
+    /// The responding node.
     pub node_id: NodeId,
-    /// Its software's version.
+    /// The node's software version.
     pub version: String,
-    /// How it was started.
+    /// The node's mode.
     pub mode: Mode,
     /// The cluster's id; `None` before the node has one.
     pub cluster_id: Option<String>,
-    /// How long the node has been running.
+    /// The node's uptime.
     pub uptime_ms: u64,
-    /// Why the node doesn't serve everything; `None` when it does.
+    /// Why the node is not ready; `None` if it is.
     pub not_ready: Option<String>,
     /// The disk and the logs of the responding node.
     pub storage: StorageStatus,
-    /// The metadata's quorum.
+    /// The metadata quorum.
     pub metadata: MetadataStatus,
     /// Every registered broker, by id.
     pub brokers: Vec<BrokerStatus>,
-    /// The other nodes as the answering node reaches them, by id and address.
+    /// The responding node's connections to the other nodes, by id and address.
     pub peers: Vec<PeerStatus>,
     /// The processes that were rejected in the last five minutes because another one has their node id: one line
     /// each, with the cause and the remedy.
@@ -41,19 +41,19 @@ pub struct ClusterStatus {
     pub id_conflicts: Vec<String>,
     /// Counts over all topics.
     pub totals: Totals,
-    /// Partitions that are not as they should be, the worst first ([`PartitionStatus::is_offline`], then
+    /// Partitions that need attention, the worst first ([`PartitionStatus::is_offline`], then
     /// [`PartitionStatus::is_under_min_isr`], then [`PartitionStatus::is_under_replicated`], then those being
     /// reassigned); at most [`PARTITIONS_MAX`].
     pub partitions: Vec<PartitionStatus>,
-    /// How many more such partitions there are.
+    /// The number of such partitions that are omitted.
     pub partitions_left_out: u64,
-    /// For each follower of the partitions that the answering node leads: how far it is behind.
+    /// The lag of each follower of the partitions that the responding node leads.
     pub followers: Vec<FollowerTotal>,
-    /// What is wrong, and what to do about it: see [`ClusterStatus::find_problems`].
+    /// Problems and their remedies: see [`ClusterStatus::find_problems`].
     pub problems: Vec<Problem>,
 }
 
-/// How a node was started.
+/// A node's mode.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Mode {
@@ -64,7 +64,7 @@ pub enum Mode {
     RaftCluster,
 }
 
-/// The quorum that keeps the metadata.
+/// The state of the metadata quorum.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct MetadataStatus {
@@ -72,55 +72,55 @@ pub struct MetadataStatus {
     pub leader: Option<NodeId>,
     /// The term (the leader's epoch).
     pub term: u64,
-    /// What the answering node is in it.
+    /// The responding node's role in the quorum.
     pub role: MetadataRole,
-    /// Why the metadata can't be changed now, in words; `None` if it can, as far as the node knows.
+    /// Why the metadata cannot be changed now; `None` if the node knows of no problem.
     pub problem: Option<String>,
-    /// The entry after the last one committed, as the answering node knows.
+    /// The offset after the last committed entry, as known to the responding node.
     pub commit_offset: u64,
-    /// The entry after the last one that the answering node has applied.
+    /// The offset after the last entry that the responding node has applied.
     pub applied_offset: u64,
     /// The voters, by id.
     pub voters: Vec<VoterStatus>,
-    /// Nodes that learn the metadata without a vote, by id. Only the metadata leader knows them.
+    /// The observers (non-voting nodes), by id. Known only to the metadata leader.
     pub observers: Vec<ObserverStatus>,
 }
 
-/// A node's part in the metadata's quorum.
+/// A node's role in the metadata quorum.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum MetadataRole {
-    /// It leads.
+    /// The metadata leader.
     Leader,
-    /// It votes and follows.
+    /// A voter that follows the leader.
     Follower,
-    /// It asks for votes.
+    /// A voter that is requesting votes.
     Candidate,
-    /// It learns, without a vote.
+    /// A node that replicates the metadata without voting.
     #[default]
     Observer,
 }
 
-/// A voter of the metadata's quorum.
+/// A voter of the metadata quorum.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct VoterStatus {
     /// The node's id.
     pub id: NodeId,
-    /// Where it listens, as HOST:PORT.
+    /// The voter's address, as HOST:PORT.
     pub address: String,
     /// The id of its data directory; `None` if unknown.
     pub directory: Option<String>,
-    /// The entry after the last one it has; known to the metadata leader only.
+    /// The offset after the voter's last entry. Known only to the metadata leader.
     pub end_offset: Option<u64>,
-    /// Entries it is behind the metadata leader; known to the metadata leader only.
+    /// The number of entries that the voter is behind the metadata leader. Known only to the metadata leader.
     pub lag: Option<u64>,
-    /// How long ago it was last heard of by the metadata leader; `None` if never, or if the answering node
-    /// doesn't lead.
+    /// The time since the voter's last contact with the metadata leader; `None` if there was none, or if the responding
+    /// node is not the leader.
     pub last_contact_ms: Option<u64>,
 }
 
-/// A node that learns the metadata.
+/// A node that replicates the metadata without voting.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ObserverStatus {
@@ -128,11 +128,11 @@ pub struct ObserverStatus {
     pub id: NodeId,
     /// The id of its data directory; `None` if unknown.
     pub directory: Option<String>,
-    /// The entry after the last one it has.
+    /// The offset after the observer's last entry.
     pub end_offset: u64,
-    /// Entries it is behind the metadata leader.
+    /// The number of entries that the observer is behind the metadata leader.
     pub lag: u64,
-    /// How long ago it was last heard of; `None` if never.
+    /// The time since the observer's last contact; `None` if there was none.
     pub last_contact_ms: Option<u64>,
 }
 
@@ -140,65 +140,66 @@ pub struct ObserverStatus {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct BrokerStatus {
-    /// Its id.
+    /// The broker id.
     pub id: NodeId,
-    /// What clients are told to connect to, as HOST:PORT.
+    /// The address advertised to clients, as HOST:PORT.
     pub address: String,
-    /// Where other nodes connect to, as HOST:PORT.
+    /// The inter-broker address, as HOST:PORT.
     pub internal_address: String,
-    /// Its rack.
+    /// The broker's rack.
     pub rack: Option<String>,
-    /// Its registration's epoch.
+    /// The broker epoch of its registration.
     pub epoch: i64,
-    /// True if it is taken for dead, or isn't up to date yet: it leads nothing and is in no ISR that can do
-    /// without it.
+    /// True if the broker missed its heartbeats or has not caught up yet. It leads no partition, and is removed from
+    /// every ISR that can spare it.
     pub fenced: bool,
-    /// True while it hands its leaderships over before it ends.
+    /// True during a controlled shutdown, while the broker transfers its leadership.
     pub shutting_down: bool,
-    /// How long ago its last heartbeat came; known to the metadata leader only.
+    /// The time since the broker's last heartbeat. Known only to the metadata leader.
     pub last_heartbeat_ms: Option<u64>,
-    /// Partitions that it leads.
+    /// The number of partitions that the broker leads.
     pub leaders: u64,
-    /// Partitions of which it has a replica.
+    /// The number of replicas on the broker.
     pub replicas: u64,
     /// The highest replication factor among those partitions; `None` without any, or if unknown.
     pub replication_factor_max: Option<u64>,
-    /// True if it gets no new replicas (`cordoned.log.dirs`).
+    /// True if the broker gets no new replicas (`cordoned.log.dirs`).
     pub cordoned: bool,
-    /// True if leadership is kept away from it (`maintenance.mode`).
+    /// True if leadership is kept off the broker (`maintenance.mode`).
     pub in_maintenance: bool,
 }
 
-/// Another node as one node reaches it.
+/// The state of one node's connection to another.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct PeerStatus {
-    /// Who says so.
+    /// The reporting node.
     pub from: NodeId,
     /// The peer's id; `None` for a follower that is known by its address only.
     pub id: Option<NodeId>,
-    /// Where it is looked for, as HOST:PORT.
+    /// The address that is dialed, as HOST:PORT.
     pub address: String,
-    /// Whether it is reached.
+    /// The connection state.
     pub state: PeerState,
-    /// Why it isn't, in one line: `connection refused`, `answers as node 3`, `belongs to another cluster`, …
+    /// Why the peer is unreachable, in one line: for example a refused connection, or a different node id or cluster
+    /// id.
     pub problem: Option<String>,
-    /// How long it has been in this state.
+    /// How long the connection has been in this state.
     pub since_ms: u64,
-    /// Whether others on the network can't read what both say; `None` while it isn't reached.
+    /// Whether the connection is encrypted; `None` while not connected.
     pub encrypted: Option<bool>,
 }
 
-/// Whether a peer is reached.
+/// The state of a connection to a peer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum PeerState {
-    /// A connection is up and both sides have greeted.
+    /// Connected, and the handshake is complete.
     Connected,
-    /// Not yet tried, or being tried for the first time.
+    /// The first connection attempt is pending or in progress.
     #[default]
     Connecting,
-    /// It can't be reached, or must not be talked to: [`PeerStatus::problem`] says why.
+    /// The peer is unreachable or was rejected: [`PeerStatus::problem`] gives the reason.
     Failed,
 }
 
@@ -212,33 +213,33 @@ pub struct Totals {
     pub partitions: u64,
     /// Partitions without a leader.
     pub offline: u64,
-    /// Partitions with fewer replicas in sync than `min.insync.replicas`.
+    /// Partitions with fewer in-sync replicas than `min.insync.replicas`.
     pub under_min_isr: u64,
-    /// Partitions with fewer replicas in sync than they have.
+    /// Partitions with fewer in-sync replicas than replicas.
     pub under_replicated: u64,
-    /// Partitions that are moving to other replicas.
+    /// Partitions that are being reassigned.
     pub reassigning: u64,
-    /// Partitions led by another replica than their first.
+    /// Partitions that are not on their preferred leader.
     pub not_led_by_preferred: u64,
     /// Those of them whose preferred leader could be elected now; `None` without partitions, or if unknown.
     pub preferred_leader_electable: Option<u64>,
 }
 
-/// A partition as the metadata has it.
+/// A partition's state in the metadata.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct PartitionStatus {
-    /// Its topic.
+    /// The topic.
     pub topic: String,
-    /// Its index.
+    /// The partition index.
     pub partition: i32,
-    /// Its leader.
+    /// The leader.
     pub leader: Option<NodeId>,
-    /// Its leader epoch.
+    /// The leader epoch.
     pub leader_epoch: i32,
-    /// Its replicas, the preferred leader first.
+    /// The replicas, preferred leader first.
     pub replicas: Vec<NodeId>,
-    /// Its in-sync replicas.
+    /// The in-sync replicas.
     pub isr: Vec<NodeId>,
     /// Replicas that left the ISR and still hold every committed record (KIP-966).
     pub eligible_leaders: Vec<NodeId>,
@@ -251,41 +252,41 @@ pub struct PartitionStatus {
 }
 
 impl PartitionStatus {
-    /// True if it has no leader: it can't be read or written.
+    /// Returns true if the partition has no leader, so that it cannot be read or written.
     pub fn is_offline(&self) -> bool {
         self.leader.is_none()
     }
 
-    /// True if `acks=all` is refused.
+    /// Returns true if `acks=all` writes are rejected.
     pub fn is_under_min_isr(&self) -> bool {
         (self.isr.len() as u64) < u64::from(self.min_isr)
     }
 
-    /// True if a replica that isn't just being added is not in sync.
+    /// Returns true if a replica is out of sync, other than one that a reassignment is adding.
     pub fn is_under_replicated(&self) -> bool {
         self.replicas.iter().any(|id| !self.isr.contains(id) && !self.adding.contains(id))
     }
 
-    /// True while it moves to other replicas.
+    /// Returns true while the partition is being reassigned.
     pub fn is_reassigning(&self) -> bool {
         !self.adding.is_empty() || !self.removing.is_empty()
     }
 
-    /// `orders-3`.
+    /// Returns the name, such as `orders-3`.
     pub fn name(&self) -> String {
         format!("{}-{}", self.topic, self.partition)
     }
 }
 
 impl ClusterStatus {
-    /// The status with [`ClusterStatus::problems`] filled in. A node calls this before it answers.
+    /// Fills in [`ClusterStatus::problems`]. A node calls this before it responds.
     #[must_use]
     pub fn with_problems(mut self) -> Self {
         self.problems = self.find_problems();
         self
     }
 
-    /// The registered broker of this id.
+    /// Returns the registered broker with this id.
     pub fn broker(&self, id: NodeId) -> Option<&BrokerStatus> {
         self.brokers.iter().find(|broker| broker.id == id)
     }

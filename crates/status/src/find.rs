@@ -1,6 +1,5 @@
-//! Finds the problems in a node's status, and says what to do. There is one function for each kind of
-//! problem. If one explains another (a node that is down explains that its replicas are not in sync), only
-//! the first is shown.
+//! Finds the problems in a node's status, and their remedies. There is one function for each kind of problem. If one
+//! problem explains another (a node that is down explains its out-of-sync replicas), only the cause is reported.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,22 +9,22 @@ use crate::problem::{Advice, Kind, Problem, Severity};
 use crate::text::{advice, bytes, count, duration, names, nodes};
 use crate::{BrokerStatus, ClusterStatus, Mode, PartitionStatus, PeerState};
 
-/// A follower that is in sync and this far behind is told of.
+/// An in-sync follower that lags by this much is reported.
 const FOLLOWER_LAG_MS: u64 = 5_000;
 
-/// A voter that is this many entries behind is told of.
+/// A voter that is this many entries behind is reported.
 const VOTER_LAG: u64 = 1_000;
 
-/// A voter that was not heard of for this long is told of.
+/// A voter without contact for this long is reported.
 const VOTER_SILENT_MS: u64 = 5_000;
 
-/// The most topics that one command of an advice names.
+/// The maximum number of topics in one suggested command.
 const TOPICS_MAX: usize = 10;
 
 const REPLACE_RUNBOOK: &str = "docs/guides/replace-a-node.md";
 
 impl ClusterStatus {
-    /// What is wrong, the worst first. Empty for a healthy cluster.
+    /// Returns the problems, the most severe first. Empty for a healthy cluster.
     pub fn find_problems(&self) -> Vec<Problem> {
         let mut problems = Vec::new();
         problems.extend(self.no_quorum());
@@ -49,13 +48,13 @@ impl ClusterStatus {
         let reason = self.not_ready.as_deref()?;
         let (severity, cause, advice, action) = match (&self.storage.remedy, advice(reason)) {
             (Some(remedy), _) => (Severity::Failing, reason, Advice::RepairDisk, remedy.clone()),
-            // Waiting doesn't help a node that needs its operator.
+            // Waiting does not help a node that needs operator action.
             (None, (cause, Some(remedy))) => {
                 (Severity::AtRisk, cause, Advice::RestartWithSettings, remedy.to_owned())
             }
             (None, _) => (Severity::AtRisk, reason, Advice::Wait, wait_for(self.node_id)),
         };
-        let what = format!("node {} doesn't serve everything: {cause}", self.node_id);
+        let what = format!("node {} is not ready: {cause}", self.node_id);
         Some(Problem { severity, kind: Kind::NotReady, what, action, advice })
     }
 
@@ -83,16 +82,18 @@ impl ClusterStatus {
         let (advice, action) = match own {
             _ if missing.is_empty() => (
                 Advice::Inspect,
-                "wait if the nodes have just started; else see the logs of the voters".to_owned(),
+                "wait if the nodes have just started; otherwise check the voters' logs".to_owned(),
             ),
             _ if is_empty => (
                 Advice::StartVoters,
-                format!("{start}; keep the data that is there, because the empty nodes join its cluster"),
+                format!("{start}; keep the existing data, because the empty nodes join its cluster"),
             ),
             Some(own) if metadata.voters.len() == 1 => (
                 Advice::StartOrPromote,
                 format!(
-                    "{start}; if it is gone for good, run `chronik cluster promote --bootstrap-server {}` to see what promoting node {} would do, and then the same with --voters-are-gone",
+                    "{start}; if it is permanently lost, run `chronik cluster promote \
+                     --bootstrap-server {}` to preview promoting node {}, then repeat the command with \
+                     --voters-are-gone",
                     own.address, own.id
                 ),
             ),
@@ -105,25 +106,27 @@ impl ClusterStatus {
         };
         let what = if is_empty {
             format!(
-                "the metadata has no leader{reason}: node {} is empty, and in no cluster yet",
+                "the metadata quorum has no leader{reason}: node {} is empty and has not joined a \
+                 cluster yet",
                 self.node_id
             )
         } else {
             format!(
-                "the metadata has no leader{reason}: {needed} of {} are needed. Topics, settings and leaders can't change; partitions whose replicas are up go on",
+                "the metadata quorum has no leader{reason}: {needed} of {} are needed. Topics, settings \
+                 and leaders cannot change; partitions whose replicas are up stay available",
                 count(metadata.voters.len() as u64, "voter", "voters")
             )
         };
         Some(Problem { severity: Severity::Failing, kind: Kind::NoQuorum, what, action, advice })
     }
 
-    /// True if the answering node, or one that it was merged with, reports that it doesn't reach `id`.
+    /// Returns true if the responding node, or one that it was merged with, reports `id` as unreachable.
     fn is_unreached(&self, id: NodeId) -> bool {
         self.peers.iter().any(|peer| peer.id == Some(id) && peer.state == PeerState::Failed)
             && !self.peers.iter().any(|peer| peer.id == Some(id) && peer.state == PeerState::Connected)
     }
 
-    /// True if the node counts as dead, or would count as dead if there were a quorum to decide it.
+    /// Returns true if the node is fenced, or would be fenced if there were a quorum.
     pub fn is_down(&self, id: NodeId) -> bool {
         self.broker(id).is_none_or(|broker| broker.fenced) || self.is_unreached(id)
     }
@@ -148,7 +151,7 @@ impl ClusterStatus {
             "`chronik topic elect {} --unclean` elects an out-of-sync replica, and loses the records that it lacks",
             electable.join(" ")
         );
-        let start = |ids: &[NodeId]| format!("start {}: what was acknowledged is there.", nodes(ids));
+        let start = |ids: &[NodeId]| format!("start {}: the acknowledged records are there.", nodes(ids));
         let replicas: BTreeSet<NodeId> = offline.iter().flat_map(|p| &p.replicas).copied().collect();
         let (advice, action) = match (down.is_empty(), electable.is_empty()) {
             (false, false) => {
@@ -164,13 +167,13 @@ impl ClusterStatus {
             (true, _) if replicas.iter().all(|id| self.is_down(*id)) => {
                 (Advice::StartNodes, format!("start {}", nodes(&Vec::from_iter(replicas))))
             }
-            (true, _) => (Advice::Inspect, format!("see the log of {}", nodes(&Vec::from_iter(replicas)))),
+            (true, _) => (Advice::Inspect, format!("check the log of {}", nodes(&Vec::from_iter(replicas)))),
         };
         Some(Problem {
             severity: Severity::Failing,
             kind: Kind::OfflinePartitions,
             what: format!(
-                "{} no leader, so nobody can read or write: {}",
+                "{} no leader (offline), so reads and writes fail: {}",
                 has(self.totals.offline.max(offline.len() as u64)),
                 self.list(&offline, self.totals.offline)
             ),
@@ -198,7 +201,7 @@ impl ClusterStatus {
             severity: Severity::Failing,
             kind: Kind::UnderMinIsr,
             what: format!(
-                "{} fewer replicas in sync than min.insync.replicas, so acks=all is refused: {}",
+                "{} fewer in-sync replicas than min.insync.replicas, so acks=all writes are rejected: {}",
                 has(total),
                 self.list(&under, total)
             ),
@@ -207,7 +210,7 @@ impl ClusterStatus {
         })
     }
 
-    /// The partitions' names. Those that the status leaves out are only counted.
+    /// Lists the partitions' names. Those omitted from the status are only counted.
     fn list(&self, partitions: &[&PartitionStatus], total: u64) -> String {
         let all: Vec<String> = partitions.iter().map(|partition| partition.name()).collect();
         names(&all, total.saturating_sub(all.len() as u64))
@@ -218,8 +221,8 @@ impl ClusterStatus {
             return Some(Problem {
                 severity: Severity::Notice,
                 kind: Kind::ShuttingDown,
-                what: format!("node {} at {} is ending", broker.id, broker.address),
-                action: "nothing: its leaderships move first".to_owned(),
+                what: format!("node {} at {} is shutting down", broker.id, broker.address),
+                action: "no action needed: its partition leadership is transferred first".to_owned(),
                 advice: Advice::Wait,
             });
         }
@@ -232,7 +235,7 @@ impl ClusterStatus {
                 severity: Severity::AtRisk,
                 kind: Kind::FencedBroker,
                 what: format!(
-                    "node {} at {} is up and takes no part yet: its copy of the metadata isn't current",
+                    "node {} at {} is up but still fenced: its metadata has not caught up",
                     broker.id, broker.address
                 ),
                 action: wait_for(broker.id),
@@ -248,10 +251,10 @@ impl ClusterStatus {
             what.push_str(&format!(": {cause}"));
         }
         if let Some(ms) = broker.last_heartbeat_ms {
-            what.push_str(&format!("; it was last heard of {} ago", duration(ms)));
+            what.push_str(&format!("; last heartbeat {} ago", duration(ms)));
         }
         if broker.replicas > 0 {
-            what.push_str(&format!("; {} there", count(broker.replicas, "replica is", "replicas are")));
+            what.push_str(&format!("; it hosts {}", count(broker.replicas, "replica", "replicas")));
         }
         let first = advised.filter(|advised| !advised.starts_with("start")).unwrap_or("start it");
         let (advice, if_gone) = self.if_gone(broker);
@@ -264,7 +267,7 @@ impl ClusterStatus {
         })
     }
 
-    /// What to do if a broker that is down never comes back.
+    /// Returns the remedy for a broker that is permanently lost.
     fn if_gone(&self, broker: &BrokerStatus) -> (Advice, String) {
         if !self.has_quorum() {
             return (Advice::StartNodes, String::new());
@@ -279,7 +282,7 @@ impl ClusterStatus {
                 && self.totals.offline == 0
                 && others().all(|other| other.replicas == 0 || !self.is_down(other.id));
         let drain = format!("`chronik cluster drain {id} --unregister`");
-        // Fewer than three voters survive no failure.
+        // Fewer than three voters cannot tolerate a failure.
         let (advice, remedy) = if !can_drain || is_voter && voters.len() <= 3 {
             let replace = format!(
                 "start a replacement with the same settings and an empty data directory ({REPLACE_RUNBOOK})"
@@ -290,7 +293,7 @@ impl ClusterStatus {
         } else {
             (Advice::StartOrDecommission, drain)
         };
-        (advice, format!("; if it is gone for good, {remedy}"))
+        (advice, format!("; if it is permanently lost, {remedy}"))
     }
 
     /// Voters that have not joined yet. One that can't be reached is reported as such.
@@ -319,10 +322,10 @@ impl ClusterStatus {
             let (what, action) = advice(conflict);
             Problem {
                 severity: Severity::Notice,
-                // A new kind would make the status unreadable for earlier versions of the command line.
+                // A new kind would make the status unreadable for earlier versions of the CLI.
                 kind: Kind::UnreachablePeer,
                 what: what.to_owned(),
-                action: action.unwrap_or("see the log of that process").to_owned(),
+                action: action.unwrap_or("check the log of that process").to_owned(),
                 advice: Advice::Inspect,
             }
         })
@@ -335,7 +338,7 @@ impl ClusterStatus {
             if peer.state != PeerState::Failed || explained {
                 continue;
             }
-            let problem = peer.problem.as_deref().unwrap_or("no answer");
+            let problem = peer.problem.as_deref().unwrap_or("no response");
             by_peer.entry((peer.id, &peer.address, problem)).or_default().push(peer.from);
         }
         let problem = |((id, address, problem), mut from): ((Option<NodeId>, &str, &str), Vec<NodeId>)| {
@@ -361,11 +364,11 @@ impl ClusterStatus {
                 None => address.to_owned(),
             };
             let where_named =
-                "the address is named in peers, join, replication.followers, or that node's advertise";
+                "the address comes from peers, join, replication.followers, or that node's advertise";
             Problem {
                 severity: Severity::AtRisk,
                 kind: Kind::UnreachablePeer,
-                what: format!("{} can't reach {who}: {cause}", nodes(&from)),
+                what: format!("{} cannot reach {who}: {cause}", nodes(&from)),
                 action: format!(
                     "{} ({where_named})",
                     advised.unwrap_or("start the node there, or correct the address")
@@ -376,7 +379,7 @@ impl ClusterStatus {
         by_peer.into_iter().map(problem).collect()
     }
 
-    /// Replicas that are not in sync although their node is up.
+    /// Reports replicas that are out of sync although their node is up.
     fn out_of_sync(&self) -> Vec<Problem> {
         let mut by_node: BTreeMap<NodeId, u64> = BTreeMap::new();
         for partition in self.partitions.iter().filter(|p| !p.is_offline()) {
@@ -398,7 +401,7 @@ impl ClusterStatus {
                 severity: Severity::AtRisk,
                 kind: Kind::UnderReplicated,
                 what: format!(
-                    "node {id} isn't in sync on {}{cause}",
+                    "node {id} is out of the ISR of {}{cause}",
                     count(number, "partition", "partitions")
                 ),
                 action,
@@ -411,8 +414,7 @@ impl ClusterStatus {
     fn lagging_followers(&self) -> Vec<Problem> {
         let is_late =
             |f: &&crate::FollowerTotal| f.in_sync == f.partitions && f.lag_ms_max >= FOLLOWER_LAG_MS;
-        let problem = |follower: &crate::FollowerTotal| {
-            Problem {
+        let problem = |follower: &crate::FollowerTotal| Problem {
             severity: Severity::AtRisk,
             kind: Kind::LaggingFollower,
             what: format!(
@@ -424,9 +426,10 @@ impl ClusterStatus {
                 bytes(follower.lag_bytes),
                 follower.cause.as_ref().map(|cause| format!(": {cause}")).unwrap_or_default()
             ),
-            action: "acks=all waits for it until replica.lag.time.max.ms: look at its disk, its processor, and the network between them".to_owned(),
+            action: "acks=all waits for it for up to replica.lag.time.max.ms: check its disk, its CPU, and \
+                 the network between the nodes"
+                .to_owned(),
             advice: Advice::Inspect,
-        }
         };
         self.followers.iter().filter(is_late).map(problem).collect()
     }
@@ -442,7 +445,7 @@ impl ClusterStatus {
             let lag = voter.lag.unwrap_or(0);
             let silent = voter.last_contact_ms.unwrap_or(0);
             let how = if silent >= VOTER_SILENT_MS {
-                format!("was last heard of {} ago", duration(silent))
+                format!("last responded {} ago", duration(silent))
             } else if lag >= VOTER_LAG {
                 format!("is {} behind", count(lag, "entry", "entries"))
             } else {
@@ -452,7 +455,7 @@ impl ClusterStatus {
                 severity: Severity::AtRisk,
                 kind: Kind::LaggingVoter,
                 what: format!("voter {} at {} {how}", voter.id, voter.address),
-                action: format!("look at the disk and the log of node {}", voter.id),
+                action: format!("check the disk and the log of node {}", voter.id),
                 advice: Advice::Inspect,
             });
         }
@@ -474,35 +477,40 @@ impl ClusterStatus {
         notice(
             self.totals.reassigning,
             Kind::Reassigning,
-            "moving to other replicas",
+            "being reassigned",
             Advice::WatchReassignment,
-            "`chronik topic reassign --watch` shows how far; `chronik topic reassign --cancel` stops it",
+            "`chronik topic reassign --watch` shows the progress; `chronik topic reassign --cancel` \
+             cancels it",
         );
         // Nodes of earlier versions don't report which preferred leaders are available.
         let estimate = if self.totals.under_replicated == 0 { self.totals.not_led_by_preferred } else { 0 };
         notice(
             self.totals.preferred_leader_electable.unwrap_or(estimate),
             Kind::NotLedByPreferred,
-            "led by another replica than the first",
+            "not on the preferred leader",
             Advice::ElectPreferred,
-            "auto.leader.rebalance.enable gives them back; `chronik cluster rebalance --leaders-only` does it now",
+            "auto.leader.rebalance.enable restores the preferred leaders; `chronik cluster rebalance \
+             --leaders-only` does it now",
         );
         notices
     }
 }
 
 fn wait_for(id: NodeId) -> String {
-    format!("if it has just started, run `chronik cluster status --wait`; else see the log of node {id}")
+    format!(
+        "if it has just started, run `chronik cluster status --wait`; otherwise check the log of node {id}"
+    )
 }
 
 fn wait_for_replicas(ids: &[NodeId]) -> String {
     format!(
-        "wait for {} to catch up: `chronik cluster lag` shows the progress and what holds it up, and `chronik cluster status --wait` waits",
+        "wait for {} to catch up: `chronik cluster lag` shows the progress and the cause of any delay, \
+         and `chronik cluster status --wait` waits",
         nodes(ids)
     )
 }
 
-/// `node 3 at HOST:PORT`, without the address where the rest of the line has it.
+/// Formats `node 3 at HOST:PORT`, omitting the address if the rest of the line contains it.
 fn named(id: NodeId, address: &str, rest: &str) -> String {
     if rest.contains(address) { nodes(&[id]) } else { format!("node {id} at {address}") }
 }

@@ -1,32 +1,32 @@
-//! How far followers are behind.
+//! Replication lag.
 
 use chronik_base::NodeId;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// How many partitions a report lists where the request has no `limit`.
+/// The number of partitions in a report if the request has no `limit`.
 pub const PARTITIONS_DEFAULT: usize = 1_000;
 
-/// How far the followers of the partitions that a node leads are behind: the answer to `GET /v1/cluster/lag`.
+/// The replication lag of the partitions that a node leads: the response to `GET /v1/cluster/lag`.
 ///
-/// Parameters of the request: `topic=NAME` for one topic, `all=true` for partitions without lag too, `limit=N` for
-/// more or fewer partitions than [`PARTITIONS_DEFAULT`].
+/// Query parameters: `topic=NAME` selects one topic, `all=true` includes partitions without lag, and `limit=N`
+/// overrides the limit of [`PARTITIONS_DEFAULT`] partitions.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct LagReport {
-    /// The node that answers: the leader of what follows.
+    /// The responding node, which leads the reported partitions.
     pub node_id: NodeId,
-    /// Partitions that it leads.
+    /// The number of partitions that the node leads.
     pub leads: u64,
-    /// For each follower, over all its partitions, by id.
+    /// Totals for each follower across all its partitions, by id.
     pub followers: Vec<FollowerTotal>,
-    /// Partitions with a follower that is behind or not in sync, the largest lag in time first.
+    /// Partitions with a lagging or out-of-sync follower, the largest time lag first.
     pub partitions: Vec<PartitionLag>,
-    /// How many more such partitions there are.
+    /// The number of such partitions that are omitted.
     pub partitions_left_out: u64,
 }
 
-/// One follower of one leader, over all partitions that they share.
+/// Totals for one follower across all partitions that it replicates from one leader.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct FollowerTotal {
@@ -34,19 +34,19 @@ pub struct FollowerTotal {
     pub leader: NodeId,
     /// The follower.
     pub id: NodeId,
-    /// Partitions that they share.
+    /// The number of partitions that the follower replicates from the leader.
     pub partitions: u64,
-    /// Those of which the follower is in sync.
+    /// The number of those for which the follower is in sync.
     pub in_sync: u64,
-    /// Records that it is behind.
+    /// The lag in records.
     pub lag_records: u64,
-    /// Bytes that it is behind.
+    /// The lag in bytes.
     pub lag_bytes: u64,
-    /// The time that it is behind, of the partition where that is longest: since it last had everything that the leader had.
+    /// The longest time, over all partitions, since the follower was last fully caught up.
     pub lag_ms_max: u64,
-    /// How long ago it last acknowledged anything; `None` if it never did to this leader.
+    /// The time since the follower's last acknowledgement to this leader; `None` if there was none.
     pub last_ack_ms: Option<u64>,
-    /// Why it is behind, where the leader knows: `connection refused`, `not subscribed`, `disk full`, …
+    /// The cause of the lag, if the leader knows it: `connection refused`, `not subscribed`, `disk full`, …
     pub cause: Option<String>,
 }
 
@@ -58,9 +58,9 @@ pub struct PartitionLag {
     pub topic: String,
     /// The partition's index.
     pub partition: i32,
-    /// Its leader.
+    /// The leader.
     pub leader: NodeId,
-    /// Its leader epoch.
+    /// The leader epoch.
     pub leader_epoch: i32,
     /// The offset after the last committed record.
     pub high_watermark: i64,
@@ -76,18 +76,18 @@ pub struct PartitionLag {
 pub struct FollowerLag {
     /// The follower.
     pub id: NodeId,
-    /// True if it is in the ISR.
+    /// True if the follower is in the ISR.
     pub in_sync: bool,
-    /// The offset after the last record that it acknowledged; `None` if it acknowledged none to this leader.
+    /// The offset after the last record that the follower acknowledged to this leader; `None` if there was none.
     pub acked_offset: Option<i64>,
-    /// Records that it is behind.
+    /// The lag in records.
     pub lag_records: u64,
-    /// Bytes that it is behind.
+    /// The lag in bytes.
     pub lag_bytes: u64,
-    /// Since when it doesn't have everything that the leader has: 0 if it has.
+    /// The time since the follower was last fully caught up; 0 if it is now.
     pub lag_ms: u64,
-    /// How long ago it last acknowledged anything; `None` if it never did to this leader.
+    /// The time since the follower's last acknowledgement to this leader; `None` if there was none.
     pub last_ack_ms: Option<u64>,
-    /// Why it is behind, where the leader knows.
+    /// The cause of the lag, if the leader knows it.
     pub cause: Option<String>,
 }

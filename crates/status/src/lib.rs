@@ -1,6 +1,6 @@
-//! A node's view of its cluster over HTTP, and the problems in it.
+//! A node's view of its cluster over HTTP, and the problems found in it.
 //!
-//! | request | answer |
+//! | request | response |
 //! |---|---|
 //! | `GET /v1/cluster/status` | [`ClusterStatus`] |
 //! | `GET /v1/cluster/lag` with `topic=NAME`, `all=true`, `limit=N` | [`LagReport`] |
@@ -8,8 +8,8 @@
 //! | `GET /v1/cluster/balance` | [`BalanceReport`] |
 //! | `POST /v1/cluster/promote` with a [`PromoteRequest`] | [`PromoteAnswer`]; 409: a [`Refusal`] |
 //!
-//! Nodes fill these in, `chronik cluster` shows them, and other programs may read them. So fields are only
-//! ever added, and a missing one is read as its default. Times are in milliseconds, sizes in bytes. A missing
+//! Nodes produce these types, `chronik cluster` displays them, and other programs may read them. Fields are therefore
+//! only ever added, and a missing field is read as its default. Times are in milliseconds and sizes in bytes. A missing
 //! node or partition is `null`, never -1.
 
 mod balance;

@@ -1,20 +1,20 @@
-//! What is wrong with a cluster, and what to do about it.
+//! Cluster problems and their remedies.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Something that is wrong.
+/// A problem in the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Problem {
-    /// How bad it is.
+    /// The severity.
     pub severity: Severity,
-    /// Which of the known problems it is: for programs.
+    /// The machine-readable kind of problem.
     pub kind: Kind,
-    /// What is wrong, in one line.
+    /// A one-line description.
     pub what: String,
-    /// What to do, in one line.
+    /// A one-line remedy.
     pub action: String,
-    /// Which advice `action` gives: for programs.
+    /// The machine-readable form of `action`.
     #[serde(default)]
     pub advice: Advice,
 }
@@ -59,56 +59,56 @@ pub enum Advice {
     ElectPreferred,
     /// Free space on a disk, or replace it.
     RepairDisk,
-    /// Restore damaged records from a backup, or skip them.
+    /// Restore corrupt records from a backup, or skip them.
     RestoreOrSkip,
     /// Restore an offline log from a backup, or delete its topic.
     RestoreOrDelete,
     /// Provide the replicas that the repair of a log needs.
     EnableRepair,
-    /// Look at a node's log, disk or network: the cause is not known.
+    /// Check a node's log, disk or network: the cause is unknown.
     #[default]
     #[serde(other)]
     Inspect,
 }
 
-/// How bad a problem is; the worst is first.
+/// The severity of a problem, the most severe first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Severity {
-    /// Requests fail now.
+    /// Requests are failing.
     Failing,
-    /// Requests work, and a further failure would make them fail.
+    /// Requests succeed, but another failure would make them fail.
     AtRisk,
-    /// Worth knowing.
+    /// Informational.
     Notice,
 }
 
-/// The known problems.
+/// The kinds of problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
-    /// The metadata has no leader.
+    /// The metadata quorum has no leader.
     NoQuorum,
     /// Partitions without a leader.
     OfflinePartitions,
-    /// Partitions with fewer replicas in sync than `min.insync.replicas`.
+    /// Partitions with fewer in-sync replicas than `min.insync.replicas`.
     UnderMinIsr,
-    /// A node that doesn't serve everything.
+    /// A node that is not ready.
     NotReady,
     /// A broker that is fenced.
     FencedBroker,
-    /// A node that another one doesn't reach.
+    /// A node that another node cannot reach.
     UnreachablePeer,
-    /// Partitions with fewer replicas in sync than they have.
+    /// Partitions with fewer in-sync replicas than replicas.
     UnderReplicated,
     /// A follower that is far behind.
     LaggingFollower,
-    /// A voter that is far behind, or silent.
+    /// A voter that is far behind or unresponsive.
     LaggingVoter,
-    /// A broker that is ending.
+    /// A broker that is shutting down.
     ShuttingDown,
-    /// Partitions led by another replica than their first.
+    /// Partitions that are not on their preferred leader.
     NotLedByPreferred,
-    /// Partitions that are moving.
+    /// Partitions that are being reassigned.
     Reassigning,
 }

@@ -1,6 +1,6 @@
-//! Numbers as people read them.
+//! Human-readable formatting of numbers and lists.
 
-/// A number of things with the things' name: `1 partition`, `1,200 partitions`.
+/// Formats a count with its noun: `1 partition`, `1,200 partitions`.
 pub fn count(number: u64, one: &str, many: &str) -> String {
     format!("{} {}", grouped(number), if number == 1 { one } else { many })
 }
@@ -18,7 +18,7 @@ fn grouped(number: u64) -> String {
     text
 }
 
-/// A time in its largest sensible unit, rounded down: `350 ms`, `12 s`, `5 min`, `3 h`, `2 d`.
+/// Formats a duration in its largest sensible unit, rounded down: `350 ms`, `12 s`, `5 min`, `3 h`, `2 d`.
 pub fn duration(ms: u64) -> String {
     match ms {
         0..1_000 => format!("{ms} ms"),
@@ -29,7 +29,7 @@ pub fn duration(ms: u64) -> String {
     }
 }
 
-/// A size in its largest sensible unit: `512 B`, `1.5 MiB`.
+/// Formats a size in its largest sensible unit: `512 B`, `1.5 MiB`.
 pub fn bytes(number: u64) -> String {
     const UNITS: [(u64, &str); 4] = [(1 << 40, "TiB"), (1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
     match UNITS.iter().find(|(size, _)| number >= *size) {
@@ -38,7 +38,7 @@ pub fn bytes(number: u64) -> String {
     }
 }
 
-/// The first few names, and the number of the others: `a, b, c and 4 more`.
+/// Lists the first few names and counts the rest: `a, b, c and 4 more`.
 pub fn names(all: &[String], more: u64) -> String {
     const SHOWN: usize = 4;
     let shown = all.iter().take(SHOWN).map(String::as_str).collect::<Vec<_>>().join(", ");
@@ -58,8 +58,8 @@ pub(crate) fn nodes(ids: &[i32]) -> String {
     }
 }
 
-/// Splits a node's text about a peer (`nobody listens at A (connection refused): start the node there`) into
-/// the problem and the advice, if it has one.
+/// Splits a node's message about a peer (`connection refused by A: start the node there`) into the problem and the
+/// remedy, if it has one.
 pub(crate) fn advice(problem: &str) -> (&str, Option<&str>) {
     const BEGINNINGS: [&str; 9] = [
         "start ",

@@ -1,18 +1,18 @@
-//! A topic in a list of them.
+//! An entry in a topic list.
 
-/// A topic with how its partitions are, all in all.
+/// A topic and a summary of its partitions' health.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicSummary {
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// Whether the nodes keep it for themselves.
+    /// Whether this is an internal topic.
     pub is_internal: bool,
-    /// Its partitions.
+    /// The number of partitions.
     pub partitions: usize,
-    /// The replicas of its first partition.
+    /// The replication factor of the first partition.
     pub replicas: usize,
     /// Partitions without a leader.
     pub offline: usize,
-    /// Partitions of which a replica is not in sync.
+    /// Partitions with an out-of-sync replica.
     pub under_replicated: usize,
 }

@@ -18,7 +18,7 @@ use tokio_rustls::rustls::{CertificateError, ClientConfig, Error};
 
 use super::TRUST_STORE_SETTING;
 
-/// The most redirects that are followed.
+/// The maximum number of redirects to follow.
 const MAX_REDIRECTS: usize = 5;
 
 enum Response {

@@ -1,4 +1,4 @@
-//! OAUTHBEARER: what the settings say of tokens, and the keys of the identity provider.
+//! OAUTHBEARER: token validation settings, and the identity provider's keys.
 
 mod download;
 
@@ -18,10 +18,10 @@ use crate::clock::SystemClock;
 use crate::start_error::StartError;
 use download::download;
 
-/// How often to look whether keys are due: 1 s.
+/// How often to check whether a key refresh is due: 1 s.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long the provider may take to answer: 10 s.
+/// The timeout for the provider's response: 10 s.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The largest JWKS that is read: 4 MiB.
@@ -29,7 +29,7 @@ const MAX_JWKS_BYTES: usize = 4 << 20;
 
 const TRUST_STORE_SETTING: &str = "sasl.oauthbearer.jwks.endpoint.truststore.location";
 
-/// Where the keys come from.
+/// The JWKS endpoint.
 #[derive(Clone)]
 enum Endpoint {
     File(String),
@@ -40,7 +40,7 @@ enum Endpoint {
     },
 }
 
-/// Checks tokens, and keeps the keys for it.
+/// Validates tokens, and maintains the keys for that.
 pub(crate) struct BearerKeys {
     pub(crate) bearers: Arc<Bearers>,
     endpoint: Endpoint,
@@ -49,7 +49,7 @@ pub(crate) struct BearerKeys {
 }
 
 impl BearerKeys {
-    /// What the settings say; `None` where no listener has OAUTHBEARER enabled.
+    /// Builds the validator from the settings. Returns `None` if no listener has OAUTHBEARER enabled.
     pub(crate) fn from_settings(
         settings: &Settings,
         config: &NodeConfig,
@@ -63,7 +63,8 @@ impl BearerKeys {
         }
         let Some(url) = config.sasl_oauthbearer_jwks_endpoint_url.clone() else {
             return Err(StartError::Config(
-                "sasl.enabled.mechanisms has OAUTHBEARER, and nothing says where its keys are: set sasl.oauthbearer.jwks.endpoint.url"
+                "sasl.enabled.mechanisms includes OAUTHBEARER, but no JWKS endpoint is configured: set \
+                 sasl.oauthbearer.jwks.endpoint.url"
                     .to_owned(),
             ));
         };
@@ -72,7 +73,11 @@ impl BearerKeys {
         };
         for what in unverified(config) {
             tracing::warn!(
-                "nothing says which {what} tokens must name: set sasl.oauthbearer.expected.{what}, or sasl.oauthbearer.allow.unverified.{what} = true to take any"
+                claim = what,
+                remedy = format!(
+                    "set sasl.oauthbearer.expected.{what}, or sasl.oauthbearer.allow.unverified.{what} = true to accept any"
+                ),
+                "an OAUTHBEARER token claim is not verified"
             );
         }
         let trust =
@@ -97,7 +102,7 @@ impl BearerKeys {
         Ok(Some(Self { bearers, endpoint, url, clock }))
     }
 
-    /// Fetches the keys whenever that is due, until it is aborted.
+    /// Refreshes the keys when they are due, until the task is aborted.
     pub(crate) fn spawn(self) -> JoinHandle<()> {
         tokio::spawn(async move {
             let mut ticks = tokio::time::interval(LOOK_INTERVAL);
@@ -118,8 +123,8 @@ impl BearerKeys {
     }
 }
 
-/// What of a token is not looked at, without being told so: `audience`, `issuer`. An issuer also gives out
-/// tokens for other services, and these must not open this one by accident.
+/// Returns the token claims that are unverified without an explicit opt-out: `audience`, `issuer`. An issuer also
+/// issues tokens for other services, which must not grant access to this one by accident.
 fn unverified(config: &NodeConfig) -> Vec<&'static str> {
     let is_any_audience = config.sasl_oauthbearer_expected_audience.is_empty();
     let is_any_issuer = config.sasl_oauthbearer_expected_issuer.is_none();
@@ -131,7 +136,7 @@ fn unverified(config: &NodeConfig) -> Vec<&'static str> {
 }
 
 impl Endpoint {
-    /// Reads the trust store, so that an unusable one fails the start.
+    /// Reads the trust store, so that an unusable one fails startup.
     fn of(url: &str, trust: Option<TrustStore>) -> Result<Self, String> {
         if trust.is_some() && !url.starts_with("https://") {
             return Err(format!(
@@ -142,7 +147,7 @@ impl Endpoint {
         if let Some(path) = url.strip_prefix("file://").or_else(|| url.strip_prefix("file:")) {
             return Ok(Self::File(path.to_owned()));
         }
-        let url = HttpUrl::parse(url).ok_or("write https://… or file:///…")?;
+        let url = HttpUrl::parse(url).ok_or("expected https://… or file:///…")?;
         tls_config(url.is_tls, trust.clone())?;
         Ok(Self::Http { url, trust })
     }

@@ -1,12 +1,15 @@
-//! One connection that speaks Kafka's protocol: one task, one loop, no queue between reading and writing.
+//! A Kafka protocol connection: one task and one loop, with no queue between reading and writing.
 //!
-//! The loop reads further requests while earlier ones wait, and sends answers in order. Each turn sends the
-//! answers that are ready, reads once, passes every complete frame to the [`Service`], and tells it that the
-//! read is over. Only the oldest waiting request is polled; the others make progress by themselves.
+//! The loop reads further requests while earlier ones are pending, and sends responses in order. Each turn sends the
+//! responses that are ready, reads once, passes every complete frame to the [`Service`], and signals the end of the
+//! read. Only the oldest pending request is polled; the others make progress on their own.
 //!
-//! The loop stops reading, so that TCP slows the client down, while too many requests wait, while their bytes
-//! are too many (for the connection, or for the node's memory pool), while the client does not take its answers, or while a
-//! quota holds the client back.
+//! The loop applies TCP backpressure by not reading while:
+//!
+//! - too many requests are pending;
+//! - their bytes exceed the connection's limit or the node's memory pool;
+//! - the client does not read its responses; or
+//! - a quota throttles the client.
 
 mod reader;
 #[cfg(test)]
@@ -33,30 +36,29 @@ use crate::sniff::{self, Opening};
 use crate::socket::Socket;
 use reader::{BadLength, Filled, FrameReader};
 
-/// With more unsent bytes of answers in memory than this, no more requests are taken: 512 KiB.
+/// No more requests are accepted while more than this many bytes of unsent responses are in memory: 512 KiB.
 const UNSENT_BYTES_MAX: usize = 512 << 10;
 
-/// After reading this many bytes in one turn, the task lets others run on its thread: 512 KiB.
+/// After reading this many bytes in one turn, the task yields to others on its thread: 512 KiB.
 const TURN_BYTES_MAX: usize = 512 << 10;
 
-/// An empty queue of answers keeps the memory for this many, and frees more than that.
+/// An empty response queue keeps capacity for this many entries, and frees the rest.
 const QUEUE_KEPT: usize = 128;
 
-/// What a waiting request costs in addition to its bytes.
+/// The memory charged for a pending request in addition to its bytes.
 pub const REQUEST_OVERHEAD_BYTES: usize = 512;
 
-/// What one connection may do.
+/// Per-connection limits.
 #[derive(Debug, Clone, Copy)]
 pub struct ConnectionLimits {
     /// Largest request frame, in bytes (`socket.request.max.bytes`).
     pub request_bytes_max: usize,
-    /// The same for a client that must sign in and has not yet (`sasl.server.max.receive.size`).
+    /// Largest request frame before required authentication completes (`sasl.server.max.receive.size`).
     pub first_request_bytes_max: usize,
-    /// The most bytes of requests that may wait for their answers (`connection.queued.max.bytes`); a larger
-    /// request waits alone. Each request counts [`REQUEST_OVERHEAD_BYTES`] more than its length, which limits
-    /// their number too.
+    /// The maximum bytes of pending requests (`connection.queued.max.bytes`); a larger request is handled alone. Each
+    /// request counts [`REQUEST_OVERHEAD_BYTES`] more than its length, which also limits their number.
     pub waiting_bytes_max: usize,
-    /// Whether clients must speak TLS (`tls.required`), and this connection does not.
+    /// Whether TLS is required (`tls.required`) and this connection does not use it.
     pub tls_required: bool,
 }
 
@@ -69,19 +71,19 @@ pub enum Ending {
     Socket(io::Error),
     /// The node closes it because of what the client sent.
     Refused(CloseReason),
-    /// An answer asked for it.
+    /// A response required closing the connection.
     Answered,
-    /// The node stops.
+    /// The node is shutting down.
     Draining,
     /// The client speaks HTTP. These bytes have already been read.
     Http(Bytes),
     /// The client speaks TLS. These bytes have already been read.
     Tls(Bytes),
-    /// It is another node. These bytes have already been read.
+    /// The client is another node. These bytes have already been read.
     Peer(Bytes),
 }
 
-/// One unanswered request.
+/// A request whose response has not been sent yet.
 struct Waiting {
     request_bytes: usize,
     answer: Answer,
@@ -90,11 +92,11 @@ struct Waiting {
 enum Answer {
     Ready(Response),
     Pending(Pin<Box<dyn Future<Output = Response> + Send>>),
-    /// No request is taken after this one before it has its place in the order.
+    /// No further request is accepted until this one has been sequenced.
     Later(Pin<Box<dyn Future<Output = Outcome> + Send>>),
 }
 
-/// The future of a connection. It ends with the reason.
+/// The future that drives a connection. It resolves to the reason why the connection ended.
 pub struct Connection<T, S> {
     socket: T,
     service: S,
@@ -106,18 +108,18 @@ pub struct Connection<T, S> {
     waiting: VecDeque<Waiting>,
     /// Bytes of the requests in `waiting`.
     waiting_bytes: usize,
-    /// Bytes in memory of the answers in `waiting` that are ready.
+    /// In-memory bytes of the ready responses in `waiting`.
     ready_bytes: usize,
     output: SendQueue,
     is_kafka: bool,
-    /// Whether the client is served. One that must sign in first sends only small requests until then, and
-    /// has limited time for it.
+    /// Whether the client is served. A client that must authenticate first is limited to small requests until then, and
+    /// to a timeout.
     is_served: bool,
     /// Whether the connection has a slot, and is charged to its owner in the clients' memory pool.
     is_admitted: bool,
-    /// No request is taken before this ends: a quota holds the client back.
+    /// While a quota throttles the client, no request is accepted until this timer fires.
     held_back: Option<Pin<Box<Sleep>>>,
-    /// Why nothing more is read. The connection ends when everything is answered.
+    /// Why reading has stopped. The connection ends once all responses are sent.
     ending: Option<Ending>,
     is_registered: bool,
     /// Bytes received and sent in this turn.
@@ -127,7 +129,7 @@ pub struct Connection<T, S> {
 }
 
 impl<T: Socket, S: Service> Connection<T, S> {
-    /// A connection that has just been accepted.
+    /// Wraps a newly accepted connection.
     pub fn new(
         socket: T,
         service: S,
@@ -178,7 +180,7 @@ impl<T: Socket, S: Service> Connection<T, S> {
             let mut sent_bytes = 0;
             let mut sent = self.output.poll_send(&mut self.socket, cx, T::poll_send_file, &mut sent_bytes);
             if matches!(sent, Poll::Ready(Ok(()))) {
-                // TLS may still hold some of it.
+                // The TLS layer may still have buffered data.
                 sent = Pin::new(&mut self.socket).poll_flush(cx);
             }
             self.moved_bytes += sent_bytes as usize;
@@ -225,7 +227,7 @@ impl<T: Socket, S: Service> Connection<T, S> {
         }
     }
 
-    /// Admits the client once it speaks Kafka's protocol and has authenticated, where it must.
+    /// Admits the client once it speaks the Kafka protocol and has authenticated, if required.
     fn admit(&mut self) {
         if self.is_admitted || !self.is_served || !self.is_kafka || self.ending.is_some() {
             return;
@@ -242,8 +244,8 @@ impl<T: Socket, S: Service> Connection<T, S> {
         self.waiting_bytes + self.reader.buffered().len()
     }
 
-    /// Moves answers from the front of the queue to the output, up to the first one that is not ready.
-    /// Returns true if it stopped earlier, because the client first has to take some answers.
+    /// Moves responses from the front of the queue to the output, up to the first one that is not ready. Returns true
+    /// if it stopped earlier because the client must first read some responses.
     fn collect_answers(&mut self, cx: &mut Context<'_>) -> bool {
         while self.output.memory_bytes() < UNSENT_BYTES_MAX {
             let response = match self.waiting.front_mut() {
@@ -285,9 +287,8 @@ impl<T: Socket, S: Service> Connection<T, S> {
         true
     }
 
-    /// Whether more requests may be taken now. If not, the task is woken later: by an answer, by the client
-    /// taking its answers, by storage that has caught up, or when its quota lets the client go
-    /// on.
+    /// Returns whether more requests may be accepted now. If not, the task is woken later: by a response, by the client
+    /// reading its responses, by storage catching up, or by the end of throttling.
     fn may_take_requests(&mut self, cx: &mut Context<'_>) -> bool {
         if self.ending.is_some() || self.is_full() || self.waits_for_order() {
             return false;
@@ -302,7 +303,7 @@ impl<T: Socket, S: Service> Connection<T, S> {
         self.service.poll_unpressured(cx).is_ready()
     }
 
-    /// Whether the latest request has no place in the order yet.
+    /// Returns whether the latest request has not been sequenced yet.
     fn waits_for_order(&self) -> bool {
         matches!(self.waiting.back(), Some(Waiting { answer: Answer::Later(_), .. }))
     }
@@ -332,7 +333,7 @@ impl<T: Socket, S: Service> Connection<T, S> {
                 Err(bad) => {
                     let setting = match self.is_served {
                         true => "raise socket.request.max.bytes to allow it",
-                        false => "sasl.server.max.receive.size, until the client has signed in",
+                        false => "sasl.server.max.receive.size, until the client has authenticated",
                     };
                     self.ending = Some(Ending::Refused(bad_length(bad, setting)));
                 }
@@ -350,7 +351,7 @@ impl<T: Socket, S: Service> Connection<T, S> {
         self.settle_outcome(request_bytes, outcome);
     }
 
-    /// Takes in what became of the latest request.
+    /// Records the outcome of the latest request.
     fn settle_outcome(&mut self, request_bytes: usize, outcome: Outcome) {
         let answer = match outcome {
             Outcome::Ready(response) => {
@@ -375,8 +376,10 @@ impl<T: Socket, S: Service> Connection<T, S> {
             Opening::Undecided => self.control.set_phase(Phase::FirstBytes),
             Opening::Kafka | Opening::Http if self.limits.tls_required => {
                 self.ending = Some(Ending::Refused(CloseReason {
-                    kind: "the client speaks without TLS",
-                    detail: "the setting tls.required does not allow it: set security.protocol=SSL or SASL_SSL in the client, or https:// instead of http://".to_owned(),
+                    kind: "the client does not use TLS",
+                    detail: "tls.required is set: set security.protocol=SSL or SASL_SSL in the client, or \
+                         use https:// instead of http://"
+                        .to_owned(),
                 }));
             }
             Opening::Kafka => self.is_kafka = true,
@@ -425,12 +428,12 @@ impl<T: Socket, S: Service> Connection<T, S> {
 }
 
 impl<T, S> Connection<T, S> {
-    /// The socket.
+    /// Returns the socket.
     pub fn socket_mut(&mut self) -> &mut T {
         &mut self.socket
     }
 
-    /// The socket. Everything else is dropped.
+    /// Returns the socket, and drops everything else.
     pub fn into_socket(self) -> T {
         self.socket
     }
@@ -449,7 +452,7 @@ impl<T: Socket, S: Service> Future for Connection<T, S> {
     }
 }
 
-/// Holds the client back for as long as the answer says, if it is not held back for longer already.
+/// Throttles the client for the response's throttle time, unless it is already throttled for longer.
 fn hold_back(held_back: &mut Option<Pin<Box<Sleep>>>, response: &Response) {
     if response.hold_back_ms == 0 {
         return;
@@ -460,7 +463,7 @@ fn hold_back(held_back: &mut Option<Pin<Box<Sleep>>>, response: &Response) {
     }
 }
 
-/// Bytes of an answer that are in memory rather than in a file.
+/// Returns the bytes of a response that are in memory rather than in a file.
 fn memory_bytes(response: &Response) -> usize {
     let in_memory = |chunk: &Chunk| if let Chunk::Bytes(bytes) = chunk { bytes.len() } else { 0 };
     response.chunks.iter().map(in_memory).sum()
@@ -469,9 +472,9 @@ fn memory_bytes(response: &Response) -> usize {
 fn bad_length(bad: BadLength, setting: &str) -> CloseReason {
     let BadLength { length, limit } = bad;
     let detail = if length < 0 {
-        format!("a request says that it is {length} bytes long")
+        format!("the request declares a length of {length} bytes")
     } else {
-        format!("a request of {length} bytes is over the limit of {limit} ({setting})")
+        format!("a request of {length} bytes exceeds the limit of {limit} ({setting})")
     };
-    CloseReason { kind: "bad request length", detail }
+    CloseReason { kind: "invalid request length", detail }
 }

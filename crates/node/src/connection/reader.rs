@@ -19,8 +19,8 @@ const DIRECT_BYTES_MIN: usize = 16 << 10;
 const QUICK_GROWTH_BYTES_MAX: usize = 1 << 20;
 
 thread_local! {
-    // A connection owns a buffer only while it holds a part of a frame, so ten thousand idle connections own
-    // none. And a frame's buffer is only as large as needed.
+    // A connection owns a buffer only while it holds a partial frame, so ten thousand idle connections own none. A
+    // frame's buffer is only as large as needed.
     static SHARED: RefCell<Box<[u8]>> = RefCell::new(vec![0; SHARED_BYTES].into_boxed_slice());
 }
 
@@ -33,7 +33,7 @@ pub(crate) struct FrameReader {
     frame_bytes_max: usize,
 }
 
-/// A frame that is refused because of its length.
+/// A frame that is rejected because of its length.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct BadLength {
     /// The length that the frame claims.
@@ -42,32 +42,32 @@ pub(crate) struct BadLength {
     pub(crate) limit: usize,
 }
 
-/// What one read brought.
+/// The result of one read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Filled {
-    /// The other side sends nothing more.
+    /// End of stream.
     End,
     /// This many bytes, at least one.
     Bytes(usize),
 }
 
 impl FrameReader {
-    /// A reader that refuses frames of more than `frame_bytes_max` bytes.
+    /// Creates a reader that rejects frames larger than `frame_bytes_max` bytes.
     pub(crate) fn new(frame_bytes_max: usize) -> Self {
         Self { buffer: BytesMut::new(), is_remainder: false, frame_bytes_max }
     }
 
-    /// Refuses frames of more than `frame_bytes_max` bytes from now on.
+    /// Rejects frames larger than `frame_bytes_max` bytes from now on.
     pub(crate) fn set_limit(&mut self, frame_bytes_max: usize) {
         self.frame_bytes_max = frame_bytes_max;
     }
 
-    /// The received bytes that were not taken yet.
+    /// Returns the received bytes that have not been consumed yet.
     pub(crate) fn buffered(&self) -> &[u8] {
         &self.buffer
     }
 
-    /// Takes all received bytes that were not taken yet.
+    /// Consumes all buffered bytes.
     pub(crate) fn take_buffered(&mut self) -> Bytes {
         std::mem::take(&mut self.buffer).freeze()
     }
@@ -80,7 +80,7 @@ impl FrameReader {
         }
     }
 
-    /// The next whole frame, without its length; `None` if it has not arrived yet.
+    /// Returns the next complete frame without its length prefix, or `None` if it has not arrived yet.
     pub(crate) fn next_frame(&mut self) -> Result<Option<Bytes>, BadLength> {
         let Some(length) = self.frame_length()? else { return Ok(None) };
         if self.buffer.len() - 4 < length {
@@ -106,7 +106,7 @@ impl FrameReader {
         }
     }
 
-    /// How many bytes the frame at the start of the buffer lacks, as far as that is known.
+    /// Returns how many bytes the frame at the start of the buffer still lacks, if known.
     pub(crate) fn missing(&self) -> usize {
         match self.frame_length() {
             Ok(Some(length)) => (4 + length).saturating_sub(self.buffer.len()),
@@ -122,7 +122,8 @@ impl FrameReader {
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<Filled>> {
         let (received, missing) = (self.buffer.len(), self.missing());
-        // The shared buffer may bring the next frame's start, for which a large buffer would have to grow.
+        // A read into the shared buffer may include the start of the next frame, for which a large buffer would have to
+        // grow.
         let is_direct = received >= DIRECT_BYTES_MIN && missing > DIRECT_BYTES_MIN
             || received > 2 * SHARED_BYTES && missing > 0;
         let read = if is_direct {

@@ -14,7 +14,7 @@ use chronik_http::axum::http::StatusCode;
 
 use super::{Authenticated, Proven};
 
-/// The most exchanges that wait for their second request. A new one replaces the oldest.
+/// The maximum number of exchanges that await their second request. A new one evicts the oldest.
 const PENDING_MAX: usize = 2_048;
 
 /// The longest SCRAM message, in bytes.

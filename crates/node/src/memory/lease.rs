@@ -13,14 +13,14 @@ use super::{ALLOWANCE_BYTES, Account};
 /// A connection has made progress when it has received or sent this many bytes: 64 KiB.
 const PROGRESS_BYTES: usize = 64 << 10;
 
-/// While a request arrives, progress is also at least this fraction of the memory that it holds and has reserved. So
-/// it completes within the 30 s after which clients give up by default, and a trickle can't keep a reserve.
+/// While a request arrives, progress must also be at least this fraction of the memory that it holds and has reserved.
+/// The request therefore completes within the clients' default timeout of 30 s, and a trickle cannot hold a reserve.
 const PROGRESS_STEPS: usize = 10;
 
 /// How long a client may make no progress while others need its memory: 3 s.
 const CLIENT_STALL_MS: u64 = 3_000;
 
-/// The same for requests that wait in the broker, such as fetches with a long `max.wait.ms`: 60 s.
+/// The stall limit for requests that wait in the broker, such as fetches with a long `max.wait.ms`: 60 s.
 const BROKER_STALL_MS: u64 = 60_000;
 
 /// What keeps a connection from releasing its memory.
@@ -206,8 +206,8 @@ impl Lease {
         Err(CloseReason {
             kind: "stalled connection holds memory that others need",
             detail: format!(
-                "it has held {} bytes for {} ms because {cause}, and the memory pool of {} bytes is exhausted \
-                 (raise queued.max.request.bytes if clients are this slow on purpose)",
+                "it has held {} bytes for {} ms because {cause}, and the memory pool of {} bytes is \
+                 exhausted (raise queued.max.request.bytes if such slow clients are expected)",
                 usage.request_bytes + unsent_bytes,
                 now_ms - since_ms,
                 pool.limit

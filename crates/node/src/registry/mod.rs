@@ -16,11 +16,11 @@ use crate::control::{Control, Phase};
 use crate::owner::Owner;
 use slots::{ConnectionId, Slots};
 
-/// A connection that began a request and does not go on is closed after this time: 30 s. Silence before the
-/// first byte is allowed, up to `connections.max.idle.ms`.
+/// A connection that stalls in the middle of a request is closed after this time: 30 s. Before the first byte, it may
+/// be idle for up to `connections.max.idle.ms`.
 const STALLED_MS_MAX: u64 = 30_000;
 
-/// Connections without a slot at once. Their descriptors are part of `SPARE_DESCRIPTORS`.
+/// The maximum number of connections without a slot. Their descriptors are part of `SPARE_DESCRIPTORS`.
 const OVERFLOW_MAX: usize = 32;
 
 /// Connections of other nodes that need no slot. Any further ones count as a client's, because on a listener
@@ -36,11 +36,11 @@ const DISPLACEABLE_MS: u64 = 2_000;
 /// The limits for the number of connections.
 #[derive(Debug, Clone, Copy)]
 pub struct ConnectionCounts {
-    /// In all (`max.connections`).
+    /// The total (`max.connections`).
     pub max: usize,
     /// From one address (`max.connections.per.ip`).
     pub max_per_ip: usize,
-    /// Of HTTP (`http.max.connections`).
+    /// HTTP connections (`http.max.connections`).
     pub max_http: usize,
 }
 
@@ -48,15 +48,16 @@ pub struct ConnectionCounts {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ConnectionLimit {
     /// `max.connections`.
-    #[error("{0} connections are open, the limit (raise max.connections to allow more)")]
+    #[error("the limit of {0} connections is reached (raise max.connections to allow more)")]
     Total(usize),
     /// `max.connections.per.ip`.
     #[error(
-        "{0} connections from this address are open, the limit (raise max.connections.per.ip to allow more)"
+        "the limit of {0} connections from this address is reached (raise max.connections.per.ip to \
+         allow more)"
     )]
     Address(usize),
     /// `http.max.connections`.
-    #[error("{0} HTTP connections are open, the limit (raise http.max.connections to allow more)")]
+    #[error("the limit of {0} HTTP connections is reached (raise http.max.connections to allow more)")]
     Http(usize),
 }
 
@@ -77,7 +78,7 @@ struct Open {
     overflow: Vec<ConnectionId>,
     exempt_nodes: Vec<ConnectionId>,
     next_id: ConnectionId,
-    /// The node stops: a connection that was being accepted then ends like the others.
+    /// The node is shutting down: a connection that was being accepted at that moment is drained like the others.
     is_draining: bool,
 }
 
@@ -88,19 +89,19 @@ pub struct RegisteredConnection {
     id: ConnectionId,
 }
 
-/// How long connections are waited for.
+/// Connection timeouts.
 #[derive(Debug, Clone, Copy)]
 pub struct ConnectionTimeouts {
-    /// Nothing comes or goes (`connections.max.idle.ms`), in milliseconds.
+    /// The idle timeout (`connections.max.idle.ms`), in milliseconds.
     pub idle_ms: u64,
-    /// A client that must authenticate has not (`authentication.timeout.ms`), in milliseconds.
+    /// The authentication timeout (`authentication.timeout.ms`), in milliseconds.
     pub authentication_ms: u64,
 }
 
 /// Why the sweep closed a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Expired {
-    /// It was silent for too long.
+    /// The connection was idle for too long.
     Idle,
     /// Its client did not authenticate in time.
     Unauthenticated,
@@ -156,7 +157,7 @@ impl Registry {
         (RegisteredConnection { registry: self.clone(), id }, limit)
     }
 
-    /// Closes the connections that have exceeded a timeout, and returns them. Wakes those that asked for it.
+    /// Closes the connections that have exceeded a timeout, and returns them. Wakes those that requested a wakeup.
     pub fn sweep(&self, timeouts: ConnectionTimeouts) -> Vec<(Arc<Control>, Expired)> {
         let ConnectionTimeouts { idle_ms, authentication_ms } = timeouts;
         let open = self.open();
@@ -182,7 +183,7 @@ impl Registry {
         open.connections.iter().filter_map(expired).collect()
     }
 
-    /// Lets every connection answer the requests that it has taken, and then end, also those that come later.
+    /// Lets every connection, including later ones, respond to the requests that it has accepted and then close.
     pub fn drain(&self) {
         let connections: Vec<_> = {
             let mut open = self.open();
@@ -194,7 +195,7 @@ impl Registry {
         }
     }
 
-    /// Ends every connection at once. Returns how many of them were clients.
+    /// Closes every connection immediately. Returns how many of them were clients.
     pub fn abort(&self) -> usize {
         let connections: Vec<_> = self.open().connections.values().cloned().collect();
         for control in &connections {
@@ -316,10 +317,10 @@ impl RegisteredConnection {
         self.registry.open().overflow.contains(&self.id)
     }
 
-    /// The client has sent a request as `owner`, over HTTP or not.
+    /// Records that the client has sent a request as `owner`, over HTTP or not.
     ///
     /// # Errors
-    /// The connection has no slot and can't get one, so the request must be refused.
+    /// The connection has no slot and cannot get one, so the request must be rejected.
     pub fn identify(&self, owner: &Owner, is_http: bool) -> Result<(), ConnectionLimit> {
         let mut open = self.registry.open();
         open.take_client_slot(self.id, Some(owner.clone()), true)?;
