@@ -211,7 +211,7 @@ mod tests {
         assert_eq!(read(MARKER, &noise, 0), Found::Torn(Broken::Marker));
         let log = [&noise[..], &frame(b"found")].concat();
         assert_eq!(next_whole(MARKER, &log, 0), Some(noise.len()));
-        // A frame of another log doesn't count.
+        // A frame of another log is ignored.
         assert_eq!(next_whole(*b"oth\x01", &log, 0), None);
     }
 }

@@ -171,8 +171,7 @@ mod tests {
     const OLD: &[u8] = b"old content";
     const NEW: &[u8] = b"the new content";
 
-    /// What a power cut can leave of a file that was being written: nothing, an empty file, zeros, or the
-    /// beginning of its content.
+    /// The possible states of an unsynced file after a power loss: missing, empty, zeros, or a prefix of its content.
     fn torn(bytes: &[u8]) -> Vec<Option<Vec<u8>>> {
         let mut half = bytes.to_vec();
         half[bytes.len() / 2..].fill(0);
@@ -190,8 +189,8 @@ mod tests {
     fn power_loss_leaves_either_the_old_file_or_the_new_one() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("file");
-        // Before the rename the old file is there, whatever the temporary file holds. After the rename the
-        // new one is there, which was flushed before.
+        // Before the rename, the old file exists regardless of the temporary file. After it, the new file exists and
+        // was already fsynced.
         for (file, seen) in [(None, None), (Some(OLD), Some(OLD)), (Some(NEW), Some(NEW))] {
             for left in torn(NEW) {
                 put(&path, file);
@@ -204,7 +203,7 @@ mod tests {
         }
     }
 
-    /// Notes what is asked of a disk.
+    /// Records the operations on a disk.
     #[derive(Default)]
     struct Noted(std::cell::RefCell<Vec<String>>);
 

@@ -22,7 +22,7 @@ impl Clock for RealClock {
     }
 }
 
-/// Everybody waits for the next news.
+/// Wakes the waiting threads.
 #[derive(Default)]
 struct Listener {
     rounds: Mutex<u64>,

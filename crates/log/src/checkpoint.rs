@@ -633,7 +633,7 @@ mod tests {
     fn what_is_too_much_for_a_block_goes_into_several() {
         let records = (0..5).map(|n| (key(n), Some(record(i64::from(n)))));
         let block = Block { replay_from: 9, clean: true, records: records.collect() };
-        // One record is more than that.
+        // A single record exceeds the limit.
         let bytes = [&MAGIC[..], &block.bytes(7, 10)].concat();
         assert!(bytes.len() > MAGIC.len() + block.bytes(7, usize::MAX).len());
         let mut known = 0;
@@ -672,7 +672,7 @@ mod tests {
         let block = Block { replay_from: 1, clean: true, records: vec![(key(0), Some(record(2)))] };
         let block = block.bytes(1, usize::MAX);
         let first = [&MAGIC[..], &block].concat();
-        // A further field at the end of the block.
+        // An extra field at the end of the block.
         let longer = whole(&[&block[BLOCK_HEADER..], &[7]].concat());
         let read = |bytes: &[u8]| LoadedCheckpoint::default().parse(bytes);
         assert_eq!(read(&[&first[..], &longer].concat()), Err(NewerFormat(first.len())));

@@ -65,28 +65,28 @@ mod tests {
     use super::*;
 
     const FLAWS: [(RecoveryFinding, &str); 5] = [
-        (RecoveryFinding::MoreBytes, "bytes behind the log's end"),
-        (RecoveryFinding::Entry, "no entry in the journal, or one that doesn't follow"),
-        (RecoveryFinding::MarkedBatch, "a marker, and no batch in the segment"),
-        (RecoveryFinding::LastSegment, "no whole batch in the last segment"),
-        (RecoveryFinding::EarlierSegment, "no whole batch in an earlier segment"),
+        (RecoveryFinding::MoreBytes, "bytes past the log end"),
+        (RecoveryFinding::Entry, "unreadable or non-contiguous journal entry"),
+        (RecoveryFinding::MarkedBatch, "marker without its batch"),
+        (RecoveryFinding::LastSegment, "invalid batch in the last segment"),
+        (RecoveryFinding::EarlierSegment, "invalid batch in an earlier segment"),
     ];
     const EXTENTS: [(LogCoverage, &str); 3] = [
-        (LogCoverage::Inside, "reaches over it"),
-        (LogCoverage::Outside, "begins behind it, or was cut before it"),
-        (LogCoverage::Unknown, "is not known: the checkpoint is lost"),
+        (LogCoverage::Inside, "covers it"),
+        (LogCoverage::Outside, "starts after it, or was truncated before it"),
+        (LogCoverage::Unknown, "unknown: the checkpoint is lost"),
     ];
     const DECISIONS: [(RecoveryAction, &str); 3] = [
-        (RecoveryAction::Keep, "stays"),
-        (RecoveryAction::Truncate, "is cut"),
-        (RecoveryAction::Offline, "goes offline"),
+        (RecoveryAction::Keep, "keep"),
+        (RecoveryAction::Truncate, "truncate"),
+        (RecoveryAction::Offline, "take offline"),
     ];
 
     /// The cells of the table in docs/internals/storage-format.md, row by row.
     fn documented() -> Vec<Vec<String>> {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/internals/storage-format.md");
         let text = std::fs::read_to_string(path).unwrap();
-        let table = text.lines().skip_while(|line| !line.starts_with("| found |"));
+        let table = text.lines().skip_while(|line| !line.starts_with("| finding |"));
         let rows = table.skip(2).take_while(|line| line.starts_with('|'));
         rows.map(|row| row.split('|').skip(1).map(|cell| cell.trim().to_owned()).collect()).collect()
     }

@@ -152,7 +152,7 @@ mod tests {
         assert_eq!(held.len().unwrap(), 0);
         cache.forget_partition(1);
         assert_eq!(cache.len(), 0);
-        // A file that was forgotten while it was being opened is not kept.
+        // A file that was invalidated while it was being opened is not cached.
         let path = || {
             cache.forget(key(3));
             Ok(folder.path().join("3"))

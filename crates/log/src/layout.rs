@@ -186,7 +186,7 @@ mod tests {
         let temporary = tempfile::tempdir().unwrap();
         let format = temporary.path().join(FORMAT);
         let today = format!("{DATA_FORMAT_VERSION}\n");
-        // Empty, zeros, missing: what a power cut left of a file that was not flushed.
+        // Empty, zeros or missing: the states of an unsynced file after a power loss.
         for left in [Some("0\n"), Some("1\n"), Some(""), Some("\0\0"), Some("\n"), None] {
             match left {
                 Some(text) => fs::write(&format, text).unwrap(),

@@ -322,7 +322,7 @@ pub(crate) mod tests {
         opened.unwrap().0
     }
 
-    /// An empty log in a folder of its own.
+    /// An empty log in its own directory.
     pub(crate) fn a_log() -> (tempfile::TempDir, Arc<LogManager>, Arc<PartitionLog>) {
         let folder = tempfile::tempdir().unwrap();
         let manager = open(&folder);
@@ -337,8 +337,8 @@ pub(crate) mod tests {
         log.append_leader(batch.finish().unwrap(), 0, 0).unwrap();
     }
 
-    /// A log whose only batch is in its segment, and not in the index: as after a cut that failed before it
-    /// made the index again.
+    /// A log whose only batch is in its segment but not in the index, as after a truncation that failed before the
+    /// index rebuild.
     fn a_log_without_index() -> (tempfile::TempDir, Arc<LogManager>, Arc<PartitionLog>) {
         let (folder, manager, log) = a_log();
         let mut batch = BatchBuilder::new(BatchOptions::default());
@@ -354,7 +354,7 @@ pub(crate) mod tests {
         (folder, manager, log)
     }
 
-    /// As when retention comes between a cut and the new index that follows it.
+    /// As when retention runs between a truncation and its index rebuild.
     #[test]
     fn a_segment_that_ends_before_its_index_is_made_again_is_found_by_time() {
         let (_folder, _manager, log) = a_log_without_index();
@@ -369,7 +369,7 @@ pub(crate) mod tests {
         batch.append(0, None, Some(b"value"), &[]).unwrap();
         log.append_leader(batch.finish().unwrap(), 0, 0).unwrap();
         let journal = &manager.house.journal;
-        // If the writer is at it, this waits until it is done.
+        // Waits for any write in progress.
         journal.write_queued();
         assert!(journal.tails() > 0);
         assert!(manager.delete_partition(&log.key()).unwrap());

@@ -43,8 +43,8 @@ mod tests {
     use crate::builder::{BatchBuilder, BatchOptions};
     use crate::header::{TimestampType, set_position};
 
-    /// A log of batches with one record each: its producer, and whether it is of a transaction; or the end of
-    /// that producer's transaction.
+    /// A log of single-record batches, each given by its producer and whether it is transactional, or a marker for that
+    /// producer.
     fn log(entries: &[(i64, bool, Option<bool>)]) -> Vec<u8> {
         let mut log = Vec::new();
         for (offset, (producer_id, transactional, end)) in entries.iter().enumerate() {

@@ -254,7 +254,7 @@ mod tests {
         assert_eq!((header.producer_id, header.producer_epoch, header.last_sequence()), (9, 2, 52));
         assert_eq!((header.max_timestamp, header.attributes.compression_id()), (NO_TIMESTAMP, 0));
         assert_eq!(new.len(), HEADER_SIZE);
-        // Once more: it stays while its producer is known and goes afterwards.
+        // Filter again: the batch is retained while its producer is known, and removed afterwards.
         assert_eq!(filter(&new, options, &[]), Filtered::Unchanged);
         assert_eq!(filter(&new, OPTIONS, &[]), Filtered::Removed);
     }

@@ -115,7 +115,7 @@ mod tests {
         assert_eq!(written_by(b"\0\0\0\x01\x02ab", None), by(id, b"ab"));
         let in_header = [&[1][..], &[7; 16]].concat();
         assert_eq!(written_by(b"ab", Some(&in_header)), by(guid, b"ab"));
-        // Protobuf's serializer also says there which message of the file it is.
+        // The Protobuf serializer also puts the message index there.
         let with_index = [&in_header[..], &[2, 0]].concat();
         assert_eq!(written_by(b"ab", Some(&with_index)), by(guid, b"\x02\0ab"));
         assert_eq!(written_by(b"ab", Some(&in_header[..16])), None);

@@ -185,7 +185,7 @@ mod tests {
     use super::*;
     use crate::manager::tests::{a_log, append};
 
-    /// A replica may be moved away while its log is cut.
+    /// A replica may be reassigned during a truncation.
     #[test]
     fn nothing_is_flushed_of_a_deleted_log_whose_folder_may_go_at_any_moment() {
         let (_folder, manager, log) = a_log();
@@ -197,7 +197,7 @@ mod tests {
         assert_eq!(log.lock().dirty_segments, [0]);
     }
 
-    /// As at a follower when the node ends that led them all.
+    /// As on a follower when the leader of all these partitions stops.
     #[test]
     fn concurrent_truncations_share_a_checkpoint_block() {
         let (folder, manager, first) = a_log();
@@ -216,7 +216,7 @@ mod tests {
         let before = blocks();
         let house = &manager.house;
         std::thread::scope(|scope| {
-            // As while another checkpoint is made.
+            // As during another checkpoint.
             let held = house.checkpoint.hold();
             for log in &logs {
                 scope.spawn(move || log.truncate_to(1).unwrap());
@@ -229,12 +229,12 @@ mod tests {
             drop(held);
         });
         assert!(logs.iter().all(|log| log.log_end_offset() == 1));
-        // The log's own thread may have made one, too.
+        // The checkpointer may have written one too.
         assert!(blocks() <= before + 2, "{before} blocks became {}", blocks());
         manager.close().unwrap();
     }
 
-    /// A checkpoint may take long, and producers wait for the follower.
+    /// A checkpoint can be slow, and producers wait for the follower.
     #[test]
     fn unspilled_batches_can_be_truncated_during_a_checkpoint() {
         let (_folder, manager, log) = a_log();

@@ -107,11 +107,11 @@ mod tests {
     use crate::ids::PartitionKey;
     use crate::manager::tests::{a_log, append};
 
-    /// `pass` goes through some logs, and ends before it comes to a quiet one and a busy one.
+    /// `pass` processes some logs, and ends before it reaches a quiet one and a busy one.
     fn the_busy_log_goes_out_of_turn(pass: impl Fn(&Housekeeping, &[Arc<PartitionLog>])) {
         let (_folder, manager, first) = a_log();
         let house = &manager.house;
-        // The keeper is to do nothing of it.
+        // Keep the checkpointer from interfering.
         house.shared.requests.stop();
         let log = |partition| {
             let log = manager.create_partition(PartitionKey { partition, ..first.key() }, Arc::default());

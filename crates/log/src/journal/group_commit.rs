@@ -105,32 +105,31 @@ mod tests {
 
     use super::*;
 
-    /// Microseconds that a producer takes from an answer to its next write.
+    /// Microseconds between a producer's response and its next write.
     const ROUND_TRIP: u64 = 60;
     const SECOND: u64 = 1_000_000;
 
-    /// Microseconds that a flush takes, and that the machine works for each record, one after the other.
+    /// Microseconds per fsync, and of serial CPU work per record.
     struct Machine {
         flush: u64,
         work: u64,
     }
 
     const IDLE: Machine = Machine { flush: 100, work: 0 };
-    /// As a virtual machine with two cores was measured.
+    /// Measured on a virtual machine with two cores.
     const BUSY: Machine = Machine { flush: 250, work: 5 };
 
-    /// What a second of some load came to.
+    /// The result of one simulated second.
     struct Outcome {
-        /// Entries of the producers that wait for answers, and of those that don't.
+        /// Entries from synchronous producers, and from independent arrivals.
         closed: u64,
         open: u64,
         flushes: u64,
-        /// From an entry to its flush, in microseconds.
+        /// Latency from an entry to its flush, in microseconds.
         mean_latency: u64,
     }
 
-    /// So many producers that send when they were answered, and entries that come by themselves, `per_second`
-    /// at random moments.
+    /// Simulates synchronous producers, plus `per_second` independent entries at random times.
     fn load(
         machine: &Machine,
         mut group_commit: Option<GroupCommit>,

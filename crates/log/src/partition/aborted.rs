@@ -265,13 +265,13 @@ mod tests {
     use super::*;
     use crate::manager::tests::a_log;
 
-    /// As where too many files are open at that moment.
+    /// As when too many files are open.
     #[test]
     fn a_file_that_can_not_be_read_now_is_not_left_as_it_is() {
         let (_folder, _manager, log) = a_log();
         let file = AbortedFile::of(&[Aborted { producer_id: 1, first: 2, marker: 5 }]).unwrap();
         log.lock().producers.transactions.aborted.files.push(file);
-        // Nobody can read a folder.
+        // Reading a directory fails.
         std::fs::create_dir_all(log.aborted_path(&file).join("folder")).unwrap();
         assert!(log.forget_aborted(&[5]).is_err());
     }

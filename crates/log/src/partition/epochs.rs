@@ -90,7 +90,7 @@ mod tests {
         e.note(2, 0);
         e.note(5, 100);
         assert_eq!((e.latest(), e.end_offset(2, 100)), (Some(5), Some((2, 100))));
-        // Nobody appended in epoch 5; the next leader does.
+        // Epoch 5 has no records; the next leader appends.
         e.note(7, 100);
         assert_eq!(e.entries(), &[(2, 0), (7, 100)]);
         assert_eq!(e.end_offset(5, 120), Some((2, 100)));
@@ -98,7 +98,7 @@ mod tests {
         assert_eq!(e.entries(), &[(2, 0), (7, 100)]);
         e.advance_start(110);
         assert_eq!(e.entries(), &[(7, 110)]);
-        // Its records are gone: they ended where the log begins.
+        // The epoch's records are gone, so it ends at the log start offset.
         assert_eq!(e.end_offset(2, 120), Some((2, 110)));
     }
 }

@@ -334,7 +334,7 @@ impl std::fmt::Debug for PartitionLog {
 mod tests {
     #[test]
     fn an_idle_partition_takes_little_memory() {
-        // With its place in the map of all partitions, and two pointers to what it shares.
+        // Includes its entry in the partition map, and two pointers to shared state.
         assert!(std::mem::size_of::<super::PartitionLog>() < 1_200);
     }
 }

@@ -338,7 +338,7 @@ mod tests {
     use crate::manager::tests::a_log;
     use crate::queue::QueuedEntry;
 
-    /// The writer gives each log its share of a group, and meanwhile another thread moves it on.
+    /// The writer adds each log's share of a group while another thread spills it.
     #[test]
     fn what_is_in_memory_is_counted_before_it_can_go_to_its_segment() {
         let (_folder, _manager, log) = a_log();

@@ -297,7 +297,7 @@ mod tests {
     use super::*;
     use crate::manager::tests::a_log;
 
-    /// As where the disk was full when the cut was to be noted in a checkpoint.
+    /// As when the disk was full during the truncation's checkpoint.
     #[test]
     fn a_resumed_truncation_keeps_unspilled_batches() {
         let (_folder, manager, log) = a_log();

@@ -161,7 +161,7 @@ mod tests {
         state.note_checked(0, part(200, 300)).unwrap();
         assert_eq!(state.checked_part(0, 250), Some(part(100, 400)));
         assert_eq!(state.checked_part(1, 250), None);
-        // The batches behind do not follow.
+        // The next batches are not contiguous.
         assert!(state.note_checked(0, CheckedPart { first: 399, ..part(400, 500) }).is_err());
         assert!(state.note_checked(7, part(0, 10)).is_ok());
         assert!(state.note_checked(7, CheckedPart { first: 10, ..part(10, 20) }).is_ok());

@@ -63,7 +63,7 @@ mod tests {
         assert_eq!(ids(&producers), (18..100).collect::<Vec<_>>());
         forget_producers(&mut producers, 1_000, 99);
         assert_eq!(ids(&producers), (68..100).collect::<Vec<_>>());
-        // As after a start that had nothing but the segments to learn from.
+        // As after a rebuild from the segments.
         for id in 0..100 {
             producers.insert(id, ProducerEntry::new(0, 500, Vec::new()));
         }

@@ -1,4 +1,4 @@
-//! Tests of what is remembered of single batches.
+//! Tests of the per-producer batch cache.
 
 use super::*;
 use chronik_records::Attributes;
@@ -39,7 +39,7 @@ fn duplicates_get_their_first_offset() {
         p.check(&batch(0, 60, 10, 0), 0, DAY),
         Err(SequenceError::OutOfOrder { expected: 120, .. })
     ));
-    // A leader that is new remembers further back.
+    // A new leader detects older duplicates.
     assert_eq!(
         p.sent_before(&batch(0, 60, 10, 0), 0),
         Some(Ok(SequenceVerdict::Duplicate { base_offset: 160, last_offset: 169 }))
@@ -92,18 +92,18 @@ fn what_was_taken_back_can_be_sent_again() {
 #[test]
 fn what_follows_a_refused_batch_has_its_fate_until_that_comes_again() {
     let mut p = PartitionProducers::default();
-    // Of a new producer, the first batch is refused: the second may not take its place.
+    // A new producer's first batch is rejected: the second must not be appended instead.
     p.refuse(&batch(0, 0, 10, 0), ErrorCode::NotEnoughReplicas, 0);
     let second = p.check(&batch(0, 10, 10, 0), 5, DAY).unwrap_err();
     assert_eq!(second.error_code(), ErrorCode::NotEnoughReplicas);
     assert_eq!(p.check(&batch(0, 0, 10, 0), 6, DAY), Ok(SequenceVerdict::Append));
     p.note(&batch(0, 0, 10, 0), 6);
-    // It is over once the batch is there: a gap is a gap again.
+    // Once the batch is appended, a gap is out of order again.
     assert_eq!(
         p.check(&batch(0, 20, 10, 0), 7, DAY).unwrap_err().error_code(),
         ErrorCode::OutOfOrderSequenceNumber
     );
-    // Two appended batches could not be written: both are sent again, in order, whatever overtook them.
+    // Two appended batches could not be written: both are retried in order, whatever overtook them.
     p.note(&batch(0, 10, 10, 10), 8);
     p.note(&batch(0, 20, 10, 20), 8);
     p.take_back(10, ErrorCode::KafkaStorageError, 9);
@@ -112,8 +112,7 @@ fn what_follows_a_refused_batch_has_its_fate_until_that_comes_again() {
         assert_eq!(error.error_code(), ErrorCode::KafkaStorageError, "{error}");
     }
     assert_eq!(p.check(&batch(0, 10, 10, 10), 10, DAY), Ok(SequenceVerdict::Append));
-    // What was refused by a follower came to the log from the old leader after all; what followed it did
-    // not.
+    // A batch that a follower rejected arrived from the old leader after all, but its successor did not.
     p.note(&batch(0, 10, 10, 10), 10);
     p.refuse(&batch(0, 10, 10, 0), ErrorCode::NotLeaderOrFollower, 10);
     p.refuse(&batch(0, 20, 10, 0), ErrorCode::NotLeaderOrFollower, 10);
@@ -121,9 +120,9 @@ fn what_follows_a_refused_batch_has_its_fate_until_that_comes_again() {
     assert_eq!(third.error_code(), ErrorCode::NotLeaderOrFollower, "{third}");
     assert!(matches!(p.check(&batch(0, 10, 10, 20), 10, DAY), Ok(SequenceVerdict::Duplicate { .. })));
     assert_eq!(p.check(&batch(0, 20, 10, 20), 10, DAY), Ok(SequenceVerdict::Append));
-    // A later epoch owes nothing to the refusal.
+    // The rejection does not affect a later epoch.
     assert_eq!(p.check(&batch(1, 0, 1, 10), 10, DAY), Ok(SequenceVerdict::Append));
-    // Nor does what comes when nothing of that time can be in flight any more.
+    // Nor does it affect batches after the request timeout.
     assert_eq!(
         p.check(&batch(0, 30, 10, 20), 10 + REFUSED_FOR_MS + 1, DAY).unwrap_err().error_code(),
         ErrorCode::OutOfOrderSequenceNumber
@@ -139,11 +138,11 @@ fn a_new_leader_takes_a_producers_batches_from_the_first_one_on() {
     assert_eq!(p.check_begin(&batch(0, 0, 10, 0), 1000, 1006), Ok(()));
     p.note(&batch(0, 0, 10, 0), 1006);
     assert_eq!(p.check_begin(&second, 1000, 1007), Ok(()));
-    // One whose records are gone by retention goes on, after a while.
+    // A producer whose records retention removed can continue after a while.
     assert_eq!(PartitionProducers::default().check_begin(&second, 1000, 1000 + REFUSED_FOR_MS), Ok(()));
-    // The clock went back: that is no reason to wait for it.
+    // A clock that went backwards causes no wait.
     assert_eq!(PartitionProducers::default().check_begin(&second, 10_000, 5_000), Ok(()));
-    // The request read it just before this node began to lead.
+    // The request read the clock just before this node became leader.
     assert!(PartitionProducers::default().check_begin(&second, 10_000, 9_999).is_err());
 }
 
@@ -170,7 +169,7 @@ fn a_new_leader_waits_for_what_lies_between() {
 #[test]
 fn what_came_long_ago_is_known_as_far_as_the_run_is_unbroken() {
     let mut p = PartitionProducers::default();
-    // Nothing is known of what came before 100.
+    // Sequences before 100 are unknown.
     for i in 10..40 {
         p.note(&batch(0, i * 10, 10, 1000 + i64::from(i) * 10), 0);
     }
@@ -180,10 +179,10 @@ fn what_came_long_ago_is_known_as_far_as_the_run_is_unbroken() {
     for unknown in [batch(0, 90, 10, 0), batch(0, 95, 10, 0), batch(0, 400, 10, 0)] {
         assert_eq!(p.sent_before(&unknown, 2000), None);
     }
-    // Another epoch is another run.
+    // A new epoch starts a new run.
     p.note(&batch(1, 0, 10, 1400), 0);
     assert_eq!(p.sent_before(&batch(0, 100, 10, 0), 2000), None);
-    // What was taken back breaks it.
+    // A rollback breaks the run.
     p.truncate(0);
     p.note(&batch(1, 50, 10, 0), 0);
     assert_eq!(p.sent_before(&batch(1, 0, 10, 0), 2000), None);

@@ -1,4 +1,4 @@
-//! Appending, reading, starting again: on the machine's own disk.
+//! Append, read and restart on a real disk.
 
 use std::os::fd::AsFd as _;
 use std::sync::Arc;
@@ -99,7 +99,7 @@ fn appends_are_flushed_without_a_request() {
     let options = LogOptions { flush_ms: 20, ..small_options() };
     let (manager, _, listener) = open_on(Arc::new(OsDisk), dir.path(), options);
     let log = manager.create_partition(key(0), segments(64 << 10)).unwrap();
-    // The second one finds the flusher asleep again.
+    // The second append finds the flusher asleep again.
     for i in 0..2u64 {
         log.append_leader(batch(3, 100, i), 0, 0).unwrap();
         manager.kick();
@@ -131,7 +131,7 @@ fn a_killed_run_is_replayed_from_the_journal() {
         for p in 0..5 {
             assert!(listener.wait(key(p), |h| h.written == 60 * (round as i64 + 1)));
         }
-        // Dropped without a close: what a kill leaves.
+        // Dropping without a close simulates a crash.
     }
 }
 
@@ -141,8 +141,7 @@ fn a_log_goes_with_its_last_handle_however_the_node_stops() {
         let dir = tempfile::tempdir().unwrap();
         let (manager, _, listener) = open_on(Arc::new(OsDisk), dir.path(), small_options());
         let log = manager.create_partition(key(0), segments(64 << 10)).unwrap();
-        // Some of it goes straight to a segment, some is written and not flushed, some still waits in the
-        // queue.
+        // Some batches are direct, some are written but not flushed, and some are still queued.
         log.append_leader(batch(1, 9_000, 0), 0, 0).unwrap();
         log.append_leader(batch(1, 100, 1), 0, 0).unwrap();
         manager.kick();

@@ -1,4 +1,4 @@
-//! Segments that were written to in bulk, on a disk that takes long to flush them.
+//! Bulk writes to segments on a disk with slow fsyncs.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -9,11 +9,11 @@ use chronik_log::disk::Disk;
 use chronik_log::{LogManager, LogOptions, PartitionLog, PartitionOptions, StorageState};
 use chronik_simulated_disk::{Crash, SimulatedDisk};
 
-/// Records of the log that is written to in bulk.
+/// Number of records written in bulk.
 const BULK: i64 = 40;
 
-/// A node with a partition that got [`BULK`] records straight to its segment, whose flush does not end, and
-/// another one with a few records, for which a flush was asked.
+/// A node with one partition that has [`BULK`] directly written records whose fsync blocks, and another with a few
+/// records and a requested flush.
 struct Stalled {
     disk: SimulatedDisk,
     manager: Arc<LogManager>,
@@ -37,10 +37,10 @@ fn stalled() -> Stalled {
     }
     manager.kick();
     let stalled = Stalled { disk, manager, listener, bulk, small };
-    // All of it is there before the first flush is asked for, or it would be flushed in parts that are small
-    // enough to go along with the journal.
+    // Append everything before requesting a flush, or it would be flushed in parts small enough to be fsynced with the
+    // journal.
     assert!(stalled.listener.wait(key(0), |h| h.written == BULK), "never written");
-    // The second flush comes while the bulk of the first is still under way.
+    // The second flush starts while the first bulk flush is still in progress.
     for end in 1..=2 {
         stalled.small.append_leader(batch(1, 100, 0), 0, 0).unwrap();
         stalled.flush();
@@ -52,7 +52,7 @@ fn stalled() -> Stalled {
     stalled
 }
 
-/// A test that failed must end all the same.
+/// A failed test must still terminate.
 impl Drop for Stalled {
     fn drop(&mut self) {
         self.disk.stall_flushes(None);
@@ -79,7 +79,7 @@ fn batches_that_lie_side_by_side_take_one_write() {
     drop(held);
     manager.kick();
     assert!(listener.wait(key(0), |h| h.written == 20));
-    // Files are made, too.
+    // Files are created too.
     let operations = disk.operations() - before;
     assert!(operations < 15, "{operations} operations");
     assert_eq!(read_all(&log, 100_000).len(), 20);
@@ -88,7 +88,7 @@ fn batches_that_lie_side_by_side_take_one_write() {
 #[test]
 fn a_few_records_do_not_wait_for_the_bulk_of_others() {
     let stalled = stalled();
-    // What follows on the bulk in the same log is not told of before it, though the journal has it.
+    // Later records of the same log are not reported before the bulk, although they are in the journal.
     stalled.bulk.append_leader(batch(1, 100, 0), 0, 0).unwrap();
     stalled.flush();
     std::thread::sleep(Duration::from_millis(50));
@@ -106,7 +106,7 @@ fn appends_do_not_wait_for_copied_history() {
         [0, 1].map(|p| manager.create_partition(key(p), topic(PartitionOptions::default())).unwrap());
     let stalled = Stalled { disk, manager, listener, bulk, small };
     stalled.disk.stall_flushes(Some(50_000));
-    // So little goes along with the journal where somebody waits for it.
+    // This little is fsynced with the journal if a request waits for it.
     stalled.bulk.append_sent(copies(100, 1_000), i32::MAX, true).unwrap();
     stalled.manager.kick();
     assert!(stalled.listener.wait(key(0), |h| h.written == 100));
@@ -131,8 +131,8 @@ fn a_power_loss_takes_the_bulk_that_was_not_flushed_and_nothing_else() {
     assert!(bulk.append_leader(batch(1, 100, 0), 0, 0).is_ok(), "a torn end is no damage");
 }
 
-/// A replica had begun to copy a partition. With so little memory, a start moves what it reads to the segments before
-/// it comes to judge what they lack.
+/// A replica had started to copy a partition. With little memory, recovery spills batches before it checks for missing
+/// ones.
 #[test]
 fn a_node_starts_though_a_power_loss_took_a_folder_that_its_journal_speaks_of() {
     let mut lost = 0;

@@ -1,4 +1,4 @@
-//! Compaction keeps the last record of each key and every offset in its place.
+//! Compaction retains the latest record of each key and preserves offsets.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -31,7 +31,7 @@ fn keyed(records: &[(String, Option<String>)], compression: Compression) -> Byte
     builder.finish().unwrap()
 }
 
-/// Appends `batches` batches over `keys` keys; gives what each key has at last, with its offset.
+/// Appends `batches` batches over `keys` keys. Returns each key's latest value and offset.
 fn fill(
     log: &Arc<PartitionLog>,
     batches: u64,
@@ -120,14 +120,14 @@ fn the_last_record_of_each_key_stays() {
     assert!(records(&log).len() < 150, "{}", records(&log).len());
     check(&log, &last);
     assert!(!manager.clean(10_000), "nothing is left to clean");
-    // Tombstones go once their time is over.
+    // Tombstones are removed once they expire.
     let tombstones = || records(&log).iter().filter(|r| r.2.is_none()).count();
     let before = tombstones();
     assert!(before > 0);
     assert!(manager.clean(20_000));
     assert!(tombstones() < before);
     check(&log, &last);
-    // Look-ups by time still answer.
+    // Timestamp lookups still work.
     assert!(log.offset_for_timestamp(500).unwrap().is_some());
     assert_eq!(log.max_timestamp().unwrap().unwrap().timestamp, 1_000);
     let (end, start) = (log.log_end_offset(), log.log_start_offset());
@@ -223,13 +223,13 @@ fn a_crash_in_a_pass_leaves_a_whole_log() {
         let log = manager.create_partition(key(0), options()).unwrap();
         assert_eq!(log.log_end_offset(), 450, "seed {seed}");
         check(&log, &last);
-        // And the next pass goes through.
+        // The next pass succeeds.
         while manager.clean(10_000) {}
         check(&log, &last);
     }
 }
 
-/// The process comes to its limit of open files at any moment of a pass.
+/// The process hits its open file limit at every possible point of a pass.
 #[test]
 fn a_pass_that_can_open_no_more_files_leaves_a_whole_log() {
     for more in 0..40 {
@@ -240,7 +240,7 @@ fn a_pass_that_can_open_no_more_files_leaves_a_whole_log() {
         flush(&manager, &log);
         manager.close().unwrap();
         drop((manager, log));
-        // Now nothing of it is in memory.
+        // Nothing is in memory now.
         let manager = open(&disk);
         let log = manager.create_partition(key(0), options()).unwrap();
         manager.checkpoint().unwrap();
@@ -250,7 +250,7 @@ fn a_pass_that_can_open_no_more_files_leaves_a_whole_log() {
         disk.limit_openings(None);
         check(&log, &last);
         assert_eq!(log.offline(), None, "{more}");
-        // When it is tried again.
+        // The retry.
         while manager.clean(1_000_000) {}
         check(&log, &last);
         drop((manager, log));
@@ -259,7 +259,7 @@ fn a_pass_that_can_open_no_more_files_leaves_a_whole_log() {
     }
 }
 
-/// What the journal still holds is written to its place again by a start: nothing else may be there by then.
+/// Recovery replays the journal's batches to their original positions, so nothing else may be there.
 #[test]
 fn segments_that_the_journal_still_holds_are_left_alone() {
     for seed in 0..6 {
@@ -281,7 +281,7 @@ fn segments_that_the_journal_still_holds_are_left_alone() {
         let mut last = fill(&log, 60, 15, seed);
         flush(&manager, &log);
         manager.checkpoint().unwrap();
-        // More than the memory holds, so that it is in segments by and by, which no checkpoint knows.
+        // More than fits in memory, so that it is spilled to segments that no checkpoint covers.
         for round in 1..10 {
             last.extend(fill(&log, 100, 15, seed + round));
             flush(&manager, &log);
@@ -304,7 +304,7 @@ fn segments_that_the_journal_still_holds_are_left_alone() {
     }
 }
 
-/// A log with these options whose segments end after each batch, so that all of it can be cleaned.
+/// A log with these options that rolls after each batch, so that all of it is cleanable.
 fn one(manager: &LogManager, number: i32, options: &PartitionOptions) -> Arc<PartitionLog> {
     manager.create_partition(key(number), topic(options.clone())).unwrap()
 }
@@ -313,8 +313,7 @@ fn lagging() -> PartitionOptions {
     PartitionOptions { max_compaction_lag_ms: 1_000, delete_retention_ms: 10_000, ..(*options()).clone() }
 }
 
-/// Cleans until there is nothing left to clean; each look may first have to end a segment and to make a
-/// checkpoint.
+/// Cleans until nothing is left to clean. Each attempt may first need a segment roll and a checkpoint.
 fn clean_all(manager: &LogManager, now_ms: i64) {
     for _ in 0..2 {
         manager.checkpoint().unwrap();
@@ -333,7 +332,7 @@ fn put(log: &Arc<PartitionLog>, time_ms: i64, records: &[(&str, Option<&str>)]) 
 
 const NOW: i64 = 1_700_000_000_000;
 
-/// The horizon makes the tombstones as much longer as the old value's batch was long.
+/// The horizon grows the tombstones by exactly the size of the old value's batch.
 #[test]
 fn a_value_goes_with_its_tombstone_though_the_segment_keeps_its_length() {
     let manager = open(&SimulatedDisk::new(1));
@@ -348,7 +347,7 @@ fn a_value_goes_with_its_tombstone_though_the_segment_keeps_its_length() {
     assert_eq!(records(&log), []);
 }
 
-/// A batch that had a tombstone among values keeps its horizon, which is no reason to clean it again.
+/// A batch that had a tombstone among values keeps its horizon, which must not trigger cleaning again.
 #[test]
 fn a_batch_whose_tombstones_are_gone_is_left_alone() {
     let manager = open(&SimulatedDisk::new(1));
@@ -383,7 +382,7 @@ fn the_end_of_a_log_is_reached_though_all_its_records_are_gone() {
     }
 }
 
-/// What a log is like that was compacted by a build that took its last batch as well.
+/// A log compacted by an older version that removed its last batch too.
 #[test]
 fn a_log_without_its_last_batch_gets_another() {
     for left in [1, 0] {
@@ -394,7 +393,7 @@ fn a_log_without_its_last_batch_gets_another() {
         put(&log, NOW, &[("b", Some("2"))]);
         flush(&manager, &log);
         manager.checkpoint().unwrap();
-        // It ends the segment, which then holds both.
+        // This rolls the segment, which then holds both.
         assert!(!manager.clean(NOW + 2_000));
         manager.close().unwrap();
         drop((manager, log));
@@ -426,7 +425,7 @@ fn a_log_without_its_last_batch_gets_another() {
 #[test]
 fn an_end_that_is_not_settled_is_waited_for() {
     let disk = SimulatedDisk::new(1);
-    // Two segments are too much for one.
+    // The two segments are too large to merge.
     let small = PartitionOptions { segment_bytes: 200, ..lagging() };
     let manager = open(&disk);
     let log = one(&manager, 0, &small);
@@ -437,7 +436,7 @@ fn an_end_that_is_not_settled_is_waited_for() {
     put(&log, NOW, &[("c", Some("1"))]);
     flush(&manager, &log);
     manager.checkpoint().unwrap();
-    // It only ends the second segment.
+    // This only rolls the second segment.
     assert!(!manager.clean(NOW + 2_000));
     manager.close().unwrap();
     drop((manager, log));
@@ -454,7 +453,7 @@ fn an_end_that_is_not_settled_is_waited_for() {
     assert_eq!(Batch::parse(&read_all(&log, 1_000).pop().unwrap()).unwrap().header().next_offset(), 3);
 }
 
-/// Nothing is appended any more, all is in the journal alone, and no checkpoint is due.
+/// There are no more appends, everything is only in the journal, and no checkpoint is due.
 #[test]
 fn an_idle_log_is_cleaned_when_its_time_has_come() {
     let disk = SimulatedDisk::new(1);
@@ -488,7 +487,7 @@ fn a_log_that_cannot_be_cleaned_does_not_keep_others_from_it() {
     clean_all(&manager, NOW);
     assert_eq!(logs.each_ref().map(|log| records(log).len()), [2, 1, 2]);
     assert_eq!(manager.stats().uncleanable, 2);
-    // It is tried again after a while, with what the settings allow by then.
+    // Cleaning is retried after a while, with the settings at that time.
     logs[0].set_options(topic(lagging()));
     clean_all(&manager, NOW + 60_000);
     assert_eq!(records(&logs[0]).len(), 2);
@@ -496,8 +495,8 @@ fn a_log_that_cannot_be_cleaned_does_not_keep_others_from_it() {
     assert_eq!(records(&logs[0]).len(), 1);
 }
 
-/// Taken to begin with what compaction left of it, an epoch would seem to begin later than it did, and
-/// followers would keep records of the epoch before that no other log has.
+/// If an epoch started at its first record that survived compaction, it would seem to start too late, and followers
+/// would keep records of the previous epoch that no other log has.
 #[test]
 fn a_copy_lets_an_epoch_begin_where_the_one_before_ends() {
     let disk = SimulatedDisk::new(1);

@@ -1,13 +1,18 @@
-//! Random histories of a compacted partition with three replicas, held against a model of what compaction may
-//! take and what has to stay.
+//! Random histories of a compacted partition with three replicas, checked against a model of compaction.
 //!
-//! Logs are real, on simulated disks; who leads, who is in sync and who is away is decided here, in one
-//! thread. What every replica must show: nothing that was not appended; all that is not settled; of each key
-//! what came last, and none that was deleted; an end that a reader reaches; the last sequence of each
-//! producer. The mistakes of [`Mutant`] show that the checks bite.
+//! The logs are real, on simulated disks. One thread decides leadership, ISR membership and outages. Every replica must
+//! have:
 //!
-//! `SEEDS=1..3000 cargo test -p chronik-log --test it -- --ignored compaction_of_many_seeds` explores;
-//! `SEEDS=17` repeats one.
+//! - nothing that was not appended;
+//! - every uncommitted record;
+//! - the latest record of each key, and no deleted key;
+//! - a log end that a reader can reach;
+//! - the last sequence of each producer.
+//!
+//! The injected bugs in [`Mutant`] show that the checks are effective.
+//!
+//! `SEEDS=1..3000 cargo test -p chronik-log --test it -- --ignored compaction_of_many_seeds` explores; `SEEDS=17`
+//! repeats one.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -26,16 +31,16 @@ use crate::common::*;
 const REPLICAS: usize = 3;
 const DELETE_RETENTION_MS: i64 = 1_000;
 
-/// What one who builds on the log could get wrong.
+/// Bugs that a user of the log could have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mutant {
-    /// Tombstones go while a replica copies what they delete.
+    /// Tombstones are removed while a replica copies the values that they delete.
     ForgetCopies,
-    /// A replica that was away goes on where it was, whatever was deleted since.
+    /// A returning replica resumes where it was, regardless of deletions since.
     KeepStaleCopy,
     /// Batches without records are not copied.
     SkipEmptyBatches,
-    /// What other replicas don't have counts as settled.
+    /// Unreplicated records count as committed.
     SettleAll,
 }
 
@@ -56,7 +61,7 @@ impl std::fmt::Debug for Entry {
     }
 }
 
-/// What a replica is to the leader.
+/// A replica's state from the leader's view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Standing {
     InSync,
@@ -64,7 +69,7 @@ enum Standing {
     Away,
 }
 
-/// Says for whom tombstones are kept.
+/// Reports the replicas for which tombstones are retained.
 struct Copies(AtomicI64);
 
 impl LogListener for Copies {
@@ -133,13 +138,13 @@ fn until(done: impl Fn() -> bool) {
     panic!("it takes too long");
 }
 
-/// What happens next, and how often it does beside the others.
+/// The possible steps, with their relative weights.
 type Steps = [(u64, Step); 10];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     Append,
-    /// A replica copies so many pieces, each of at most so many bytes.
+    /// A replica copies a number of pieces of bounded size.
     Copy(u64, u64),
     Flush,
     Clean,
@@ -182,7 +187,7 @@ const COPIES: Steps = [
 struct History {
     random: Random,
     steps: Steps,
-    /// A few keys are written over all the time, of many each one stays as it is for long.
+    /// A few hot keys are overwritten constantly, while many others rarely change.
     keys: u64,
     /// Keys that the cleaner's key map holds.
     key_map: usize,
@@ -234,7 +239,7 @@ impl History {
         let mut producer = self.random.below(6) as i64;
         let in_flight = self.sequences.range(self.high_watermark..).filter(|(_, (id, _))| *id == producer);
         if in_flight.count() >= 5 {
-            // An idempotent producer sends no more before something is acknowledged: this is another one.
+            // An idempotent producer waits for acknowledgements before sending more, so use another one.
             producer = 5;
         }
         let count = 1 + self.random.below(4) as i32;
@@ -274,7 +279,7 @@ impl History {
         }
     }
 
-    /// A replica gets some of what it lacks, as its leader would send it.
+    /// Copies some missing batches to a replica, as its leader would send them.
     fn copy(&mut self, to: usize, rounds: u64, most: u64) {
         if to == self.leader || self.replicas[to].standing == Standing::Away {
             return;
@@ -319,7 +324,7 @@ impl History {
         self.settle();
     }
 
-    /// Brings the high watermark, and what the logs know of each other, in line.
+    /// Updates the high watermark and the logs' view of each other.
     fn settle(&mut self) {
         let in_sync = self.replicas.iter().filter(|r| r.standing == Standing::InSync);
         let committed = in_sync.map(|r| r.log.flushed_offset()).min().unwrap_or(0);
@@ -337,7 +342,7 @@ impl History {
         }
     }
 
-    /// One that is not in sync, and for which nobody kept tombstones, asks the leader how to go on.
+    /// An out-of-sync replica, for which no tombstones were retained, checks with the leader how to continue.
     fn subscribe(&mut self, n: usize) {
         let leader = &self.replicas[self.leader].log;
         let (start, end) = (leader.first_offset().unwrap(), self.replicas[n].log.log_end_offset());
@@ -349,7 +354,7 @@ impl History {
         self.replicas[n].standing = Standing::Copying;
     }
 
-    /// A replica in sync leads from now on.
+    /// An in-sync replica becomes leader.
     fn elect(&mut self) {
         let in_sync: Vec<usize> =
             (0..REPLICAS).filter(|n| self.replicas[*n].standing == Standing::InSync).collect();
@@ -432,7 +437,7 @@ impl History {
             Step::Elect => self.elect(),
             Step::Leave if n != self.leader => {
                 let leader = &self.replicas[self.leader];
-                // Somebody else holds what is committed.
+                // Another replica holds the committed records.
                 if leader.log.flushed_offset() >= self.high_watermark {
                     self.replicas[n].standing = Standing::Away;
                     self.trace(format!("{n} is away"));
@@ -456,7 +461,7 @@ impl History {
         }
     }
 
-    /// Holds a replica against the model.
+    /// Checks a replica against the model.
     fn check(&self, n: usize) {
         let Replica { log, standing, .. } = &self.replicas[n];
         let (start, end) = (log.log_start_offset(), log.log_end_offset());
@@ -484,7 +489,7 @@ impl History {
         once.sort_unstable();
         once.dedup();
         assert_eq!(once.len(), below.len(), "{n}: a key is there twice below {cleaned_to}");
-        // One that copies has some of what is newer, and not yet all.
+        // A replica that is catching up has only some of the newer records.
         if *standing != Standing::InSync {
             return;
         }
@@ -501,7 +506,7 @@ impl History {
         for producer in log.producers() {
             let sent = self.sequences.range(..end).rev().find(|(_, (id, _))| *id == producer.producer_id);
             let (offset, expected) = sent.map_or((-1, -1), |(offset, (_, last))| (*offset, *last));
-            // One that copied the log has nothing of what is deleted.
+            // A replica that copied the log has no deleted records.
             let is_unknown = producer.last_sequence == -1 && offset < start;
             assert!(producer.last_sequence == expected || is_unknown, "{n}: {producer:?} sent {expected}");
         }
@@ -531,7 +536,7 @@ fn with_records(bytes: &Bytes) -> Bytes {
     Bytes::from(out)
 }
 
-/// Tells what was done if a check fails.
+/// Prints the history if a check fails.
 struct TraceOnPanic(u64, History);
 
 impl Drop for TraceOnPanic {
@@ -555,7 +560,7 @@ fn run(seed: u64, mutant: Option<Mutant>) {
             }
         }
     }
-    // All come together again, and what can go goes.
+    // All replicas catch up, and everything removable is removed.
     history.replicas[history.leader].flush();
     for n in 0..REPLICAS {
         if history.replicas[n].standing == Standing::Away {
@@ -570,7 +575,7 @@ fn run(seed: u64, mutant: Option<Mutant>) {
         history.now_ms += 100_000;
         for n in 0..REPLICAS {
             history.replicas[n].manager.set_cleaner(cleaner_with_key_map(history.key_map * 8));
-            // The first round ends the segment that is written to, the next one cleans it.
+            // The first round rolls the active segment, and the next one cleans it.
             for _ in 0..2 {
                 history.replicas[n].manager.checkpoint().unwrap();
                 while history.replicas[n].manager.clean(history.now_ms) {}

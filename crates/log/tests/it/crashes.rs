@@ -1,13 +1,11 @@
-//! Runs that end at any operation of the disk, by a kill or a power loss, and what the next start finds:
-//! everything that was promised, nothing that was not sent, nothing out of order. Each case prints its seed
-//! when it fails.
+//! Crash tests: a run ends at any disk operation, by a kill or a power loss. Recovery must find everything that was
+//! acknowledged, nothing that was not sent, and nothing out of order. A failing case prints its seed.
 //!
-//! A plain test run takes a fixed list of seeds, so that it means the same everywhere. Seeds that nobody has
-//! seen yet are for exploring, by hand (threads interleave as they like, so that a seed may need several runs
-//! to show something):
-//! `CHRONIK_RANDOM_SEEDS=500 cargo test -p chronik-log --test it -- --ignored every_promise` for so many at
-//! random, `SEEDS=1..3000 cargo test -p chronik-log --test it -- --ignored many_seeds` for these, `SEEDS=17`
-//! for one.
+//! A normal run uses fixed seeds, so that it is the same everywhere. New seeds are explored manually, and may need
+//! several runs because thread interleaving varies:
+//!
+//! - `CHRONIK_RANDOM_SEEDS=500 cargo test -p chronik-log --test it -- --ignored every_promise` runs random seeds.
+//! - `SEEDS=1..3000 cargo test -p chronik-log --test it -- --ignored many_seeds` runs a range, and `SEEDS=17` one seed.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -19,19 +17,19 @@ use chronik_log::{LogOptions, PartitionOptions};
 use chronik_simulated_disk::{Crash, SimulatedDisk};
 use proptest::prelude::*;
 
-/// What one partition must hold.
+/// The expected contents of one partition.
 #[derive(Default, Clone)]
 struct Model {
-    /// What was done, for the message of a failure.
+    /// The history, for failure messages.
     story: Vec<String>,
     /// Batches as they were sent, by base offset.
     sent: BTreeMap<i64, Bytes>,
     end: i64,
     log_start: i64,
-    /// Promised to survive a kill, and a power loss.
+    /// The offsets guaranteed to survive a kill, and a power loss.
     written: i64,
     flushed: i64,
-    /// A cut to this offset may have been made.
+    /// A truncation to this offset may have taken effect.
     doubt: Option<i64>,
 }
 
@@ -56,8 +54,8 @@ fn partition_options() -> Arc<PartitionOptions> {
     })
 }
 
-/// One run of the node on `disk`: random work until the disk stops or the work is done. With `copies`, most
-/// batches come as a replica gets them that is behind.
+/// One run of the node on `disk`: random work until the disk stops or the work is done. With `copies`, most batches
+/// arrive as on a lagging replica.
 fn run(disk: &SimulatedDisk, models: &mut [Model], random: &mut Random, steps: u64, copies: bool) {
     let (manager, _, _) = match try_open_on(Arc::new(disk.clone()), Path::new("/data"), options()) {
         Ok(opened) => opened,
@@ -140,7 +138,7 @@ fn run(disk: &SimulatedDisk, models: &mut [Model], random: &mut Random, steps: u
                 let to = (m.end - back).max(m.log_start);
                 m.story.push(format!("truncate to {to}"));
                 if logs[p].truncate_to(to).is_err() {
-                    // It may or may not have come through.
+                    // The operation may or may not have taken effect.
                     m.doubt = Some(to);
                     break;
                 }
@@ -173,13 +171,13 @@ fn run(disk: &SimulatedDisk, models: &mut [Model], random: &mut Random, steps: u
     }
 }
 
-/// What the next start finds must be what was promised, and nothing else.
+/// Checks that recovery finds what was guaranteed, and nothing else.
 fn check(disk: &SimulatedDisk, models: &mut [Model], how: Crash) -> Result<(), TestCaseError> {
     let (manager, summary, _) = open_on(Arc::new(disk.clone()), Path::new("/data"), options());
     prop_assert!(summary.offline.is_empty(), "{:?}", summary);
     for (p, m) in models.iter_mut().enumerate() {
         let promised = if how == Crash::Kill { m.written } else { m.flushed };
-        // A batch that reaches across a cut goes whole.
+        // A batch that spans a truncation is removed entirely.
         let doubt = m.doubt.take().map(|to| m.sent.range(..to).next_back().map_or(0, |b| *b.0));
         let promised = doubt.unwrap_or(promised).min(promised);
         let Some(log) = manager.partition(&key(p as i32)) else {
@@ -212,7 +210,7 @@ fn check(disk: &SimulatedDisk, models: &mut [Model], how: Crash) -> Result<(), T
             prop_assert!(batch[16..] == sent[16..], "partition {} has other bytes at offset {}", p, base);
         }
         prop_assert_eq!(read_to, end, "partition {} has less than its end says: {:?}", p, summary);
-        // The next run goes on from here.
+        // The next run continues from here.
         m.sent.split_off(&end);
         m.end = end;
         m.log_start = start;
@@ -223,7 +221,7 @@ fn check(disk: &SimulatedDisk, models: &mut [Model], how: Crash) -> Result<(), T
     Ok(())
 }
 
-/// Tells what was done if a test panics.
+/// Prints the history if a test panics.
 struct Stories<'a>(u64, &'a mut Vec<Model>);
 
 impl Drop for Stories<'_> {
@@ -246,13 +244,12 @@ fn case(seed: u64) -> Result<(), TestCaseError> {
     let mut models = vec![Model::default(); PARTITIONS as usize];
     let stories = Stories(seed, &mut models);
     let models = &mut *stories.1;
-    // True while nothing was ever taken back from the end of a log. What a cut left behind in the files is
-    // kept apart from the log by the checkpoint alone, so a lost one may bring it back
-    // (docs/internals/storage-format.md says so).
+    // True while no log was ever truncated. Only the checkpoint separates truncated data in the files from the log, so
+    // losing it may restore that data (see docs/internals/storage-format.md).
     let mut uncut = true;
     for _ in 0..4 {
         let stop = random.below(400);
-        // Some runs end by themselves.
+        // Some runs end without a fault.
         disk.stop_after(if random.below(4) == 0 { 1_000_000 } else { 20 + stop });
         let steps = 20 + random.below(250);
         run(&disk, models, &mut random, steps, seed.is_multiple_of(2));
@@ -267,12 +264,11 @@ fn case(seed: u64) -> Result<(), TestCaseError> {
             disk = disk.crash(how);
         }
         uncut &= how == Crash::Kill;
-        // Where a write was under way as well, what it left looks like damage: then the partition goes
-        // offline.
+        // If a write was in progress too, its remains look like corruption and the partition goes offline.
         if calm && uncut && random.below(2) == 0 {
             for m in models.iter_mut() {
                 m.story.push("the checkpoint is lost".to_owned());
-                // What DeleteRecords and retention did is partly lost with it.
+                // The effects of DeleteRecords and retention are partly lost with the checkpoint.
                 m.log_start = i64::MAX;
             }
             chronik_log::disk::Disk::remove(&disk, Path::new("/data/checkpoint")).unwrap();
@@ -286,13 +282,13 @@ fn case(seed: u64) -> Result<(), TestCaseError> {
             }
             return Err(TestCaseError::fail(format!("seed {seed}, {how:?}: {e}")));
         }
-        // The check was a run of its own, which nobody closed.
+        // The check was a run of its own, which was not closed.
         disk = disk.crash(Crash::Kill);
     }
     Ok(())
 }
 
-/// Random seeds in a run that doesn't say how many.
+/// Default number of random seeds.
 const RANDOM_SEEDS: u32 = 40;
 
 fn random_seeds() -> u32 {
@@ -319,8 +315,7 @@ fn many_seeds() {
 
 #[test]
 fn known_seeds() {
-    // The two large ones once showed something: records behind a cut, and an unflushed end that passed for
-    // damage.
+    // The two large seeds found bugs: records after a truncation, and an unflushed tail treated as corruption.
     for seed in (1..=24).chain([11_752_528_260_507_200_639, 13_594_761_977_892_161_961]) {
         case(seed).unwrap();
     }

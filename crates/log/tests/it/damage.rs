@@ -1,5 +1,5 @@
-//! Damage in segments that no start reads: a read tells of it, and gives nothing short or out of place. And
-//! no alarm where segments are exchanged under a reader.
+//! Corruption in segments that recovery does not read. A read reports it and never returns incomplete or misplaced
+//! data. Segments swapped during a read cause no false alarm.
 
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
@@ -56,7 +56,7 @@ fn append(log: &Arc<PartitionLog>, tags: std::ops::Range<u64>) {
     }
 }
 
-/// A log that was closed, and what was sent.
+/// A closed log, and the batches that were sent.
 fn closed() -> (SimulatedDisk, Vec<Bytes>) {
     let disk = SimulatedDisk::new(1);
     let (manager, _) = open(&disk);
@@ -83,8 +83,7 @@ fn cut(disk: &SimulatedDisk, path: &Path, length: u64) {
     disk.open(path, OpenMode::Write).unwrap().set_len(length).unwrap();
 }
 
-/// Reads on from `offset`; what comes is what was sent, one after the other, and if the end isn't reached
-/// there is an error that says so.
+/// Reads from `offset`. The result must match the sent batches in order, and stopping early must produce an error.
 fn read_from(log: &PartitionLog, mut offset: i64, max: usize, sent: &[Bytes]) -> Result<(), ReadError> {
     let end = log.log_end_offset();
     while offset < end {
@@ -105,11 +104,11 @@ fn read_from(log: &PartitionLog, mut offset: i64, max: usize, sent: &[Bytes]) ->
     Ok(())
 }
 
-/// Every way through the log ends with an error, or gives what was sent. True if one ended with an error.
+/// Checks that every read path either fails or returns what was sent. Returns whether one failed.
 fn is_found(disk: &SimulatedDisk, sent: &[Bytes]) -> bool {
     let mut found = false;
     for (from, max) in [(0, 1), (0, 1 << 20), (30, 1_500), (50, 3_000)] {
-        // A disk of its own: the first reader that finds damage takes the partition offline.
+        // Use a separate disk, because the first reader that finds corruption takes the partition offline.
         let (manager, summary) = open(&disk.crash(Crash::Kill));
         let log = manager.partition(&key(0)).unwrap();
         match read_from(&log, from, max, sent) {
@@ -136,7 +135,7 @@ fn a_segment_that_lost_its_end_is_damage() {
             assert!(is_found(&disk, &sent), "{} of {length} bytes of segment {i}", length - lost);
         }
     }
-    // The last one already at the start: what the checkpoint says of it was flushed.
+    // Recovery already detects this in the last segment, because the checkpoint covers only fsynced data.
     let (path, length) = all.last().unwrap();
     let disk = disk.crash(Crash::Kill);
     cut(&disk, path, *length as u64 - 1);
@@ -196,7 +195,7 @@ fn a_direct_batch_that_is_gone_is_damage() {
         write(&disk, &path, at, bytes);
         assert_eq!(log.read(0, 1, 2, true).unwrap_err().error_code(), ErrorCode::KafkaStorageError);
         assert!(log.offline().is_some());
-        // The same where its end is gone.
+        // The same with a missing end.
         let log = manager.create_partition(key(1), partition_options()).unwrap();
         log.append_leader(batch(2, 4_000, 0), 1, 0).unwrap();
         manager.kick();
@@ -207,8 +206,7 @@ fn a_direct_batch_that_is_gone_is_damage() {
     }
 }
 
-/// Readers go through a log that grows, is cut, begins anew, loses its old segments and is compacted, all at
-/// once.
+/// Readers scan a log that is concurrently appended to, truncated, reset, expired and compacted.
 #[test]
 fn segments_that_are_exchanged_are_no_damage() {
     let disk = SimulatedDisk::new(1);
@@ -222,7 +220,7 @@ fn segments_that_are_exchanged_are_no_damage() {
         ..PartitionOptions::default()
     });
     let log = manager.create_partition(key(0), options).unwrap();
-    // Set also when the test fails, so that nobody goes on.
+    // Also set when the test fails, so that all threads stop.
     struct Done<'a>(&'a AtomicBool);
     impl Drop for Done<'_> {
         fn drop(&mut self) {

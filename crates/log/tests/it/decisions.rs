@@ -1,4 +1,4 @@
-//! What a start decides: the table in docs/internals/storage-format.md, row by row, each with a log that it is about.
+//! Tests each row of the recovery decision table in docs/internals/storage-format.md with a matching log.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -8,14 +8,14 @@ use chronik_log::disk::{Disk, OpenMode};
 use chronik_log::{LogManager, PartitionLog, PartitionOptions, RecoverySummary};
 use chronik_simulated_disk::{Crash, SimulatedDisk};
 
-/// The tag of the record at offset 0; large, so that its bytes are nowhere else.
+/// The tag of the record at offset 0. It is large, so that its bytes occur nowhere else.
 const TAGS: u64 = 1 << 40;
 
-/// What the table says is found, and a disk with that.
+/// A finding from the table, and a disk that has it.
 type Case = (&'static str, fn() -> SimulatedDisk);
 
 const CASES: &[Case] = &[
-    ("bytes behind the log's end", || {
+    ("bytes past the log end", || {
         let disk = closed();
         let last = last_segment(&disk);
         set_length(&disk, &last.0, last.1 + 100);
@@ -26,39 +26,39 @@ const CASES: &[Case] = &[
         spoil(&disk, "log", 0);
         disk
     }),
-    ("no entry in the journal, or one that doesn't follow", || {
+    ("unreadable or non-contiguous journal entry", || {
         let disk = killed(0);
         spoil(&disk, "journal", 4);
         disk
     }),
-    ("no entry in the journal, or one that doesn't follow", || {
+    ("unreadable or non-contiguous journal entry", || {
         let disk = killed(0);
         spoil(&disk, "journal", 1);
         disk
     }),
-    ("a marker, and no batch in the segment", || {
+    ("marker without its batch", || {
         let disk = killed(0);
         spoil(&disk, "log", 3);
         disk
     }),
-    ("a marker, and no batch in the segment", || {
+    ("marker without its batch", || {
         let disk = killed(0);
         spoil(&disk, "log", 0);
         disk
     }),
-    ("no whole batch in the last segment", || {
+    ("invalid batch in the last segment", || {
         let disk = closed();
         let last = last_segment(&disk);
         set_length(&disk, &last.0, last.1 - 1);
         disk
     }),
-    ("no whole batch in the last segment", || {
+    ("invalid batch in the last segment", || {
         let disk = closed();
         disk.remove(Path::new("/data/checkpoint")).unwrap();
         spoil(&disk, "log", BATCHES - 1);
         disk
     }),
-    ("no whole batch in an earlier segment", || {
+    ("invalid batch in an earlier segment", || {
         let disk = closed();
         disk.remove(Path::new("/data/checkpoint")).unwrap();
         spoil(&disk, "log", 0);
@@ -94,8 +94,8 @@ fn closed() -> SimulatedDisk {
 /// Records of a log whose process was killed.
 const WRITTEN: i64 = 5;
 
-/// A log that begins at offset `start`, of a process that was killed. Offsets 0 and 3 went straight to the
-/// segment, the others are in the journal; 3 and 4 were never flushed.
+/// A log of a killed process that starts at offset `start`. Offsets 0 and 3 were written directly, and the others are
+/// in the journal. 3 and 4 were never flushed.
 fn killed(start: i64) -> SimulatedDisk {
     let disk = SimulatedDisk::new(1);
     let (manager, _, listener) = open(&disk);
@@ -104,8 +104,7 @@ fn killed(start: i64) -> SimulatedDisk {
     append(&manager, &listener, &log, 500);
     log.delete_records(start).unwrap();
     flush(&manager, &listener, &log);
-    // The journal says how far it is flushed with what is written after that, so once more: the flush before is
-    // over then.
+    // A flush mark is only written with the next write, so flush once more. The previous flush is then complete.
     append(&manager, &listener, &log, 500);
     flush(&manager, &listener, &log);
     append(&manager, &listener, &log, 5_000);
@@ -132,7 +131,7 @@ fn set_length(disk: &SimulatedDisk, path: &Path, length: usize) {
     disk.open(path, OpenMode::Write).unwrap().set_len(length as u64).unwrap();
 }
 
-/// Changes a bit of the record at `offset`, in the file of this sort that has it.
+/// Flips a bit of the record at `offset`, in the file with this extension that holds it.
 fn spoil(disk: &SimulatedDisk, extension: &str, offset: u64) {
     let tag = (TAGS + offset).to_be_bytes();
     for (path, length) in disk.files().into_iter().filter(|f| f.0.extension().is_some_and(|e| e == extension))
@@ -147,7 +146,7 @@ fn spoil(disk: &SimulatedDisk, extension: &str, offset: u64) {
     panic!("offset {offset} is in no file of sort {extension}");
 }
 
-/// What a start does to the log, in the words of the table.
+/// Returns what recovery does to the log, in the words of the table.
 fn outcome(disk: &SimulatedDisk) -> &'static str {
     let bytes = |disk: &SimulatedDisk| segments(disk).iter().map(|f| f.1).sum::<usize>();
     let before = bytes(disk);
@@ -157,18 +156,18 @@ fn outcome(disk: &SimulatedDisk) -> &'static str {
     let log = manager.partition(&key(0)).unwrap();
     if !summary.offline.is_empty() {
         assert!(log.append_leader(batch(1, 10, TAGS), 1, 0).is_err());
-        return "goes offline";
+        return "take offline";
     }
     let found = read_all(&log, 10_000).len() as i64;
     assert_eq!(found, log.log_end_offset() - log.log_start_offset());
-    if log.log_end_offset() < end || bytes(disk) < before { "is cut" } else { "stays" }
+    if log.log_end_offset() < end || bytes(disk) < before { "truncate" } else { "keep" }
 }
 
 #[test]
 fn recovery_follows_each_row_of_the_table() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/internals/storage-format.md");
     let text = std::fs::read_to_string(path).unwrap();
-    let table = text.lines().skip_while(|line| !line.starts_with("| found |"));
+    let table = text.lines().skip_while(|line| !line.starts_with("| finding |"));
     let rows: Vec<&str> = table.skip(2).take_while(|line| line.starts_with('|')).collect();
     assert_eq!(rows.len(), CASES.len(), "each row has a case, in the same order");
     for (row, (found, disk)) in rows.iter().zip(CASES) {

@@ -94,18 +94,18 @@ fn after_a_failed_flush_nothing_is_acknowledged() {
     assert_eq!(refused.error_code(), ErrorCode::KafkaStorageError);
     assert_eq!(log.flushed_offset(), 1, "a later flush that works is not believed");
     assert!(manager.checkpoint().is_err());
-    // Reads go on.
+    // Reads continue.
     assert_eq!(log.read(0, 1 << 20, 1, true).unwrap().next_offset, 1);
     assert!(manager.close().is_err());
 }
 
-/// To flush the names of new files, their folder is opened.
+/// The fsync of new file names must open their directory.
 #[test]
 fn a_flush_waits_while_too_many_files_are_open() {
     let disk = SimulatedDisk::new(1);
     let (manager, _, _) = open(&disk);
     let log = manager.create_partition(key(0), partition_options()).unwrap();
-    // One in the journal, and one that goes straight to its segment.
+    // One batch in the journal, and one written directly.
     for size in [100, 5_000] {
         log.append_leader(batch(1, size, 0), 0, 0).unwrap();
     }
@@ -165,7 +165,7 @@ fn a_full_disk_refuses_writes_serves_reads_and_recovers_by_itself() {
     }
     assert_eq!(refused.unwrap().error_code(), ErrorCode::KafkaStorageError);
     assert_eq!(manager.state(), StorageState::Full);
-    // What was not written is failed, and no longer in the log.
+    // The unwritten batches are failed and removed from the log.
     until("settled", || log.written_offset() == log.log_end_offset());
     let end = log.log_end_offset();
     assert!(listener.reported(key(0)).failed_from.is_none_or(|from| from == end));
@@ -180,7 +180,7 @@ fn a_full_disk_refuses_writes_serves_reads_and_recovers_by_itself() {
     let log = manager.create_partition(key(0), partition_options()).unwrap();
     assert_eq!(log.log_end_offset(), end);
     assert_eq!(read_all(&log, 100_000).len(), kept);
-    // Journal files that are written over have room for some more.
+    // Recycled journal files have room for some more.
     until("full", || {
         let _ = log.append_leader(batch(1, 4_000, 1), 0, 0);
         manager.kick();
@@ -207,7 +207,7 @@ fn retention_makes_room_on_a_full_disk() {
         topic(PartitionOptions { segment_bytes: 100 << 10, retention_ms, ..PartitionOptions::default() })
     };
     let log = manager.create_partition(key(0), kept(-1)).unwrap();
-    // Until there is nothing left that the log could do without.
+    // Until the log has nothing left to free.
     let mut refused = 0;
     while refused < 5 {
         if log.append_leader(batch(1, 40_000, 1), 0, 0).is_ok() {
@@ -229,7 +229,7 @@ fn retention_makes_room_on_a_full_disk() {
     flush(&manager, &log);
 }
 
-/// There is not even room for the journal to begin.
+/// There is not even space for a new journal file.
 #[test]
 fn nothing_is_removed_before_the_journal_records_it() {
     let disk = SimulatedDisk::new(16);
@@ -262,7 +262,7 @@ fn nothing_is_removed_before_the_journal_records_it() {
     }
 }
 
-/// What the journal got of the log behind the cut would say where it ended and began before.
+/// A journal entry after the truncation would record the log's previous start and end.
 #[test]
 fn retention_waits_for_a_pending_truncation() {
     let disk = SimulatedDisk::new(17);
@@ -297,12 +297,12 @@ fn nothing_is_appended_behind_what_a_full_disk_is_about_to_refuse() {
             flush(&manager, &log);
         }
     }
-    // Those that the journal asked for are over then.
+    // The checkpoints that the journal requested are then complete.
     std::thread::sleep(Duration::from_millis(500));
     manager.checkpoint().unwrap();
     log.append_leader(batch(1, 900, 1), 0, 0).unwrap();
     flush(&manager, &log);
-    // Journal files to be written over, which are removed when there is no space: then there is some.
+    // Spare journal files, which are removed to free space when the disk is full.
     assert!(disk.files().iter().any(|f| f.0.extension().is_some_and(|e| e == "spare")));
     let (freed, another, (sender, receiver)) = (disk.clone(), log.clone(), std::sync::mpsc::channel());
     disk.meanwhile(".spare", move || {
@@ -316,7 +316,7 @@ fn nothing_is_appended_behind_what_a_full_disk_is_about_to_refuse() {
     });
     let end = log.log_end_offset();
     disk.set_capacity(Some(disk.files().iter().map(|f| f.1).sum()));
-    // Large enough to go straight to its segment.
+    // Large enough for a direct write.
     log.append_leader(batch(1, 4_000, 1), 0, 0).unwrap();
     manager.kick();
     assert_eq!(receiver.recv_timeout(Duration::from_secs(20)), Ok(end));
@@ -324,7 +324,7 @@ fn nothing_is_appended_behind_what_a_full_disk_is_about_to_refuse() {
     assert_eq!(read_all(&log, 100_000).len() as i64, end + 1);
 }
 
-/// Retention has ended the segment that the last records in memory are of.
+/// Retention has sealed the segment of the last records in memory.
 #[test]
 fn what_a_full_disk_refused_is_not_taken_back_into_a_segment_that_has_ended() {
     let disk = SimulatedDisk::new(13);
@@ -351,13 +351,13 @@ fn what_a_full_disk_refused_is_not_taken_back_into_a_segment_that_has_ended() {
     flush(&manager, &log);
     manager.checkpoint().unwrap();
     drop((manager, log));
-    // What is not in memory any more is found in its segment.
+    // Evicted batches are read from their segment.
     let (manager, summary, _) = open(&disk.crash(Crash::Kill));
     assert!(summary.offline.is_empty(), "{summary:?}");
     assert_eq!(read_all(&manager.partition(&key(0)).unwrap(), 10_000).len(), 1);
 }
 
-/// Frees the disk while it is told that it was full, for so long that the log notices.
+/// Frees the disk during the full-disk notification, for long enough that the log notices.
 struct Freeing {
     disk: SimulatedDisk,
     receiver: Mutex<Option<StorageState>>,
@@ -401,14 +401,14 @@ fn a_disk_that_recovers_at_once_is_not_reported_as_full() {
     });
     until("writable", || manager.state() == StorageState::Writable);
     assert!(!listener.is_refusing.load(Ordering::SeqCst), "what is taken now would be told to be refused");
-    // Until whoever found it full has told all that it had to tell.
+    // Until the thread that found the disk full has finished its notifications.
     std::thread::sleep(Duration::from_secs(1));
     assert_eq!(*listener.receiver.lock().unwrap(), Some(StorageState::Writable));
     log.append_leader(batch(1, 900, 1), 0, 0).unwrap();
     flush(&manager, &log);
 }
 
-/// The disk has less and less room for what a cut has to write, so it fails in one place after the other.
+/// The disk has less and less space for the truncation's writes, so that it fails at each step in turn.
 #[test]
 fn a_truncation_that_failed_on_a_full_disk_is_completed_by_the_next() {
     let mut failed = 0;
@@ -430,7 +430,7 @@ fn a_truncation_that_failed_on_a_full_disk_is_completed_by_the_next() {
             if cut.is_err() {
                 failed += 1;
                 assert!(log.append_leader(batch(1, 400, 1), 1, 0).is_err());
-                // Another leader would have it as long as it is.
+                // Another leader would keep the log at its current length.
                 log.truncate_to(log.log_end_offset()).unwrap();
             }
             assert!(!log.is_cut_unfinished());
@@ -462,7 +462,7 @@ fn a_checkpoint_keeps_no_flush_of_the_journal_waiting_for_long() {
     flush(&manager, &log);
     manager.checkpoint().unwrap();
     let largest = disk.largest_flush("partitions");
-    // The disk is given the 4 MB in pieces, with room for others between them.
+    // The 4 MB reach the disk in pieces, with room for other writes between them.
     assert!((100_000..=256 << 10).contains(&largest), "{largest} bytes in one flush");
     manager.close().unwrap();
 }
@@ -678,7 +678,7 @@ fn retention_and_deletion_give_space_back() {
     assert!(sized.log_start_offset() > 50);
     assert!(timed.log_start_offset() > 30 && timed.log_start_offset() <= 51, "{}", timed.log_start_offset());
     assert_eq!(read_all(&timed, 5_000).len() as i64, 100 - timed.log_start_offset());
-    // All of it is old: even the active segment goes, and the log goes on behind it.
+    // Everything has expired: even the active segment is removed, and the log continues after it.
     manager.maintain(1_000_000);
     assert_eq!((timed.log_start_offset(), timed.log_end_offset(), timed.size()), (100, 100, 0));
     assert_eq!(timed.append_leader(batch(1, 10, 7), 0, 0).unwrap().base_offset, 100);
@@ -702,10 +702,10 @@ fn retention_and_deletion_give_space_back() {
     assert_eq!((timed.log_start_offset(), timed.log_end_offset()), (100, 101));
 }
 
-/// Retention takes all of a log, and the process is killed before a checkpoint says so.
+/// Retention removes a whole log, and the process is killed before a checkpoint records that.
 #[test]
 fn a_log_goes_on_after_a_kill_where_retention_had_just_emptied_it() {
-    // Of three records, so many are in the segment by the checkpoint.
+    // How many of the three records are in the segment at the checkpoint.
     for stored in [1, 3] {
         let disk = SimulatedDisk::new(12);
         let by_time = topic(PartitionOptions { retention_ms: 1_000, ..PartitionOptions::default() });
@@ -719,7 +719,7 @@ fn a_log_goes_on_after_a_kill_where_retention_had_just_emptied_it() {
             }
         }
         flush(&manager, &log);
-        // The second time takes what the first one found in memory.
+        // The second pass removes what the first one found in memory.
         manager.maintain(1_000_000);
         manager.maintain(1_000_000);
         assert_eq!((log.log_start_offset(), log.log_end_offset(), log.size()), (3, 3, 0));
@@ -732,7 +732,7 @@ fn a_log_goes_on_after_a_kill_where_retention_had_just_emptied_it() {
         flush(&manager, &log);
         manager.checkpoint().unwrap();
         drop((manager, log));
-        // What is not in memory any more is found in its segment.
+        // Evicted batches are read from their segment.
         let (manager, summary, _) = open(&disk.crash(Crash::Kill));
         assert!(summary.offline.is_empty(), "{summary:?}");
         assert_eq!(read_all(&manager.partition(&key(0)).unwrap(), 10_000).len(), 1, "{stored}");
@@ -779,7 +779,7 @@ fn what_checkpoints_have_stored_is_not_kept_in_memory_for_ever() {
     let log = manager.create_partition(key(0), topic(PartitionOptions::default())).unwrap();
     for i in 0..1_000 {
         log.append_leader(batch(1, 1_000, i), 0, 0).unwrap();
-        // So often that there is never much that only the journal has.
+        // Often enough that little data is ever only in the journal.
         if i % 50 == 49 {
             manager.checkpoint().unwrap();
         }

@@ -1,4 +1,4 @@
-//! A follower's log: the leader's bytes, and cuts.
+//! A follower's log: replication of the leader's bytes, and truncation.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -52,7 +52,7 @@ fn a_follower_stores_the_leaders_bytes_and_truncates_at_the_divergence() {
     assert_eq!(bytes(&follower), bytes(&leader));
     assert_eq!(follower.end_offset_for_epoch(3), Some((3, 60)));
     assert_eq!(follower.end_offset_for_epoch(9), Some((4, 120)));
-    // What does not continue the log is refused, and so is what was altered on the way.
+    // Non-contiguous batches are rejected, and so are batches corrupted in transit.
     assert!(matches!(
         follower.append_follower(bytes(&leader)),
         Err(AppendError::NotContiguous { expected: 120, found: 0 })
@@ -67,7 +67,7 @@ fn a_follower_stores_the_leaders_bytes_and_truncates_at_the_divergence() {
         assert_eq!((follower.log_end_offset(), follower.flushed_offset()), (end, end), "cut to {to}");
         assert_eq!(read_all(&follower, 900).len() as i64, end / 2);
         assert!(follower.latest_epoch() == Some(if end > 60 { 4 } else { 3 }));
-        // Other records come there.
+        // Other records replace the truncated ones.
         let other = follower.append_leader(batch(1, 700, 1_000 + to as u64), 9, 0).unwrap();
         assert_eq!(other.base_offset, end);
         flush(&manager, &follower);
@@ -133,8 +133,8 @@ fn history_is_written_once_and_survives() {
     }
 }
 
-/// Copies are in their segments before a checkpoint knows of these. Without a checkpoint, what a cut left of them would
-/// pass for damage.
+/// Copied batches reach their segments before a checkpoint covers these. Without a checkpoint, the leftovers of a
+/// truncation would look like corruption.
 #[test]
 fn truncation_removes_directly_copied_segments() {
     let disk = SimulatedDisk::new(5);
@@ -214,7 +214,7 @@ fn pressure_relief_is_reported_before_all_logs_are_spilled() {
     )
     .unwrap();
     let logs = [0, 1].map(|p| manager.create_partition(key(p), Arc::default()).unwrap());
-    // From here on they come in the order in which they are appended to.
+    // From here on, the logs are spilled in the order of their appends.
     manager.checkpoint().unwrap();
     let held = hold_writer(&disk);
     for log in &logs {
@@ -225,7 +225,7 @@ fn pressure_relief_is_reported_before_all_logs_are_spilled() {
     assert!(manager.pressure());
     let (sender, receiver) = std::sync::mpsc::channel();
     let reported = relief.clone();
-    // With the first of them there is room enough, and the second one waits for its turn at the disk.
+    // Spilling the first log frees enough memory, while the second one waits for the disk.
     disk.meanwhile("-1/", move || {
         let is_notified = (0..5_000).any(|_| {
             std::thread::sleep(std::time::Duration::from_millis(1));
@@ -262,7 +262,7 @@ fn no_more_is_copied_than_the_disk_takes_and_others_do_not_wait_for_that() {
     manager.kick();
     let is_behind = until(&|| manager.stats().queued_bytes == 0 && manager.copy_pressure());
     let others_wait = manager.pressure();
-    // Before anything can fail: a test that ends waits for the disk.
+    // Before any assertion, because teardown waits for the disk.
     disk.stall_flushes(None);
     assert!(is_behind && !others_wait);
     assert!(until(&|| relief.0.load(Ordering::SeqCst) > 0), "the pressure never ends");
@@ -282,7 +282,7 @@ fn no_connection_waits_for_a_full_disk() {
     )
     .unwrap();
     let log = manager.create_partition(key(0), Arc::default()).unwrap();
-    // The journal has taken it, and then there is no room for the segment.
+    // The journal write succeeds, and then there is no space for the segment.
     let (connection, full) = (manager.clone(), disk.clone());
     disk.meanwhile(".log", move || {
         assert!(connection.pressure());

@@ -1,4 +1,5 @@
-//! A disk without bytes, inodes or quota: one state, offsets are still written, and deleting data ends it.
+//! A disk out of bytes, inodes or quota: the state is stable, offsets are still written, and deleting data resumes
+//! writes.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -44,7 +45,7 @@ fn used(disk: &SimulatedDisk) -> usize {
     disk.files().iter().map(|file| file.1).sum()
 }
 
-/// Somebody else takes all that is left of the disk, while the journal holds more than the reserve.
+/// Another process fills the disk while the journal holds more than the reserve.
 fn full(shortage: Shortage) -> (SimulatedDisk, Arc<LogManager>) {
     let disk = SimulatedDisk::new(1);
     match shortage {
@@ -72,7 +73,7 @@ fn full(shortage: Shortage) -> (SimulatedDisk, Arc<LogManager>) {
         _ => disk.set_capacity(Some(used(&disk))),
     }
     if shortage == Shortage::Quota {
-        // Only a write finds it.
+        // Only a write detects this.
         manager.checkpoint().unwrap_err();
     }
     until("full", || manager.state() == StorageState::Full);
@@ -174,11 +175,11 @@ fn reserve_number(path: &Path) -> Option<u32> {
     path.strip_prefix("/data/reserve").ok()?.to_str()?.parse().ok()
 }
 
-/// Somebody else also takes the released reserve.
+/// Another process also consumes the released reserve.
 fn take_the_rest(disk: &SimulatedDisk, shortage: Shortage) {
     let used = std::cell::Cell::new(0);
     until("the reserve is released", || {
-        // One listing, because under a quota the node claims the reserve again and again.
+        // List only once, because under a quota the node claims the reserve repeatedly.
         let files = disk.files();
         used.set(files.iter().map(|file| file.1).sum());
         files.iter().filter_map(|file| reserve_number(&file.0)).all(|number| number >= 32)
@@ -267,7 +268,7 @@ fn a_deletion_that_cannot_be_stored_fails_until_a_partition_is_deleted() {
         }
         assert!(manager.delete_partition(&key(STORED.start)).unwrap());
         until("stored", || PartitionLog::flush_log_starts(&logs).is_empty());
-        // The deletion of the partition may not have been stored.
+        // The deletion of the partition may not have been persisted.
         let options = LogOptions { keeps_reserve: true, ..small_options() };
         let (manager, ..) = open_on(Arc::new(disk.crash(Crash::PowerLoss)), Path::new("/data"), options);
         assert_eq!(manager.partition(&key(PENDING.start)).unwrap().log_start_offset(), 2);

@@ -1,8 +1,7 @@
-//! A producer that was idle goes on at a new leader, and one that has more under way to the leader before
-//! waits for that.
+//! An idle producer continues on a new leader, while one with batches in flight to the previous leader waits for them.
 //!
-//! A model against the log: producers write, stop for days, and go on, in random order, while leaderships
-//! move and the node starts again. Whatever happens, each one's sequences are in the log once and in order.
+//! In this model test, producers write, pause for days and resume in random order, while leadership moves and the node
+//! restarts. Each producer's sequences must be in the log exactly once and in order.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -38,13 +37,13 @@ struct Node {
     manager: Arc<LogManager>,
     log: Arc<PartitionLog>,
     epoch: i32,
-    /// The sequence that comes next, by producer.
+    /// The next sequence of each producer.
     next: BTreeMap<i64, i32>,
 }
 
 fn open(disk: &SimulatedDisk, time: &Arc<Time>) -> (Arc<LogManager>, Arc<PartitionLog>) {
     let dir = DataDir::unlocked(Path::new("/d"));
-    // Time passes by the test's own clock: the log's threads have nothing to do at intervals.
+    // Time follows the test's clock, so the log's threads have no periodic work.
     let options = LogOptions {
         retention_check_ms: u64::MAX,
         checkpoint_interval_ms: u64::MAX,
@@ -100,7 +99,7 @@ impl Node {
 #[derive(Clone, Debug)]
 enum Step {
     Write(i64),
-    /// With so many batches before it under way to another node.
+    /// With this many earlier batches in flight to another node.
     Overtake(i64, i32),
     Pass(i64),
     Lead,
@@ -132,7 +131,7 @@ proptest! {
                     node.begin_to_lead();
                     let error = node.send(producer, ahead).expect_err("what comes before it is missing");
                     prop_assert_eq!(error.error_code(), ErrorCode::NotLeaderOrFollower, "{}", error);
-                    // It was sent to the leader before, and comes here when that does not answer.
+                    // The batch was sent to the previous leader, and is retried here when that does not respond.
                     node.pass(20_000);
                     (0..=ahead).for_each(|_| node.write(producer));
                 }

@@ -1,4 +1,4 @@
-//! What went wrong in other brokers, and must not here.
+//! Regression tests for bugs known from other brokers.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -47,8 +47,8 @@ fn end(log: &Arc<PartitionLog>, producer_id: i64, epoch: i16, commit: bool) {
     log.append_marker(producer_id, epoch, commit, 0, 2, 0, 1_000).unwrap().unwrap();
 }
 
-/// redpanda#3039: a batch that came again after the leader was killed was called out of order. Then clients
-/// begin a new epoch, and send it once more.
+/// redpanda#3039: a batch retried after the leader was killed was rejected as out of order. Clients then bump the epoch
+/// and send it again.
 #[test]
 fn a_batch_that_comes_again_after_a_kill_is_there_once() {
     let disk = SimulatedDisk::new(1);
@@ -76,7 +76,7 @@ fn aborted_records_are_not_read_by_the_log_that_wrote_them_nor_after_a_kill() {
     let (aborted, committed) = (begin(log, 1, 0), begin(log, 2, 0));
     end(log, 1, 1, false);
     end(log, 2, 1, true);
-    // The same producer goes on, and that counts.
+    // The same producer continues, and commits.
     let next = begin(log, 1, 1);
     end(log, 1, 2, true);
     let seen = |opened: &(_, Arc<PartitionLog>)| {
@@ -89,8 +89,8 @@ fn aborted_records_are_not_read_by_the_log_that_wrote_them_nor_after_a_kill() {
     assert_eq!(seen(&reopen(disk, opened)), expected);
 }
 
-/// redpanda#10671: the last stable offset was taken from what was replicated, while what was known of
-/// transactions was older. So an open one was not noticed, and its records were read.
+/// redpanda#10671: the last stable offset was derived from the replicated offset while the transaction state was older.
+/// So an open transaction was missed, and its records were read.
 #[test]
 fn the_last_stable_offset_is_never_ahead_of_what_is_known_of_transactions() {
     let disk = SimulatedDisk::new(1);
@@ -105,7 +105,7 @@ fn the_last_stable_offset_is_never_ahead_of_what_is_known_of_transactions() {
         settle(opened);
         assert_eq!(read_committed(log, 0, 100_000).into_keys().max(), Some(first - 1));
     };
-    // On the leader at once, on a follower with the batch that tells it, and on a log that was just opened.
+    // Immediately on the leader, on a follower with the transaction's first batch, and on a freshly opened log.
     is_unstable(&opened);
     let follower = open(&SimulatedDisk::new(2));
     for bytes in read_all(log, 2_000) {
@@ -115,8 +115,8 @@ fn the_last_stable_offset_is_never_ahead_of_what_is_known_of_transactions() {
     is_unstable(&reopen(disk, opened));
 }
 
-/// librdkafka aborts with a batch whose answer it never got, and gives its sequence to the next transaction.
-/// Apache Kafka acknowledges that as a repetition, and the transaction commits without it.
+/// librdkafka aborts with a batch that never got a response, and reuses its sequence in the next transaction. Apache
+/// Kafka acknowledges that as a duplicate, and the transaction commits without it.
 #[test]
 fn a_transaction_is_refused_the_sequence_of_an_aborted_one() {
     let send = |log: &Arc<PartitionLog>, epoch, sequence, count| {
@@ -137,7 +137,7 @@ fn a_transaction_is_refused_the_sequence_of_an_aborted_one() {
     refuses(&opened.1);
     let (_manager, log) = reopen(disk, opened);
     refuses(&log);
-    // What was sent behind it fits, and opens the transaction. If no answer arrives, both come again.
+    // The following batch is in sequence and opens the transaction. Without a response, both are retried.
     assert_eq!(send(&log, 0, 2, 1), Ok(false));
     refuses(&log);
     assert_eq!(send(&log, 0, 2, 1), Ok(true));

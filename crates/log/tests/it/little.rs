@@ -1,4 +1,4 @@
-//! Little that is written by those who appended it.
+//! Small appends that are written inline by the appending thread.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,12 +12,11 @@ fn little_is_written_before_the_call_returns() {
     let dir = tempfile::tempdir().unwrap();
     let (manager, _, listener) = open_on(Arc::new(OsDisk), dir.path(), LogOptions::default());
     let log = manager.create_partition(key(0), topic(PartitionOptions::default())).unwrap();
-    // The first file of the journal is made by the writer.
+    // The writer creates the first journal file.
     log.append_leader(batch(1, 100, 0), 0, 0).unwrap();
     manager.kick();
     assert!(listener.wait(key(0), |reported| reported.written == 1));
-    // The writer may still hold the journal for a moment; and after a write that took long, others are left to
-    // it for a while.
+    // The writer may still hold the journal for a moment, and a slow write disables inline writes for a while.
     let until = Instant::now() + Duration::from_secs(30);
     for tag in 1.. {
         log.append_leader(batch(1, 100, tag), 0, 0).unwrap();

@@ -1,4 +1,4 @@
-//! Tests of the log through what it offers: one file for each promise, and one for each way to break it.
+//! Tests of the log's public API, with one file per guarantee or failure mode.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by them")]
 

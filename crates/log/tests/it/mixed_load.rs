@@ -1,4 +1,4 @@
-//! Large batches of one topic beside small ones of another.
+//! Mixed load: large batches of one topic alongside small ones of another.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -39,7 +39,7 @@ impl Met {
         Self { disk, manager, listener, bulk, small }
     }
 
-    /// Whether there is a backlog with a megabyte in the queue. Writes it afterwards.
+    /// Returns whether a megabyte in the queue counts as a backlog, and then writes it.
     fn has_backlog(&self) -> bool {
         let held = hold_writer(&self.disk);
         self.bulk.append_leader(batch(1, 1_000_000, 0), 0, 0).unwrap();
@@ -51,7 +51,7 @@ impl Met {
     }
 }
 
-/// A test that failed must end all the same.
+/// A failed test must still terminate.
 impl Drop for Met {
     fn drop(&mut self) {
         self.disk.stall_flushes(None);

@@ -1,4 +1,4 @@
-//! A journal that a later version wrote: it is refused by name, and nothing in it is cut.
+//! A journal from a newer version is rejected with a specific error, and is not truncated.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -33,7 +33,7 @@ fn places(bytes: &[u8]) -> Vec<usize> {
     }
 }
 
-/// An entry of a kind that there is not, with the right checksum.
+/// An entry of an unknown kind with a valid checksum.
 fn unknown(file: u64) -> Vec<u8> {
     let payload = [7u8; 300];
     let head = [&1u32.to_le_bytes()[..], &[44, 1, 0, 99]].concat();
@@ -71,7 +71,7 @@ fn an_entry_of_an_unknown_kind_is_no_torn_end() {
         );
         assert_eq!(fs::read(&path).unwrap(), newer, "nothing is cut");
     }
-    // A file of a later form.
+    // A file in a newer format.
     let mut newer = good.clone();
     newer[7] = b'2';
     let crc = crc32c::crc32c(&newer[..16]);

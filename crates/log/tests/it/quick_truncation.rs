@@ -1,5 +1,5 @@
-//! Cuts that producers wait for, and that wait for no checkpoint. Only the journal tells a start of them, and it has
-//! what was cut off as well.
+//! Truncations that producers wait for, and that skip the checkpoint. Recovery learns of them only from the journal,
+//! which also holds the truncated batches.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ fn options() -> LogOptions {
     LogOptions { checkpoint_interval_ms: 3_600_000, ..small_options() }
 }
 
-/// With these, a start moves what it reads to the segments before it comes to a cut.
+/// With these options, recovery spills batches before it reaches a truncation.
 fn little_memory() -> LogOptions {
     LogOptions { journal_memory_bytes: 0, ..options() }
 }
@@ -46,7 +46,7 @@ fn truncated_batches_do_not_overwrite_later_ones() {
     }
     flush(&manager, &log);
     log.truncate_quickly(2).unwrap();
-    // The large ones go straight to their segment.
+    // The large batches are written directly.
     for size in [9_000, 300, 9_000, 300] {
         log.append_leader(batch(1, size, 100), 4, 0).unwrap();
     }
@@ -61,7 +61,7 @@ fn truncated_batches_do_not_overwrite_later_ones() {
     }
 }
 
-/// As where the leader moves to and fro, and nodes are killed in between.
+/// As when leadership moves back and forth, and nodes are killed in between.
 #[test]
 fn recovery_finds_the_result_of_repeated_truncations() {
     let some =
@@ -73,7 +73,7 @@ fn recovery_finds_the_result_of_repeated_truncations() {
             let (manager, _) = open(&disk, options());
             let log = manager.create_partition(key(0), some.clone()).unwrap();
             let append = |random: &mut Random| {
-                // Some go straight to their segment.
+                // Some batches are written directly.
                 let size = if random.below(6) == 0 { 5_000 } else { 3_000 };
                 log.append_leader(batch(1, size, random.below(1_000)), 0, 0).unwrap();
             };
@@ -95,7 +95,7 @@ fn recovery_finds_the_result_of_repeated_truncations() {
 
             let how = if random.below(2) == 0 { Crash::Kill } else { Crash::PowerLoss };
             disk = disk.crash(how);
-            // The first start ends before it is through, or soon after.
+            // The first recovery is interrupted, or the node stops soon after it.
             disk.stop_after(1 + random.below(60));
             drop(try_open_on(Arc::new(disk.clone()), Path::new("/data"), little_memory()));
             disk = disk.crash(Crash::Kill);
@@ -109,7 +109,7 @@ fn recovery_finds_the_result_of_repeated_truncations() {
     }
 }
 
-/// A checkpoint takes long where many partitions have changed since the last one.
+/// A checkpoint is slow if many partitions have changed since the last one.
 #[test]
 fn recovery_needs_no_checkpoint_if_the_log_rolled_after_truncation() {
     let disk = SimulatedDisk::new(4);
@@ -123,7 +123,7 @@ fn recovery_needs_no_checkpoint_if_the_log_rolled_after_truncation() {
     flush(&manager, &log);
     drop((manager, log));
     let disk = disk.crash(Crash::Kill);
-    // No flush comes to its end that has something to write.
+    // Every fsync with pending data blocks.
     disk.stall_flushes(Some(0));
     let has_started = std::thread::scope(|scope| {
         let start = scope.spawn(|| open(&disk, options()));
@@ -132,14 +132,14 @@ fn recovery_needs_no_checkpoint_if_the_log_rolled_after_truncation() {
             std::thread::sleep(Duration::from_millis(1));
         }
         let has_started = start.is_finished();
-        // Before anything can fail: the log's threads wait for it.
+        // Before any assertion, because the log's threads wait for this.
         disk.stall_flushes(None);
         has_started
     });
     assert!(has_started, "it waits for a checkpoint");
 }
 
-/// What is appended next would lie where the journal has what was cut off.
+/// The next append would reuse the positions of truncated batches that are still in the journal.
 #[test]
 fn recovery_that_cannot_checkpoint_a_truncation_rejects_writes() {
     let disk = SimulatedDisk::new(5);

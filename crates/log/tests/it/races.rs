@@ -1,4 +1,4 @@
-//! What happens in the midst of something else.
+//! Races between concurrent operations.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,13 +15,13 @@ fn open(disk: &SimulatedDisk) -> (Arc<LogManager>, Arc<Listener>) {
     (manager, listener)
 }
 
-/// Records go from memory to their segment while somebody looks for a time there.
+/// Records are spilled to their segment during a timestamp lookup there.
 #[test]
 fn a_look_up_by_time_misses_nothing_that_is_stored_meanwhile() {
     let disk = SimulatedDisk::new(1);
     let (manager, listener) = open(&disk);
     let log = manager.create_partition(key(0), topic(PartitionOptions::default())).unwrap();
-    // The largest time of the segment is one of a deleted record, so it is looked into for nothing.
+    // The segment's largest timestamp belongs to a deleted record, so it is searched without a match.
     log.append_leader(batch(1, 10, 4_000), 0, 0).unwrap();
     log.append_leader(batch(1, 10, 0), 0, 0).unwrap();
     log.delete_records(1).unwrap();
@@ -35,14 +35,14 @@ fn a_look_up_by_time_misses_nothing_that_is_stored_meanwhile() {
     assert_eq!((found.offset, found.timestamp), (2, 3_000));
 }
 
-/// Retention or a client deletes them while a consumer with `read_committed` gets them.
+/// Retention or a client deletes the records while a `read_committed` consumer reads them.
 #[test]
 fn aborted_records_are_not_read_as_committed_while_they_are_deleted() {
     let disk = SimulatedDisk::new(1);
     let (manager, listener) = open(&disk);
     let log = manager.create_partition(key(0), topic(PartitionOptions::default())).unwrap();
     let guard = log.begin_verification(7, 0, 0, 2);
-    // Large enough to go straight to its segment, so that a reader looks there.
+    // Large enough for a direct write, so that the read goes to the segment.
     log.append_transactional(transactional(7, 0, 0, 500), 0, 0, guard).unwrap();
     log.append_marker(7, 1, false, 0, 2, 0, 0).unwrap().unwrap();
     log.append_leader(batch(1, 10, 0), 0, 0).unwrap();
@@ -81,13 +81,13 @@ fn appends_that_hit_a_full_disk_after_a_storage_failure_are_failed() {
         }
         failing.set_capacity(Some(0));
     });
-    // Large enough to go straight to its segment.
+    // Large enough for a direct write.
     logs[0].append_leader(batch(1, 9_000, 1), 0, 0).unwrap();
     manager.kick();
     assert!(listener.wait(key(0), |reported| reported.failed_from == Some(1)));
 }
 
-/// Nothing was appended since the checkpoint before, so there is no journal that would follow it.
+/// Nothing was appended since the previous checkpoint, so no journal file follows it.
 #[test]
 fn a_checkpoint_that_a_crash_tears_is_not_a_lost_one() {
     for (seed, how) in (0..8).flat_map(|seed| [(seed, Crash::Kill), (seed, Crash::PowerLoss)]) {
@@ -142,7 +142,7 @@ fn retention_removes_only_what_lies_below_a_flushed_start() {
     assert_eq!(segments(), 1);
 }
 
-/// Else a node at its limit of open files would refuse writes with each checkpoint.
+/// Otherwise a node at its open file limit would reject writes at each checkpoint.
 #[test]
 fn a_checkpoint_needs_no_further_open_files() {
     let disk = SimulatedDisk::new(1);
@@ -157,13 +157,13 @@ fn a_checkpoint_needs_no_further_open_files() {
     append(1);
     manager.checkpoint().unwrap();
     append(2);
-    // Once this one is flushed, the log has taken note that the one before is.
+    // Once this append is flushed, the log has recorded the previous flush.
     append(3);
     disk.limit_openings(Some(0));
     manager.checkpoint().unwrap();
 }
 
-/// As while a quiet node is compacted.
+/// As during compaction on a quiet node.
 #[test]
 fn a_checkpoint_names_only_what_changed_though_nothing_was_appended() {
     let disk = SimulatedDisk::new(1);
@@ -180,7 +180,7 @@ fn a_checkpoint_names_only_what_changed_though_nothing_was_appended() {
     assert!(written < 1_000, "{written} bytes");
 }
 
-/// A flush of a folder makes the file system write down all that it has to note.
+/// A directory fsync makes the file system commit all of its pending metadata.
 #[test]
 fn a_new_segment_takes_one_flush_of_a_folder() {
     let disk = SimulatedDisk::new(1);
@@ -196,7 +196,7 @@ fn a_new_segment_takes_one_flush_of_a_folder() {
     assert_eq!(disk.folder_flushes(partitions), 1, "the partition's own folder is new once");
 }
 
-/// A replica is moved away while it copies a partition, and its folder goes just before a segment is opened.
+/// A replica is reassigned while it copies a partition, and its directory is removed just before a segment is opened.
 #[test]
 fn a_write_to_a_partition_that_is_being_deleted_is_no_failure_of_the_disk() {
     let disk = SimulatedDisk::new(1);
@@ -213,7 +213,7 @@ fn a_write_to_a_partition_that_is_being_deleted_is_no_failure_of_the_disk() {
     assert_eq!(manager.state(), StorageState::Writable);
 }
 
-/// A large batch is on its way to its segment when its partition is deleted, and a checkpoint is being made.
+/// A partition is deleted during a checkpoint, while a direct batch is being written.
 #[test]
 fn a_deleted_partition_leaves_nothing_behind() {
     let disk = SimulatedDisk::new(1);
@@ -223,7 +223,7 @@ fn a_deleted_partition_leaves_nothing_behind() {
     manager.checkpoint().unwrap();
     let (checkpointed, is_made) = std::sync::mpsc::channel();
     let (its_disk, its_manager) = (disk.clone(), manager.clone());
-    // The checkpoint waits for the journal, and not for what comes now.
+    // The checkpoint waits for the journal, but not for later appends.
     disk.meanwhile(".journal", move || {
         slow.append_leader(batch(1, 9_000, 0), 0, 0).unwrap();
         deleted.append_leader(batch(1, 9_000, 0), 0, 0).unwrap();

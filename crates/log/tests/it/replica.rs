@@ -1,5 +1,5 @@
-//! What replication asks of a log beside appends and cuts: beginning anew, epochs without records, the high
-//! watermark, and news that never tell of what was taken back.
+//! Replication features beyond append and truncate: log resets, epochs without records, the high watermark, and
+//! notifications that never report truncated offsets.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -68,7 +68,7 @@ fn shipped(log: &PartitionLog) -> Bytes {
     Bytes::from(all)
 }
 
-/// Batches in memory, in segments, and written straight to them; some flushed, some only written.
+/// Batches in memory, spilled and written directly; some flushed, some only written.
 fn fill(manager: &LogManager, log: &Arc<PartitionLog>, epoch: i32) {
     for i in 0..40 {
         log.append_leader(batch(2, if i % 7 == 3 { 4_000 } else { 400 }, i), epoch, 0).unwrap();
@@ -107,7 +107,7 @@ fn a_follower_begins_anew_where_its_leader_does() {
     leader.reset_to(5_000).unwrap();
     assert_empty_at(&leader, 5_000);
     fill(&manager, &leader, 6);
-    // It has something else, also of an idempotent producer.
+    // The follower has different data, including from an idempotent producer.
     fill(&manager, &follower, 2);
     follower.append_leader(idempotent(9, 0, 0, 1), 2, 0).unwrap();
     for at in [5_000, 30, 5_000] {
@@ -146,13 +146,12 @@ fn a_batch_across_the_leaders_start_is_taken_whole() {
     flush(&manager, &follower);
     assert_eq!(shipped(&follower), batches);
     assert_eq!(follower.read(21, 10, i64::MAX, true).unwrap().next_offset, 22);
-    // A leader's word may be ahead of what the follower has.
+    // The leader's high watermark may be ahead of the follower's log.
     assert!(matches!(follower.delete_records(81), Err(AppendError::OutOfRange(_))));
     assert_eq!(follower.delete_records(10).unwrap(), 21);
 }
 
-/// A reset that ends at each of its operations is not there, or is there as a whole; and what comes after it
-/// is not touched by what was before.
+/// A reset is atomic when interrupted at any operation, and old data does not affect later appends.
 #[test]
 fn a_reset_is_there_or_not() {
     let mut resets = 0;
@@ -174,7 +173,7 @@ fn a_reset_is_there_or_not() {
             if log.log_start_offset() == 20 {
                 resets += 1;
                 assert_empty_at(&log, 20);
-                // Other batches where the old ones were: one of them straight to its segment.
+                // New batches at the old positions, one of them written directly.
                 fill(&manager, &log, 4);
                 flush(&manager, &log);
                 let after = shipped(&log);
@@ -198,7 +197,7 @@ fn a_reset_is_there_or_not() {
     assert!(resets > 10, "{resets}");
 }
 
-/// A replica that is elected although its log was to begin anew may have the last copy.
+/// A replica that is elected while a reset is pending may have the last copy.
 #[test]
 fn a_log_that_could_not_begin_anew_can_be_led_as_it_is() {
     let disk = SimulatedDisk::new(7);
@@ -261,7 +260,7 @@ fn an_epoch_begins_with_its_leader_and_is_removed_by_truncation() {
     assert_eq!(log.latest_epoch(), Some(5));
     assert_eq!(log.end_offset_for_epoch(4), Some((2, 3)));
     assert_eq!(log.end_offset_for_epoch(1), Some((1, 0)));
-    // Nothing was appended in epoch 5. The leader of epoch 6 tells this replica that epoch 2 ends at 3.
+    // Nothing was appended in epoch 5. The leader of epoch 6 reports that epoch 2 ends at 3.
     log.truncate_to(3).unwrap();
     assert_eq!((log.latest_epoch(), log.log_end_offset()), (Some(2), 3));
     log.begin_epoch(7);
@@ -283,7 +282,7 @@ fn producers_go_back_with_the_log_and_come_with_the_leaders_batches() {
     follower.append_follower(shipped(&leader)).unwrap();
     follower.truncate_to(12).unwrap();
     let check = |log: &Arc<PartitionLog>| {
-        // Batches up to sequence 11 are there: those are known, and only 12 comes next.
+        // The batches up to sequence 11 are known, and only 12 may follow.
         let again = log.append_leader(idempotent(9, 0, 10, 2), 1, 0).unwrap();
         assert!(again.duplicate && again.base_offset == 10, "{again:?}");
         let refused = log.append_leader(idempotent(9, 0, 14, 2), 1, 0).unwrap_err();
@@ -300,7 +299,7 @@ fn producers_go_back_with_the_log_and_come_with_the_leaders_batches() {
     assert_eq!(follower.append_leader(idempotent(9, 0, 12, 2), 1, 0).unwrap().base_offset, 12);
 }
 
-/// Hears of one partition: nothing above the end that it is cut to.
+/// Listens to one partition, and expects no offset above the one that it is truncated to.
 struct Bounded {
     bound: AtomicI64,
     written: AtomicI64,
@@ -358,10 +357,10 @@ fn follower_progress_never_reports_truncated_offsets() {
         manager.kick();
         if round % 3 == 0 {
             until("told", || listener.flushed.load(Ordering::SeqCst) == 80);
-            // The flusher may have written it, and is then the first to tell.
+            // The flusher may have written the batch, and then reports it first.
             until("told of the write", || listener.written.load(Ordering::SeqCst) == 80);
         }
-        // Meanwhile somebody moves the log's start, or tries to.
+        // Meanwhile another thread tries to advance the log start offset.
         std::thread::scope(|scope| {
             let (other, manager) = (log.clone(), manager.clone());
             scope.spawn(move || {
@@ -372,7 +371,7 @@ fn follower_progress_never_reports_truncated_offsets() {
             cut.unwrap();
             listener.bound.store(2, Ordering::SeqCst);
         });
-        // The start that was moved is told of with the end that the log has by then.
+        // The new log start is reported with the log end at that time.
         flush(&manager, &log);
         assert_eq!((log.written_offset(), log.flushed_offset(), log.log_end_offset()), (2, 2, 2));
         listener.bound.store(i64::MAX, Ordering::SeqCst);
@@ -421,7 +420,7 @@ fn a_deletion_does_not_disturb_a_flush() {
     let manager = open(&SimulatedDisk::new(1));
     for round in 0..30 {
         let log = manager.create_partition(key(round), partition_options()).unwrap();
-        // Straight to new segments, which are to be flushed.
+        // Written directly to new segments, which need an fsync.
         for tag in 0..4 {
             log.append_leader(batch(1, 4_000, tag), 0, 0).unwrap();
         }
@@ -466,8 +465,8 @@ fn a_new_leader_sends_back_what_a_producer_sent_ahead_of_what_the_old_one_has() 
     let now_ms = RealClock.wall_ms();
     log.append_leader(idempotent(9, 0, 0, 2), 0, now_ms).unwrap();
     log.begin_epoch(1);
-    // The batch with 2 and 3 waits for an answer of the old leader, while its client sends on to the new one.
-    // The broker may have read the clock before this node began to lead.
+    // The batch with 2 and 3 waits for the old leader's response, while its client continues on the new one. The broker
+    // may have read the clock before this node became leader.
     let refused = log.append_leader(idempotent(9, 0, 4, 2), 1, now_ms - 5).unwrap_err();
     assert_eq!(refused.error_code(), ErrorCode::NotLeaderOrFollower, "{refused}");
     for (sequence, offset) in [(2, 2), (4, 4)] {

@@ -1,4 +1,4 @@
-//! What retention takes besides what is old by its records' own times.
+//! Retention cases beyond expiry by record timestamp.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ fn without_timestamp() -> bytes::Bytes {
     builder.finish().unwrap()
 }
 
-/// Appends, flushes, and moves everything to the segments.
+/// Appends, flushes, and spills everything.
 fn store(manager: &LogManager, listener: &Listener, log: &Arc<PartitionLog>, batch: bytes::Bytes) {
     let end = log.append_leader(batch, 0, 0).unwrap().last_offset + 1;
     manager.request_flush();
@@ -41,7 +41,7 @@ fn records_without_a_timestamp_go_by_their_segments_last_change() {
     assert_eq!(log.log_start_offset(), 0, "the last change was ten hours ago, not more");
     drop(log);
     manager.close().unwrap();
-    // A start changes nothing about it.
+    // A restart does not change this.
     disk.set_time(114 * HOUR);
     let (manager, _, listener) = open_on(Arc::new(disk.clone()), Path::new("/d"), small_options());
     let log = manager.create_partition(key(0), options).unwrap();
@@ -49,7 +49,7 @@ fn records_without_a_timestamp_go_by_their_segments_last_change() {
     assert_eq!(log.log_start_offset(), 0);
     manager.maintain(115 * HOUR + 1);
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (2, 2));
-    // A record's own time counts, where there is one.
+    // A record's own timestamp takes precedence.
     disk.set_time(200 * HOUR);
     store(&manager, &listener, &log, batch(1, 10, 0));
     manager.maintain(200 * HOUR);
@@ -94,12 +94,12 @@ fn no_bytes_at_all_is_nothing_kept() {
     log.set_options(kept(0));
     manager.maintain(0);
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (3, 3));
-    // And it goes on.
+    // The log continues.
     store(&manager, &listener, &log, batch(2, 10, 1));
     assert_eq!(read_all(&log, 1 << 20).len(), 1);
 }
 
-/// A large batch goes straight to its segment, whoever is at work there.
+/// A large batch is written directly to its segment, regardless of concurrent work there.
 #[test]
 fn a_segment_is_not_ended_before_a_large_batch_that_comes_meanwhile() {
     let disk = SimulatedDisk::new(0);
@@ -115,7 +115,7 @@ fn a_segment_is_not_ended_before_a_large_batch_that_comes_meanwhile() {
             std::thread::sleep(std::time::Duration::from_millis(1));
         }
     });
-    // All that is stored is old, so its segment is to be ended.
+    // All stored batches have expired, so the segment must be rolled.
     manager.maintain(100 * HOUR);
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (0, 2));
     assert_eq!(read_all(&log, 1 << 20).len(), 2);

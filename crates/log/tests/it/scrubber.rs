@@ -1,4 +1,4 @@
-//! The scrubber finds damage in stored segments, and nothing but the damaged batches is lost.
+//! The scrubber finds corruption in stored segments, and only the corrupt batches are lost.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -153,7 +153,7 @@ fn replicas_repair_each_other_in_place() {
     for value_size in [20, 250_000] {
         let (one, other, intact) = (stored(value_size), stored(value_size), stored(value_size));
         [0, 5, 6, 29].into_iter().for_each(|batch| one.flip(batch, 16, 0));
-        // A file that is missing before the segments are listed passes for a gap.
+        // A file that is missing before the segments are listed looks like a gap.
         one.manager.scrub();
         one.disk.remove(&one.segment(10)).unwrap();
         [3, 25].into_iter().for_each(|batch| other.flip(batch, 70, 0));
@@ -173,7 +173,7 @@ fn a_repair_writes_nothing_but_the_same_intact_batches() {
     [3, 4].into_iter().for_each(|batch| damaged.flip(batch, 70, 0));
     damaged.manager.scrub();
     let before = damaged.bytes(0);
-    // Damage that the other replica has not found yet: in a value, the magic byte, the offset and the epoch.
+    // Corruption that the other replica has not found yet: in a value, the magic byte, the offset and the epoch.
     let flipped = [(4, 71), (3, 16), (4, 16), (4, 7), (4, 15)].map(|(batch, byte)| {
         let other = stored(20);
         other.flip(batch, byte, 0);

@@ -1,4 +1,4 @@
-//! No space, or no further open file, for a moment: nothing that was acknowledged is lost by it.
+//! A temporary lack of space or file descriptors loses no acknowledged data.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -40,7 +40,7 @@ fn flush(manager: &LogManager, log: &PartitionLog) {
     until("flushed", || log.flushed_offset() == log.log_end_offset());
 }
 
-/// A start looks whether the large batches are in their segments.
+/// Recovery checks that the direct batches are in their segments.
 #[test]
 fn a_start_that_can_not_open_a_segment_takes_no_batch_for_lost() {
     let disk = SimulatedDisk::new(1);
@@ -65,7 +65,7 @@ fn a_start_that_can_not_open_a_segment_takes_no_batch_for_lost() {
     assert!(refused > 3, "{refused}");
 }
 
-/// The process is killed before a checkpoint says that a log was cut, and the next start has no room for one.
+/// The process is killed before a truncation is checkpointed, and recovery has no space for a checkpoint.
 #[test]
 fn a_recovery_truncation_is_checkpointed_before_new_appends() {
     let disk = SimulatedDisk::new(2);
@@ -84,9 +84,9 @@ fn a_recovery_truncation_is_checkpointed_before_new_appends() {
     disk.set_capacity(Some(disk.files().iter().map(|f| f.1).sum()));
     let (manager, _) = open(&disk);
     assert_eq!(manager.state(), StorageState::Full);
-    // What the start asked for is over then.
+    // The checkpoint that recovery requested is then complete.
     std::thread::sleep(Duration::from_millis(500));
-    // There is space, and no file can be opened. The checkpoint is tried again now and then, not all the time.
+    // There is space, but no file can be opened. The checkpoint is retried with backoff.
     disk.limit_openings(Some(0));
     disk.set_capacity(None);
     let before = disk.operations();
@@ -98,7 +98,7 @@ fn a_recovery_truncation_is_checkpointed_before_new_appends() {
     until("writable", || manager.state() == StorageState::Writable);
     let log = manager.partition(&key(0)).unwrap();
     assert_eq!(log.log_end_offset(), 10);
-    // Straight to where the others were.
+    // Written directly over the truncated batches.
     for tag in 0..4 {
         log.append_leader(batch(1, 5_000, tag), 0, 0).unwrap();
     }
@@ -106,7 +106,7 @@ fn a_recovery_truncation_is_checkpointed_before_new_appends() {
     let expected = read_all(&log, 100_000);
     drop((manager, log));
 
-    // With so little memory, a start moves what it reads to the segments before it comes to the cut.
+    // With little memory, recovery spills batches before it reaches the truncation.
     let options = LogOptions { journal_memory_bytes: 64 << 10, ..options() };
     let disk = Arc::new(disk.crash(Crash::Kill));
     let (manager, summary, _) = open_on(disk, Path::new("/data"), options);
@@ -114,7 +114,7 @@ fn a_recovery_truncation_is_checkpointed_before_new_appends() {
     assert!(read_all(&manager.partition(&key(0)).unwrap(), 100_000) == expected);
 }
 
-/// The journal has no room for what DeleteRecords did, and nothing is appended to the partition afterwards.
+/// The journal has no space for the DeleteRecords entry, and nothing is appended to the partition afterwards.
 #[test]
 fn deleted_records_stay_deleted_where_the_disk_was_full() {
     let disk = SimulatedDisk::new(3);
@@ -125,10 +125,10 @@ fn deleted_records_stay_deleted_where_the_disk_was_full() {
     }
     manager.close().unwrap();
     drop((manager, log));
-    // Now there is no journal file to be written over.
+    // Now there is no spare journal file.
     let (manager, _) = open(&disk);
     let log = manager.partition(&key(0)).unwrap();
-    // The next one names only what changes from here on.
+    // The next checkpoint contains only changes from here on.
     manager.checkpoint().unwrap();
     // Room for the beginning of a journal file, and for a checkpoint without partitions.
     disk.set_capacity(Some(disk.files().iter().map(|f| f.1).sum::<usize>() + 60));
@@ -143,7 +143,7 @@ fn deleted_records_stay_deleted_where_the_disk_was_full() {
     assert_eq!(manager.partition(&key(0)).unwrap().log_start_offset(), 10);
 }
 
-/// After a cut, and after a checkpoint that failed, a log is on the list of what changed more than once.
+/// After a truncation or a failed checkpoint, a log is on the list of changed logs more than once.
 #[test]
 fn a_checkpoint_names_each_partition_once() {
     let disk = SimulatedDisk::new(4);
@@ -166,7 +166,7 @@ fn a_checkpoint_names_each_partition_once() {
     assert_eq!(checkpoint(), once);
 }
 
-/// Others have filled the disk, and what only the journal had has no place in the segments.
+/// Other processes have filled the disk, so the journal's batches do not fit in the segments.
 #[test]
 fn a_start_on_a_full_disk_does_not_try_with_each_record_to_make_room_in_memory() {
     let disk = SimulatedDisk::new(5);
@@ -188,15 +188,15 @@ fn a_start_on_a_full_disk_does_not_try_with_each_record_to_make_room_in_memory()
     assert_eq!(read_all(&manager.partition(&key(0)).unwrap(), 100_000).len(), 1_200);
 }
 
-/// A batch of one record as it comes from a leader that has it at this offset.
+/// A single-record batch as a leader sends it, at this offset.
 fn sent(offset: i64, size: usize) -> Bytes {
     let mut bytes = batch(1, size, 0).to_vec();
     bytes[..8].copy_from_slice(&offset.to_be_bytes());
     bytes.into()
 }
 
-/// A follower's large batch is in its segment, and the journal has no room for its marker. When there is
-/// space again, the leader has compacted it away.
+/// A follower's direct batch is in its segment, but the journal has no space for its marker. By the time there is
+/// space, the leader has compacted it away.
 #[test]
 fn what_a_full_disk_refused_does_not_come_back_in_a_gap() {
     let disk = SimulatedDisk::new(6);
@@ -205,7 +205,7 @@ fn what_a_full_disk_refused_does_not_come_back_in_a_gap() {
     manager.create_partition(key(0), small()).unwrap().reset_to(100).unwrap();
     manager.close().unwrap();
     drop(manager);
-    // Now there is no journal file to be written over.
+    // Now there is no spare journal file.
     let (manager, _) = open(&disk);
     let log = manager.create_partition(key(0), small()).unwrap();
     manager.checkpoint().unwrap();
@@ -228,7 +228,7 @@ fn what_a_full_disk_refused_does_not_come_back_in_a_gap() {
     assert_eq!(found.iter().map(offset_of).collect::<Vec<_>>(), (110..116).collect::<Vec<_>>());
 }
 
-/// Nobody has the segment open, and a consumer reads it.
+/// The segment is not open when a consumer reads it.
 #[test]
 fn a_segment_that_was_read_while_too_many_files_were_open_can_be_written_to() {
     let disk = SimulatedDisk::new(7);
@@ -239,7 +239,7 @@ fn a_segment_that_was_read_while_too_many_files_were_open_can_be_written_to() {
     drop((manager, log));
     let (manager, _) = open(&disk);
     let log = manager.partition(&key(0)).unwrap();
-    // It can't be opened for writing at that moment, and for reading at the next.
+    // Opening it for writing fails, and opening it for reading then succeeds.
     disk.refuse_openings(0, 1);
     assert_eq!(read_all(&log, 10_000).len(), 1);
     log.append_leader(batch(1, 400, 1), 0, 0).unwrap();

@@ -1,11 +1,11 @@
-//! Random histories of logs in which starts go wrong: by a kill, a power loss, an I/O error or a full disk, in their
-//! midst or soon after. What a kill leaves unflushed can be read, and a later power loss may take it.
+//! Random histories in which a kill, power loss, I/O error or full disk hits during or soon after recovery. Unflushed
+//! data is readable after a kill, but a later power loss may lose it.
 //!
-//! What was told to be flushed, or what a start showed, stays as it is until it is cut. What was cut does not come
-//! back, and no log goes offline. One start of each history is stopped at each of its operations in turn.
+//! Data that was reported as flushed, or visible after a recovery, stays until it is truncated. Truncated data does not
+//! reappear, and no log goes offline. One recovery of each history is interrupted at each of its operations in turn.
 //!
-//! `SEEDS=1..3000 cargo test -p chronik-log --test it -- --ignored starts_of_many_seeds` explores; `SEEDS=17`
-//! repeats one. Threads interleave as they like, so a seed may need several runs to show something.
+//! `SEEDS=1..3000 cargo test -p chronik-log --test it -- --ignored starts_of_many_seeds` explores; `SEEDS=17` repeats
+//! one. Thread interleaving varies, so a seed may need several runs.
 
 use std::path::Path;
 
@@ -22,7 +22,7 @@ const LOGS: usize = 3;
 /// Runs of the node in a history.
 const RUNS: u64 = 12;
 
-/// What goes wrong in a run, after so many operations or uses of the disk.
+/// The fault in a run, after a given number of disk operations or accesses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
     None,
@@ -31,11 +31,11 @@ enum Fault {
     Full(u64),
 }
 
-/// What was promised of a log.
+/// The guarantees for a log.
 #[derive(Clone, Default)]
 struct Promised {
     log: Expected,
-    /// Up to here it is there after kills, and after a power loss.
+    /// The offsets that survive a kill, and a power loss.
     written: i64,
     flushed: i64,
 }
@@ -46,9 +46,9 @@ struct History {
     random: u64,
     disk: SimulatedDisk,
     promised: Vec<Promised>,
-    /// Something may go wrong in this run.
+    /// Whether this run may have a fault.
     is_faulty: bool,
-    /// The keeper waits, so no checkpoint comes by itself.
+    /// The checkpointer is blocked, so there are no automatic checkpoints.
     is_held: bool,
     tag: u64,
     story: Vec<String>,
@@ -56,7 +56,7 @@ struct History {
 
 impl Drop for History {
     fn drop(&mut self) {
-        // That of a branch goes first, and has the other one in it.
+        // A branch's trace is dropped first, and includes its parent's.
         if std::thread::panicking() && !self.story.is_empty() {
             println!("seed {}\n{}\nend of seed {}", self.seed, self.story.join("\n"), self.seed);
         }
@@ -66,7 +66,7 @@ impl Drop for History {
 impl History {
     fn new(seed: u64) -> Self {
         let disk = SimulatedDisk::new(seed);
-        // To look through reserved space takes a start most of its time.
+        // Scanning preallocated space dominates recovery time.
         if !seed.is_multiple_of(8) {
             disk.reserve_nothing();
         }
@@ -112,7 +112,7 @@ impl History {
         }
     }
 
-    /// Starts the node, and holds what it shows against what was promised.
+    /// Starts the node, and checks its logs against the guarantees.
     fn start(&mut self, fault: Fault) -> Option<Node> {
         (self.is_faulty, self.is_held) = (false, true);
         self.arm(fault);
@@ -134,7 +134,7 @@ impl History {
         Some(node)
     }
 
-    /// Checks a log that a start has found. What it has is promised from now on.
+    /// Checks a recovered log. Its contents are guaranteed from now on.
     fn check(&mut self, n: usize, log: Option<&PartitionLog>) {
         self.trace(format!("{n} is {log:?}"));
         let Promised { log: expected, written, flushed } = &mut self.promised[n];
@@ -157,7 +157,7 @@ impl History {
         (expected.start, expected.safe_start, expected.unfinished) = (start, start, None);
         (*written, *flushed) = (end, end);
         assert_eq!(log.flushed_offset(), end);
-        // A read would meet the fault that is meant for a write.
+        // A read would hit the fault that is meant for a write.
         if !self.is_faulty {
             self.read(n, log);
         }
@@ -189,7 +189,7 @@ impl History {
             let expected = &mut self.promised[n].log;
             expected.push(Stored { base, next, epoch: 0, sequence: None, time: 0, bytes });
             node.write();
-            // A full disk may have refused it.
+            // A full disk may have rejected it.
             let end = node.logs[n].log_end_offset();
             assert!(end == next || (end == base && self.is_faulty), "{n}: ends at {end}");
             expected.cut(end);
@@ -290,7 +290,7 @@ impl History {
         }
     }
 
-    /// One run of the node, and its end. `fault` counts from the start on, `later` from its end.
+    /// One run of the node, up to its end. `fault` counts from the beginning of recovery, and `later` from its end.
     fn run(&mut self, fault: Fault, later: Fault, steps: u64) {
         let node = self.start(fault);
         let mut loses_checkpoint = false;
@@ -302,7 +302,7 @@ impl History {
                     self.step(node);
                 }
             }
-            // Without a checkpoint, only the journal tells where a log ends: it has to have a word of each.
+            // Without a checkpoint, only the journal records where a log ends, so it needs an entry for each.
             loses_checkpoint =
                 self.is_held && !self.is_faulty && self.seed.is_multiple_of(3) && self.below(3) > 0;
             if loses_checkpoint {
@@ -340,7 +340,7 @@ impl History {
         self.trace(format!("{how:?}, checkpoint lost: {loses_checkpoint}; {safe:?} are safe\n"));
     }
 
-    /// The same history, to go on in another way. The disk is not in use.
+    /// Forks the history. The disk must not be in use.
     fn branch(&mut self) -> Self {
         let mut branch = self.clone();
         branch.disk = self.disk.crash(Crash::KillUnflushed);
@@ -348,7 +348,7 @@ impl History {
         branch
     }
 
-    /// Has the next start go wrong at each of its operations in turn. Gives how many starts that were.
+    /// Fails the next recovery at each of its operations in turn. Returns the number of recoveries.
     fn stop_everywhere(&mut self) -> u64 {
         let counted = self.branch();
         let started = Node::start(&counted.disk);
@@ -374,7 +374,7 @@ impl History {
     }
 }
 
-/// Gives how many starts were stopped in turn.
+/// Returns the number of interrupted recoveries.
 fn run(seed: u64) -> u64 {
     let mut history = History::new(seed);
     let (swept, mut stopped) = (history.below(RUNS), 0);
@@ -389,7 +389,7 @@ fn run(seed: u64) -> u64 {
             stopped = history.stop_everywhere();
         }
     }
-    // What memory still has may hide what the files lack.
+    // Cached batches could hide data missing from the files.
     let node = history.start(Fault::None).unwrap();
     history.checkpoint(&node);
     history.disk = history.disk.crash(Crash::PowerLoss);

@@ -1,5 +1,5 @@
-//! Starts that are stopped, fail, or are soon followed by a power loss: one test for each way in which that once lost
-//! records. `start_model.rs` looks for more.
+//! Recoveries that are interrupted, fail, or are soon followed by a power loss: one regression test for each way in
+//! which that lost records. `start_model.rs` searches for more.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use chronik_simulated_disk::{Crash, SimulatedDisk};
 use crate::common::node::{LARGE, Node, SMALL};
 use crate::common::*;
 
-/// A power loss takes things by chance, so it is tried so many times.
+/// Number of attempts, because a power loss drops data at random.
 const POWER_LOSSES: usize = 12;
 
 fn new_disk() -> SimulatedDisk {
@@ -22,7 +22,7 @@ fn new_disk() -> SimulatedDisk {
     disk
 }
 
-/// A start that goes well, with one log.
+/// A successful recovery with one log.
 fn start(disk: &SimulatedDisk) -> Node {
     let (mut node, summary) = Node::start(disk).unwrap();
     assert!(summary.offline.is_empty(), "{summary:?}");
@@ -45,7 +45,7 @@ fn batches(node: &Node) -> Vec<Bytes> {
     read_all(&node.logs[0], 1 << 20)
 }
 
-/// Flushes, and sees that no power loss changes the log.
+/// Flushes, and checks that no power loss changes the log.
 fn outlives_power_losses(disk: &SimulatedDisk, node: &Node) {
     node.flush();
     let expected = batches(node);
@@ -77,7 +77,7 @@ fn no_segment_is_truncated_for_an_unflushed_entry() {
 
 #[test]
 fn nothing_is_built_on_a_checkpoint_that_a_power_loss_may_take() {
-    // The first checkpoint after a start replaces the file, the others are added to it.
+    // The first checkpoint after startup replaces the file, and later ones append to it.
     for is_first in [false, true] {
         for cut_ends in 1.. {
             let mut disk = new_disk();
@@ -94,7 +94,7 @@ fn nothing_is_built_on_a_checkpoint_that_a_power_loss_may_take() {
             }
             let disk = disk.crash(Crash::KillUnflushed);
             let node = start(&disk);
-            // To where the journal has the others.
+            // At the positions of the journal's old batches.
             append(&node, 2, LARGE);
             outlives_power_losses(&disk, &node);
         }
@@ -110,7 +110,7 @@ fn no_segment_goes_for_a_compacted_one_whose_name_a_power_loss_may_take() {
         append(&node, 3, SMALL);
         node.manager.checkpoint().unwrap();
         let all = batches(&node);
-        // As the cleaner does it, with nothing to take away.
+        // A swap as the cleaner does it, with nothing removed.
         let first = first_segment(&disk);
         let (cleaned, swap) = (first.with_extension("cleaned"), format!("{0:020}-{0:020}.swap", 0));
         replace_file(&disk, &cleaned, &read_file(&disk, &first, 1 << 20).unwrap(), true).unwrap();
@@ -207,14 +207,14 @@ fn nothing_is_appended_behind_a_torn_end_that_no_checkpoint_covers() {
     let node = start(&disk);
     append(&node, 1, LARGE);
     append(&node, 9, SMALL);
-    // A power loss takes the large batch alone.
+    // A power loss drops only the large batch.
     let disk = disk.crash(Crash::Kill);
     disk.remove(&first_segment(&disk)).unwrap();
     let failing = disk.clone();
     disk.before_opening("checkpoint.new", move || failing.fail_after(0));
     let node = start(&disk);
     let log = &node.logs[0];
-    // The second one would lie where the journal has the small ones.
+    // The second batch would reuse the positions of the small ones in the journal.
     let taken = (0..2).filter(|tag| log.append_leader(batch(1, LARGE, *tag), 0, 0).is_ok()).count();
     node.flush();
     assert_eq!(batches(&start(&disk.crash(Crash::Kill))).len(), taken);
@@ -252,7 +252,7 @@ fn no_journal_file_gets_the_number_of_a_lost_one_that_the_checkpoint_covers() {
         until("written", || log.written_offset() == 60);
     });
     node.manager.checkpoint().unwrap();
-    // Nobody has flushed them.
+    // They were never flushed.
     let disk = disk.crash(Crash::Kill);
     for (path, _) in disk.files().iter().filter(|(path, _)| path.starts_with("/data/journal")) {
         disk.remove(path).unwrap();
@@ -358,7 +358,7 @@ fn no_log_goes_on_in_a_segment_that_retention_removed_and_a_start_made_again() {
             let node = start(&disk);
             append(&node, 1, 100);
             node.manager.checkpoint().unwrap();
-            // Who has no index walks through the segment from its beginning.
+            // Without an index, a read scans the segment from its start.
             for (path, _) in disk.files() {
                 if path.extension().is_some_and(|e| e == "index") {
                     disk.remove(&path).unwrap();

@@ -1,5 +1,5 @@
-//! A power loss while two files of the journal are not flushed: it may tear the first and keep the second.
-//! What had never been flushed is cut; only what had been is damage.
+//! A power loss with two unflushed journal files may tear the first and keep the second. Data that was never flushed is
+//! truncated; only flushed data counts as corrupt.
 
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ use chronik_simulated_disk::{Crash, SimulatedDisk};
 const FILE: u64 = 64 << 10;
 /// The tag of the record at offset 0; large, so that no offset in a batch's header has the same bytes.
 const TAGS: u64 = 1 << 40;
-/// Bytes before a record's key, of which so many are its batch's: within the batch's header.
+/// Distance from a record's key back into its batch's header.
 const BEFORE_KEY: usize = 60;
 /// Batches that are flushed before the rest is written.
 const FLUSHED: u64 = 10;
@@ -75,8 +75,8 @@ fn place(disk: &SimulatedDisk, (path, length): &(PathBuf, usize), offset: u64) -
     bytes.windows(8).position(|w| w == key).unwrap()
 }
 
-/// A log whose first batches are flushed, while the rest of the journal's file and what is in the next are
-/// only written. Gives the disk with all of it.
+/// Returns a disk with a log whose first batches are flushed, while the rest of the journal file and the next file are
+/// only written.
 fn two_files(flush_mode: FlushMode) -> SimulatedDisk {
     let disk = SimulatedDisk::new(1);
     let (manager, _, _) = open_on(Arc::new(disk.clone()), Path::new("/data"), options(flush_mode));
@@ -93,7 +93,7 @@ fn two_files(flush_mode: FlushMode) -> SimulatedDisk {
     disk.crash(Crash::Kill)
 }
 
-/// The log ends at `end`, nothing is damaged, and it stays so through another kill.
+/// Checks that the log ends at `end` without corruption, also after another kill.
 fn is_truncated_at(disk: &SimulatedDisk, end: u64) {
     let (manager, summary) = open(disk);
     assert!(summary.offline.is_empty(), "{summary:?}");
@@ -154,7 +154,7 @@ fn corruption_in_the_flushed_part_is_detected_from_the_same_file() {
 fn a_log_missing_a_flushed_batch_goes_offline_even_if_detected_later() {
     let disk = two_files(FlushMode::Disk);
     let first = journals(&disk).remove(0);
-    // The entry itself can't be read, so that nothing says whose it was.
+    // The entry itself is unreadable, so its partition is unknown.
     assert!(disk.flip(&first.0, place(&disk, &first, FLUSHED - 1) - BEFORE_KEY, 0));
     let (manager, summary) = open(&disk);
     assert_eq!(summary.offline.len(), 1, "{summary:?}");
@@ -170,9 +170,9 @@ fn corruption_in_the_flushed_tail_is_detected_from_the_next_file() {
             assert!(summary.cut.is_empty(), "{summary:?}");
             let log = manager.create_partition(key(0), Arc::default()).unwrap();
             manager.checkpoint().unwrap();
-            // The one that follows a recovery by itself would leave the file half full.
+            // The automatic checkpoint after recovery would leave the file half full.
             until("checkpointed", || manager.stats().checkpoints >= 2);
-            // Fills one file, flushes it whole, and goes on in the next.
+            // Fills one file, flushes it, and continues in the next.
             append(&manager, &log, 1);
             while journals(&disk).len() < 2 {
                 flush(&manager, &log);
@@ -189,9 +189,8 @@ fn corruption_in_the_flushed_tail_is_detected_from_the_next_file() {
     }
 }
 
-/// A log of which the last batches and what `last` did to it are in the journal and not flushed, and the run
-/// ended right behind that. Then the power loss: of the batches nothing arrived from offset `lost` on, of
-/// what was done to them all.
+/// A log whose last batches and the operation `last` are unflushed in the journal when the power fails. The batches
+/// from offset `lost` on are lost, but the operation's entries survive.
 fn lost_below(lost: u64, last: impl FnOnce(&Arc<PartitionLog>)) -> SimulatedDisk {
     let disk = SimulatedDisk::new(1);
     let (manager, _, _) = open_on(Arc::new(disk.clone()), Path::new("/data"), options(FlushMode::Os));
@@ -207,7 +206,7 @@ fn lost_below(lost: u64, last: impl FnOnce(&Arc<PartitionLog>)) -> SimulatedDisk
     let journal = journals(&disk).remove(0);
     let last = FLUSHED + 9;
     let from = place(&disk, &journal, lost) - BEFORE_KEY;
-    // The end of the last batch's value stays: what follows is the entry that arrived.
+    // Keep the end of the last batch's value, which the surviving entry follows.
     let to = place(&disk, &journal, last) + 400;
     let file = disk.open(&journal.0, OpenMode::Write).unwrap();
     file.write_at(&mut [IoSlice::new(&vec![0; to - from])], from as u64).unwrap();
@@ -216,7 +215,7 @@ fn lost_below(lost: u64, last: impl FnOnce(&Arc<PartitionLog>)) -> SimulatedDisk
 
 #[test]
 fn a_truncation_entry_never_extends_a_log_that_lost_batches() {
-    // Only the last batch before the cut is lost, or several.
+    // Either the last batch before the truncation is lost, or several are.
     for lost in [FLUSHED + 2, FLUSHED + 6] {
         let disk = lost_below(lost, |log| assert!(log.truncate_to(FLUSHED as i64 + 7).is_err()));
         is_truncated_at(&disk, lost);
@@ -253,7 +252,7 @@ fn a_batch_lost_below_the_log_start_does_not_block_reads() {
             ..PartitionOptions::default()
         });
         let log = manager.create_partition(key(0), options.clone()).unwrap();
-        // Straight to the segment, and the first thing in it.
+        // Written directly, as the segment's first batch.
         log.append_leader(batch(2, 2_000, TAGS), 1, 0).unwrap();
         append(&manager, &log, 20);
         log.delete_records(5).unwrap();
@@ -261,7 +260,7 @@ fn a_batch_lost_below_the_log_start_does_not_block_reads() {
         append(&manager, &log, 1);
         drop((manager, log));
         let disk = disk.crash(Crash::Kill);
-        // Neither that batch nor an index was flushed when the power went.
+        // Neither that batch nor an index was flushed when the power failed.
         let segment = disk.files().into_iter().find(|f| f.0.ends_with("00000000000000000000.log")).unwrap();
         let file = disk.open(&segment.0, OpenMode::Write).unwrap();
         file.write_at(&mut [IoSlice::new(&[0; 3_500])], 0).unwrap();
@@ -310,7 +309,7 @@ fn a_file_that_is_written_over_ends_where_its_new_life_ends() {
     let disk = disk.crash(Crash::Kill);
     drop((manager, log));
 
-    // What its former life left behind the end is neither read nor missed.
+    // Stale data after the end of a recycled file is neither replayed nor reported.
     let (manager, summary) = open(&disk);
     assert!(summary.offline.is_empty() && summary.cut.is_empty(), "{summary:?}");
     assert_eq!(summary.batches, 5);
@@ -328,7 +327,7 @@ fn files_kept_to_be_written_over_go_when_the_disk_is_full() {
     let disk = SimulatedDisk::new(1);
     let (manager, _) = open(&disk);
     let log = manager.create_partition(key(0), Arc::default()).unwrap();
-    // Too little for a checkpoint that nobody asked for.
+    // Too little to trigger an automatic checkpoint.
     while journals(&disk).len() < 2 {
         append(&manager, &log, 1);
     }

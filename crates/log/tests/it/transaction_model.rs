@@ -1,12 +1,11 @@
-//! Random histories of a partition with transactions on two replicas, held against a simple model.
+//! Random histories of a partition with transactions on two replicas, checked against a simple model.
 //!
-//! Logs are real, on simulated disks. The model keeps every batch that was appended, and says what a log that
-//! ends somewhere must think of it: what is stable, what was aborted, and what a consumer with
-//! `read_committed` sees, who is here and does as Apache Kafka's do. A failure names its seed and the
-//! shortest history that was found.
+//! The logs are real, on simulated disks. The model keeps every appended batch. For any log end it predicts the last
+//! stable offset, the aborted transactions, and what a `read_committed` consumer sees. The consumer here behaves like
+//! Apache Kafka's. A failure prints its seed and the shortest history found.
 //!
-//! `SEEDS=1..3000 cargo test -p chronik-log --test it -- --ignored transactions_of_many_seeds` explores;
-//! `SEEDS=17` repeats one.
+//! `SEEDS=1..3000 cargo test -p chronik-log --test it -- --ignored transactions_of_many_seeds` explores; `SEEDS=17`
+//! repeats one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -44,16 +43,16 @@ enum Step {
     Plain(u8),
     Write(i64, u8),
     End(i64, bool),
-    /// The last marker of a producer comes once more.
+    /// A producer's last marker is retried.
     MarkAgain(i64),
-    /// The follower gets so many batches.
+    /// The follower copies this many batches.
     Copy(u8),
     Flush,
-    /// The high watermark moves by such a part of what is possible.
+    /// The high watermark advances by this fraction of the possible distance.
     Settle(u8),
-    /// The follower leads, and the leader gives up what it has alone.
+    /// The follower becomes leader, and the old leader truncates its unreplicated batches.
     Elect,
-    /// Both logs lose what is committed: an unclean election.
+    /// Both logs lose committed batches: an unclean election.
     Truncate(u8),
     Restart {
         follower: bool,
@@ -62,7 +61,7 @@ enum Step {
     },
     Delete(u8),
     Retain,
-    /// After so many milliseconds, up to `passes` passes with a key map of this size.
+    /// After this many milliseconds, up to `passes` passes with a key map of this size.
     Clean {
         after_ms: u16,
         key_map: usize,
@@ -123,14 +122,14 @@ struct Sent {
 
 type Batches = Vec<(i64, i64)>;
 
-/// What a log must think that has these batches.
+/// The expected state of a log with these batches.
 #[derive(Default, Debug)]
 struct View {
     /// First and last offset of their batches, by producer.
     open: BTreeMap<i64, Batches>,
-    /// The same of those that ended, with their markers.
+    /// The same for completed transactions, with their markers.
     ended: Vec<(Batches, i64)>,
-    /// What is seen of transactions that count, and beside them.
+    /// The visible records: committed or non-transactional.
     committed: BTreeMap<i64, Value>,
 }
 
@@ -158,8 +157,8 @@ impl View {
         view
     }
 
-    /// Where what is unstable begins, at least and at most. Once nothing is left of an open transaction above
-    /// the log's start it is over, and begins anew with what comes then.
+    /// Bounds on the first unstable offset. An open transaction with no records above the log start offset is over, and
+    /// restarts with its next batch.
     fn first_unstable(&self, high_watermark: i64, start: i64) -> [i64; 2] {
         let ended =
             || self.ended.iter().filter(|(_, marker)| *marker >= high_watermark).map(|(ended, _)| ended);
@@ -170,7 +169,7 @@ impl View {
         [least, most].map(|first| first.map_or(i64::MAX, |first| first.max(start)))
     }
 
-    /// Whose transactions are open and have records from `start` on.
+    /// Returns the producers with open transactions that have records from `start` on.
     fn open(&self, start: i64) -> BTreeSet<i64> {
         let open = self.open.iter().filter(|(_, batches)| batches.iter().any(|(_, last)| *last >= start));
         open.map(|(producer, _)| *producer).collect()
@@ -237,7 +236,7 @@ struct History {
     high_watermark: i64,
     now_ms: i64,
     counter: u32,
-    /// What the leader's log was given.
+    /// The batches appended to the leader's log.
     sent: Vec<Sent>,
     /// The epoch that each producer has from its coordinator.
     epochs: [i16; PRODUCERS as usize],
@@ -278,7 +277,7 @@ impl History {
     fn batch(&self, values: &[Value], options: BatchOptions) -> Bytes {
         let mut builder = BatchBuilder::new(options);
         for (key, value) in values {
-            // Some go straight to their segments.
+            // Some batches are written directly.
             let size = if value % 23 == 0 { 600 } else { 20 };
             let mut bytes = vec![b'.'; size];
             bytes[..4].copy_from_slice(&value.to_be_bytes());
@@ -287,7 +286,7 @@ impl History {
         builder.finish().unwrap()
     }
 
-    /// The sequence that comes next of a producer's epoch, by what was appended.
+    /// Returns the next sequence of a producer's epoch, according to the appended batches.
     fn next_in(&self, id: i64, epoch: i16) -> i32 {
         let next = self.sent.iter().rev().find_map(|sent| match sent.what {
             What::Data { producer, epoch: of, next } if (producer, of) == (id, epoch) => Some(next),
@@ -296,7 +295,7 @@ impl History {
         next.unwrap_or(0)
     }
 
-    /// Whether a producer has an open transaction with records that are there.
+    /// Returns whether a producer has an open transaction with remaining records.
     fn is_open(&self, producer: i64) -> bool {
         View::of(&self.sent, i64::MAX).open(self.leader().log_start_offset()).contains(&producer)
     }
@@ -304,7 +303,7 @@ impl History {
     fn write(&mut self, producer: i64, count: u8) {
         let epoch = self.epochs[producer as usize];
         if self.is_open(producer) && self.last_epoch(producer) < Some(epoch) {
-            // The producer began anew: first its coordinator ends what was open.
+            // The producer restarted, so its coordinator first ends any open transaction.
             self.end(producer, false);
         }
         let sequence = self.next_in(producer, epoch);
@@ -330,7 +329,7 @@ impl History {
         let begins = version(producer) >= 2 && guard.is_some() && !log.producers().iter().any(knows);
         let appended = log.append_transactional(batch, self.epoch, self.now_ms, guard);
         if begins && sequence > 0 {
-            // What it began with was deleted, and forgotten since.
+            // Its first batch was deleted, and has since been forgotten.
             let refused = appended.unwrap_err();
             assert_eq!(refused.error_code(), ErrorCode::OutOfOrderSequenceNumber, "{refused}");
             return;
@@ -366,7 +365,7 @@ impl History {
         });
         let Some((epoch, commit, base)) = last else { return };
         if version(id) < 2 && self.is_open(id) {
-            // Nobody can tell it from the marker of this one.
+            // It is indistinguishable from this transaction's marker.
             return;
         }
         let again = self.leader().append_marker(id, epoch, commit, 0, version(id), self.epoch, self.now_ms);
@@ -395,7 +394,7 @@ impl History {
                 break;
             }
             let bytes: Vec<u8> = plan.chunks.iter().flat_map(|chunk| bytes_of(chunk).to_vec()).collect();
-            // Both ways lie side by side in a segment where a replica has just caught up.
+            // A replica that has just caught up has direct and journalled batches in the same segment.
             let appended = match from % 2 {
                 0 => follower.log.append_sent(Bytes::from(bytes), i32::MAX, true),
                 _ => follower.log.append_follower(Bytes::from(bytes)),
@@ -430,8 +429,8 @@ impl History {
         self.sent.iter().rev().find_map(|sent| sent.what.epoch_of(producer))
     }
 
-    /// The leader's log ends at `end`; the other one goes no further. Producers send again what was not
-    /// committed. One whose marker is gone, or what is committed, begins anew.
+    /// Truncates the leader's log to `end`, and the other one to at most that. Producers resend uncommitted batches.
+    /// One that lost a marker or committed batches restarts.
     fn ends_at(&mut self, end: i64) {
         let lost = self.sent.iter().filter(|sent| sent.last >= end);
         let anew: BTreeSet<i64> = lost
@@ -451,7 +450,7 @@ impl History {
     }
 
     fn restart(&mut self, n: usize, stop: Stop, lose_checkpoint: bool) {
-        // Two misfortunes at once are nobody's promise.
+        // There is no guarantee for two simultaneous faults.
         let lose_checkpoint = lose_checkpoint && !matches!(stop, Stop::PowerLoss);
         let old = self.replicas.remove(n);
         if lose_checkpoint {
@@ -473,7 +472,7 @@ impl History {
             disk.remove(Path::new("/data/checkpoint")).unwrap();
         }
         self.replicas.insert(n, Replica::open(disk, self.compact));
-        // Without a checkpoint what was cut off before may be there again.
+        // Without a checkpoint, truncated batches may reappear.
         self.replicas[n].log.truncate_to(end).unwrap();
         if n == 0 {
             self.ends_at(self.leader().log_end_offset());
@@ -534,7 +533,7 @@ impl History {
         }
     }
 
-    /// What was aborted goes.
+    /// Aborted records are removed.
     fn check_cleaned(&self, log: &PartitionLog) {
         let committed = View::of(&self.sent, log.log_end_offset()).committed;
         for bytes in read_all(log, 2_000) {

@@ -1,4 +1,4 @@
-//! Transactions in a log: what is stable, what was aborted, which batches and markers are taken.
+//! Transactions in a log: the last stable offset, aborted transactions, and which batches and markers are accepted.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ pub fn transactional(producer_id: i64, epoch: i16, sequence: i32, count: i32) ->
     builder.finish().unwrap()
 }
 
-/// Appends a batch after the coordinator has said that it may be.
+/// Appends a batch after the coordinator has verified it.
 fn verified(
     log: &Arc<PartitionLog>,
     producer_id: i64,
@@ -99,12 +99,12 @@ fn a_transaction_begins_only_with_a_guard_that_no_marker_has_passed() {
         let guard = log.begin_verification(1, 0, 0, 2);
         assert!(guard.is_some());
         assert_eq!(log.begin_verification(1, 0, 1, 2), guard, "one question for all of a transaction");
-        // The coordinator said yes, and then ended the transaction.
+        // The coordinator verified the batch, and then ended the transaction.
         log.append_marker(1, 0, false, 0, 1, 0, 1_000).unwrap().unwrap();
         assert_eq!(code(log.append_transactional(batch(), 0, 0, guard)), ErrorCode::InvalidTxnState);
         assert_eq!(end(log, 1, 1, false).unwrap(), Some(1));
         assert_eq!(code(log.append_transactional(batch(), 0, 0, guard)), ErrorCode::InvalidProducerEpoch);
-        // What comes late of an earlier transaction does not harm the next one.
+        // A late batch of an earlier transaction does not affect the next one.
         let guard = log.begin_verification(1, 1, 0, 2);
         assert_eq!(end(log, 1, 1, false).unwrap(), None);
         log.append_transactional(transactional(1, 1, 0, 1), 0, 0, guard).unwrap();
@@ -125,7 +125,7 @@ fn verification_may_begin_before_the_previous_marker() {
     with_log(|log| {
         verified(log, 1, 0, 0).unwrap();
         let next = log.begin_verification(1, 1, 0, 2);
-        // A batch that comes late belongs to the transaction that is open still.
+        // A late batch belongs to the transaction that is still open.
         log.append_leader(transactional(1, 0, 1, 1), 0, 0).unwrap();
         assert_eq!(end(log, 1, 1, true).unwrap(), Some(2));
         log.append_transactional(transactional(1, 1, 0, 1), 0, 0, next).unwrap();
@@ -133,7 +133,7 @@ fn verification_may_begin_before_the_previous_marker() {
     });
 }
 
-/// As where too few replicas were in sync when the producer's first batch came.
+/// As when too few replicas were in sync for the producer's first batch.
 #[test]
 fn verification_may_begin_before_the_marker_of_an_empty_transaction() {
     with_log(|log| {
@@ -174,7 +174,7 @@ fn a_later_batch_does_not_begin_a_transaction() {
         assert_eq!(code(sent(5)), ErrorCode::OutOfOrderSequenceNumber);
         sent(0).unwrap();
         sent(5).unwrap();
-        // Before version 2 sequences go on from one transaction to the next.
+        // Before version 2, sequences continue across transactions.
         let first = log.begin_verification(2, 0, 15, 1);
         let second = log.begin_verification(2, 0, 10, 1);
         let sent = |sequence, guard| log.append_transactional(transactional(2, 0, sequence, 5), 0, 0, guard);
@@ -204,12 +204,12 @@ fn a_batch_that_comes_again_does_not_stop_the_next_transaction() {
 #[test]
 fn a_leader_does_not_decide_alone_that_there_is_nothing_to_end() {
     with_log(|log| {
-        // It may have been replaced, and its successor may have the transaction. So it has to write the
-        // marker: nobody will acknowledge it.
+        // The leader may be stale, and its successor may have the transaction. So it must write the marker, which no
+        // replica will acknowledge.
         assert_eq!(end(log, 1, 1, true).unwrap(), Some(0));
         assert_eq!(end(log, 1, 1, true).unwrap(), None, "it is in the log now");
         assert_eq!(log.first_unstable_offset(), i64::MAX);
-        // What comes late of the transaction doesn't open it again.
+        // A late batch does not reopen the transaction.
         assert_eq!(code(verified(log, 1, 0, 0)), ErrorCode::InvalidProducerEpoch);
         verified(log, 1, 1, 0).unwrap();
     });
@@ -223,7 +223,7 @@ fn markers_are_written_by_the_last_coordinator() {
         };
         verified(log, 1, 0, 0).unwrap();
         assert_eq!(mark(0, 7, 1).unwrap(), Some(1));
-        // In the same epoch sequences go on.
+        // Sequences continue within an epoch.
         let guard = log.begin_verification(1, 0, 1, 1);
         assert_eq!(
             code(log.append_transactional(transactional(1, 0, 2, 1), 0, 0, guard)),
@@ -233,7 +233,7 @@ fn markers_are_written_by_the_last_coordinator() {
         assert_eq!(code(mark(0, 6, 1)), ErrorCode::TransactionCoordinatorFenced);
         let info = log.producers()[0];
         assert_eq!((info.current_txn_start_offset, info.coordinator_epoch, info.last_sequence), (2, 7, 1));
-        // A new instance of the producer ends what the one before left.
+        // A new instance of the producer ends the previous one's transaction.
         assert_eq!(mark(1, 8, 1).unwrap(), Some(3));
         assert_eq!(code(mark(0, 8, 1)), ErrorCode::InvalidProducerEpoch);
         let info = log.producers()[0];
@@ -270,7 +270,7 @@ fn flush(manager: &LogManager, log: &PartitionLog) {
     }
 }
 
-/// Begins segments, and compacts those before.
+/// Rolls new segments, and compacts the earlier ones.
 fn clean(manager: &LogManager, log: &Arc<PartitionLog>, now_ms: i64) {
     for tag in 100..103 {
         log.append_leader(batch(1, 800, tag), 0, now_ms).unwrap();
@@ -280,7 +280,7 @@ fn clean(manager: &LogManager, log: &Arc<PartitionLog>, now_ms: i64) {
     assert!(manager.clean(now_ms));
 }
 
-/// Offsets of the markers that are there.
+/// Returns the offsets of the remaining markers.
 fn markers(log: &PartitionLog) -> Vec<i64> {
     let all = read_all(log, 2_000);
     let headers = all.iter().map(|bytes| *Batch::parse(bytes).unwrap().header());
@@ -294,7 +294,7 @@ fn a_marker_stays_with_its_transaction_and_then_for_a_while() {
     let (manager, log) = compacted(&disk);
     verified(&log, 1, 0, 0).unwrap();
     end(&log, 1, 1, false).unwrap();
-    // Without it, compaction would keep what the producer sent last.
+    // Without this, compaction would retain the producer's last batch.
     verified(&log, 1, 1, 0).unwrap();
     end(&log, 1, 2, true).unwrap();
     let aborted = vec![AbortedTransaction { producer_id: 1, first_offset: 0 }];
@@ -306,7 +306,7 @@ fn a_marker_stays_with_its_transaction_and_then_for_a_while() {
     clean(&manager, &log, 10_000);
     assert!(listed(&log) == aborted && sees(&log) && !has_aborted(&log));
     assert_eq!(markers(&log), [1, 3], "somebody may have read some of what was aborted");
-    // Nothing is left of it: from here on its time runs.
+    // The transaction has no records left, so the marker's retention time starts.
     clean(&manager, &log, 20_000);
     assert!(listed(&log).is_empty() && sees(&log));
     assert!(!manager.clean(20_999));
@@ -314,7 +314,7 @@ fn a_marker_stays_with_its_transaction_and_then_for_a_while() {
     assert!(manager.clean(21_000));
     assert_eq!(markers(&log), [3]);
     assert!(sees(&log));
-    // The last checkpoint but that of the compaction knows of what was aborted.
+    // The checkpoint before the compaction's own still lists the aborted transaction.
     drop((manager, log));
     let (_manager, log) = compacted(&disk.crash(Crash::Kill));
     assert!(listed(&log).is_empty() && sees(&log), "{:?}", listed(&log));

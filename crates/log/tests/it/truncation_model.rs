@@ -1,9 +1,12 @@
-//! Random histories of logs that are appended to, cut back, begun anew and shortened, on a disk that is full,
-//! opens no file for a moment or ends in the midst of it. Each is held against what it has to have.
+//! Random histories of appends, truncations, resets and deletions, on a disk that fills up, runs out of file
+//! descriptors or crashes. Each log is checked against its expected contents.
 //!
-//! A cut that failed may have happened or not, and nothing in between; the next one ends it. What was written
-//! before outlives a kill, what was flushed a power loss. A restart may forget where a log begins until a
-//! checkpoint has it, but then nothing of it may be gone. The lies of [`Lie`] show that the checks bite.
+//! - A failed truncation either took effect or did not, and the next one completes it.
+//! - Written data survives a kill, and flushed data survives a power loss.
+//! - A restart may lose a new log start offset until it is checkpointed, but then the deleted records must still be
+//!   there.
+//!
+//! The injected faults in [`Lie`] show that the checks are effective.
 //!
 //! `SEEDS=1..3000 cargo test -p chronik-log --test it -- --ignored truncations_of_many_seeds` explores; `SEEDS=17`
 //! repeats one.
@@ -21,19 +24,19 @@ use crate::common::expected::{Expected, Stored, Unfinished};
 use crate::common::*;
 
 const LOGS: i32 = 2;
-/// The log that records are deleted from. It is not cut to below its start: where it would end then depends on
-/// what retention has left.
+/// The log that records are deleted from. It is not truncated below its start, because the resulting end would depend
+/// on retention.
 const SHORTENED: usize = 1;
 const STEPS: usize = 120;
 
-/// What a disk says to have done and has not: the same as a step that the log forgot.
+/// An operation that the disk acknowledges but skips, which is equivalent to the log omitting a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Lie {
-    /// The journal does not learn of the cut.
+    /// The journal does not record the truncation.
     Journal,
-    /// No checkpoint says how the log stands after the cut.
+    /// No checkpoint follows the truncation.
     Checkpoint,
-    /// The segments keep what was cut off, or never get what they are sent.
+    /// The segments keep truncated data, or lose their writes.
     Segments,
 }
 
@@ -47,33 +50,34 @@ impl Lie {
     }
 }
 
-/// What goes wrong during a step.
+/// The fault during a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
     None,
-    /// The disk is full after so many operations.
+    /// The disk is full after this many operations.
     Full(u64),
-    /// After so many more files, so many can't be opened. Not none at all: a flush would wait for ever.
+    /// After the first number of opens, the second number of them fail. The failures are bounded, or a flush would wait
+    /// forever.
     OpenFailures(u64, u64),
-    /// The node ends at this operation.
+    /// The node crashes at this operation.
     Stop(u64),
 }
 
 struct History {
     random: Random,
-    /// Where it does, nothing is looked up by time: the index is not flushed.
+    /// If the disk lies, timestamp lookups are skipped, because the index is not fsynced.
     loses_power: bool,
-    /// Producers wait for the cuts.
+    /// Whether producers wait for the truncations.
     is_urgent: bool,
     lie: Option<Lie>,
     disk: SimulatedDisk,
-    /// Gone only while the node starts.
+    /// `None` only while the node starts.
     manager: Option<Arc<LogManager>>,
     logs: Vec<Arc<PartitionLog>>,
     expected: Vec<Expected>,
     epoch: i32,
     tag: u64,
-    /// Cuts that failed on the way.
+    /// Number of truncations that failed midway.
     failed: u64,
     story: Vec<String>,
 }
@@ -97,8 +101,8 @@ fn partition_options() -> Arc<PartitionOptions> {
     })
 }
 
-/// Does something again that is refused although nothing is wrong: a checkpoint that the log makes by itself
-/// may have met the fault of the step before, and then nothing is taken for a moment.
+/// Retries an operation that is rejected without a current fault: an automatic checkpoint may have hit the previous
+/// step's fault, which briefly stops writes.
 fn insist<T, E>(fault: Fault, what: impl Fn() -> Result<T, E>) -> Result<T, E> {
     let began = Instant::now();
     loop {
@@ -157,7 +161,7 @@ impl History {
         }
     }
 
-    /// Does something while the disk fails in this way. Gives whether the node still runs.
+    /// Runs an operation under this disk fault. Returns whether the node is still running.
     fn under<T>(&mut self, fault: Fault, what: impl FnOnce(&Self) -> T) -> (T, bool) {
         match fault {
             Fault::None => {}
@@ -167,7 +171,7 @@ impl History {
         }
         let done = what(self);
         if matches!(fault, Fault::Full(_)) && self.random.below(4) == 0 {
-            // So long that the checkpoint fails as well that the log makes for want of space.
+            // Long enough that the checkpoint triggered by the lack of space fails too.
             std::thread::sleep(Duration::from_millis(300));
         }
         self.disk.set_capacity(None);
@@ -205,7 +209,7 @@ impl History {
         let bytes = Bytes::from(bytes);
         let next = Batch::parse(&bytes).unwrap().header().next_offset();
         let is_unfinished = expected.unfinished.is_some();
-        // Both ways, side by side.
+        // Mix direct and journalled batches.
         let is_history = self.tag.is_multiple_of(2);
         let (appended, runs) = self.under(fault, |this| {
             let append = || this.logs[n].append_sent(bytes.clone(), epoch, is_history);
@@ -248,7 +252,7 @@ impl History {
             2 if n != SHORTENED => (start - self.random.below(5) as i64).max(0),
             _ => (end - self.random.below(12) as i64).max(start),
         };
-        // One that was begun is ended by this one.
+        // This truncation completes any pending one.
         let cut = match unfinished {
             _ if anew => Unfinished::Reset(to),
             Some(Unfinished::BackTo(begun)) => Unfinished::BackTo(begun.min(to)),
@@ -285,7 +289,7 @@ impl History {
         }
     }
 
-    /// Deletes records, and has retention remove the segments that held them.
+    /// Deletes records, and makes retention remove their segments.
     fn delete(&mut self) {
         let fault = self.fault();
         let Expected { start, end, unfinished, .. } = self.expected[SHORTENED];
@@ -305,7 +309,7 @@ impl History {
         }
     }
 
-    /// No restart forgets where the logs begin now.
+    /// The log start offsets are now durable.
     fn keep_starts(&mut self) {
         self.expected.iter_mut().for_each(|expected| expected.safe_start = expected.start);
     }
@@ -335,7 +339,7 @@ impl History {
         if self.loses_power && self.random.below(4) > 0 { Crash::PowerLoss } else { Crash::Kill }
     }
 
-    /// The node ends, in one way or another, and starts again; perhaps it ends in the midst of that, too.
+    /// Stops the node in a random way and restarts it, possibly crashing during recovery too.
     fn restart(&mut self) {
         let mut how = self.crash();
         let is_closed = !self.disk.is_stopped()
@@ -385,13 +389,13 @@ impl History {
         }
     }
 
-    /// Holds the logs against what they have to have.
+    /// Checks the logs against their expected contents.
     fn check(&mut self) {
         self.manager().kick();
         for n in 0..self.logs.len() {
             let (log, expected) = (&self.logs[n], &mut self.expected[n]);
             until("written", || log.written_offset() == log.log_end_offset());
-            // What a cut has done before it failed, it has done for good. The next one may fail earlier.
+            // The effects of a failed truncation are permanent. The next one may fail earlier.
             if let Some(cut) = expected.if_truncated(log) {
                 *expected = cut;
             }
@@ -400,13 +404,13 @@ impl History {
             let differs = expected.readable().zip(&found).find(|(stored, found)| stored.bytes != **found);
             assert!(differs.is_none(), "{n}: the batch at {} is another", differs.unwrap().0.base);
             assert_eq!(found.len(), expected.readable().count(), "{n}: so many batches");
-            // Of an epoch without records, a log may or may not know.
+            // A log may or may not know an epoch without records.
             let epochs = if found.is_empty() { 0 } else { self.epoch + 2 };
             for epoch in 0..epochs {
                 let end = log.end_offset_for_epoch(epoch);
                 assert_eq!(end, expected.end_of_epoch(epoch), "{n}: the end of epoch {epoch}");
             }
-            // A cut that failed may have left the index to the next one.
+            // A failed truncation may have left the index rebuild to the next one.
             if expected.unfinished.is_none() && !self.loses_power {
                 let time = 1_000 + self.random.below(self.tag + 2) as i64;
                 let found = log.offset_for_timestamp(time).unwrap().map(|found| found.offset);
@@ -437,7 +441,7 @@ impl History {
     }
 }
 
-/// Tells what was done if a check fails.
+/// Prints the history if a check fails.
 struct TraceOnPanic(u64, History);
 
 impl Drop for TraceOnPanic {
@@ -448,14 +452,14 @@ impl Drop for TraceOnPanic {
     }
 }
 
-/// Gives how many cuts failed on the way.
+/// Returns the number of truncations that failed midway.
 fn run(seed: u64, is_urgent: bool, lie: Option<Lie>) -> u64 {
     let mut traced = TraceOnPanic(seed, History::new(seed, is_urgent, lie));
     for _ in 0..STEPS {
         traced.1.step();
         traced.1.check();
     }
-    // What memory still has may hide what the files lack.
+    // Cached batches could hide data missing from the files.
     for _ in 0..2 {
         traced.1.restart();
         traced.1.check();
@@ -463,7 +467,7 @@ fn run(seed: u64, is_urgent: bool, lie: Option<Lie>) -> u64 {
     traced.1.failed
 }
 
-/// Gives how many cuts failed on the way.
+/// Returns the number of truncations that failed midway.
 fn run_all(seeds: std::ops::Range<u64>, is_urgent: bool) -> u64 {
     sum_of_seeds(seeds, |seed| run(seed, is_urgent, None))
 }

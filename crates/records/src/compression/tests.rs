@@ -71,7 +71,7 @@ fn a_raw_snappy_block_is_read() {
 
 #[test]
 fn a_snappy_block_that_states_too_much_is_damaged() {
-    // A varint for 1 GiB and nothing behind it.
+    // A varint for 1 GiB with nothing after it.
     let lie = [0x80, 0x80, 0x80, 0x80, 0x04, 0x00];
     assert!(matches!(
         decompress(Compression::Snappy, &lie, usize::MAX),
@@ -105,7 +105,8 @@ fn every_kind_of_lz4_frame_is_read() {
             }
         }
     }
-    // A legacy frame is blocks with their sizes. The encoder writes an ordinary frame also when asked for one.
+    // A legacy frame is a sequence of sized blocks. The encoder writes a normal frame even if a legacy one is
+    // requested.
     let block = lz4_flex::block::compress(&data);
     let size = (block.len() as u32).to_le_bytes();
     let legacy = [&0x184C_2102_u32.to_le_bytes()[..], &size, &block].concat();

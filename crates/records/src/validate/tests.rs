@@ -8,7 +8,7 @@ use crate::{BatchBuilder, BatchOptions, CRC_COVERS_FROM};
 
 const NOW: Timestamp = 1_700_000_000_000;
 
-/// Changes the header of a batch and makes its CRC right again.
+/// Changes the header of a batch and recomputes its CRC.
 fn alter(batch: &Bytes, change: impl FnOnce(&mut BatchHeader)) -> Bytes {
     let mut header = BatchHeader::parse(batch).unwrap();
     change(&mut header);
@@ -130,7 +130,7 @@ fn header_fields_have_to_agree() {
 
 #[test]
 fn an_offset_that_a_producer_gives_does_not_matter() {
-    // The crate kafka-protocol sends that of the first record, whatever it is.
+    // The kafka-protocol crate sends the first record's offset, whatever it is.
     for offset in [1, 1_000_000, -1, i64::MAX] {
         let stored = validate(alter(&simple(), |h| h.base_offset = offset)).unwrap();
         let header = BatchHeader::parse(&stored.to_bytes(77, 5)).unwrap();
@@ -301,7 +301,7 @@ fn records_without_numbers_get_them() {
 #[test]
 fn lz4_that_clients_in_java_cannot_read_is_compressed_anew() {
     let plain = build(BatchOptions::default(), &[NOW; 300]);
-    // What liblz4 makes of more than 64 KiB unless it is told otherwise, and so what brod sends.
+    // liblz4's default output for more than 64 KiB, and so what brod sends.
     let linked = FrameInfo::new().block_mode(BlockMode::Linked).block_size(BlockSize::Max64KB);
     let mut encoder = FrameEncoder::with_frame_info(linked, Vec::new());
     encoder.write_all(&plain[HEADER_SIZE..]).unwrap();

@@ -28,7 +28,7 @@ fn batch(codec: Compression) -> Bytes {
     builder.finish().unwrap()
 }
 
-/// Everything that reads bytes, on bytes that may be anything.
+/// Runs every parser on arbitrary bytes.
 fn read_all(bytes: &Bytes) {
     let _ = peek_size(bytes);
     let _ = BatchRef::parse(bytes);
@@ -54,7 +54,7 @@ fn read_all(bytes: &Bytes) {
     }
 }
 
-/// Makes the CRC right again, so that the checks behind it are reached.
+/// Recomputes the CRC, so that the later checks are reached.
 fn recompute_crc(bytes: &mut [u8]) {
     if let Ok(header) = BatchHeader::parse(bytes) {
         let crc = header.compute_crc(&bytes[HEADER_SIZE..]);

@@ -1,4 +1,4 @@
-//! Batches beside those of another implementation, and damaged ones.
+//! Tests of batches against another implementation, and of corrupt batches.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by them")]
 

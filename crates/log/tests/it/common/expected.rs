@@ -1,12 +1,12 @@
-//! What a log has to have, for the models that cut it.
+//! The expected contents of a log, for the models that truncate it.
 
 use bytes::Bytes;
 use chronik_log::PartitionLog;
 
-/// Batches of a producer that a log remembers.
+/// Number of batches that a log caches per producer.
 const REMEMBERED: usize = 5;
 
-/// A cut that was not done when it failed.
+/// A truncation that failed before it completed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unfinished {
     BackTo(i64),
@@ -25,17 +25,17 @@ pub struct Stored {
     pub bytes: Bytes,
 }
 
-/// What a log has to have.
+/// The expected contents of a log.
 #[derive(Clone, Default)]
 pub struct Expected {
     pub start: i64,
-    /// After a restart it may begin here, or anywhere up to its start.
+    /// After a restart, the log start offset may be anywhere from here up to the current start.
     pub safe_start: i64,
     pub end: i64,
-    /// Also those that were deleted: a restart may bring them back.
+    /// Includes deleted batches, which a restart may restore.
     pub batches: Vec<Stored>,
     pub unfinished: Option<Unfinished>,
-    /// Batches that the log remembers of each producer.
+    /// The cached batches of each producer.
     pub remembered: [usize; 3],
 }
 
@@ -72,7 +72,7 @@ impl Expected {
         }
     }
 
-    /// What the log has to have if it shows that the cut that failed has happened.
+    /// Returns the expected contents if the log shows that the failed truncation took effect.
     pub fn if_truncated(&self, log: &PartitionLog) -> Option<Self> {
         let cut = self.unfinished?;
         let mut after = self.clone();
@@ -98,7 +98,7 @@ impl Expected {
         last.map_or(0, |(_, last)| last + 1)
     }
 
-    /// What `end_offset_for_epoch` has to say.
+    /// Returns the expected result of `end_offset_for_epoch`.
     pub fn end_of_epoch(&self, epoch: i32) -> Option<(i32, i64)> {
         let first = self.readable().next()?;
         if epoch < first.epoch {

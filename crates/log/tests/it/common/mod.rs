@@ -1,4 +1,4 @@
-//! What the log's tests share.
+//! Shared test helpers.
 
 pub mod expected;
 pub mod node;
@@ -22,7 +22,7 @@ use chronik_log::{
 use chronik_records::{Batch, BatchBuilder, BatchOptions};
 use chronik_simulated_disk::SimulatedDisk;
 
-/// What the listener heard of each partition.
+/// The progress reported to the listener for one partition.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Reported {
     pub written: i64,
@@ -39,7 +39,7 @@ pub struct Listener {
 }
 
 impl Listener {
-    /// How often it heard that connections may read on.
+    /// Returns how often backpressure relief was reported.
     pub fn reliefs(&self) -> u64 {
         self.reliefs.load(Ordering::SeqCst)
     }
@@ -89,7 +89,7 @@ impl LogListener for Listener {
     }
 }
 
-/// The machine's clock.
+/// The system clock.
 pub struct RealClock;
 
 impl Clock for RealClock {
@@ -106,7 +106,7 @@ pub fn key(n: i32) -> PartitionKey {
     PartitionKey { topic_id: Uuid([7; 16]), partition: n }
 }
 
-/// A batch of `count` records with values of `size` bytes that say what they are.
+/// A batch of `count` records with self-describing values of `size` bytes.
 pub fn batch(count: i32, size: usize, tag: u64) -> Bytes {
     let mut builder = BatchBuilder::new(BatchOptions::default());
     for i in 0..count {
@@ -119,7 +119,7 @@ pub fn batch(count: i32, size: usize, tag: u64) -> Bytes {
     builder.finish().unwrap()
 }
 
-/// So many batches of one record as they come from a leader, from offset 0 on.
+/// Single-record batches as a leader sends them, from offset 0.
 pub fn copies(count: i64, size: usize) -> Bytes {
     let mut all = Vec::new();
     for offset in 0..count {
@@ -172,7 +172,7 @@ pub fn open_on(
     try_open_on(disk, path, options).unwrap()
 }
 
-/// The same, where the disk may stop meanwhile.
+/// A variant that tolerates the disk stopping.
 pub fn try_open_on(
     disk: Arc<dyn Disk>,
     path: &Path,
@@ -184,8 +184,8 @@ pub fn try_open_on(
     Ok((manager, summary, listener))
 }
 
-/// Keeps the log from writing more than it has begun with, until what this gives is dropped. So what is appended
-/// meanwhile is written together, however fast the writer's thread is.
+/// Blocks further writes until the result is dropped, so that appends in the meantime form one group however fast the
+/// writer is.
 pub fn hold_writer(disk: &SimulatedDisk) -> Sender<()> {
     let (held, let_go) = channel();
     disk.meanwhile(".journal", move || {
@@ -194,11 +194,11 @@ pub fn hold_writer(disk: &SimulatedDisk) -> Sender<()> {
     held
 }
 
-/// Numbers that follow from a seed.
+/// A seeded random number generator.
 pub struct Random(pub u64);
 
 impl Random {
-    /// One below `n`.
+    /// Returns a number below `n`.
     pub fn below(&mut self, n: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
@@ -220,8 +220,8 @@ pub fn seeds() -> Range<u64> {
     }
 }
 
-/// Runs every seed, and adds up what they give. Many at a time: they wait most of the time, as until the log
-/// notices that a disk has room again.
+/// Runs every seed and sums the results. Many run concurrently because they mostly wait, for example for the log to
+/// notice free space.
 pub fn sum_of_seeds(seeds: Range<u64>, run: impl Fn(u64) -> u64 + Sync) -> u64 {
     let (next, sum) = (AtomicU64::new(seeds.start), AtomicU64::new(0));
     std::thread::scope(|scope| {
@@ -267,7 +267,7 @@ pub fn read_all(log: &PartitionLog, max: usize) -> Vec<Bytes> {
     try_read_all(log, max).unwrap()
 }
 
-/// The same, where the disk may have stopped.
+/// A variant that tolerates the disk stopping.
 pub fn try_read_all(log: &PartitionLog, max: usize) -> Result<Vec<Bytes>, ReadError> {
     let mut batches = Vec::new();
     let mut offset = log.log_start_offset();
@@ -288,7 +288,7 @@ pub fn try_read_all(log: &PartitionLog, max: usize) -> Result<Vec<Bytes>, ReadEr
         }
         let bases: Vec<i64> =
             batches.iter().rev().take(6).map(|b| i64::from_be_bytes(b[..8].try_into().unwrap())).collect();
-        // Compaction may have left nothing behind the last batch of a segment.
+        // Compaction may have left nothing after the last batch of a segment.
         assert!(
             plan.next_offset >= offset,
             "{} < {offset}; {log:?}: {} bytes, batches before {bases:?}",

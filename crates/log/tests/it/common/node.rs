@@ -1,4 +1,4 @@
-//! A node that stays as it is right after its start: the thread waits that would make the first checkpoint.
+//! A node frozen right after startup: the checkpointer is blocked before its first checkpoint.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -10,11 +10,11 @@ use chronik_simulated_disk::{Crash, SimulatedDisk};
 
 use super::{topic, try_open_on, until};
 
-/// Bytes of a record that goes through the journal, and of one that goes straight to its segment.
+/// Sizes of a record that goes through the journal, and of one that is written directly.
 pub const SMALL: usize = 5_000;
 pub const LARGE: usize = 7_000;
 
-/// A node that runs.
+/// A running node.
 pub struct Node {
     pub manager: Arc<LogManager>,
     pub logs: Vec<Arc<PartitionLog>>,
@@ -22,8 +22,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts one, without `logs`. It has so little memory that it writes to segments after some seven batches of
-    /// [`SMALL`] bytes.
+    /// Starts a node without `logs`. Its memory limit makes it spill after about seven batches of [`SMALL`] bytes.
     pub fn start(disk: &SimulatedDisk) -> Result<(Self, RecoverySummary), LogError> {
         let options = LogOptions {
             direct_bytes: 6_000,
@@ -38,12 +37,12 @@ impl Node {
         Ok((Self { manager, logs: Vec::new(), disk: disk.clone() }, summary))
     }
 
-    /// Has retention take all of a log that has something in its segments, with the last one.
+    /// Makes retention remove all segments of a log, including the last one.
     pub fn expire(&self, n: usize) {
         self.flush();
         let (log, options) = (&self.logs[n], self.logs[n].options());
         log.set_options(topic(PartitionOptions { retention_bytes: 0, ..(*options).clone() }));
-        // The first pass may only come to move batches from memory to the segment.
+        // The first pass may only spill batches to the segment.
         (0..2).for_each(|_| self.manager.maintain(0));
         log.set_options(options);
     }
@@ -67,7 +66,7 @@ impl Node {
 }
 
 impl Drop for Node {
-    /// Nothing more reaches the disk, and the keeper waits no longer.
+    /// Stops the disk and unblocks the checkpointer.
     fn drop(&mut self) {
         self.disk.crash(Crash::Kill);
     }
