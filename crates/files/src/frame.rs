@@ -164,7 +164,7 @@ mod tests {
         let log = [&one[..], &frame(b"two")].concat();
         for end in one.len() + 1..log.len() {
             let broken = if end < one.len() + HEAD_BYTES { Broken::Head } else { Broken::Payload };
-            assert_eq!(read(MARKER, &log[..end], one.len()), Found::Torn(broken), "cut at {end}");
+            assert_eq!(read(MARKER, &log[..end], one.len()), Found::Torn(broken), "truncated at {end}");
         }
     }
 

@@ -247,7 +247,7 @@ mod tests {
         file.write_at(&mut [IoSlice::new(&[4])], 9_000).unwrap();
         assert_eq!(file.read_at(&mut bytes, 4_099).unwrap(), 9_001 - 4_099);
         let cut = bytes[1..9_000 - 4_099].iter().all(|b| *b == 0);
-        assert!(cut && bytes[0] == 2 && bytes[9_000 - 4_099] == 4, "what was cut off shows again");
+        assert!(cut && bytes[0] == 2 && bytes[9_000 - 4_099] == 4, "truncated data reappeared");
         let other = dir.path().join("g");
         disk.rename(&path, &other).unwrap();
         assert_eq!(disk.list(dir.path()).unwrap(), ["g"]);

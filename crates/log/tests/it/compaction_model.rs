@@ -349,7 +349,7 @@ impl History {
         let is_stale = end > start && end < leader.deletions_forgotten_to();
         if end < start || is_stale && self.mutant != Some(Mutant::KeepStaleCopy) {
             self.replicas[n].log.reset_to(start).unwrap();
-            self.trace(format!("{n} begins anew at {start} instead of going on at {end}"));
+            self.trace(format!("{n} is reset to {start} instead of continuing at {end}"));
         }
         self.replicas[n].standing = Standing::Copying;
     }

@@ -299,7 +299,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: random_seeds(), max_shrink_iters: 0, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    #[ignore = "seeds that nobody has seen: CHRONIK_RANDOM_SEEDS=count"]
+    #[ignore = "random seeds: CHRONIK_RANDOM_SEEDS=count"]
     fn every_promise_is_kept(seed in any::<u64>()) {
         case(seed)?;
     }

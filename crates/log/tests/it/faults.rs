@@ -400,7 +400,10 @@ fn a_disk_that_recovers_at_once_is_not_reported_as_full() {
         listener.receiver.lock().unwrap().is_some()
     });
     until("writable", || manager.state() == StorageState::Writable);
-    assert!(!listener.is_refusing.load(Ordering::SeqCst), "what is taken now would be told to be refused");
+    assert!(
+        !listener.is_refusing.load(Ordering::SeqCst),
+        "an append accepted now would be reported as failed"
+    );
     // Until the thread that found the disk full has finished its notifications.
     std::thread::sleep(Duration::from_secs(1));
     assert_eq!(*listener.receiver.lock().unwrap(), Some(StorageState::Writable));

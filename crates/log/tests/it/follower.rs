@@ -64,7 +64,7 @@ fn a_follower_stores_the_leaders_bytes_and_truncates_at_the_divergence() {
 
     for (to, end) in [(111, 110), (110, 110), (75, 74), (3, 2)] {
         follower.truncate_to(to).unwrap();
-        assert_eq!((follower.log_end_offset(), follower.flushed_offset()), (end, end), "cut to {to}");
+        assert_eq!((follower.log_end_offset(), follower.flushed_offset()), (end, end), "truncated to {to}");
         assert_eq!(read_all(&follower, 900).len() as i64, end / 2);
         assert!(follower.latest_epoch() == Some(if end > 60 { 4 } else { 3 }));
         // Other records replace the truncated ones.

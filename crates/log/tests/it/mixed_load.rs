@@ -63,7 +63,7 @@ fn bulk_waits_for_the_next_write_under_mixed_load() {
     let met = Met::new(OTHER);
     assert!(!met.manager.has_backlog(), "nothing is queued");
     assert!(met.has_backlog());
-    until("the end of the backlog is told", || met.listener.reliefs() > 0);
+    until("the end of the backlog is reported", || met.listener.reliefs() > 0);
     assert!(!met.manager.has_backlog());
 }
 

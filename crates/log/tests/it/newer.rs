@@ -69,7 +69,7 @@ fn an_entry_of_an_unknown_kind_is_no_torn_end() {
             error.to_string().contains("entry kind 99") && error.to_string().contains("run the version"),
             "{error}"
         );
-        assert_eq!(fs::read(&path).unwrap(), newer, "nothing is cut");
+        assert_eq!(fs::read(&path).unwrap(), newer, "nothing is truncated");
     }
     // A file in a newer format.
     let mut newer = good.clone();

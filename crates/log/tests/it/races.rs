@@ -193,7 +193,7 @@ fn a_new_segment_takes_one_flush_of_a_folder() {
     manager.checkpoint().unwrap();
     let partitions = Path::new("/data/partitions");
     assert!(disk.folder_flushes(&partitions.join(key(0).to_string())) > 5);
-    assert_eq!(disk.folder_flushes(partitions), 1, "the partition's own folder is new once");
+    assert_eq!(disk.folder_flushes(partitions), 1, "the partition's own directory is fsynced once");
 }
 
 /// A replica is reassigned while it copies a partition, and its directory is removed just before a segment is opened.

@@ -356,9 +356,9 @@ fn follower_progress_never_reports_truncated_offsets() {
         manager.request_flush();
         manager.kick();
         if round % 3 == 0 {
-            until("told", || listener.flushed.load(Ordering::SeqCst) == 80);
+            until("flush reported", || listener.flushed.load(Ordering::SeqCst) == 80);
             // The flusher may have written the batch, and then reports it first.
-            until("told of the write", || listener.written.load(Ordering::SeqCst) == 80);
+            until("write reported", || listener.written.load(Ordering::SeqCst) == 80);
         }
         // Meanwhile another thread tries to advance the log start offset.
         std::thread::scope(|scope| {

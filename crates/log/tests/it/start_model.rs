@@ -213,7 +213,7 @@ impl History {
             1 | 2 => (Unfinished::BackTo(to), log.truncate_to(to)),
             _ => (Unfinished::BackTo(to), log.truncate_quickly(to)),
         };
-        self.trace(format!("{n} is cut {cut:?}, quickly: {}: {done:?}", kind > 2));
+        self.trace(format!("{n} is truncated {cut:?}, quickly: {}: {done:?}", kind > 2));
         assert!(done.is_ok() || self.is_faulty);
         match done {
             Ok(()) => self.promised[n].log.apply(cut),
@@ -260,7 +260,7 @@ impl History {
     }
 
     fn let_checkpointer_run(&mut self) {
-        self.trace("the keeper runs".to_owned());
+        self.trace("the checkpointer runs".to_owned());
         self.disk.hold_thread(None);
         self.is_held = false;
     }

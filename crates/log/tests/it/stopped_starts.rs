@@ -389,7 +389,7 @@ fn what_a_full_disk_refused_does_not_come_back_with_a_power_loss() {
     add(2_000);
     disk.set_capacity(Some(disk.files().iter().map(|f| f.1).sum::<usize>() + 3_000));
     drop(held);
-    until("refused", || node.logs[0].log_end_offset() == 2);
+    until("rejected", || node.logs[0].log_end_offset() == 2);
     disk.set_capacity(None);
     for _ in 0..3 * POWER_LOSSES {
         assert!(start(&disk.crash(Crash::PowerLoss)).logs[0].log_end_offset() <= 2);

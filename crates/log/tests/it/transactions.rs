@@ -98,7 +98,7 @@ fn a_transaction_begins_only_with_a_guard_that_no_marker_has_passed() {
         assert_eq!(code(log.append_leader(batch(), 0, 0)), ErrorCode::InvalidTxnState);
         let guard = log.begin_verification(1, 0, 0, 2);
         assert!(guard.is_some());
-        assert_eq!(log.begin_verification(1, 0, 1, 2), guard, "one question for all of a transaction");
+        assert_eq!(log.begin_verification(1, 0, 1, 2), guard, "one verification per transaction");
         // The coordinator verified the batch, and then ended the transaction.
         log.append_marker(1, 0, false, 0, 1, 0, 1_000).unwrap().unwrap();
         assert_eq!(code(log.append_transactional(batch(), 0, 0, guard)), ErrorCode::InvalidTxnState);
@@ -305,7 +305,7 @@ fn a_marker_stays_with_its_transaction_and_then_for_a_while() {
     assert!(listed(&log) == aborted && sees(&log) && has_aborted(&log));
     clean(&manager, &log, 10_000);
     assert!(listed(&log) == aborted && sees(&log) && !has_aborted(&log));
-    assert_eq!(markers(&log), [1, 3], "somebody may have read some of what was aborted");
+    assert_eq!(markers(&log), [1, 3], "a consumer may have read some aborted records");
     // The transaction has no records left, so the marker's retention time starts.
     clean(&manager, &log, 20_000);
     assert!(listed(&log).is_empty() && sees(&log));

@@ -217,7 +217,7 @@ impl History {
             this.manager().kick();
             if appended.is_ok() {
                 let log = &this.logs[n];
-                until("written or refused", || {
+                until("written or rejected", || {
                     log.written_offset() == log.log_end_offset() || this.disk.is_stopped()
                 });
             }
@@ -225,7 +225,7 @@ impl History {
         });
         let what = if is_history { "copies" } else { "gets" };
         self.trace(format!("{n} {what} {base}..{next} under {fault:?}: {appended:?}"));
-        assert!(!is_unfinished || appended.is_err(), "{n}: appended while its end is being cut");
+        assert!(!is_unfinished || appended.is_err(), "{n}: appended during a truncation");
         if appended.is_ok() {
             self.expected[n].push(Stored { base, next, epoch, sequence, time, bytes });
         }
@@ -269,7 +269,7 @@ impl History {
             })
         });
         self.disk.lose_changes(None);
-        let what = if anew { "begins anew at" } else { "is cut to" };
+        let what = if anew { "is reset to" } else { "is truncated to" };
         self.trace(format!("{n} {what} {to} under {fault:?}: {done:?}"));
         if done.is_ok() {
             self.expected[n].apply(cut);
@@ -475,7 +475,7 @@ fn run_all(seeds: std::ops::Range<u64>, is_urgent: bool) -> u64 {
 #[test]
 fn truncation_is_atomic_under_disk_faults() {
     let failed = run_all(1..33, false);
-    assert!(failed > 50, "only {failed} cuts failed");
+    assert!(failed > 50, "only {failed} truncations failed");
 }
 
 #[test]
@@ -495,6 +495,6 @@ fn an_omitted_step_is_detected() {
 #[ignore = "for exploring: SEEDS=from..to, or SEEDS=n"]
 fn truncations_of_many_seeds() {
     for is_urgent in [false, true] {
-        println!("{} cuts failed on the way", run_all(seeds(), is_urgent));
+        println!("{} truncations failed midway", run_all(seeds(), is_urgent));
     }
 }
