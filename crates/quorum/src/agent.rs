@@ -1,4 +1,4 @@
-//! This node as a broker: it registers, and sends heartbeats to the metadata leader.
+//! The broker side of the node: registers with the metadata leader and sends it heartbeats.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,10 +19,10 @@ use crate::submit::Submitter;
 /// The pause after a heartbeat that reached no leader.
 const RETRY: Duration = Duration::from_millis(50);
 
-/// How often a node that waits for permission to stop checks whether enough voters are left to decide.
+/// How often a node in controlled shutdown checks whether enough voters remain to commit changes.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The period of heartbeats while the node waits for permission to stop.
+/// The heartbeat interval during controlled shutdown.
 const STOPPING: Duration = Duration::from_millis(20);
 
 pub(crate) struct Agent {
@@ -36,7 +36,7 @@ pub(crate) struct Agent {
 }
 
 impl Agent {
-    /// Registers a voter before anything else happens, with one flush if it is the only broker.
+    /// Registers a sole voter at startup, with one fsync if it is the only broker.
     pub(crate) async fn register_alone(&self) -> Result<(), QuorumError> {
         let mut next = (*self.context.image()).clone();
         let mut commands = Vec::new();
@@ -44,7 +44,7 @@ impl Agent {
             commands.push(Command::SetClusterId { id: self.controller.cluster_id });
         }
         commands.push(self.context.register_command());
-        // A start begins an epoch, so the offset of the registration is known only where there are none.
+        // Each start begins an epoch, so the registration's offset is predictable only without epochs.
         let has_epochs = next.level() >= Command::BeginEpoch { id: chronik_base::Uuid::ZERO }.level();
         for command in &commands {
             next.check(command)?;
@@ -110,11 +110,11 @@ impl Agent {
         }
     }
 
-    /// Registers. Returns the pause before the next step.
+    /// Registers this node. Returns the pause before the next step.
     async fn register(self: &Arc<Self>) -> Option<Duration> {
         let command = self.context.register_command();
         let result = if self.authority.leader().is_none() && self.has_moved() {
-            // It hears no leader before that one knows its new address.
+            // A moved node gets no contact from the leader until the leader knows its new address.
             let reported_leader = lock(&self.authority.leaders).reported_leader;
             match reported_leader {
                 Some(leader) => self.submitter.submit_to(leader, command).await,
@@ -151,7 +151,7 @@ impl Agent {
             .is_some_and(|known| address_of(&known.endpoints) != self.context.address())
     }
 
-    /// Whether another process has taken this node's place. One of the two has to go.
+    /// Whether another process has registered with this node's id. One of the two must stop.
     fn is_replaced(&self) -> bool {
         let image = self.context.image();
         let own = &self.context.registration;
@@ -187,7 +187,7 @@ impl Agent {
         };
         match response {
             Ok(HeartbeatReply::Known { may_shut_down, .. }) => {
-                // The only voter sends no further heartbeats, and is never cut off.
+                // The only voter sends no further heartbeats, and is never isolated.
                 let is_only_voter = leader == self.context.me() && self.authority.raft().is_none();
                 let last_response_ms = if is_only_voter { u64::MAX } else { self.context.now() };
                 self.context.presence.last_response_ms.store(last_response_ms, Ordering::Release);
@@ -197,7 +197,7 @@ impl Agent {
                 // A leader's own session needs no timer: it is alive as long as it leads.
                 (leader != self.context.me()).then_some(self.context.timing.heartbeat)
             }
-            // The leader has not heard of the registration yet, or knows another one.
+            // The leader does not have the registration yet, or has a different one.
             Ok(HeartbeatReply::Unknown) => self.register().await.map(|pause| pause.max(RETRY)),
             Ok(HeartbeatReply::NotLeader(other)) => {
                 if other.is_some() {
@@ -215,15 +215,15 @@ impl Agent {
         }
     }
 
-    /// Whether enough voters may be alive to decide anything. A voter whose address refuses connections is
-    /// not.
+    /// Whether enough voters may be alive to commit changes. A voter whose address refuses connections counts as dead.
     fn can_decide(&self) -> bool {
         let voters = self.authority.view().voters;
         let gone = voters.iter().filter(|(node, _)| self.context.connections.is_refused(*node)).count();
         voters.is_empty() || 2 * (voters.len() - gone) > voters.len()
     }
 
-    /// Moves this node's leaderships away, and waits until that is done and every broker knows.
+    /// Performs a controlled shutdown: moves this node's leaderships away, and waits until every broker has applied
+    /// that.
     pub(crate) async fn begin_shutdown(self: &Arc<Self>) {
         let image = self.context.image();
         let alone = !image.brokers().any(|broker| broker.id != self.context.me() && !broker.fenced);

@@ -1,4 +1,4 @@
-//! Who decides, as far as this node knows, and the calls to other nodes, which carry that knowledge.
+//! This node's view of the metadata leadership, and the requests to other nodes that carry that view.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -19,20 +19,20 @@ use crate::state::lineage::HistoryClaim;
 use crate::state::promotion::{Deposed, Promotion};
 use crate::wire::{MessageReader, MessageWriter, WireError};
 
-/// Where the metadata are.
+/// The storage backend of the metadata.
 pub(crate) enum Store {
-    /// In this node's own store: the node is the only voter, or it follows.
+    /// The node's local store: the node is the only voter, or an observer.
     Local(MetaHandle),
-    /// In a Raft quorum that this node belongs to, or will belong to.
+    /// A Raft quorum that this node belongs to, or will belong to.
     Raft(RaftNode),
 }
 
 /// The recent leaders.
 #[derive(Debug, Default)]
 pub(crate) struct Leaders {
-    /// The last two that this node heard of.
+    /// The last two leaders known to this node.
     pub(crate) last: [Option<NodeId>; 2],
-    /// The leader that another voter named while this node heard none.
+    /// The leader that another voter reported while this node had contact with none.
     pub(crate) reported_leader: Option<NodeId>,
     /// Since when no leader is known, on the monotonic clock in milliseconds.
     pub(crate) none_since: Option<u64>,
@@ -44,15 +44,15 @@ pub(crate) struct Authority {
     pub(crate) store: Store,
     /// The voters that this node was started with.
     pub(crate) listed: Vec<(NodeId, String)>,
-    /// The nodes in metadata that this start has discarded. Until it has others, it knows no more than these.
+    /// The nodes in the metadata that this start discarded. They are the only known nodes until new metadata arrives.
     pub(crate) former_nodes: Vec<(NodeId, String)>,
     state: Mutex<Promotion>,
-    /// Held while the state changes, on disk and then in memory. Readers don't wait for the disk.
+    /// Held while the state changes, first on disk and then in memory. Readers do not wait for the disk.
     changing: Mutex<()>,
     pub(crate) leaders: Mutex<Leaders>,
     /// Whether this voter responds to Raft's calls.
     pub(crate) takes_part: AtomicBool,
-    /// Whether it has rejected one.
+    /// Whether this voter has rejected a Raft call.
     pub(crate) was_called: AtomicBool,
     is_diverged: AtomicBool,
 }
@@ -90,7 +90,7 @@ impl Authority {
         read(&lock(&self.state))
     }
 
-    /// Changes the state, and wakes the tasks that wait for that.
+    /// Changes the state, and wakes the tasks that wait for a change.
     pub(crate) fn change<T>(&self, change: impl FnOnce(&mut Promotion) -> T) -> T {
         let _alone = lock(&self.changing);
         let before = self.read(Clone::clone);
@@ -159,7 +159,7 @@ impl Authority {
         if voters.is_empty() {
             voters.clone_from(&self.listed);
         }
-        // Raft has the addresses at which they got their votes.
+        // Raft stores the addresses that the nodes had when they became voters.
         for (node, address) in &mut voters {
             if let Some(registered) = registered_at(&image, *node) {
                 *address = registered;
@@ -176,8 +176,8 @@ impl Authority {
         }
     }
 
-    /// On the leader: the offset of the last change that any node may have heard of. `None` if this node can't
-    /// confirm that it leads.
+    /// On the leader, returns the offset of the last change that any node may have seen. Returns `None` if this node
+    /// cannot confirm its leadership.
     pub(crate) async fn decided(&self) -> Option<MetaOffset> {
         match &self.store {
             Store::Raft(raft) => raft.decided().await.ok(),
@@ -192,12 +192,12 @@ impl Authority {
         }
     }
 
-    /// An observer hears of another leader, or that none of its sources responds.
+    /// Records, on an observer, a new leader or that none of its sources responds.
     pub(crate) fn observe_leader(&self, leader: Option<NodeId>) {
         self.change(|state| state.on_leader(leader));
     }
 
-    /// Takes note of a voter of a later generation.
+    /// Records a voter of a later generation.
     pub(crate) fn observe_generation(&self, voter: NodeId, caller: RequestOrigin) {
         let own = self.caller();
         if caller.cluster_id.is_zero()
@@ -239,7 +239,7 @@ impl Authority {
         Err(CallError::Refused { node: to, problem: problem.to_owned() })
     }
 
-    /// Sends a request with this node's position, and acts on the verdict.
+    /// Sends a request with this node's history position, and acts on the result of the comparison.
     pub(crate) async fn exchange(
         &self,
         to: NodeId,
@@ -272,7 +272,7 @@ impl Authority {
         Ok(verdict)
     }
 
-    /// Asks a node who it is. A voter learns from that whether its quorum was replaced by a recovery.
+    /// Probes a node for its identity. A voter also learns whether its quorum was replaced by a recovery.
     pub(crate) async fn probe(&self, node: NodeId) -> Result<ProbeResponse, String> {
         let call = self.context.call(
             node,
@@ -286,7 +286,7 @@ impl Authority {
         Ok(probed)
     }
 
-    /// `node` knows `term`. A voter of an earlier era has been replaced by a recovery.
+    /// Records that `node` is in `term`. A voter of an earlier era has been replaced by a recovery.
     pub(crate) fn observe_term(&self, node: NodeId, cluster_id: Uuid, term: u64) {
         let is_replaced = |raft: &RaftNode| raft.is_initialized() && era_of(term) > era_of(raft.term());
         if cluster_id == self.context.cluster()
@@ -306,7 +306,7 @@ impl Authority {
         self.is_diverged.load(Ordering::Acquire)
     }
 
-    /// Has the node restart and discard its metadata. `term` is that of the leader whose history replaces them.
+    /// Makes the node restart and discard its metadata. `term` is that of the leader whose history replaces it.
     pub(crate) fn diverge(&self, term: Option<u64>, cause: &str) {
         if self.is_diverged.swap(true, Ordering::AcqRel) {
             return;
@@ -327,7 +327,7 @@ impl Authority {
         }
     }
 
-    /// Tells the other parts when Raft's leader changes.
+    /// Notifies the other components when the Raft leader changes.
     pub(crate) async fn watch_raft(self: Arc<Self>) {
         let Some(raft) = self.raft() else { return };
         let mut leadership = raft.watch();
@@ -355,7 +355,7 @@ impl Authority {
     }
 }
 
-/// The node has served the call, so it counts as one with an unknown outcome.
+/// The node has served the call, so the outcome counts as unknown.
 fn unreadable(node: NodeId, error: &WireError) -> CallError {
     CallError::Disconnected { node, problem: format!("cannot decode the response: {error}") }
 }

@@ -1,4 +1,4 @@
-//! What every part of a [`Quorum`](crate::Quorum) needs: the node's identity, its surroundings, and the image.
+//! State shared by all components of a [`Quorum`](crate::Quorum): the node's identity, its environment, and the image.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -27,12 +27,12 @@ pub struct DataDir {
     pub host: Host,
     /// Its path.
     pub path: PathBuf,
-    /// Whether writes are flushed.
+    /// Whether writes are fsynced.
     pub durable: bool,
 }
 
 impl DataDir {
-    /// A durable directory of the operating system.
+    /// Returns a durable directory on the OS file system.
     pub fn at(path: &Path) -> Self {
         Self { host: Host::default(), path: path.to_owned(), durable: true }
     }
@@ -48,8 +48,8 @@ pub(crate) struct QuorumContext {
     pub(crate) transport: Option<Arc<dyn Transport>>,
     pub(crate) on_restart: OnRestart,
     pub(crate) published: Arc<PublishedImage>,
-    /// Counts changes of the leader, the mode, the connections and the registration. Tasks that wait for one of
-    /// them look again.
+    /// Counts changes of the leader, the mode, the connections and the registration. Tasks that wait for one of them
+    /// re-check on each change.
     pub(crate) turns: watch::Sender<u64>,
     pub(crate) connections: Connections,
     pub(crate) presence: Presence,
@@ -60,7 +60,7 @@ pub(crate) struct QuorumContext {
     pub(crate) runtime: Handle,
 }
 
-/// What this node's heartbeats report, and when the leader last responded to one.
+/// The state that this node's heartbeats report, and the time of the leader's last response.
 #[derive(Default)]
 pub(crate) struct Presence {
     /// The broker can serve.
@@ -97,12 +97,12 @@ impl Connections {
     /// Resolves when a heartbeat or the connection shows that `node` is gone.
     pub(crate) async fn lost(&self, node: NodeId) {
         let mut lost = self.lost.subscribe();
-        // If notifications were missed, asking again does no harm.
+        // After missed notifications, a spurious retry is harmless.
         while lost.recv().await.is_ok_and(|other| other != node) {}
     }
 }
 
-/// The subject of a problem with another node.
+/// The category of a problem with a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ProblemCategory {
     /// Its registration. Only for this node itself.
@@ -117,18 +117,18 @@ pub(crate) enum ProblemCategory {
     Invitation,
 }
 
-/// What the operator is told, each logged once.
+/// Problems to report to the operator, each logged once.
 #[derive(Default)]
 pub(crate) struct QuorumProblems {
-    /// Why this process can't take part any more.
+    /// The reason why this process can no longer participate.
     pub(crate) fatal: Mutex<Option<String>>,
-    /// What this node still waits for.
+    /// The condition that this node is still waiting for.
     pub(crate) waiting: Mutex<Option<String>>,
     pub(crate) with_nodes: Mutex<BTreeMap<(NodeId, ProblemCategory), String>>,
 }
 
 impl QuorumProblems {
-    /// Logs a problem with a node once, for each matter; `None` when it is solved.
+    /// Logs a problem with a node once per category; `None` clears it.
     pub(crate) fn note(&self, node: NodeId, matter: ProblemCategory, problem: Option<String>) {
         let mut problems = lock(&self.with_nodes);
         match problem {
@@ -143,17 +143,17 @@ impl QuorumProblems {
         }
     }
 
-    /// Notes a problem that keeps this process out of its cluster for good.
+    /// Records a problem that permanently keeps this process out of its cluster.
     pub(crate) fn set_fatal(&self, problem: &str) {
         log_once(&self.fatal, problem);
     }
 
-    /// Notes why this node still waits for metadata.
+    /// Records why this node is still waiting for metadata.
     pub(crate) fn set_waiting(&self, waiting: Option<String>) {
         *lock(&self.waiting) = waiting;
     }
 
-    /// Notes why this node can't join until something changes elsewhere.
+    /// Records why this node cannot join until something changes elsewhere.
     pub(crate) fn set_blocked(&self, problem: &str) {
         log_once(&self.waiting, problem);
     }
@@ -210,7 +210,7 @@ impl QuorumContext {
         self.turns.send_modify(|count| *count += 1);
     }
 
-    /// Waits until the image has the command with the number `offset` and the owner has handled it.
+    /// Waits until the image includes `offset` and the owner has handled it.
     pub(crate) async fn applied(&self, offset: MetaOffset) {
         let mut applied = self.published.watch();
         // The sender lives as long as `self`.
@@ -254,7 +254,7 @@ impl QuorumContext {
     }
 }
 
-/// Where a broker has registered that nodes reach it.
+/// Returns a broker's registered inter-broker address.
 pub(crate) fn registered_at(image: &Image, node: NodeId) -> Option<String> {
     let address = address_of(&image.broker(node)?.endpoints);
     (!address.is_empty()).then_some(address)

@@ -1,5 +1,5 @@
-//! The duties of the metadata leader: it watches the brokers' sessions, unfences brokers, fences dead ones,
-//! and answers heartbeats.
+//! The controller role of the metadata leader: tracks broker sessions, fences and unfences brokers, and responds to
+//! heartbeats.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -21,12 +21,12 @@ use crate::submit::Submitter;
 
 /// A broker registered, or was fenced or unfenced.
 pub(crate) const BROKERS: u8 = 1;
-/// Partitions were made.
+/// Partitions were created.
 pub(crate) const PARTITIONS: u8 = 2;
-/// A leadership could go back to its preferred replica.
+/// A preferred leader could be elected.
 pub(crate) const LEADERSHIPS: u8 = 4;
 
-/// Tells the leader's tasks which changes of the image may need them.
+/// Signals to the leader's tasks which image changes may concern them.
 #[derive(Default)]
 pub(crate) struct ControllerSignals {
     placement: AtomicU8,
@@ -35,7 +35,7 @@ pub(crate) struct ControllerSignals {
 }
 
 impl ControllerSignals {
-    /// Looks at a change of the image. Costs nothing for changes that no task needs.
+    /// Inspects an image change. Free for changes that no task needs.
     pub(crate) fn on_change(&self, image: &Image, commands: &[Command]) {
         let mut what = if commands.is_empty() { BROKERS | PARTITIONS | LEADERSHIPS } else { 0 };
         for command in commands {
@@ -61,7 +61,7 @@ impl ControllerSignals {
         self.raise(what);
     }
 
-    /// Asks for a look at the placement.
+    /// Requests a placement check.
     pub(crate) fn raise(&self, what: u8) {
         if what != 0 {
             self.placement.fetch_or(what, Ordering::AcqRel);
@@ -78,9 +78,9 @@ impl ControllerSignals {
 pub(crate) struct LeadershipState {
     term: u64,
     sessions: Sessions,
-    /// The last command that each broker has applied, from its heartbeats.
+    /// Each broker's last applied offset, from its heartbeats.
     offsets: BTreeMap<NodeId, MetaOffset>,
-    /// Brokers that want to stop: the epoch, and the command after which every broker knows.
+    /// Brokers in controlled shutdown: the broker epoch, and the offset that every broker must apply first.
     stopping: BTreeMap<NodeId, (i64, Option<MetaOffset>)>,
 }
 
@@ -96,7 +96,7 @@ pub(crate) struct Controller {
 }
 
 impl Controller {
-    /// The leader's answer to a heartbeat.
+    /// Handles a broker heartbeat.
     pub(crate) fn on_heartbeat(
         self: &Arc<Self>,
         from: NodeId,
@@ -127,8 +127,8 @@ impl Controller {
         response.unwrap_or_else(|| HeartbeatReply::NotLeader(self.authority.other_leader()))
     }
 
-    /// Whether a broker that wants to stop may do so: its leaderships have moved, and every live broker has
-    /// applied that.
+    /// Whether a broker in controlled shutdown may stop: its leaderships have moved, and every live broker has applied
+    /// that.
     fn may_stop(
         &self,
         leading: &mut LeadershipState,
@@ -158,8 +158,7 @@ impl Controller {
         image.brokers().filter(|broker| !broker.fenced).all(|broker| knows(broker.id))
     }
 
-    /// Proposes the leader's commands. A refused command was overtaken by another change, so the state is
-    /// looked at again.
+    /// Proposes controller commands. A rejected command was overtaken by another change, so the state is re-evaluated.
     fn propose(self: &Arc<Self>, commands: Vec<Command>) {
         if commands.is_empty() {
             return;
@@ -186,7 +185,7 @@ impl Controller {
             for (result, stopping) in results.iter().zip(stopping) {
                 let Err(error) = result else { continue };
                 tracing::debug!(%error, "controller command was rejected");
-                // The node asks with each heartbeat, and the next one has it proposed again.
+                // Every heartbeat repeats the shutdown request, so the next one proposes it again.
                 if let Some(node) = stopping
                     && let Some(leading) = lock(&shared.leading).as_mut()
                 {
@@ -216,7 +215,7 @@ impl Controller {
         let now = self.context.now();
         let mut sessions =
             Sessions::new(u64::try_from(self.context.timing.session.as_millis()).unwrap_or(u64::MAX), now);
-        // This creates the sessions. None can be over yet.
+        // This creates the sessions. None can have expired yet.
         let _ = sessions.tick(image, now);
         for (node, event) in lock(&self.context.connections.last_event).iter() {
             match event {
@@ -225,8 +224,8 @@ impl Controller {
                 PeerEvent::Connected => {}
             }
         }
-        // The earlier leader has already been silent for an election timeout. If it is alive, it will be
-        // heard within a third of a session.
+        // The previous leader has already been silent for an election timeout. If it is alive, its heartbeat arrives
+        // within a third of a session.
         let sixth = u64::from(crate::submit::millis(self.context.timing.session / 6));
         for leader in
             lock(&self.authority.leaders).last.into_iter().flatten().filter(|id| *id != self.context.me())
@@ -248,7 +247,7 @@ impl Controller {
             let commands = self.while_leading(&image, |leading| {
                 let now = self.context.now();
                 let mut commands = Vec::new();
-                // This node is alive, or it would not be here.
+                // This node is evidently alive.
                 if let Some(epoch) = self.context.broker_epoch() {
                     let own = self.context.heartbeat(epoch);
                     let beat = chronik_meta::Heartbeat {
@@ -272,7 +271,7 @@ impl Controller {
                 () = changed => {}
                 _ = turns.changed() => {}
                 () = sleep(period), if leads && others => {}
-                // The cluster's id was proposed; it may have been refused.
+                // The cluster id was proposed, but may have been rejected.
                 () = sleep(self.context.timing.session), if leads && image.cluster_id().is_zero() => {}
             }
         }
@@ -284,7 +283,7 @@ impl Controller {
         leading.as_ref().map_or_else(Vec::new, |leading| leading.sessions.status(self.context.now()))
     }
 
-    /// A connection to a node has changed.
+    /// Handles a connection event.
     pub(crate) fn on_peer(self: &Arc<Self>, node: NodeId, event: PeerEvent) {
         let now = self.context.now();
         if let Some(leading) = lock(&self.leading).as_mut() {

@@ -1,4 +1,4 @@
-//! Routes the calls of other nodes, and the events of their connections, to the parts of a quorum.
+//! Routes other nodes' calls and connection events to the components of a quorum.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,14 +20,14 @@ use crate::quorum::QuorumComponents;
 use crate::state::lineage::{HistoryClaim, HistoryComparison};
 use crate::wire::{MessageReader, WireError};
 
-/// How often a node that has connected is probed, until it responds.
+/// The maximum number of probes sent to a newly connected node until it responds.
 const GREETINGS: usize = 20;
 
 impl QuorumComponents {
     /// Responds to a call of the kinds 1 to 31.
     ///
     /// # Errors
-    /// A text for the other node's operator.
+    /// A message for the other node's operator.
     pub(crate) async fn dispatch(&self, from: NodeId, what: u8, payload: Bytes) -> Result<Bytes, String> {
         match what {
             1..=15 => self.on_raft(from, what, payload).await,
@@ -49,7 +49,7 @@ impl QuorumComponents {
         if self.authority.takes_part.load(Ordering::Acquire) {
             return raft.handle(from, what, payload).await;
         }
-        // The caller may be the node that this one waits for, so it looks again.
+        // The caller may be the node that this one is waiting for, so re-check.
         self.authority.was_called.store(true, Ordering::Release);
         context.turn();
         let why = if raft.is_initialized() {
@@ -71,7 +71,7 @@ impl QuorumComponents {
             return Ok(verdict);
         }
         let response = self.serve(from, kind, payload).await?;
-        // While a fetch waits, this node may get as far as the caller, on another way.
+        // While a fetch waits, this node may reach the caller's offset through a different history.
         if is_ours
             && kind == kind::FETCH_METADATA
             && let Some(verdict) = self.judge(from, &claim).await
@@ -81,7 +81,7 @@ impl QuorumComponents {
         Ok(CheckedResponse::Served(self.context.image().offset(), response))
     }
 
-    /// Why a caller is not served, if it isn't.
+    /// Returns the reason for not serving a caller, if there is one.
     async fn judge(&self, from: NodeId, claim: &HistoryClaim) -> Option<CheckedResponse> {
         let authority = &self.authority;
         let generation = authority.read(|state| state.is_settled().then_some(state.standing.data))?;
@@ -130,8 +130,7 @@ impl QuorumComponents {
         }
         if let Err(problem) = self.check_caller(from, caller) {
             return match what {
-                // An observer of another cluster is told which cluster this is, so that it can say what is
-                // wrong.
+                // An observer of another cluster gets this cluster's id, so that it can report the mismatch.
                 kind::FETCH_METADATA => Ok(self.publisher.foreign().encode()),
                 _ => Err(problem),
             };
@@ -174,7 +173,7 @@ impl QuorumComponents {
                     let (image, known) = (self.context.image(), self.authority.view().voters);
                     let address = |node: NodeId| {
                         let voter = known.iter().find(|(id, _)| *id == node);
-                        // This node may not have heard yet that the other one votes.
+                        // This node may not know yet that the other one is a voter.
                         voter.map(|(_, address)| address.clone()).or_else(|| registered_at(&image, node))
                     };
                     let sources =
@@ -189,7 +188,7 @@ impl QuorumComponents {
         }
     }
 
-    /// Refuses nodes of another cluster. Takes note of a later voter, and informs callers that know only an
+    /// Rejects nodes of another cluster. Records a later voter generation, and notifies callers that know only an
     /// earlier one.
     fn check_caller(&self, from: NodeId, caller: RequestOrigin) -> Result<(), String> {
         let own = self.context.cluster();
@@ -208,7 +207,7 @@ impl QuorumComponents {
         Ok(())
     }
 
-    /// This node's answer to a probe.
+    /// Builds this node's response to a probe.
     pub(crate) fn probed(&self) -> ProbeResponse {
         let initialized = self.authority.raft().is_none_or(RaftNode::is_initialized);
         ProbeResponse {
@@ -222,7 +221,7 @@ impl QuorumComponents {
         }
     }
 
-    /// A connection to a node has changed.
+    /// Handles a connection event.
     pub(crate) fn on_peer(&self, node: NodeId, event: PeerEvent) {
         let context = &self.context;
         lock(&context.connections.last_event).insert(node, event);

@@ -1,10 +1,10 @@
-//! A node whose metadata are from another history than its cluster's, after a restore or a recovery, discards them.
+//! Discards a node's metadata when it has diverged from the cluster's history after a restore or a recovery.
 //!
-//! 1. It stores its image in `metadata.diverged`, and restarts.
-//! 2. The start sets its metadata aside, and renames that file to `metadata.discarded`.
-//! 3. The node gets the cluster's metadata and registers, but stays fenced. It reports what differs, has the cluster
-//!    skip the epochs and producer ids of the old history, and has its broker distrust its replicas.
-//! 4. It removes the file. After a crash it repeats the step that it was in.
+//! 1. The node stores its image in `metadata.diverged`, and restarts.
+//! 2. At startup it sets its metadata aside, and renames that file to `metadata.discarded`.
+//! 3. It fetches the cluster's metadata and registers, but stays fenced. It reports the differences, makes the cluster
+//!    skip the epochs and producer ids of the old history, and has its broker mark its replicas as suspect.
+//! 4. It removes the file. After a crash it repeats the current step.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -27,12 +27,12 @@ const DISCARDED: &str = "metadata.discarded";
 /// The file in the data directory that lists what a node has discarded.
 pub const LOSS_REPORT: &str = "lost-metadata.txt";
 
-/// The most differences that go into the log. The file has all.
+/// The maximum number of differences to log. The report file has all of them.
 const LOGGED: usize = 20;
 
-/// Metadata that were discarded.
+/// Discarded metadata.
 pub(crate) struct Discarded {
-    /// The term of the leader whose history replaces them; `None` if this node must join like an empty one.
+    /// The term of the leader whose history replaces it; `None` if this node must join like an empty one.
     pub(crate) term: Option<u64>,
     image: Image,
 }
@@ -51,7 +51,7 @@ impl Discarded {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RepairStep {
     Idle,
-    /// The broker is to distrust its replicas.
+    /// The broker must mark its replicas as suspect.
     DistrustReplicas,
 }
 
@@ -59,7 +59,7 @@ fn read(data_dir: &DataDir, name: &str) -> Result<Option<Discarded>, FileError> 
     let Some(bytes) = data_dir.host.read(&data_dir.path.join(name))? else { return Ok(None) };
     let (term, image) =
         bytes.split_first_chunk().map_or((0, &[][..]), |(term, image)| (u64::from_le_bytes(*term), image));
-    // Without the image the report is empty, and the precautions are the usual ones.
+    // Without the image, the report is empty and the default precautions apply.
     Ok(Some(Discarded { term: term.checked_sub(1), image: Image::decode(image).unwrap_or_default() }))
 }
 
@@ -77,7 +77,7 @@ pub(crate) fn is_marked(data_dir: &DataDir) -> Result<bool, FileError> {
     data_dir.host.exists(&data_dir.path.join(DIVERGED))
 }
 
-/// Step 2. Returns what was discarded, now or by an earlier start, until the repair is complete.
+/// Step 2. Returns the metadata discarded by this or an earlier start, until the repair is complete.
 pub(crate) fn discard(data_dir: &DataDir) -> Result<Option<Discarded>, QuorumError> {
     let DataDir { host, path, durable } = data_dir;
     if is_marked(data_dir)? {
@@ -90,7 +90,7 @@ pub(crate) fn discard(data_dir: &DataDir) -> Result<Option<Discarded>, QuorumErr
     Ok(read(data_dir, DISCARDED)?)
 }
 
-/// Gives up a repair, on a node whose metadata become the cluster's.
+/// Abandons a repair, on a node whose metadata becomes the cluster's.
 pub(crate) fn forget(data_dir: &DataDir) -> Result<(), FileError> {
     [DIVERGED, DISCARDED]
         .iter()
@@ -120,7 +120,7 @@ pub(crate) async fn repair(
     }
     report(&context.data_dir, &discarded.image, &context.image());
     step.send_replace(RepairStep::DistrustReplicas);
-    // The sender is right here.
+    // The sender is in scope, so this cannot fail.
     drop(step.subscribe().wait_for(|step| *step == RepairStep::Idle).await);
     let DataDir { host, path, durable } = &context.data_dir;
     while let Err(error) = host.remove(&path.join(DISCARDED), *durable) {

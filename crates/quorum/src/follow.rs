@@ -1,5 +1,5 @@
-//! The observer's side: it asks a voter for changes and waits for them. A change counts when it is on this
-//! node's disk.
+//! The observer's fetch loop: long-polls a voter for metadata changes. A change takes effect once it is on this node's
+//! disk.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::state::following::{ObserverState, ReceivedMetadata};
 use crate::state::promotion::Promotion;
 use crate::submit::millis;
 
-/// How long the leader delays an answer while there is no news.
+/// How long the leader may delay a response while there are no changes.
 const WAIT_LEADER: Duration = Duration::from_secs(5);
 
 /// The same for a voter that doesn't lead: the leader should be found soon.
@@ -72,7 +72,7 @@ impl MetadataFetcher<'_> {
             authority.observe_leader(None);
         }
         match self.fetch_from(source, want, is_voter).await {
-            // Another observer may only repeat what it last heard.
+            // Another observer may only be repeating stale information.
             Ok(fetched) if !is_voter && fetched.view.voters.iter().all(|(voter, _)| *voter != source) => {}
             Ok(fetched) => {
                 let problem = self.store(source, fetched).await.err();

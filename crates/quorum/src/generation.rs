@@ -1,8 +1,8 @@
-//! `quorum.toml`: which node decides, if that is not simply this one. A node that has always been its own
+//! `quorum.toml`: records which node is the voter, if that is not simply this one. A node that has always been its own
 //! voter has no such file.
 //!
-//! The generation rises when an operator makes a follower the voter. Every call carries the highest
-//! generation that its sender knows. So an earlier voter that comes back hears of it, and steps back.
+//! The generation is incremented when an operator promotes a follower. Every call carries the highest generation that
+//! its sender knows, so a previous voter that returns learns of the promotion and steps down.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ const FILE: &str = "quorum.toml";
 /// The newest format of the file that this build knows.
 const FORMAT: u32 = 1;
 
-/// Who decides.
+/// The content of `quorum.toml`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct VoterState {
     /// The highest generation that this node knows.
@@ -25,8 +25,8 @@ pub(crate) struct VoterState {
     /// The generation of the metadata in the data directory. Metadata of an earlier generation may hold
     /// changes that the later one never had.
     pub(crate) data: u64,
-    /// Whether this node decides, if that differs from how it was started: a promoted follower does, the
-    /// voter before it doesn't.
+    /// Whether this node is the voter, if that differs from its start mode: true on a promoted follower, false on the
+    /// voter that it replaced.
     pub(crate) decides: Option<bool>,
     /// The voter of that generation, if it is known.
     pub(crate) voter: Option<NodeId>,
@@ -41,9 +41,9 @@ pub(crate) struct VoterState {
 /// The state of a Raft quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FormationPhase {
-    /// This node began the quorum with the metadata of its standalone run, and takes the listed nodes in.
+    /// This node bootstrapped the quorum from its standalone metadata, and is admitting the listed nodes.
     TakingIn,
-    /// It has begun, and the listed nodes are in it.
+    /// The quorum is running, and includes the listed nodes.
     Formed,
 }
 
@@ -55,25 +55,25 @@ pub fn has_voted(data_dir: &Path) -> Result<bool, VoterStateError> {
     Ok(VoterState::read(&DataDir::at(data_dir))?.quorum.is_some())
 }
 
-/// Why `quorum.toml` can't be used.
+/// An error in reading or writing `quorum.toml`.
 #[derive(Debug, thiserror::Error)]
 pub enum VoterStateError {
-    /// The operating system refuses.
+    /// An I/O error.
     #[error("cannot {action} {}: {source}", path.display())]
     Io {
-        /// What was tried.
+        /// The failed operation.
         action: &'static str,
         /// The file.
         path: PathBuf,
-        /// What the system says.
+        /// The OS error.
         source: io::Error,
     },
-    /// Its content is not what this program writes.
+    /// The content is invalid.
     #[error("{}: {problem}; restore the file", path.display())]
     Malformed {
         /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// The cause.
         problem: String,
     },
 }
@@ -85,7 +85,7 @@ impl From<FileError> for VoterStateError {
 }
 
 impl VoterState {
-    /// Reads the file. If it is missing, the node decides alone.
+    /// Reads the file. If it is missing, the node is standalone.
     pub(crate) fn read(data_dir: &DataDir) -> Result<Self, VoterStateError> {
         let path = data_dir.path.join(FILE);
         let Some(bytes) = data_dir.host.read(&path)? else { return Ok(Self::default()) };
@@ -93,7 +93,7 @@ impl VoterState {
             .map_err(|problem| VoterStateError::Malformed { path, problem })
     }
 
-    /// Writes the file. After a crash there is the old one or the new one, complete.
+    /// Replaces the file atomically.
     pub(crate) fn write(&self, data_dir: &DataDir) -> Result<(), VoterStateError> {
         let quorum = match self.quorum {
             Some(FormationPhase::TakingIn) => "quorum = taking-in\n",

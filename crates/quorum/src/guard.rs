@@ -1,5 +1,5 @@
-//! Adds the cluster to Raft's calls. Without that, Raft would mix the logs of two clusters whose nodes know
-//! each other's addresses.
+//! Adds the cluster id to Raft calls. Without it, Raft would mix the logs of two clusters whose nodes know each other's
+//! addresses.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ pub(crate) fn cluster_of(published: &PublishedImage, of_directory: Option<Uuid>)
     }
 }
 
-/// Adds the cluster's id to each call of Raft.
+/// A transport that prefixes each Raft call with the cluster id.
 pub(crate) struct Marked {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) published: Arc<PublishedImage>,
@@ -42,11 +42,11 @@ impl Transport for Marked {
     }
 }
 
-/// Takes the cluster's id off a call of Raft, and refuses calls of another cluster. While one side has no
-/// cluster yet, the call is accepted.
+/// Strips the cluster id from a Raft call, and rejects calls from another cluster. The call is accepted while either
+/// side has no cluster yet.
 ///
 /// # Errors
-/// A text for the operators of both nodes.
+/// A message for the operators of both nodes.
 pub(crate) fn check(own: Uuid, from: NodeId, mut payload: Bytes) -> Result<Bytes, String> {
     if payload.len() < ID {
         return Err(

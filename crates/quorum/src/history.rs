@@ -1,5 +1,5 @@
-//! The commands that were applied last. Observers that are only a little behind get these instead of the
-//! whole image, and a node finds its own ones there after an answer was lost.
+//! The most recently applied commands. Observers that lag only slightly get these instead of a snapshot, and a node
+//! looks for its own commands here after a lost response.
 
 use std::collections::VecDeque;
 
@@ -9,27 +9,27 @@ use chronik_meta::{Command, MetaOffset};
 /// The last commands in encoded form, up to a number of bytes.
 #[derive(Debug)]
 pub(crate) struct CommandHistory {
-    /// The number of the first command here; without any, that of the next one.
+    /// The offset of the first retained command, or of the next one if there are none.
     first: MetaOffset,
     commands: VecDeque<Bytes>,
     bytes: usize,
     limit: usize,
 }
 
-/// About how much memory a command takes in addition to its bytes.
+/// The approximate memory overhead per command.
 const OVERHEAD: usize = 64;
 
 impl CommandHistory {
-    /// A history after the command `applied`, which keeps about `limit` bytes.
+    /// Creates a history that starts after offset `applied` and retains about `limit` bytes.
     pub(crate) fn new(applied: MetaOffset, limit: usize) -> Self {
         Self { first: applied + 1, commands: VecDeque::new(), bytes: 0, limit }
     }
 
-    /// Adds commands; the last one has the number `after`. If they don't continue the history, because a
-    /// snapshot came in between, it begins again with them.
+    /// Appends commands, the last of which has offset `after`. If a snapshot came in between, the history restarts with
+    /// them.
     pub(crate) fn push(&mut self, before: MetaOffset, after: MetaOffset, commands: &[Command]) {
         let next = self.first + self.commands.len() as u64;
-        // A snapshot may end with the number at which another voter's commands ended here.
+        // A snapshot may end at the same offset as the commands fetched from another voter.
         if commands.is_empty() || before + 1 != next || before + commands.len() as u64 != after {
             self.restart(after);
             return;
@@ -47,13 +47,13 @@ impl CommandHistory {
         }
     }
 
-    /// Forgets all commands. The image now has all up to `applied`.
+    /// Clears the history. The image now includes everything up to `applied`.
     pub(crate) fn restart(&mut self, applied: MetaOffset) {
         *self = Self::new(applied, self.limit);
     }
 
-    /// The commands after `offset`, of about `max_bytes` (one at least). `None` if the next one is no longer
-    /// here, or not yet known.
+    /// Returns about `max_bytes` of the commands after `offset`, and at least one. Returns `None` if the next command
+    /// was evicted or is not known yet.
     pub(crate) fn after(&self, offset: MetaOffset, max_bytes: usize) -> Option<Vec<Bytes>> {
         let skip = usize::try_from((offset + 1).checked_sub(self.first)?).ok()?;
         if skip > self.commands.len() {

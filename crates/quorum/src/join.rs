@@ -1,5 +1,5 @@
-//! How an empty node becomes a broker of a running cluster: it asks for that ([`JoinRequest`]), or a voter
-//! invites it ([`Invitation`]).
+//! How an empty node becomes a broker of a running cluster: by its own request ([`JoinRequest`]), or by a voter's
+//! invitation ([`Invitation`]).
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::context::address_of;
 use crate::message::{self, RequestOrigin};
 use crate::wire::{MessageReader, MessageWriter, WireError};
 
-/// A node that asks to become a broker of the cluster.
+/// A node's request to become a broker of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinRequest {
     /// The cluster that the node's data belong to; [`Uuid::ZERO`] if it has none.
@@ -24,16 +24,16 @@ pub struct JoinRequest {
     pub wanted: Option<NodeId>,
     /// Its rack or zone.
     pub rack: Option<String>,
-    /// Where it is reached.
+    /// Its listeners.
     pub endpoints: Vec<Endpoint>,
 }
 
-/// The answer to a node that joined.
+/// The response to a successful join request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Joined {
     /// The cluster.
     pub cluster_id: Uuid,
-    /// The node's id in it from now on.
+    /// The assigned node id.
     pub node_id: NodeId,
     /// The metadata leader, if it is known.
     pub leader: Option<NodeId>,
@@ -41,7 +41,7 @@ pub struct Joined {
     pub voters: Vec<(NodeId, String)>,
 }
 
-/// A voter asks an empty node to follow it.
+/// A voter's request that an empty node follow it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Invitation {
     /// The cluster.
@@ -54,14 +54,14 @@ pub struct Invitation {
     pub node_id: NodeId,
 }
 
-/// The answer of an invited node.
+/// The response of an invited node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum InviteAnswer {
-    /// It comes.
+    /// The node accepts.
     Joining,
-    /// It follows already.
+    /// The node is already a follower.
     Member,
-    /// It refuses. The text has the reason, and what to do.
+    /// The node declines. The message has the reason and the remedy.
     Refused(String),
 }
 
@@ -111,10 +111,10 @@ impl Joined {
         out.finish()
     }
 
-    /// Reads the answer to a [`kind::JOIN`](crate::kind::JOIN).
+    /// Decodes the response to a [`kind::JOIN`](crate::kind::JOIN).
     ///
     /// # Errors
-    /// The bytes are not such an answer.
+    /// The payload is malformed.
     pub fn decode(payload: Bytes) -> Result<Self, WireError> {
         message::read(payload, |input| {
             Ok(Self {
@@ -163,10 +163,10 @@ impl InviteAnswer {
         out.finish()
     }
 
-    /// Reads the answer to a [`kind::INVITE`](crate::kind::INVITE).
+    /// Decodes the response to a [`kind::INVITE`](crate::kind::INVITE).
     ///
     /// # Errors
-    /// The bytes are not such an answer.
+    /// The payload is malformed.
     pub fn decode(payload: Bytes) -> Result<Self, WireError> {
         message::read(payload, |input| {
             Ok(match input.u8("a response")? {
@@ -179,7 +179,7 @@ impl InviteAnswer {
     }
 }
 
-/// The state of an invited node that decides about the invitation.
+/// The state of an invited node that determines its response.
 #[derive(Clone, Copy, Debug)]
 pub struct Invited<'a> {
     /// Its id.
@@ -233,11 +233,11 @@ pub fn decide_invitation(own: &Invited<'_>, invitation: &Invitation) -> InviteAn
     ))
 }
 
-/// The broker that had the address of a node that asks to join. Only one process can be there, so it is the
-/// same broker with another disk.
+/// Finds the broker that was registered at a joining node's address. Only one process can be there, so it is the same
+/// broker with a new disk.
 ///
 /// # Errors
-/// It is not known to be gone yet.
+/// That broker is not fenced yet.
 fn predecessor(
     image: &Image,
     voters: &[(NodeId, String)],
@@ -253,9 +253,9 @@ fn predecessor(
     }
 }
 
-/// Chooses the id of a node that asks to join: the one in its directory, else the one that it wants, else
-/// that of the broker whose place it takes, else the next free one. `promised` are ids that were given out
-/// and are not in the image yet. A voter's place is only taken by a node that gives the voter's id.
+/// Chooses the id of a joining node: the one registered for its directory, else the requested one, else that of the
+/// broker it replaces, else the next free one. `promised` holds assigned ids that are not in the image yet. A node
+/// replaces a voter only if it requests the voter's id.
 ///
 /// # Errors
 /// The reason, for the node's operator.

@@ -1,21 +1,20 @@
-//! The metadata for the rest of a node, in every mode: as the only voter, in a Raft quorum, or as an observer
-//! of either.
+//! The metadata interface of a node in every mode: as the only voter, in a Raft quorum, or as an observer of either.
 //!
-//! A [`Quorum`] has the image to read and accepts changes on every node, whichever node decides them. It
-//! registers the node as a broker and sends its heartbeats. On the metadata leader it also watches the other
-//! brokers. See [`Mode`] for the three ways to take part.
+//! A [`Quorum`] provides the image and accepts changes on every node, forwarding them to the leader. It registers the
+//! node as a broker and sends its heartbeats. On the metadata leader it also tracks the other brokers. See
+//! [`QuorumMode`] for the three modes.
 //!
-//! The decisions are state machines without I/O, in `state`. Each has one owner, which carries them out:
+//! The decisions are made by state machines without I/O, in `state`. Each has one owner, which executes them:
 //!
 //! | state machine | decides | owner |
 //! |---|---|---|
-//! | `Formation` | how an empty voter gets into a quorum | `start_voter` |
-//! | `Rejoin` | when a restarted voter takes part again | `start_voter` |
-//! | `voters` | who is admitted, replaced and promoted | `Voters` |
+//! | `Formation` | how an empty voter enters a quorum | `start_voter` |
+//! | `Rejoin` | when a restarted voter participates again | `start_voter` |
+//! | `voters` | which nodes are admitted, replaced and promoted | `Voters` |
 //! | `Joining` | the ids of new brokers | `Registrar` |
-//! | `Feed`, `Following` | what an observer is sent, and whom it asks | `Publisher`, `follow` |
-//! | `Promotion` | who decides where there is one voter | `Authority` |
-//! | `lineage` | whether a caller's metadata are from this history | `Authority` |
+//! | `ObserverFeed`, `ObserverState` | what an observer is sent, and which node it fetches from | `Publisher`, `follow` |
+//! | `Promotion` | which node is the voter of a single-voter cluster | `Authority` |
+//! | `lineage` | whether a caller's metadata is from this history | `Authority` |
 
 mod agent;
 mod authority;

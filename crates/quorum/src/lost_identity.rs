@@ -1,6 +1,5 @@
-//! Finds the identity of a node whose `node.toml` is gone while its metadata are there. If the node took
-//! itself for a new one, it would leave the in-sync sets of all its partitions, and partitions without
-//! another replica would become unreadable.
+//! Recovers the identity of a node that has lost `node.toml` but still has its metadata. If it started as a new node,
+//! it would leave the ISRs of all its partitions, and partitions without another replica would become unreadable.
 
 use std::fs;
 use std::io;
@@ -15,22 +14,22 @@ use crate::generation::VoterState;
 use crate::open::open_store;
 use crate::quorum::QuorumError;
 
-/// How a node without `node.toml` was started.
+/// The startup parameters of a node without `node.toml`.
 #[derive(Clone, Copy, Debug)]
 pub struct Started {
     /// The id that it was started with, if the operator chose one.
     pub node_id: Option<NodeId>,
     /// The port on which other nodes reach it.
     pub port: u16,
-    /// The time, by the wall clock; milliseconds.
+    /// The wall-clock time, in milliseconds.
     pub now_ms: Timestamp,
 }
 
-/// The identity of a data directory without `node.toml`, from the metadata in it; `None` if there are no
+/// Recovers the identity of a data directory without `node.toml` from its metadata. Returns `None` if there is no
 /// metadata, so the directory is new.
 ///
 /// # Errors
-/// The metadata can't be read, or don't say which of several nodes this one is.
+/// The metadata cannot be read, or matches several nodes.
 pub fn lost_identity(data_dir: &Path, started: Started) -> Result<Option<Identity>, QuorumError> {
     let raft = data_dir.join("raft");
     let voted = raft.exists().then(|| voters_image(data_dir, &raft)).transpose()?;
@@ -81,7 +80,7 @@ fn only<T>(mut all: impl Iterator<Item = T>) -> Option<T> {
     all.next().is_none().then_some(first)
 }
 
-/// The metadata of a voter. They are read from a copy, because opening the files changes them.
+/// Reads a voter's metadata from a copy, because opening the files modifies them.
 fn voters_image(data_dir: &Path, raft: &Path) -> Result<Image, QuorumError> {
     let copy = data_dir.join("raft.look");
     let copied = copy_files(raft, &copy);

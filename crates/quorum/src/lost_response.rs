@@ -1,18 +1,17 @@
-//! Submissions whose answer was lost. A leader may carry one out, and end before it says so. The next leader does not
-//! know, and would do it again. That would undo what others have changed since: a topic that was made and deleted
-//! would come back.
+//! Handles submissions whose response was lost. A leader may apply one and fail before it responds. The next leader
+//! would apply it again, and so undo later changes: a topic that was created and then deleted would come back.
 //!
-//! So before a node asks the next leader, it looks for its commands among those that were decided since. Where a node
-//! got a whole image instead of these, it can't tell, and asks again. A refusal that then means "already done" is
-//! recognised by [`is_done_already`].
+//! So before a node retries with the next leader, it looks for its commands among those committed since. A node that
+//! received a snapshot instead cannot check, and retries. [`is_done_already`] then recognises a rejection that means
+//! "already done".
 
 use std::collections::HashSet;
 
 use bytes::Bytes;
 use chronik_meta::{Command, Image, MetaError, Reply, Results};
 
-/// Whether it matters that a command is not carried out again. The other ones name an epoch that is over then, or
-/// say again what is so; or the reply matters, as with producer ids, and only a leader can repeat it.
+/// Whether a command must not be applied twice. The other commands carry an epoch that is stale by then, or are
+/// idempotent, or have a reply that only a leader can repeat, as with producer ids.
 pub(crate) fn must_happen_once(command: &Command) -> bool {
     !matches!(
         command,
@@ -28,8 +27,8 @@ pub(crate) fn must_happen_once(command: &Command) -> bool {
     )
 }
 
-/// The results of `commands`, if a leader has carried them out: then they are in `decided`, which has everything
-/// since they were sent. Those that are not there were refused, and nobody knows the reason any more.
+/// Returns the results of `commands` if a leader has applied them. They are then in `decided`, which holds everything
+/// committed since they were sent. Those that are missing were rejected, for a reason that is no longer known.
 pub(crate) fn results_in(decided: &[Bytes], commands: &[Command], waited_ms: u64) -> Option<Results> {
     let decided: HashSet<&[u8]> = decided.iter().map(|command| &**command).collect();
     let result = |command: &Command| {
@@ -43,8 +42,7 @@ pub(crate) fn results_in(decided: &[Bytes], commands: &[Command], waited_ms: u64
     results.iter().any(Result::is_ok).then_some(results)
 }
 
-/// Whether `image` already has what `command` asks for. A refusal of the repetition then only means that the
-/// first one was carried out.
+/// Whether `image` already reflects `command`. A rejected retry then only means that the first attempt was applied.
 pub(crate) fn is_done_already(image: &Image, command: &Command) -> bool {
     match command {
         Command::SetClusterId { id } => image.cluster_id() == *id,

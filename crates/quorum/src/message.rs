@@ -1,5 +1,5 @@
-//! The messages between nodes about metadata. Every request begins with its sender: the version of the
-//! exchange, the cluster, and the voter's generation that the sender knows.
+//! The metadata RPCs between nodes. Every request starts with the protocol version, the sender's cluster id, and the
+//! voter generation that the sender knows.
 
 mod checked;
 mod fetch;
@@ -22,30 +22,30 @@ pub mod kind {
     pub const SUBMIT: u8 = 16;
     /// A broker's heartbeat for the metadata leader.
     pub const HEARTBEAT: u8 = 17;
-    /// An observer asks for the changes after an offset, and waits for them.
+    /// An observer long-polls for the changes after an offset.
     pub const FETCH_METADATA: u8 = 18;
-    /// Asks a node for its identity, and whether it has metadata.
+    /// Requests a node's identity, and whether it has metadata.
     pub const PROBE: u8 = 19;
-    /// An empty node asks to become a broker of the cluster: [`JoinRequest`](crate::JoinRequest).
+    /// An empty node requests to become a broker of the cluster: [`JoinRequest`](crate::JoinRequest).
     pub const JOIN: u8 = 20;
-    /// A voter asks an empty node to follow it: [`Invitation`](crate::Invitation).
+    /// A voter invites an empty node to follow it: [`Invitation`](crate::Invitation).
     pub const INVITE: u8 = 21;
-    /// An operator made a follower the voter.
+    /// Announces that an operator promoted a follower.
     pub const ANNOUNCE: u8 = 22;
-    /// A change of who votes.
+    /// A change of the voter set.
     pub const MEMBERSHIP: u8 = 23;
-    /// The quorum's leader tells an observer to restart as a voter.
+    /// The leader instructs an observer to restart as a voter.
     pub const VOTE: u8 = 24;
-    /// The quorum's leader tells a node that it lost its vote.
+    /// The leader notifies a node that it is no longer a voter.
     pub const DISMISS: u8 = 25;
-    /// Another call, with the position of the caller's metadata. It is served only if both have one history.
+    /// Wraps another call with the caller's history position. It is served only if both nodes share one history.
     pub const CHECKED: u8 = 26;
 }
 
 /// The version of these calls.
 const VERSION: u8 = 1;
 
-/// Who asks.
+/// The sender information at the start of every request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RequestOrigin {
     /// The cluster; [`Uuid::ZERO`] for none yet.
@@ -54,7 +54,7 @@ pub(crate) struct RequestOrigin {
     pub(crate) generation: u64,
 }
 
-/// A request's bytes: the caller, then what `put` adds.
+/// Encodes a request: the origin, then the body that `put` writes.
 pub(crate) fn request(caller: RequestOrigin, put: impl FnOnce(&mut MessageWriter)) -> Bytes {
     let mut out = MessageWriter::default();
     out.u8(VERSION);
@@ -64,7 +64,7 @@ pub(crate) fn request(caller: RequestOrigin, put: impl FnOnce(&mut MessageWriter
     out.finish()
 }
 
-/// Reads a request's beginning. The rest stays in the reader.
+/// Decodes the start of a request. The body stays in the reader.
 pub(crate) fn open(payload: Bytes) -> Result<(RequestOrigin, MessageReader), WireError> {
     let mut input = MessageReader::new(payload);
     match input.u8("a call's version")? {
@@ -76,7 +76,7 @@ pub(crate) fn open(payload: Bytes) -> Result<(RequestOrigin, MessageReader), Wir
     Ok((caller, input))
 }
 
-/// Reads an answer whole.
+/// Decodes a complete response.
 pub(crate) fn read<T>(
     payload: Bytes,
     get: impl FnOnce(&mut MessageReader) -> Result<T, WireError>,
@@ -87,8 +87,8 @@ pub(crate) fn read<T>(
     Ok(value)
 }
 
-/// Commands on their way to the metadata leader. Process and sequence identify the submission: a leader that
-/// has seen it repeats its answer, and carries out nothing twice.
+/// Commands forwarded to the metadata leader. The incarnation and sequence identify the submission: a leader that has
+/// already seen it repeats its response instead of applying it twice.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Submit {
     pub(crate) incarnation: Uuid,
@@ -98,7 +98,7 @@ pub(crate) struct Submit {
     pub(crate) commands: Vec<Command>,
 }
 
-/// The leader's answer to [`Submit`].
+/// The leader's response to [`Submit`].
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Submitted {
     /// The result of each command, and the offset of the image that has them.
@@ -157,26 +157,26 @@ impl Submitted {
     }
 }
 
-/// A broker's sign of life.
+/// A broker heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct HeartbeatMessage {
     pub(crate) broker_epoch: i64,
-    /// The number of the last command that the broker's image has and its owner has handled.
+    /// The last offset that the broker has applied and its owner has handled.
     pub(crate) offset: MetaOffset,
-    /// The broker is about to stop. Its leaderships should move.
+    /// The broker requests a controlled shutdown.
     pub(crate) wants_shutdown: bool,
     /// The broker can serve: its logs are open.
     pub(crate) ready: bool,
 }
 
-/// The leader's answer to [`HeartbeatMessage`].
+/// The leader's response to [`HeartbeatMessage`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HeartbeatReply {
     /// The registration is known.
     Known {
-        /// The broker counts as dead, still or again.
+        /// The broker is fenced.
         fenced: bool,
-        /// The leaderships have moved, and every broker knows.
+        /// The leaderships have moved, and every broker has applied that.
         may_shut_down: bool,
     },
     /// The registration is not known (any more): register again.
@@ -239,7 +239,7 @@ pub(crate) struct LeaderView {
     pub(crate) leader: Option<NodeId>,
     /// Raft's term, or the voter's generation.
     pub(crate) term: u64,
-    /// Raised when an operator makes a follower the voter; 0 before.
+    /// Incremented when an operator promotes a follower; initially 0.
     pub(crate) generation: u64,
     pub(crate) voters: Vec<(NodeId, String)>,
 }

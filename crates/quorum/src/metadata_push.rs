@@ -1,15 +1,15 @@
-//! A voter hears of decisions not by its part of Raft alone.
+//! Metadata push: delivers committed changes to a voter outside of Raft.
 //!
-//! - **The leader** tells each voter at once what it has applied. Raft tells a voter that something is decided only
-//!   once the voter has flushed it. Two of three are enough to decide, so the third one would hear of each change of
-//!   leaders late, by as much as its disk is slower. Meanwhile it does not lead partitions that clients are sent to,
-//!   or does not follow a new leader, whose producers wait for it.
-//! - **The other voters** are asked while the leader is silent. In Raft only the leader sends its log. A node that
-//!   is cut off from the leader alone would go on with old metadata: it would lead partitions that have other
-//!   leaders by now, and send clients to itself.
+//! - **The leader** sends each voter its applied changes immediately. Raft reports a commit to a voter only after that
+//!   voter has fsynced the entry. Two of three voters suffice to commit, so the third would learn of each leader change
+//!   late, by as much as its disk is slower. Meanwhile it would not lead partitions that clients are directed to, or
+//!   not follow a new leader whose producers wait for it.
+//! - **The other voters** are polled while the leader is silent. In Raft only the leader sends its log. A node
+//!   partitioned from the leader alone would keep stale metadata: it would lead partitions that have other leaders by
+//!   now, and direct clients to itself.
 //!
-//! What another voter has applied is decided, so this node may take it from there. It goes into the image that
-//! this node shows, not into its part of Raft, which gets the same from a leader later.
+//! Changes that another voter has applied are committed, so they are safe to use. They go into this node's published
+//! image, not into its Raft log, which receives them from a leader later.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -27,20 +27,21 @@ use crate::message::{
 use crate::options::Restart;
 use crate::submit::millis;
 
-/// How long another voter delays its answer while there is no news.
+/// How long another voter may delay its response while there are no changes.
 const WAIT: Duration = Duration::from_millis(500);
 
-/// A voter that lacks more than the leader can tell gets it by Raft, and listens again after this time: the leader
-/// would make a snapshot for it in vain.
+/// A voter that lags by more than the leader's command history catches up through Raft, and resubscribes after this
+/// time. Otherwise the leader would build a snapshot for it needlessly.
 const REST: Duration = Duration::from_secs(10);
 
-/// A node that the others have left out of their voters for this long follows them: 5 s.
+/// A node that has been excluded from the voter set for this long becomes an observer: 5 s.
 const EXCLUDED_MS: u64 = 5000;
 
-/// The same for a node that may be about to get a vote: 30 s. If it is, the leader has it restart as a voter again.
+/// The same for a node that may be about to become a voter: 30 s. If it does, the leader has it restart as a voter
+/// again.
 const EXCLUDED_PENDING_MS: u64 = 30_000;
 
-/// How this node listens to the leader.
+/// The state of this node's subscription to the leader's changes.
 #[derive(Default)]
 struct PushSubscription {
     /// The last view of leader and voters that the leader sent.
@@ -51,20 +52,20 @@ struct PushSubscription {
 pub(crate) struct MetadataPush {
     pub(crate) context: Arc<QuorumContext>,
     pub(crate) authority: Arc<Authority>,
-    /// When another voter than the leader last responded, on the monotonic clock in milliseconds.
+    /// When a voter other than the leader last responded, on the monotonic clock in milliseconds.
     pub(crate) voter_contact_ms: AtomicU64,
 }
 
 impl MetadataPush {
-    /// Listens to the leader. Asks other voters for decisions whenever it has not answered this node for a third
-    /// of its session.
+    /// Receives the leader's changes. Polls the other voters whenever the leader has not responded to this node for a
+    /// third of its session.
     pub(crate) async fn run(self: Arc<Self>) {
         let silence_timeout = self.context.timing.session / 3;
-        // The last view of leader and voters that the source sent. The source answers at once if its own view
-        // is another one.
+        // The last view of leader and voters that the source sent. The source responds immediately if its own view
+        // differs.
         let (mut view, mut turn) = (LeaderView::default(), 0_usize);
         let mut subscription = PushSubscription::default();
-        // Since when the others have voters without this node.
+        // Since when the others' voter set has excluded this node.
         let mut excluded_since_ms = None;
         let mut has_voted = false;
         loop {
@@ -125,11 +126,11 @@ impl MetadataPush {
         }
     }
 
-    /// Takes over what the leader decides, for so long at most.
+    /// Applies the leader's changes for at most `most`.
     async fn listen(self: &Arc<Self>, subscription: &mut PushSubscription, most: Duration) {
         let until = Instant::now() + most;
         let applied = async {
-            // Before it is registered, it may have been away for long.
+            // A node that is not registered yet may have been offline for a long time.
             let rests = self.context.broker_epoch().is_none()
                 || subscription.rests_until.is_some_and(|end| Instant::now() < end);
             let leader = self.authority.leader().filter(|leader| !rests && *leader != self.context.me())?;
@@ -145,8 +146,8 @@ impl MetadataPush {
         }
     }
 
-    /// Whether the others have a leader and voters without this node, and send it nothing. A node without
-    /// a log asks to be admitted. And while a node starts, nobody can send it anything.
+    /// Whether the others have a leader and a voter set without this node, and send it nothing. A node without a log
+    /// requests admission instead, and a node that is still starting cannot receive anything.
     fn is_excluded(&self, fetched: &MetadataFetchResponse) -> bool {
         let Store::Raft(raft) = &self.authority.store else { return false };
         let (own, LeaderView { leader, voters, .. }) = (raft.status(), &fetched.view);
@@ -160,8 +161,8 @@ impl MetadataPush {
             && voters.iter().all(|(node, _)| *node != self.context.me())
     }
 
-    /// Whether this node has heard of no other voter for a session, so that the others may have decided
-    /// without it.
+    /// Whether this node has had no contact with another voter for a session, so that the others may have committed
+    /// changes without it.
     pub(crate) fn is_cut_off(&self, now_ms: u64) -> bool {
         let last_seen_ms = self.context.presence.last_response_ms.load(Ordering::Acquire);
         let last_seen_ms = last_seen_ms.max(self.voter_contact_ms.load(Ordering::Acquire));
@@ -174,7 +175,8 @@ impl MetadataPush {
         2 * voters.iter().filter(|(node, _)| may_be_there(node)).count() > voters.len()
     }
 
-    /// Another voter, in turn. The last leader comes last: it may have removed this node, and only it can say so.
+    /// Picks another voter, round-robin. The previous leader comes last: it may have removed this node, and be the only
+    /// one that knows.
     fn next_voter(&self, turn: usize) -> Option<NodeId> {
         let view = self.authority.view();
         let silent = view.leader.or(lock(&self.authority.leaders).last[0]);
@@ -184,7 +186,7 @@ impl MetadataPush {
         others.get(turn.checked_rem(others.len())?).copied()
     }
 
-    /// Asks the source for everything after this node's image, and waits for so long if there is nothing.
+    /// Fetches all changes after this node's image from the source, long-polling if there are none.
     async fn fetch_changes(
         self: &Arc<Self>,
         source: NodeId,
@@ -206,15 +208,15 @@ impl MetadataPush {
             MetadataFetchResponse::get,
         );
         let fetched = request.await.map_err(|error| error.to_string())?;
-        // The quorum may have begun with the metadata of a voter that was promoted. Nodes that came to it empty have
-        // not heard of that, and whoever names another generation gets a snapshot instead of the news.
+        // The quorum may have been bootstrapped from the metadata of a promoted voter. Nodes that joined it empty do
+        // not know that generation, and a fetch with a different one gets a snapshot instead of the changes.
         let caller = RequestOrigin { cluster_id: fetched.cluster_id, generation: fetched.view.generation };
         self.authority.observe_generation(source, caller);
         self.authority.observe_term(source, fetched.cluster_id, fetched.view.term);
         Ok((after, fetched))
     }
 
-    /// Adds the news in `fetched` to the image with the number `offset`.
+    /// Applies the changes in `fetched` to the image at `offset`.
     async fn apply_fetched(
         self: &Arc<Self>,
         offset: MetaOffset,
@@ -231,7 +233,7 @@ impl MetadataPush {
         };
         let before = self.context.image();
         if commands.is_empty() || before.offset() != offset {
-            // There is no news, or the leader was heard again meanwhile.
+            // There are no changes, or contact with the leader was restored meanwhile.
             return Ok(());
         }
         let mut after = (*before).clone();

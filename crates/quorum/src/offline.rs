@@ -22,11 +22,11 @@ const ERA_ZERO_S: i64 = 1_577_836_800;
 pub struct StoredMetadata {
     /// The image with every change that the node has.
     pub image: Image,
-    /// The offset up to which the node knew them to be committed.
+    /// The last offset that the node knew to be committed.
     pub committed: u64,
     /// The last known voters.
     pub voters: Vec<NodeId>,
-    /// Whether they are in `raft/`, and not in `meta/`.
+    /// Whether the metadata is in `raft/` rather than `meta/`.
     pub is_voter: bool,
     term: u64,
 }
@@ -34,7 +34,7 @@ pub struct StoredMetadata {
 /// Reads the metadata of a voter, an observer or a standalone node.
 ///
 /// # Errors
-/// They can't be read, or there are none.
+/// The metadata is missing or cannot be read.
 pub fn read_metadata(data_dir: &DataDir) -> Result<StoredMetadata, QuorumError> {
     let DataDir { host, path, .. } = data_dir;
     let VoterState { sources, term, quorum, .. } = VoterState::read(data_dir)?;
@@ -58,20 +58,20 @@ pub fn read_metadata(data_dir: &DataDir) -> Result<StoredMetadata, QuorumError> 
 pub struct Recovery {
     /// The node that the directory belongs to.
     pub node: NodeId,
-    /// The time by the wall clock, in milliseconds.
+    /// The wall-clock time, in milliseconds.
     pub now_ms: i64,
     /// A random id.
     pub epoch_id: Uuid,
 }
 
-/// Rebuilds the quorum from this node's metadata, with this node as its only voter. Voters of the old quorum can't
-/// talk to the new one, and discard their metadata when they meet it. The caller makes the node's role `voter`.
+/// Rebuilds the quorum from this node's metadata, with this node as its only voter. Voters of the old quorum cannot
+/// communicate with the new one, and discard their metadata on contact. The caller sets the node's role to `voter`.
 ///
 /// # Errors
-/// The files can't be read or written, or there are no metadata.
+/// The files cannot be read or written, or there is no metadata.
 pub fn recover(data_dir: &DataDir, recovery: Recovery) -> Result<(), QuorumError> {
     let StoredMetadata { mut image, term, voters, .. } = read_metadata(data_dir)?;
-    // The old quorum may have given out epochs and producer ids that this node has not heard of.
+    // The old quorum may have assigned epochs and producer ids that this node does not know of.
     image.apply(&Command::BeginEpoch { id: recovery.epoch_id });
     image.apply(&Command::RaiseEpochs { by: EPOCH_MARGIN });
     image.apply(&Command::AllocateProducerIds { count: PRODUCER_IDS * 1000 });
@@ -93,17 +93,17 @@ pub fn recover(data_dir: &DataDir, recovery: Recovery) -> Result<(), QuorumError
     Ok(divergence::forget(data_dir)?)
 }
 
-/// Gives the metadata another cluster id. Every node of the cluster needs the same one. The caller then changes
+/// Changes the cluster id in the metadata. Every node of the cluster needs the same one. The caller then updates
 /// `node.toml`.
 ///
 /// # Errors
-/// The files can't be read or written, or there are no metadata.
+/// The files cannot be read or written, or there is no metadata.
 pub fn set_cluster_id(data_dir: &DataDir, id: Uuid) -> Result<(), QuorumError> {
     let DataDir { host, path, .. } = data_dir;
     if read_metadata(data_dir)?.is_voter {
         chronik_raft::rewrite_image(host, &path.join(RAFT), |image| image.with_cluster_id(id))?;
     }
-    // A voter keeps those of its time as a standalone node or an observer.
+    // A voter keeps the metadata from its time as a standalone node or an observer.
     if host.exists(&path.join("meta"))? {
         let mut store = open_store(data_dir, false)?;
         if !store.image().cluster_id().is_zero() {

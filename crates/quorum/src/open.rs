@@ -1,4 +1,4 @@
-//! Opens the metadata at a start, and moves them between `meta/` and `raft/` when the node's mode has changed.
+//! Opens the metadata at startup, and migrates it between `meta/` and `raft/` if the node's mode has changed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +24,7 @@ pub(crate) const RAFT: &str = "raft";
 /// How long an earlier Raft node of the same process may take to release its directory.
 const DIRECTORY_FREE: Duration = Duration::from_secs(3);
 
-/// What a start finds.
+/// The metadata opened at startup.
 pub(crate) struct OpenedMetadata {
     pub(crate) store: Store,
     pub(crate) state: Promotion,
@@ -47,7 +47,7 @@ pub(crate) async fn open(
             (Store::Raft(open_raft(context, &mut standing, timing, min_term).await?), QuorumRole::Raft)
         }
         Mode::Observer { sources } => {
-            // If it was promoted before it was in a quorum, it decides no more: its own metadata are of that time.
+            // A promotion from before the node joined a quorum no longer counts: its local metadata is from that time.
             if standing.decides.is_some() && data_dir.host.exists(&data_dir.path.join(RAFT))? {
                 standing.decides = None;
                 standing.write(data_dir)?;
@@ -56,7 +56,7 @@ pub(crate) async fn open(
             let old = std::mem::replace(&mut standing.sources, sources.clone());
             standing.sources.extend(old.iter().filter(|node| !sources.contains(node)));
             if standing.sources != old {
-                // They mark its metadata as a copy, which must never begin a quorum.
+                // This marks its metadata as a copy, which must never bootstrap a quorum.
                 standing.write(data_dir)?;
             }
             open_local(context, observes(mode, &standing), &mut standing).await?
@@ -163,7 +163,7 @@ async fn retry_while_in_use<T, F: Future<Output = Result<T, QuorumError>>>(
     }
 }
 
-/// Whether a node follows: as it was started, unless it was promoted or replaced since.
+/// Whether a node is an observer: as configured, unless it was promoted or replaced since.
 fn observes(mode: &Mode, standing: &VoterState) -> bool {
     match (mode, standing.decides) {
         (Mode::Raft { .. }, _) => false,
@@ -174,7 +174,7 @@ fn observes(mode: &Mode, standing: &VoterState) -> bool {
             );
             false
         }
-        // Whoever was in a quorum since is its last voter.
+        // A node that has been in a quorum since is that quorum's last voter.
         (Mode::Single, Some(false)) if standing.quorum.is_none() => {
             tracing::warn!(
                 voter = standing.voter,
@@ -238,8 +238,8 @@ fn leave_quorum(data_dir: &DataDir, node: NodeId, standing: &mut VoterState) -> 
     Ok(())
 }
 
-/// Sets the files of a quorum aside that this node belongs to no more. If it gets a vote again, it begins with
-/// what the voters have by then.
+/// Sets aside the files of a quorum that this node has left. If it becomes a voter again, it starts from the state that
+/// the voters have by then.
 pub(crate) fn set_aside(DataDir { host, path, durable }: &DataDir) -> Result<(), QuorumError> {
     let (directory, aside) = (path.join(RAFT), path.join("raft.left"));
     if host.exists(&directory)? {

@@ -1,4 +1,4 @@
-//! How a node takes part in the metadata.
+//! The options of a [`Quorum`](crate::Quorum).
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -24,23 +24,23 @@ pub struct QuorumOptions {
     pub data_dir: PathBuf,
     /// The disk and the threads.
     pub host: chronik_files::Host,
-    /// How the node takes part.
+    /// The node's metadata mode.
     pub mode: Mode,
     /// How the node registers as a broker.
     pub registration: Registration,
     /// The cluster that the data directory belongs to, if it is not new.
     pub cluster_id: Option<Uuid>,
-    /// A random id, for a cluster that this node begins.
+    /// A random id, used if this node bootstraps a cluster.
     pub new_cluster_id: Uuid,
-    /// Reaches the other nodes. Only a voter without followers can do without.
+    /// The transport to other nodes. Optional only for a voter without followers.
     pub transport: Option<Arc<dyn Transport>>,
-    /// The time.
+    /// The clock.
     pub clock: Arc<dyn Clock>,
-    /// Flush each change to disk before it counts. Off only if nothing has to survive the process.
+    /// Whether to fsync each change before it takes effect. Off only if nothing has to survive the process.
     pub durable: bool,
-    /// Periods and time limits.
+    /// Intervals and timeouts.
     pub timing: Timing,
-    /// The periods and time limits of Raft.
+    /// Raft's intervals and timeouts.
     pub raft: chronik_raft::Timing,
     /// Whether the broker can serve. If it has to open logs first, pass false and call
     /// [`Quorum::set_ready`](crate::Quorum::set_ready) afterwards. Until then it leads nothing, unless it is
@@ -48,21 +48,21 @@ pub struct QuorumOptions {
     pub ready: bool,
     /// Standalone with followers: the metadata leader puts every partition on every registered broker.
     pub replicate_everything: bool,
-    /// `auto.leader.rebalance.enable`: give leaderships back to preferred replicas. See
+    /// `auto.leader.rebalance.enable`: elect preferred leaders automatically. See
     /// [`Quorum::set_rebalance_leaders`](crate::Quorum::set_rebalance_leaders).
     pub rebalance_leaders: bool,
-    /// `features.upgrade` is `manual`: the cluster uses what is new only once it was asked to.
+    /// `features.upgrade` is `manual`: the cluster enables new features only on request.
     pub upgrades_by_hand: bool,
-    /// Hears of changes.
+    /// Called for each change of the image.
     pub on_change: OnChange,
     /// Called when the node has to change its mode.
     pub on_restart: OnRestart,
 }
 
-/// How a node takes part in the metadata.
+/// A node's metadata mode.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// The node decides alone.
+    /// The node is the only voter.
     Single,
     /// The node is one of several voters, or will become one.
     Raft {
@@ -71,7 +71,7 @@ pub enum Mode {
     },
     /// The node follows voters.
     Observer {
-        /// The nodes to ask first. They name the cluster's voters.
+        /// The nodes to fetch from first. They report the cluster's voters.
         sources: Vec<NodeId>,
     },
 }
@@ -93,18 +93,17 @@ pub struct Registration {
     pub directory: Uuid,
 }
 
-/// Periods and time limits.
+/// Intervals and timeouts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
     /// `broker.heartbeat.interval.ms`: 200 ms by default.
     pub heartbeat: Duration,
-    /// `broker.session.timeout.ms`: how long a broker may be silent before it counts as dead; 1500 ms by
-    /// default.
+    /// `broker.session.timeout.ms`: how long a broker may be silent before it is fenced; 1500 ms by default.
     pub session: Duration,
-    /// The time limit for a change: 5 s by default.
+    /// The timeout of a change: 5 s by default.
     pub request: Duration,
-    /// How long a quorum may be without a leader before changes are refused at once: 5 s by default, as long
-    /// as one change may take.
+    /// How long a quorum may be leaderless before changes are rejected immediately: 5 s by default, the same as the
+    /// timeout of a change.
     pub no_leader: Duration,
     /// How long after a broker's return its leaderships move back to it: 5 s by default.
     pub rebalance_delay: Duration,
@@ -129,21 +128,21 @@ impl Default for Timing {
 /// A change of the connection to a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PeerEvent {
-    /// It is up.
+    /// The connection is up.
     Connected,
-    /// It broke, for an unknown reason.
+    /// The connection was lost, for an unknown reason.
     Disconnected,
     /// The node's host refused the connection: the process is gone.
     Refused,
 }
 
-/// The node has to close its [`Quorum`](crate::Quorum) and start it again in another way.
+/// The node has to close its [`Quorum`](crate::Quorum) and restart it in another mode.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Restart {
     /// Follow the voter that sent the invitation, with the node id in it. The invitation was accepted, and
     /// the node has no data that would be lost.
     Follow(Invitation),
-    /// Start in the same way again. The node's metadata are from another history, and the start discards them.
+    /// Restart in the same mode. The node's metadata is from another history, and is discarded at startup.
     Rejoin,
     /// Take part in Raft with these voters.
     Vote {

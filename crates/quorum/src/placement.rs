@@ -1,5 +1,5 @@
-//! What the metadata leader proposes by itself after brokers or partitions have changed: other places and
-//! leaders for partitions, in small steps, and the features that the cluster can use by now.
+//! Changes that the metadata leader proposes automatically after brokers or partitions have changed: replica and leader
+//! moves, in small steps, and pending feature upgrades.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -28,7 +28,7 @@ pub(crate) struct PlacementTask {
 }
 
 impl PlacementTask {
-    /// Gives leaderships back to preferred replicas, and adds the replicas that are missing.
+    /// Elects preferred leaders, and adds missing replicas.
     pub(crate) async fn keep_placement(self: Arc<Self>) {
         let mut rebalance_at: Option<Instant> = None;
         loop {
@@ -39,7 +39,7 @@ impl PlacementTask {
             }
             let what = self.signals.take();
             if !self.authority.is_leader() {
-                // The next leader looks at everything when it begins.
+                // The next leader checks everything when it starts.
                 rebalance_at = None;
                 continue;
             }
@@ -52,7 +52,7 @@ impl PlacementTask {
             if !self.rebalance_leaders.load(Ordering::Acquire) {
                 rebalance_at = None;
             } else if what & (BROKERS | LEADERSHIPS) != 0 {
-                // With a delay that is longer than any time can be, they stay where they are.
+                // If the delay overflows the clock, the leaderships stay where they are.
                 let due = || Instant::now().checked_add(self.context.timing.rebalance_delay);
                 rebalance_at = rebalance_at.or_else(due);
             }
@@ -63,15 +63,14 @@ impl PlacementTask {
         }
     }
 
-    /// Features that are to be used from now on. While a voter has not registered, nobody knows what it
-    /// supports.
+    /// Returns the pending feature upgrades. While a voter has not registered, its supported levels are unknown.
     fn due_features(&self, image: &Image) -> Vec<Command> {
         let due = image.due_features();
         let is_known = |(node, _): &(NodeId, String)| image.broker(*node).is_some();
         due.filter(|_| self.authority.view().voters.iter().all(is_known)).into_iter().collect()
     }
 
-    /// Proposes the commands that `next` gives, step by step, until it gives none or all of them fail.
+    /// Proposes the commands that `next` returns, step by step, until it returns none or all of them fail.
     async fn propose_in_steps(self: &Arc<Self>, next: impl Fn(&Image) -> Vec<Command>) {
         loop {
             let commands = next(&self.context.image());

@@ -1,6 +1,5 @@
-//! What the metadata leader proposes by itself: it gives leaderships back to preferred replicas and,
-//! standalone with followers, puts every partition on every broker. These functions depend on the image
-//! alone.
+//! Plans the metadata leader's automatic changes: preferred leader elections and, for a standalone node with followers,
+//! a replica of every partition on every broker. These functions depend only on the image.
 
 use chronik_base::NodeId;
 use chronik_meta::{Command, Image, Partition, Topic};
@@ -24,7 +23,7 @@ fn broker_setting<'a>(image: &'a Image, node: NodeId, name: &str) -> &'a str {
     image.broker_configs(node).and_then(|configs| configs.get(name)).map_or("", String::as_str)
 }
 
-/// The next leaderships to give back, [`PARTITIONS_MAX`] at most.
+/// Returns the next preferred leader elections, at most [`PARTITIONS_MAX`].
 pub(crate) fn preferred_leaders(image: &Image) -> Vec<Command> {
     let each = |topic: &Topic, index: i32, partition: &Partition| {
         prefers_another(image, partition).then_some(Command::ElectLeader {
@@ -38,7 +37,7 @@ pub(crate) fn preferred_leaders(image: &Image) -> Vec<Command> {
 
 /// Whether a partition's preferred replica could lead, but another one does.
 pub(crate) fn prefers_another(image: &Image, partition: &Partition) -> bool {
-    // While replicas are being moved, the first one may soon be removed.
+    // During a reassignment, the first replica may soon be removed.
     partition.replicas.first().is_some_and(|preferred| {
         partition.leader != -1
             && partition.leader != *preferred

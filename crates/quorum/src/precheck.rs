@@ -1,22 +1,24 @@
-//! Commands that are not written, because not every node understands them yet, because the operators have not
-//! allowed it (`features.upgrade`), or because they are based on settings that somebody else has changed.
+//! Rejects commands before they are written to the log, if:
 //!
-//! In a Raft quorum a command is in the log before it is checked against the image. A voter that can't read it
-//! has to stop, and one of an earlier version does not know what settings it is based on. So the leader looks
-//! first.
+//! - some node does not support them yet;
+//! - the operator has not enabled their level (`features.upgrade`);
+//! - they are based on settings that have changed concurrently.
+//!
+//! In a Raft quorum, a command is in the log before it is validated against the image. A voter that cannot decode it
+//! has to stop, and an earlier version does not check which settings it is based on. So the leader checks first.
 
 use chronik_meta::{Command, Image, METADATA_LEVEL, MetaError, Results};
 
-/// What the commands of a submission that are not written are answered, each at its place.
+/// The errors of a submission's rejected commands, by position.
 pub(crate) struct Precheck {
     refusals: Vec<Option<MetaError>>,
-    /// How many commands of its own the leader has put in front.
+    /// The number of its own commands that the leader has prepended.
     own: usize,
 }
 
 impl Precheck {
-    /// Takes out what may not be written now. With `is_manual`, the metadata's level rises only when it is
-    /// asked to.
+    /// Removes the commands that must not be written now. With `is_manual`, the metadata level is raised only on
+    /// explicit request.
     pub(crate) fn take_from(commands: &mut Vec<Command>, image: &Image, is_manual: bool) -> Self {
         if commands.iter().all(|command| refusal(image, is_manual, command).is_none()) {
             return Self { refusals: Vec::new(), own: 0 };
@@ -27,12 +29,12 @@ impl Precheck {
         Self { refusals, own: 0 }
     }
 
-    /// The leader has put a command in front, whose result the submitter must not get.
+    /// Records that the leader prepended a command, whose result the submitter must not get.
     pub(crate) fn behind_own_command(self) -> Self {
         Self { own: self.own + 1, ..self }
     }
 
-    /// The results of the whole submission, from those of the commands that were written.
+    /// Merges the results of the written commands with the rejections.
     pub(crate) fn add_to(self, mut written: Results) -> Results {
         written.drain(..self.own.min(written.len()));
         if self.refusals.is_empty() {
@@ -54,7 +56,7 @@ fn refusal(image: &Image, is_manual: bool, command: &Command) -> Option<MetaErro
         _ => false,
     };
     if is_manual && needed > level && !raises(command) {
-        // An operator can't set a lower one: the command that does it has a level itself.
+        // An operator cannot set a lower level: the command that sets it has a level itself.
         let lowest = Command::UpdateFeatures { levels: Vec::new() }.level();
         return Some(MetaError::Held { level, needed: needed.max(lowest) });
     }

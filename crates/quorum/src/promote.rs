@@ -1,4 +1,5 @@
-//! Carries out the promotion of a follower, and tells the other nodes. [`crate::state::promotion`] has the rules.
+//! Executes the promotion of a follower, and announces it to the other nodes. [`crate::state::promotion`] has the
+//! rules.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,43 +16,42 @@ use crate::generation::VoterState;
 use crate::message::{self, QuorumRole, RequestOrigin, kind};
 use crate::quorum::QuorumError;
 
-/// The pause between two attempts to reach nodes that have not heard of the new voter.
+/// The pause between attempts to notify nodes of the new voter.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// So many producer ids may have been given out by each node that decides beside another one.
+/// The number of producer ids that each concurrently active voter may have allocated.
 pub(crate) const PRODUCER_IDS: u32 = 1_000_000;
 
-/// Takes producer ids that the earlier voter may have given out without this node hearing of it. Two producers
-/// with one id would have their records taken for each other's. Nodes that are promoted at the same time, each
-/// without the other, go on with different ones. The one that will go on, with the lowest id, has the highest: it
-/// never comes to those of the others.
+/// Skips the producer ids that the previous voter may have allocated without this node's knowledge. The records of two
+/// producers with one id would be confused. Nodes that are promoted concurrently skip to different ranges. The one that
+/// prevails, with the lowest node id, gets the highest range, so it never reaches those of the others.
 fn pass_over_producer_ids(node: NodeId) -> Command {
     Command::AllocateProducerIds { count: PRODUCER_IDS * (1_000 - node.unsigned_abs() % 1_000) }
 }
 
-/// More epochs than an earlier voter gives to a partition before it hears that it was replaced.
+/// More epochs than a previous voter assigns to a partition before it learns that it was replaced.
 const EPOCHS: i32 = 10_000;
 
-/// By how much `node` raises the epochs when it becomes the voter. Of several that are promoted at once, each gives
-/// others, and the one that will go on, with the lowest id, the highest.
+/// Returns the epoch increment for `node` when it is promoted. Concurrently promoted nodes use different increments.
+/// The one that prevails, with the lowest id, uses the highest.
 fn epochs_ahead(image: &Image, node: NodeId) -> i32 {
     let rank = image.brokers().filter(|broker| broker.id >= node).count().max(1);
     i32::try_from(rank).unwrap_or(i32::MAX).saturating_mul(EPOCHS)
 }
 
-/// What a node has to write before it decides as the earlier voter's successor.
+/// The writes that a promoted node must complete before it acts as the voter.
 struct Succession {
     epochs: oneshot::Receiver<Result<(), MetaError>>,
     producer_ids: oneshot::Receiver<Results>,
 }
 
 impl Succession {
-    /// Lets `store` decide. Every partition gets an epoch that the earlier voter never gave: else both could have a
-    /// leader write in the same one, and nobody would see that the logs differ.
-    /// Call this before anybody else can submit changes.
+    /// Makes `store` the leader. Every partition gets an epoch that the previous voter never assigned. Otherwise two
+    /// partition leaders could write in the same epoch, and the divergence of their logs would go undetected. Call this
+    /// before any other change can be submitted.
     fn begin(store: &MetaHandle, node: NodeId) -> Self {
         let (epochs_done, epochs) = oneshot::channel();
         let (ids_done, producer_ids) = oneshot::channel();
-        // It does no harm if nobody waits any more.
+        // The receiver may have been dropped.
         store.take_over(epochs_ahead(&store.image(), node), move |result| {
             let _ = epochs_done.send(result);
         });
@@ -69,11 +69,11 @@ impl Succession {
     }
 }
 
-/// Completes the promotion of a node that ended in the middle of it. Others may have heard of its generation and have
-/// metadata without the new epochs, so there is another one.
+/// Completes a promotion that a crash interrupted. Other nodes may know its generation but have metadata without the
+/// new epochs, so the generation is incremented again.
 ///
 /// # Errors
-/// The disk refuses.
+/// A write fails.
 pub(crate) async fn complete_promotion(
     store: &MetaHandle,
     node: NodeId,
@@ -110,7 +110,7 @@ pub(crate) async fn promote(context: &Arc<QuorumContext>, authority: &Arc<Author
         // Unlike other changes, this one must not take effect unless it is stored.
         promoted.standing.write(&context.data_dir).map_err(|error| error.to_string())?;
         *state = promoted;
-        // This comes first: nobody else can submit anything before the new state is visible.
+        // This comes first: nothing else can be submitted before the new state is visible.
         Ok((state.standing.generation, Succession::begin(store, context.me())))
     })?;
     tracing::warn!(
@@ -119,7 +119,7 @@ pub(crate) async fn promote(context: &Arc<QuorumContext>, authority: &Arc<Author
         "promoted this node to voter; the previous voter will follow it when it returns"
     );
     let (authority, (sender, receiver)) = (Arc::clone(authority), oneshot::channel());
-    // The caller may go away.
+    // The caller may be cancelled.
     context.spawn(async move {
         let finished = succession.finish().await;
         if finished.is_ok() {
@@ -135,7 +135,7 @@ pub(crate) async fn promote(context: &Arc<QuorumContext>, authority: &Arc<Author
     })
 }
 
-/// Whenever this node is the only voter: tells every registered broker so, until each has heard it.
+/// Whenever this node is the only voter, announces that to every registered broker until each has acknowledged it.
 pub(crate) async fn announce(context: Arc<QuorumContext>, authority: Arc<Authority>) {
     let mut notified: BTreeSet<NodeId> = BTreeSet::new();
     let mut generation = 0;
@@ -168,7 +168,7 @@ pub(crate) async fn announce(context: Arc<QuorumContext>, authority: Arc<Authori
     }
 }
 
-/// Tells a node that this one is the voter, unless it knows a later one. True if that is settled.
+/// Announces to a node that this one is the voter, unless it knows a later one. Returns true if no retry is needed.
 pub(crate) async fn announce_to(context: &QuorumContext, authority: &Authority, node: NodeId) -> bool {
     let Ok(probed) = authority.probe(node).await else { return false };
     let (me, generation) = (context.me(), probed.view.generation);

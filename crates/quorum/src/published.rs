@@ -1,5 +1,5 @@
-//! The image that the node shows, and everything that reacts to its changes: the owner, waits for an offset,
-//! observers, and the leader's duties.
+//! The node's published image, and everything that reacts to its changes: the owner, offset waiters, observers, and the
+//! controller.
 
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
@@ -15,13 +15,13 @@ use crate::options::OnChange;
 /// How many bytes of commands are kept for observers.
 const HISTORY_BYTES: Capacity = Capacity::new(4 << 20, 512);
 
-/// The most bytes of commands in one answer to an observer. A single larger command is sent alone.
+/// The maximum bytes of commands in one response to an observer. A single larger command is sent alone.
 const RESPONSE_BYTES: Capacity = Capacity::new(1 << 20, 64);
 
 /// The image after the last change that the owner has handled.
 pub(crate) struct PublishedImage {
     image: RwLock<Arc<Image>>,
-    /// The number of the last command that the image has and the owner has handled.
+    /// The last offset that is in the image and that the owner has handled.
     applied: watch::Sender<MetaOffset>,
     history: Mutex<CommandHistory>,
     owner: Mutex<OnChange>,
@@ -55,7 +55,7 @@ impl PublishedImage {
         Arc::clone(&self.image.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// The number of the last command that the image has and the owner has handled.
+    /// Returns the last offset that is in the image and that the owner has handled.
     pub(crate) fn applied(&self) -> MetaOffset {
         *self.applied.borrow()
     }
@@ -69,16 +69,16 @@ impl PublishedImage {
         self.publish(&mut self.owner.lock().unwrap_or_else(PoisonError::into_inner), change);
     }
 
-    /// Publishes the news in a change of the Raft quorum. The same change may come from two sides: from this
-    /// node's own part of Raft, and from another voter that heard of it first.
+    /// Publishes the new part of a Raft change. The same change may arrive twice: from this node's Raft, and from
+    /// another voter that applied it first.
     pub(crate) fn advance(&self, change: ImageChange<'_>) {
         let mut owner = self.owner.lock().unwrap_or_else(PoisonError::into_inner);
         let shown = self.image();
         let ImageChange { before, after, commands } = change;
         if after.offset() <= shown.offset() {
             if after.offset() == shown.offset() {
-                // The two are alike, but share nothing that has changed since another voter told of it first. Kept
-                // apart, they would take twice the memory in the end.
+                // The two images are equal, but share none of the parts that arrived from another voter first. Keeping
+                // both would eventually double the memory.
                 *self.image.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(after);
             }
             return;
@@ -114,7 +114,7 @@ impl PublishedImage {
         (self.image(), history.after(offset, RESPONSE_BYTES.get()))
     }
 
-    /// Everything that was decided after `offset`, if it is still available.
+    /// Returns all commands committed after `offset`, if they are still available.
     pub(crate) fn all_after(&self, offset: MetaOffset) -> Option<Vec<Bytes>> {
         self.history.lock().unwrap_or_else(PoisonError::into_inner).after(offset, usize::MAX)
     }

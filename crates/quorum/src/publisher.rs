@@ -1,5 +1,5 @@
-//! Serves nodes that ask for the changes after an offset, as soon as there are any: observers, and voters
-//! ([`crate::metadata_push`]). Any voter can respond from what it has applied, and so can an observer.
+//! Serves long-poll fetches for the changes after an offset, from observers and from voters ([`crate::metadata_push`]).
+//! Any voter or observer can respond from its applied state.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -22,15 +22,16 @@ pub(crate) struct Publisher {
 }
 
 impl Publisher {
-    /// Responds at once if there is news, else when there is, or without content when the caller's time is over.
+    /// Responds as soon as there are changes, or without content when the caller's wait time expires.
     pub(crate) async fn on_fetch(&self, from: NodeId, fetch: MetadataFetch) -> MetadataFetchResponse {
         let context = &self.context;
         let until = Instant::now() + Duration::from_millis(u64::from(fetch.wait_ms)).min(WAIT_MAX);
-        // A voter's heartbeats say how far it is.
+        // A voter reports its offset in its heartbeats.
         if self.authority.view().voters.iter().all(|(voter, _)| *voter != from) {
             lock(&self.feed).on_fetch(context.now(), from, fetch.after);
         }
-        // A voter that comes back invites its successor before it hears of it. Now it follows.
+        // A returning voter invites its successor before it learns of the promotion. It now follows, so clear that
+        // problem.
         context.problems.note(from, ProblemCategory::Invitation, None);
         loop {
             let (mut applied, mut turns) = (context.published.watch(), context.turns.subscribe());
@@ -67,7 +68,7 @@ impl Publisher {
         )
     }
 
-    /// The answer to an observer of another cluster.
+    /// Builds the response to an observer of another cluster.
     pub(crate) fn foreign(&self) -> MetadataFetchResponse {
         MetadataFetchResponse {
             cluster_id: self.context.cluster(),

@@ -1,4 +1,4 @@
-//! [`Quorum`]: start, use and end.
+//! [`Quorum`]: startup, public interface and shutdown.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -33,7 +33,7 @@ use crate::submit::Submitter;
 use crate::voters::Voters;
 use crate::{follow, promote};
 
-/// Why the metadata can't be used.
+/// An error in opening or starting the metadata.
 #[derive(Debug, thiserror::Error)]
 pub enum QuorumError {
     /// Its files can't be read or written, or have unknown content.
@@ -63,7 +63,7 @@ pub enum QuorumError {
         /// The directory.
         path: PathBuf,
     },
-    /// `node.toml` is gone, and the metadata know several nodes that this one could be.
+    /// `node.toml` is missing, and several nodes in the metadata could be this one.
     #[error(
         "{} is missing or empty, and the metadata lists the nodes {known:?}: use --node-id to specify \
          which of them this is",
@@ -78,7 +78,7 @@ pub enum QuorumError {
     /// No thread could be started.
     #[error("failed to start the metadata thread: {0}; see ulimit -u")]
     Thread(#[from] std::io::Error),
-    /// Other nodes are needed, and none can be reached.
+    /// The mode needs other nodes, but there is no transport.
     #[error("a node that shares metadata with other nodes requires a transport")]
     NoTransport,
 }
@@ -90,7 +90,7 @@ impl From<FileError> for QuorumError {
 }
 
 impl QuorumError {
-    /// True if a newer version of Chronik wrote what can't be read.
+    /// Whether the unreadable data was written by a newer version of Chronik.
     pub fn is_newer(&self) -> bool {
         match self {
             QuorumError::Store(error) => error.is_newer(),
@@ -100,14 +100,13 @@ impl QuorumError {
     }
 }
 
-/// The metadata for the rest of a node: the image to read, and a way to change it from any node of the
-/// cluster.
+/// The metadata interface for the rest of a node: reads the image, and submits changes from any node of the cluster.
 #[derive(Clone)]
 pub struct Quorum {
     pub(crate) parts: Arc<QuorumComponents>,
 }
 
-/// The parts of a [`Quorum`]. Each owns its state, and uses only parts above it in this list.
+/// The components of a [`Quorum`]. Each owns its state, and uses only components above it in this list.
 pub(crate) struct QuorumComponents {
     pub(crate) context: Arc<QuorumContext>,
     pub(crate) authority: Arc<Authority>,
@@ -129,13 +128,13 @@ impl std::fmt::Debug for Quorum {
 }
 
 impl Quorum {
-    /// Starts this node's part in the metadata. Call it within a tokio runtime.
+    /// Starts this node's metadata service. Call it within a tokio runtime.
     ///
-    /// When this returns, a node that decides alone is registered and has a cluster id. It is unfenced too,
-    /// if it is ready or no other broker is registered. Other nodes have the image that is on their disk.
+    /// When this returns, a sole voter is registered and has a cluster id. It is also unfenced if it is ready or no
+    /// other broker is registered. Other nodes have the image from their disk.
     ///
     /// # Errors
-    /// The files can't be used, or the disk or the system refuses.
+    /// The files are unusable, or an I/O or OS operation fails.
     pub async fn start(options: QuorumOptions) -> Result<Self, QuorumError> {
         let signals: Arc<ControllerSignals> = Arc::default();
         let context = Arc::new(QuorumContext {
@@ -224,10 +223,10 @@ impl Quorum {
         Ok(Self { parts })
     }
 
-    /// Resolves when this node has discarded metadata of another history, and has those of its cluster. Its logs may
-    /// have records of the discarded history under leader epochs that the cluster has used for others. So the owner
-    /// must mark its replicas to be copied again, and then call [`Quorum::replicas_distrusted`]. The broker stays
-    /// fenced until then.
+    /// Resolves when this node has discarded metadata of another history and has received its cluster's. Its logs may
+    /// hold records of the discarded history under leader epochs that the cluster has reused. So the owner must mark
+    /// its replicas for re-replication, and then call [`Quorum::replicas_distrusted`]. The broker stays fenced until
+    /// then.
     pub async fn must_distrust_replicas(&self) {
         // The sender lives as long as `self`.
         drop(self.parts.repair.subscribe().wait_for(|step| *step == RepairStep::DistrustReplicas).await);
@@ -243,7 +242,7 @@ impl Quorum {
         self.parts.repair.send_replace(RepairStep::Idle);
     }
 
-    /// Where to look for the other nodes while this node has no image, because it has discarded its metadata.
+    /// Returns the addresses of the other nodes while this node has no image because it has discarded its metadata.
     pub fn former_addresses(&self) -> &[(NodeId, String)] {
         let has_image = self.broker_epoch().is_some();
         if has_image { &[] } else { &self.parts.authority.former_nodes }
@@ -254,12 +253,12 @@ impl Quorum {
         self.parts.context.image()
     }
 
-    /// Checks `commands`, makes them durable and applies them, in order, here or at the metadata leader.
-    /// `done` gets the result of each when this node's image has them and its owner has handled them. It is
-    /// called on the metadata thread or on a task of the runtime, and must not block.
+    /// Validates, persists and applies `commands` in order, locally or at the metadata leader. `done` gets the result
+    /// of each once this node's image includes them and its owner has handled them. It is called on the metadata thread
+    /// or on a runtime task, and must not block.
     ///
-    /// After [`MetaError::NoQuorum`] or [`MetaError::NotLeader`] nothing was carried out. After [`MetaError::TimedOut`] the commands may
-    /// have been carried out, or still be.
+    /// After [`MetaError::NoQuorum`] or [`MetaError::NotLeader`], nothing was applied. After [`MetaError::TimedOut`],
+    /// the commands may have been applied, or still be.
     pub fn submit(&self, commands: Vec<Command>, done: impl FnOnce(Results) + Send + 'static) {
         self.parts.submitter.submit(commands, done);
     }
@@ -269,11 +268,11 @@ impl Quorum {
         self.parts.submitter.commit(commands).await
     }
 
-    /// Waits until this node's image has everything that was decided before this was called. Other nodes may
-    /// know a change before this one does.
+    /// Waits until this node's image includes everything committed before this call. Other nodes may see a change
+    /// before this one does.
     ///
     /// # Errors
-    /// The metadata leader can't be asked.
+    /// The metadata leader is unreachable.
     pub async fn catch_up(&self) -> Result<(), MetaError> {
         Box::pin(self.parts.submitter.catch_up()).await
     }
@@ -288,9 +287,9 @@ impl Quorum {
         self.parts.authority.is_leader()
     }
 
-    /// Whether this node has heard of no other voter for as long as a broker's session, so that the others
-    /// may have replaced it. The partitions that it leads may then have other leaders. `now_ms` is the time
-    /// of the clock that the quorum was given; callers have it at hand for each request.
+    /// Whether this node has had no contact with another voter for a broker session, so that it may have been fenced.
+    /// The partitions that it leads may then have other leaders. `now_ms` is from the quorum's clock; callers already
+    /// have it for each request.
     pub fn is_cut_off(&self, now_ms: u64) -> bool {
         self.parts.push.is_cut_off(now_ms)
     }
@@ -307,7 +306,7 @@ impl Quorum {
         self.parts.context.turn();
     }
 
-    /// Sets whether this node, while it leads the metadata, gives leaderships back to preferred replicas.
+    /// Sets whether this node elects preferred leaders while it is the metadata leader.
     pub fn set_rebalance_leaders(&self, rebalances: bool) {
         let before = self.parts.placement.rebalance_leaders.swap(rebalances, Ordering::AcqRel);
         if rebalances && !before {
@@ -320,10 +319,10 @@ impl Quorum {
         self.parts.not_ready()
     }
 
-    /// Waits until [`Quorum::not_ready`] returns nothing more.
+    /// Waits until [`Quorum::not_ready`] returns `None`.
     ///
     /// # Errors
-    /// What it returns when the time is over.
+    /// Its last result, on timeout.
     pub async fn wait_ready(&self, timeout: Duration) -> Result<(), String> {
         let wait = async {
             loop {
@@ -344,7 +343,7 @@ impl Quorum {
         }
     }
 
-    /// Waits until this node's image is as wanted.
+    /// Waits until this node's image satisfies `predicate`.
     pub async fn wait_for(&self, predicate: impl Fn(&Image) -> bool) {
         let mut applied = self.parts.context.published.watch();
         while !predicate(&self.image()) && applied.changed().await.is_ok() {}
@@ -355,12 +354,12 @@ impl Quorum {
         self.parts.status()
     }
 
-    /// Counts since the start of the process.
+    /// Returns the counters since process start.
     pub fn counters(&self) -> QuorumCounters {
         self.parts.context.counts.read(lock(&self.parts.publisher.feed).snapshots_made)
     }
 
-    /// Answers another node's call of the kinds 1 to 31. The error is a text for that node's operator.
+    /// Handles another node's call of the kinds 1 to 31. The error is a message for that node's operator.
     pub fn handle(&self, from: NodeId, kind: u8, payload: Bytes) -> BoxFuture<Result<Bytes, String>> {
         let parts = Arc::clone(&self.parts);
         Box::pin(async move { parts.dispatch(from, kind, payload).await })
@@ -371,19 +370,19 @@ impl Quorum {
         self.parts.on_peer(node, event);
     }
 
-    /// Moves this node's leaderships to other brokers, and waits until every broker knows, for five seconds
-    /// at most.
+    /// Performs a controlled shutdown: moves this node's leaderships to other brokers, and waits at most five seconds
+    /// until every broker has applied that.
     pub async fn begin_shutdown(&self) {
         self.parts.agent.begin_shutdown().await;
     }
 
-    /// Has the metadata leader look whether leaderships should go back to this node, which had given them up and
-    /// can lead again. If that can't be written, they go back when a broker or a replica changes.
+    /// Requests a preferred leader check after this node yielded its leaderships and can lead again. If the request
+    /// cannot be written, they return at the next broker or replica change.
     pub async fn offer_to_lead(&self) {
         let (id, image) = (self.parts.context.me(), self.image());
         let Some(epoch) = self.broker_epoch() else { return };
         if image.broker(id).is_some_and(|broker| !broker.fenced) {
-            // This changes nothing, and leaders of all versions look at the placement after it.
+            // This is a no-op, but leaders of all versions check the placement after it.
             let results = self.parts.submitter.commit(vec![Command::UnfenceBroker { id, epoch }]).await;
             if let Some(Err(error)) = results.first() {
                 tracing::debug!(%error, "failed to request preferred leader election");
@@ -391,7 +390,7 @@ impl Quorum {
         }
     }
 
-    /// Gives the node at `address` a vote.
+    /// Adds the node at `address` as a voter.
     ///
     /// # Errors
     /// The reason, for the operator.
@@ -399,7 +398,7 @@ impl Quorum {
         self.parts.voters.request(VoterChange::Add(node, address)).await
     }
 
-    /// Takes a node's vote away. From then on it follows.
+    /// Removes a voter, which becomes an observer.
     ///
     /// # Errors
     /// The reason, for the operator.
@@ -416,16 +415,16 @@ impl Quorum {
         promote::promote(&self.parts.context, &self.parts.authority).await
     }
 
-    /// Gives an id to a node that wants to become a broker of the cluster, and registers it, fenced. The same
-    /// data directory always gets the same id. Any node of the cluster can be asked.
+    /// Assigns an id to a joining node, and registers it as fenced. The same data directory always gets the same id.
+    /// Any node of the cluster accepts the request.
     ///
     /// # Errors
-    /// The reason, for the operator of the node.
+    /// The reason, for the joining node's operator.
     pub async fn join(&self, request: JoinRequest) -> Result<Joined, String> {
         self.parts.registrar.join(request).await
     }
 
-    /// Stops. Submissions that are not carried out yet are refused.
+    /// Shuts down. Pending submissions are rejected.
     pub async fn close(&self) {
         // The lock must not be held during the wait.
         let mut tasks = std::mem::take(&mut *lock(&self.parts.context.tasks));

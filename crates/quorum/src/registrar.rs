@@ -1,4 +1,4 @@
-//! Nodes that become brokers of a running cluster: those that ask to join, and this one when it is invited.
+//! Adds brokers to a running cluster: handles join requests, and invitations to this node.
 
 use std::sync::{Arc, Mutex};
 
@@ -53,10 +53,10 @@ impl Registrar {
         response
     }
 
-    /// Gives a node its id and registers it, fenced. Forwards the request to the leader if needed.
+    /// Assigns a node its id and registers it as fenced. Forwards the request to the leader if needed.
     ///
     /// # Errors
-    /// The reason, for the operator of the node that asks.
+    /// The reason, for the joining node's operator.
     pub(crate) async fn join(self: &Arc<Self>, request: JoinRequest) -> Result<Joined, String> {
         let (context, cluster_id) = (&self.context, self.context.image().cluster_id());
         if cluster_id.is_zero() {
@@ -80,7 +80,7 @@ impl Registrar {
             let JoinRequest { rack, endpoints, incarnation, directory, .. } = request;
             let register = Command::RegisterBroker { id: node_id, rack, endpoints, incarnation, directory };
             let (registrar, (sender, receiver)) = (Arc::clone(self), tokio::sync::oneshot::channel());
-            // The promise ends even if the caller has gone by then.
+            // The id reservation is released even if the caller has gone by then.
             self.submitter.submit(vec![register], move |mut results| {
                 lock(&registrar.joining).on_registered(directory);
                 let _ = sender.send(results.pop());

@@ -34,7 +34,8 @@ pub(crate) struct VoterStartup {
     pub(crate) authority: Arc<Authority>,
     pub(crate) submitter: Arc<Submitter>,
     pub(crate) raft: RaftNode,
-    /// The node has discarded its log for a leader's history. Raft's `min_term` makes it safe to take part at once.
+    /// The node has discarded its log for a leader's history. Raft's `min_term` makes it safe to participate
+    /// immediately.
     pub(crate) has_min_term: bool,
 }
 
@@ -160,7 +161,7 @@ impl VoterStartup {
         }
     }
 
-    /// Asks the nodes of a quorum to admit this empty node.
+    /// Requests admission of this empty node from the nodes of a quorum.
     async fn request_admission(&self, mut nodes: Vec<NodeId>) -> Result<(), String> {
         let (request, mut requested) = (VoterChange::TakeIn(self.context.me()), BTreeSet::new());
         let mut problem = "the quorum currently has no leader".to_owned();
@@ -179,7 +180,8 @@ impl VoterStartup {
         Err(problem)
     }
 
-    /// On a node whose standalone metadata began the quorum: reports what keeps listed nodes out, until all vote.
+    /// On a node that bootstrapped the quorum from standalone metadata, reports why listed nodes cannot join, until all
+    /// are voters.
     async fn watch_listed(&self) {
         loop {
             let voters = self.raft.voters();

@@ -1,4 +1,4 @@
-//! The state of the metadata as a node sees it, for people and for metrics.
+//! A node's view of the metadata state, for status output and metrics.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -14,7 +14,7 @@ use crate::quorum::QuorumComponents;
 pub struct QuorumStatus {
     /// This node.
     pub node: NodeId,
-    /// How it takes part.
+    /// Its metadata role.
     pub role: QuorumRole,
     /// The cluster; [`Uuid::ZERO`] if there is none yet.
     pub cluster_id: Uuid,
@@ -22,7 +22,7 @@ pub struct QuorumStatus {
     pub leader: Option<NodeId>,
     /// Raft's term. With one voter, its generation.
     pub term: u64,
-    /// How often an operator made a follower the voter.
+    /// The number of follower promotions by an operator.
     pub generation: u64,
     /// For how many milliseconds no leader has been known.
     pub leaderless_ms: Option<u64>,
@@ -30,11 +30,11 @@ pub struct QuorumStatus {
     pub voters: Vec<VoterStatus>,
     /// Nodes that fetch metadata from this one.
     pub observers: Vec<ObserverStatus>,
-    /// The number of the last command in this node's image.
+    /// The last offset in this node's image.
     pub offset: MetaOffset,
     /// The sessions of the brokers; only on the leader.
     pub sessions: Vec<SessionStatus>,
-    /// Raft's own numbers.
+    /// The Raft log positions and counters.
     pub raft: Option<RaftNumbers>,
     /// The epoch of this node's registration.
     pub broker_epoch: Option<i64>,
@@ -60,15 +60,15 @@ pub struct VoterStatus {
 pub struct ObserverStatus {
     /// Its id.
     pub node: NodeId,
-    /// The number of the last command that it has.
+    /// Its last offset.
     pub offset: MetaOffset,
     /// Commands that it lacks.
     pub lag: u64,
-    /// Milliseconds since its last request. It asks again with each change, and every 5 s.
+    /// Milliseconds since its last fetch. It fetches again after each change, and every 5 s.
     pub fetched_ms: u64,
 }
 
-/// Raft's own numbers; entries of its log are counted from 1.
+/// Raft log positions and counters. Log entries are counted from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RaftNumbers {
     /// The last entry in this node's log.
@@ -87,7 +87,7 @@ pub struct RaftNumbers {
     pub is_changing: bool,
 }
 
-/// Counts since the start of the process.
+/// Counters since process start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct QuorumCounters {
     /// Commands submitted on this node.
@@ -98,7 +98,7 @@ pub struct QuorumCounters {
     pub no_quorum: u64,
     /// Submissions without a known result at their deadline.
     pub timed_out: u64,
-    /// Brokers that this node declared dead while it was leader.
+    /// Brokers that this node fenced while it was leader.
     pub fenced: u64,
     /// Snapshots made for observers.
     pub snapshots_made: u64,
@@ -174,7 +174,7 @@ impl QuorumComponents {
             }
         });
         let mut observers = lock(&self.publisher.feed).observers(now);
-        // One that has got its vote a moment ago is still known as an observer.
+        // A node that has just become a voter is still listed as an observer.
         observers.retain(|node, _| !view.voters.iter().any(|(voter, _)| voter == node));
         let observers = observers.into_iter().map(|(node, seen)| ObserverStatus {
             node,
@@ -236,7 +236,7 @@ impl QuorumComponents {
             .filter(|broker| broker.incarnation == self.context.registration.incarnation);
         match own {
             Some(broker) if !broker.fenced => None,
-            // If it can't ask a voter, it serves the metadata that it has.
+            // If it cannot reach a voter, it serves the metadata that it has.
             _ if waiting.is_some() => waiting,
             Some(_) => Some("the metadata leader has not unfenced this node yet".to_owned()),
             None if image.cluster_id().is_zero() => Some("this node has no metadata yet".to_owned()),

@@ -1,7 +1,7 @@
-//! The submissions that the metadata leader has carried out or is carrying out. A node that repeats one,
-//! because the answer was lost, gets the answer and not a second execution.
+//! Deduplicates submissions on the metadata leader. A node that retries after a lost response gets the cached response
+//! instead of a second execution.
 //!
-//! Only one leader remembers them. [`crate::lost_response`] is for submissions whose answer was lost with their leader.
+//! The cache is local to one leader. [`crate::lost_response`] handles responses that were lost along with their leader.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Mutex, PoisonError};
@@ -11,8 +11,8 @@ use tokio::sync::watch;
 
 use crate::message::Submitted;
 
-/// The most submissions that are remembered. To reach 4096 within 5 s (the time limit of a submission), a
-/// node would have to change metadata 800 times a second.
+/// The maximum number of cached submissions. To reach 4096 within 5 s (the submission timeout), a node would have to
+/// make 800 metadata changes per second.
 const MAX: usize = 4096;
 
 /// Identifies a submission: node, process, number.
@@ -35,9 +35,9 @@ pub(crate) struct SubmissionCache {
 
 /// Whether a submission is new.
 pub(crate) enum SubmissionLookup {
-    /// The submission is new. Carry it out, and send the result here.
+    /// The submission is new. Execute it, and send the result here.
     New(watch::Sender<Option<Submitted>>, SubmissionOutcome),
-    /// It is not.
+    /// The submission is a retry.
     Before(SubmissionOutcome),
 }
 
@@ -59,7 +59,7 @@ impl SubmissionCache {
         SubmissionLookup::New(sender, outcome)
     }
 
-    /// Forgets a submission that was not carried out.
+    /// Removes a submission that was not executed.
     pub(crate) fn forget(&self, key: &SubmissionKey) {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         known.outcomes.remove(key);

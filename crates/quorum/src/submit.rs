@@ -1,9 +1,8 @@
-//! Changes the metadata from any node: carried out here if this node leads, else by the leader.
+//! Submits metadata changes from any node: applied locally on the leader, otherwise forwarded to it.
 //!
-//! A submission may be sent more than once, because an answer was lost or the leader changed. It carries the
-//! process and a number, so a leader that has seen it repeats its answer. The next leader has not seen it, so
-//! the node that asks looks first whether it was carried out: see [`crate::lost_response`]. Two submissions that
-//! wait at the same time have no order.
+//! A submission may be sent more than once, after a lost response or a leader change. It carries the incarnation and a
+//! sequence number, so a leader that has seen it repeats its response. A new leader has not seen it, so the submitting
+//! node first checks whether it was applied: see [`crate::lost_response`]. Concurrent submissions are not ordered.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,7 +21,7 @@ use crate::message::{QuorumRole, Submit, Submitted, kind};
 use crate::precheck::Precheck;
 use crate::submission_cache::{SubmissionCache, SubmissionLookup};
 
-/// How long a submission waits before it asks again, if it doesn't hear of another leader.
+/// The retry backoff of a submission, unless a new leader becomes known sooner.
 const RETRY: Duration = Duration::from_millis(50);
 
 pub(crate) struct Submitter {
@@ -32,7 +31,7 @@ pub(crate) struct Submitter {
     pub(crate) upgrades_by_hand: bool,
     remembered: SubmissionCache,
     sequence: AtomicU64,
-    /// Held by a leader while it changes settings, from the look at what they are.
+    /// Held by a leader during a config change, from the check of the current values until the commit.
     altering: tokio::sync::Mutex<()>,
 }
 
@@ -56,7 +55,7 @@ impl Submitter {
         self.sequence.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Carries out `commands`. `done` gets the result of each.
+    /// Submits `commands`. `done` gets the result of each.
     pub(crate) fn submit(
         self: &Arc<Self>,
         mut commands: Vec<Command>,
@@ -81,7 +80,7 @@ impl Submitter {
         let count = commands.len();
         let (sender, receiver) = oneshot::channel();
         self.submit(commands, move |results| {
-            // Who asked may have gone.
+            // The caller may have gone.
             let _ = sender.send(results);
         });
         receiver.await.unwrap_or_else(|_| vec![Err(MetaError::Closed); count])
@@ -102,7 +101,7 @@ impl Submitter {
         match submitted {
             Ok(results) if attempt.may_be_done => self.settle(&submit.commands, results),
             Ok(results) => results,
-            // A leader may have carried it out without an answer.
+            // A leader may have applied it without responding.
             Err(MetaError::NoQuorum) if attempt.may_be_done || attempt.is_in_flight => {
                 self.context.counts.timed_out();
                 let waited_ms = u64::from(millis(started.elapsed()));
@@ -117,9 +116,9 @@ impl Submitter {
         }
     }
 
-    /// Waits until this node's image has everything that was decided before this was called.
+    /// Waits until this node's image includes everything committed before this call.
     pub(crate) async fn catch_up(self: &Arc<Self>) -> Result<(), MetaError> {
-        // A leader's answer says how far it is, also if there was nothing to do.
+        // The leader's response includes its offset, even for an empty submission.
         let submit = Submit {
             incarnation: self.context.registration.incarnation,
             sequence: self.next_sequence(),
@@ -132,7 +131,7 @@ impl Submitter {
         outcome.await.unwrap_or(Err(MetaError::NoQuorum)).map(drop)
     }
 
-    /// Has commands carried out, and not a second time after their answer was lost.
+    /// Submits commands without applying them twice after a lost response.
     async fn submit_once(
         self: &Arc<Self>,
         submit: &Submit,
@@ -166,7 +165,7 @@ impl Submitter {
         }
     }
 
-    /// Asks whoever leads now. `None` if nobody says that the submission was carried out.
+    /// Sends the submission to the current leader. Returns `None` if no leader confirms that it was applied.
     async fn try_once(
         self: &Arc<Self>,
         submit: &Submit,
@@ -221,8 +220,8 @@ impl Submitter {
         }
     }
 
-    /// Takes out the commands that may not be written now, and puts the leader's epoch of `term` in front of its
-    /// first ones: see [`chronik_meta::Position`].
+    /// Removes the commands that must not be written now, and prepends the epoch of `term` to a leader's first
+    /// commands: see [`chronik_meta::HistoryPosition`].
     fn prepare(&self, commands: &mut Vec<Command>, term: u64) -> Precheck {
         let image = self.authority.stored_image();
         let precheck = Precheck::take_from(commands, &image, self.upgrades_by_hand);
@@ -230,7 +229,7 @@ impl Submitter {
             (u128::from_le_bytes(self.context.registration.incarnation.0) ^ u128::from(term)).to_le_bytes(),
         );
         let epoch = Command::BeginEpoch { id };
-        // A single node has nobody to differ from. While a voter has not registered, its version is unknown.
+        // A single node has no other history to diverge from. While a voter has not registered, its version is unknown.
         let may_begin = || {
             !self.upgrades_by_hand
                 && image.brokers().nth(1).is_some()
@@ -248,23 +247,22 @@ impl Submitter {
         precheck.behind_own_command()
     }
 
-    /// Carries out commands if this node is the leader.
+    /// Applies commands if this node is the leader.
     async fn carry_out(&self, mut commands: Vec<Command>) -> Result<Submitted, MetaError> {
-        // Between the look at settings and their change, nobody else may change them. A store of its own looks
-        // when it writes.
+        // Settings must not change between the check and the commit. A local store does this check when it writes.
         let alters_settings =
             matches!(self.authority.store, Store::Raft(_)) && commands.iter().any(Command::alters_settings);
         let _turn = if alters_settings {
             match tokio::time::timeout(self.context.timing.request, self.altering.lock()).await {
                 Ok(turn) => Some(turn),
-                // Whoever asked for the change has given up by now.
+                // The submitter has timed out by now.
                 Err(_) => return Ok(Submitted::NotLeader(None)),
             }
         } else {
             None
         };
         let term = self.authority.term();
-        // A new leader can't tell what to refuse before it knows everything that was decided.
+        // A new leader cannot validate commands until it has applied everything that was committed.
         if !self.authority.is_leader() {
             return Ok(Submitted::NotLeader(None));
         }
@@ -272,7 +270,7 @@ impl Submitter {
         if commands.is_empty() {
             return Ok(match self.authority.decided().await {
                 Some(offset) => Submitted::Done { offset, results: precheck.add_to(Vec::new()) },
-                // Whoever asks how far the metadata are asks again.
+                // The caller retries its offset query.
                 None => Submitted::NotLeader(None),
             });
         }
@@ -307,8 +305,8 @@ impl Submitter {
         )
     }
 
-    /// Has `leader` carry out a command, although this node does not hear it itself. Ends when this node has
-    /// the change, or after the time for one.
+    /// Forwards a command to `leader`, although this node has no Raft contact with it. Returns when this node has the
+    /// change, or on timeout.
     pub(crate) async fn submit_to(&self, leader: NodeId, command: Command) -> Result<Reply, MetaError> {
         let submit = Submit {
             incarnation: self.context.registration.incarnation,
@@ -356,8 +354,8 @@ impl Submitter {
         }
     }
 
-    /// Cleans up the results of a submission that may have been carried out twice: refusals that only mean
-    /// "already done" become successes.
+    /// Fixes up the results of a submission that may have been applied twice: rejections that only mean "already done"
+    /// become successes.
     fn settle(&self, commands: &[Command], results: Results) -> Results {
         let image = self.context.image();
         let settled = commands.iter().zip(results).map(|(command, result)| match result {
@@ -367,7 +365,7 @@ impl Submitter {
         settled.collect()
     }
 
-    /// Answers another node's submission.
+    /// Handles another node's submission.
     pub(crate) async fn on_submit(self: &Arc<Self>, from: NodeId, submit: Submit) -> Submitted {
         if !self.authority.is_leader() {
             return Submitted::NotLeader(self.authority.other_leader());
@@ -384,7 +382,7 @@ impl Submitter {
             SubmissionLookup::Before(outcome) => outcome,
             SubmissionLookup::New(sender, outcome) => {
                 let shared = Arc::clone(self);
-                // In a task of its own, because the call may end earlier and the caller may ask again.
+                // Use a separate task, because the call may be cancelled and retried.
                 self.context.spawn(async move {
                     let submitted = match shared.carry_out(submit.commands).await {
                         Ok(submitted) => submitted,
@@ -407,12 +405,11 @@ impl Submitter {
         })
     }
 
-    /// Refuses a registration with the id of a live broker that has another data directory: one of the two
-    /// was started with a wrong id. If the disk was wiped instead, the earlier process is gone and will soon
-    /// be fenced.
+    /// Rejects a registration with the id of a live broker that has another data directory: one of the two was started
+    /// with a wrong id. If the disk was wiped instead, the earlier process is gone and will soon be fenced.
     ///
-    /// The same holds for a copy of a live broker's data directory. A broker that was started again has the
-    /// same address, or its earlier process will soon be fenced.
+    /// The same applies to a copy of a live broker's data directory. A restarted broker has the same address, or its
+    /// earlier process will soon be fenced.
     fn is_doubled(&self, command: &Command) -> Option<MetaError> {
         let Command::RegisterBroker { id, directory, incarnation, endpoints, .. } = command else {
             return None;
@@ -441,9 +438,9 @@ impl Submitter {
 }
 
 struct Attempt {
-    /// True if a leader may have carried out the submission without an answer.
+    /// True if a leader may have applied the submission without responding.
     may_be_done: bool,
-    /// True while the submission waits for an answer.
+    /// True while the submission waits for a response.
     is_in_flight: bool,
 }
 
@@ -468,7 +465,7 @@ fn meta_error(error: WriteError) -> MetaError {
     }
 }
 
-/// A duration in milliseconds, limited to what fits.
+/// Converts a duration to milliseconds, saturating.
 pub(crate) fn millis(duration: Duration) -> u32 {
     u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
 }

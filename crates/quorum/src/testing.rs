@@ -1,4 +1,4 @@
-//! Starts one node for the tests of single functions. `tests/` has whole clusters.
+//! Starts a single node for unit tests. `tests/` has whole clusters.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +23,7 @@ impl Clock for RealClock {
     }
 }
 
-/// Reaches nobody.
+/// A transport that reaches no node.
 struct Nowhere;
 
 impl Transport for Nowhere {
@@ -32,7 +32,7 @@ impl Transport for Nowhere {
     }
 }
 
-/// Node 1, with its data in the folder.
+/// Starts node 1, with its data in a temporary directory.
 pub(crate) async fn node(mode: Mode) -> (Quorum, TempDir) {
     let folder = tempfile::tempdir().unwrap();
     let id = Uuid::from_random([1; 16]);

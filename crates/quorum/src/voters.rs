@@ -24,7 +24,7 @@ pub(crate) struct Voters {
     pub(crate) context: Arc<QuorumContext>,
     pub(crate) authority: Arc<Authority>,
     pub(crate) controller: Arc<Controller>,
-    /// Changes are made one after the other.
+    /// Serializes voter changes.
     pub(crate) changing: tokio::sync::Mutex<()>,
 }
 
@@ -50,7 +50,7 @@ impl Voters {
         }
     }
 
-    /// Changes the voters. If this node isn't the leader, the caller has to ask the leader.
+    /// Changes the voters. If this node is not the leader, the caller has to forward the request.
     pub(crate) async fn on_request(&self, change: VoterChange) -> VoterChangeResponse {
         let not_leader = || VoterChangeResponse::NotLeader(self.authority.other_leader());
         let Some(raft) = self.authority.raft() else {
@@ -104,8 +104,8 @@ impl Voters {
         Ok(true)
     }
 
-    /// While this node leads, asks members that don't respond to restart as voters. One may run as an observer: its
-    /// disk was replaced, or it missed the call of `add-voter`. To any other node the call does nothing.
+    /// While this node leads, instructs unresponsive members to restart as voters. One may be running as an observer:
+    /// its disk was replaced, or it missed the call of `add-voter`. The call has no effect on any other node.
     pub(crate) async fn recall_members(self: Arc<Self>) {
         let Some(raft) = self.authority.raft() else { return };
         let session = self.context.timing.session;
@@ -126,7 +126,7 @@ impl Voters {
         }
     }
 
-    /// Has an observer restart as a voter.
+    /// Instructs an observer to restart as a voter.
     async fn request_restart_as_voter(&self, node: NodeId, address: String) -> Result<(), String> {
         let mut voters = self.authority.view().voters;
         voters.retain(|(voter, _)| *voter != node);
@@ -136,7 +136,7 @@ impl Voters {
         called.map(drop).map_err(|error| error.to_string())
     }
 
-    /// While this node leads, gives learners their votes. An earlier leader may have admitted them.
+    /// While this node leads, promotes learners to voters. An earlier leader may have admitted them.
     pub(crate) async fn promote_learners(self: Arc<Self>) {
         let Some(raft) = self.authority.raft() else { return };
         loop {
@@ -163,7 +163,7 @@ impl Voters {
         }
     }
 
-    /// Gives a node a vote. An observer is first asked to restart as a voter.
+    /// Adds a voter. An observer is first instructed to restart as a voter.
     async fn add(&self, raft: &RaftNode, node: NodeId, address: String) -> Result<(), String> {
         let is_voter = || raft.voters().contains_key(&node) && !raft.status().changing;
         if is_voter() {
@@ -201,7 +201,7 @@ impl Voters {
         Ok(())
     }
 
-    /// Takes a node's vote away, and tells it to follow from now on.
+    /// Removes a voter, and instructs it to become an observer.
     async fn remove(&self, raft: &RaftNode, node: NodeId) -> Result<(), String> {
         let _one_at_a_time = self.changing.lock().await;
         raft.remove_voter(node).await.map_err(text)?;

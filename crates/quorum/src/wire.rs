@@ -1,27 +1,27 @@
-//! The bytes of the messages about metadata: fixed-width little-endian numbers, and lengths that are limited
-//! by the bytes that remain.
+//! Encoding primitives for metadata RPCs: fixed-width little-endian numbers, and lengths that are bounded by the
+//! remaining bytes.
 
 use bytes::Bytes;
 use chronik_base::{NodeId, Uuid};
 
-/// Why a call's bytes can't be read.
+/// An error in decoding a call.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
-    /// The bytes end too early.
+    /// The input ends too early.
     #[error("unexpected end of data while reading {0}")]
     Short(&'static str),
-    /// A field has an impossible value.
+    /// A field has an invalid value.
     #[error("cannot decode {0}")]
     Malformed(&'static str),
-    /// Bytes are left over.
+    /// The input has trailing bytes.
     #[error("{0} unexpected trailing bytes")]
     Trailing(usize),
-    /// Another version of the exchange.
+    /// An unsupported protocol version.
     #[error("version {0} of the call is not known here: run the same version of Chronik on all nodes")]
     Version(u8),
 }
 
-/// Collects bytes.
+/// Encodes a message.
 #[derive(Default)]
 pub(crate) struct MessageWriter {
     bytes: Vec<u8>,
@@ -107,7 +107,7 @@ impl MessageWriter {
     }
 }
 
-/// Reads bytes. Byte fields share the message's memory.
+/// Decodes a message. Byte fields share its memory.
 pub(crate) struct MessageReader {
     bytes: Bytes,
 }
@@ -192,8 +192,7 @@ impl MessageReader {
         mut each: impl FnMut(&mut Self) -> Result<T, WireError>,
     ) -> Result<Vec<T>, WireError> {
         let count = usize::try_from(self.u32(what)?).map_err(|_| WireError::Malformed(what))?;
-        // Each item takes at least a byte, and more in memory. So the list grows only with the items that are
-        // really there.
+        // Each item takes at least one byte, and more in memory, so grow the list only as items are decoded.
         if count > self.bytes.len() {
             return Err(WireError::Short(what));
         }

@@ -1,5 +1,4 @@
-//! The bytes of the library's values, on the disk and between nodes: little-endian numbers of fixed size, and
-//! lengths in front.
+//! The encoding of openraft's types, on disk and between nodes: fixed-size little-endian numbers, and length prefixes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -84,7 +83,7 @@ pub(crate) fn entry_size(entry: &Entry) -> usize {
     }
 }
 
-/// Reads bytes. The content of entries is not copied.
+/// Decodes values. Entry payloads are not copied.
 pub(crate) struct ByteReader {
     bytes: Bytes,
 }
@@ -98,7 +97,7 @@ impl ByteReader {
         if self.bytes.is_empty() { Ok(()) } else { Err(CodecError::Trailing(self.bytes.len())) }
     }
 
-    /// What was not read yet.
+    /// Returns the unread bytes.
     pub(crate) fn rest(self) -> Bytes {
         self.bytes
     }

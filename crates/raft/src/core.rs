@@ -1,4 +1,4 @@
-//! What the parts of a running node share, and the responses to the calls of other nodes.
+//! The shared state of a running node, and the handlers for other nodes' calls.
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -27,13 +27,13 @@ use crate::types::{
     LogId, Metrics, Raft, Snapshot, SnapshotImage, SnapshotMeta, TypeConfig, Vote, count, node_id, raft_id,
 };
 
-/// How long to wait for the files to close: a flush may hang on a broken disk.
+/// How long to wait for the files to close: an fsync may hang on a broken disk.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a write that is under way may take when the node stops. On a full disk it would wait for room.
+/// How long an in-flight write may take at shutdown. On a full disk it would wait for space.
 const WRITE_WAIT: Duration = Duration::from_secs(1);
 
-/// What the parts of a running node share.
+/// The shared state of a running node.
 pub(crate) struct Core {
     pub(crate) me: u64,
     pub(crate) timing: Timing,
@@ -43,7 +43,7 @@ pub(crate) struct Core {
     pub(crate) log: Arc<RaftLogShared>,
     pub(crate) log_store: LogStore,
     pub(crate) snapshots: SnapshotFile,
-    /// When the leader was last heard, or this node was elected.
+    /// The time of the last contact with the leader, or of this node's election.
     pub(crate) last_contact: Mutex<Option<Instant>>,
     pub(crate) leadership: watch::Sender<Leadership>,
     /// Times that this node was elected.
@@ -63,11 +63,11 @@ pub(crate) struct Incoming {
 }
 
 impl Core {
-    /// Ends the library and the log's thread, and waits until the files are closed.
+    /// Stops openraft and the log thread, and waits until the files are closed.
     pub(crate) async fn stop(&self) {
         let mut library = pin!(self.raft.shutdown());
         let mut ended = timeout(WRITE_WAIT, library.as_mut()).await;
-        // It may still be waiting for a write, and that for room on the disk. The write fails now.
+        // It may still be waiting for a write that is blocked on a full disk. Make that write fail now.
         self.log_store.stop();
         if ended.is_err() {
             ended = timeout(CLOSE_TIMEOUT, library.as_mut()).await;
@@ -83,17 +83,17 @@ impl Core {
         }
     }
 
-    /// The library's view of this node.
+    /// Returns openraft's metrics for this node.
     pub(crate) fn metrics(&self) -> Metrics {
         self.with_metrics(Clone::clone)
     }
 
-    /// The same without a copy.
+    /// Reads the metrics without copying them.
     pub(crate) fn with_metrics<T>(&self, read: impl FnOnce(&Metrics) -> T) -> T {
         read(&self.raft.metrics().borrow_watched())
     }
 
-    /// Why the library has stopped, if it has.
+    /// Returns the reason why openraft has stopped, if it has.
     pub(crate) fn stopped(metrics: &Metrics) -> Option<String> {
         metrics.running_state.as_ref().err().map(ToString::to_string)
     }
@@ -108,7 +108,7 @@ impl Core {
 
     /// True if this node leads, and a majority has confirmed that within the lease.
     pub(crate) fn has_majority(&self, metrics: &Metrics) -> bool {
-        // Clocks differ in speed.
+        // Allow for clock drift.
         let lease = self.timing.lease * 9 / 10;
         let is_alone = || metrics.membership_config.voter_ids().eq([self.me]);
         metrics.state == ServerState::Leader
@@ -189,7 +189,7 @@ impl Core {
         last.map_or(0, |id| id.leader_id.term) >= self.min_term
     }
 
-    /// Tells the library whether this node may start elections, and returns that.
+    /// Sets whether openraft may start elections on this node, and returns that.
     pub(crate) fn allow_elections(&self) -> bool {
         let is_allowed = self.campaigns.load(Ordering::Relaxed)
             && self.leadership.borrow().diverged_from.is_none()
@@ -244,8 +244,7 @@ impl Core {
         from: NodeId,
         request: AppendEntriesRequest<TypeConfig>,
     ) -> Result<Bytes, String> {
-        // An entry that can't be read here must not get into the log: applying it would stop this node for
-        // good.
+        // An entry that cannot be decoded must not enter the log: applying it would stop this node permanently.
         for entry in &request.entries {
             if let EntryPayload::Normal(payload) = &entry.payload {
                 payload.content().map_err(|error| format!("entry {}: {error}", entry.log_id.index))?;
@@ -286,7 +285,7 @@ impl Core {
         installed.map(|response| response.encode()).map_err(|error| error.to_string())
     }
 
-    /// Adds a piece. Returns the snapshot when it is complete.
+    /// Adds a chunk. Returns the snapshot when it is complete.
     fn collect(&self, from: NodeId, piece: SnapshotPiece) -> Result<Option<Incoming>, String> {
         let mut incoming = self.incoming.lock().unwrap_or_else(PoisonError::into_inner);
         if piece.position == 0 {

@@ -1,5 +1,5 @@
-//! The task beside the library: it sends heartbeats, publishes who leads, takes snapshots by size, and completes a
-//! change of the voters that a leader left unfinished.
+//! The background task alongside openraft: sends heartbeats, publishes the leadership, triggers snapshots by size, and
+//! completes a voter change that a leader left unfinished.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -142,10 +142,10 @@ impl Driver {
     }
 }
 
-/// Elects a successor to the leader with this `vote`, whose process has ended, without waiting for its lease.
+/// Elects a successor to the leader with this `vote`, whose process has exited, without waiting for its lease.
 ///
-/// The voters try in the order of their ids, with a pre-vote. It fails as long as a majority still hears the
-/// leader, so a node that is wrong about the leader disturbs nobody.
+/// The voters try in id order, with a pre-vote. That fails while a majority still has contact with the leader, so a
+/// node that is wrong about the leader causes no disruption.
 pub(crate) async fn replace_leader(core: Arc<Core>, vote: Vote) {
     let leader = vote.leader_id.node_id;
     // A transfer to the leader itself only ends its lease here.

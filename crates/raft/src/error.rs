@@ -7,17 +7,17 @@ use chronik_base::NodeId;
 use chronik_files::FileError;
 use chronik_meta::CodecError;
 
-/// Why a node's part of the quorum does not start.
+/// An error in starting a Raft node.
 #[derive(Debug, thiserror::Error)]
 pub enum RaftStartError {
-    /// The operating system refuses.
+    /// An I/O error.
     #[error("cannot {action} {}: {source}", path.display())]
     Io {
-        /// What was tried.
+        /// The failed operation.
         action: &'static str,
         /// The file or directory.
         path: PathBuf,
-        /// What the system says.
+        /// The OS error.
         source: io::Error,
     },
     /// Another process, or an earlier run in this one, has the directory open.
@@ -26,7 +26,7 @@ pub enum RaftStartError {
         /// The lock file.
         path: PathBuf,
     },
-    /// A file does not begin like one of ours.
+    /// A file does not have the expected header.
     #[error("{} does not have the header of a Chronik Raft file: it is corrupt, or belongs to another \
          program; {REMEDY}", path.display())]
     Foreign {
@@ -41,7 +41,7 @@ pub enum RaftStartError {
         path: PathBuf,
         /// Its version.
         version: u32,
-        /// The newest version known here.
+        /// The highest supported version.
         known: u32,
     },
     /// Complete bytes that can't be read: a newer version wrote them.
@@ -51,36 +51,36 @@ pub enum RaftStartError {
         path: PathBuf,
         /// The position in bytes.
         position: u64,
-        /// What is not known here.
+        /// The decoding error.
         source: CodecError,
     },
-    /// A file is damaged.
+    /// A file is corrupt.
     #[error("{} is corrupt at byte {position}: {problem}; {REMEDY}", path.display())]
     Damaged {
         /// The file.
         path: PathBuf,
         /// The position in bytes.
         position: u64,
-        /// What is wrong.
+        /// The cause.
         problem: String,
     },
-    /// An option that cannot be.
+    /// An invalid option.
     #[error("the quorum cannot start with {option} = {value}: {problem}")]
     Option {
         /// The option.
         option: &'static str,
         /// Its value.
         value: String,
-        /// What is wrong, and what would be right.
+        /// The constraint that it violates.
         problem: &'static str,
     },
-    /// The library does not start.
+    /// openraft failed to start.
     #[error("failed to start the quorum: {0}")]
     Library(String),
 }
 
 impl RaftStartError {
-    /// True if a newer version of Chronik wrote what can't be read.
+    /// Whether the unreadable data was written by a newer version of Chronik.
     pub fn is_newer(&self) -> bool {
         matches!(self, RaftStartError::Newer { .. } | RaftStartError::Unreadable { .. })
     }
@@ -92,7 +92,7 @@ impl From<FileError> for RaftStartError {
     }
 }
 
-/// The advice for a damaged directory.
+/// The remedy for a corrupt directory.
 const REMEDY: &str = "keep a copy of the data directory, and start the node with an empty one: it gets the metadata from the other voters \
      (docs/guides/replace-a-node.md); if it was the only voter, restore a backup";
 
@@ -105,20 +105,20 @@ pub enum WriteError {
         /// The leader, if it is known here.
         leader: Option<NodeId>,
     },
-    /// Less than a majority of the voters answers; nothing was written.
+    /// Less than a majority of the voters responds; nothing was written.
     #[error(
         "the metadata quorum has no majority: {responding} of {voters} voters respond, {needed} are \
          needed; metadata cannot be changed until they return"
     )]
     NoQuorum {
-        /// Voters that answered within the lease, including this one.
+        /// Voters that responded within the lease, including this one.
         responding: usize,
         /// All voters.
         voters: usize,
-        /// How many make a majority.
+        /// The size of a majority.
         needed: usize,
     },
-    /// There is no outcome in time. The commands may have been written, or still be.
+    /// The write timed out. The commands may have been written, or still be.
     #[error(
         "a majority of the metadata quorum did not confirm the change within {waited_ms} ms \
          (`raft.write.timeout.ms`): it may or may not take effect"
@@ -135,7 +135,7 @@ pub enum WriteError {
     /// The commands are too large for one entry.
     #[error("a command batch of {bytes} bytes exceeds the limit of {limit}: send fewer commands at a time")]
     TooLarge {
-        /// Their bytes.
+        /// Their size in bytes.
         bytes: usize,
         /// The limit.
         limit: usize,
@@ -154,7 +154,7 @@ pub enum ChangeError {
     /// The change could not be written.
     #[error(transparent)]
     Write(#[from] WriteError),
-    /// Another change of the voters is under way.
+    /// Another voter change is in progress.
     #[error("another voter change is in progress: retry when it has completed (`chronik cluster status`)")]
     InProgress,
     /// No such voter.
@@ -165,7 +165,7 @@ pub enum ChangeError {
         /// The voters.
         voters: Vec<NodeId>,
     },
-    /// The last voter cannot go.
+    /// The last voter cannot be removed.
     #[error("node {0} is the only voter: add another one first")]
     LastVoter(NodeId),
     /// The initial voters don't include this node, or one has an id below 0.
@@ -176,7 +176,7 @@ pub enum ChangeError {
     Voters {
         /// This node.
         node: NodeId,
-        /// The voters asked for.
+        /// The requested voters.
         voters: Vec<NodeId>,
     },
 }

@@ -1,17 +1,15 @@
-//! The metadata quorum: voters that agree on one log of commands, and so on one
-//! [`Image`](chronik_meta::Image).
+//! The Raft metadata quorum: voters that agree on one command log, and so on one [`Image`](chronik_meta::Image).
 //!
-//! The library `openraft` does the consensus, including pre-vote and leadership transfer. This crate has its disk
-//! (a log, a vote and a snapshot that are flushed before they count), its network (messages over
+//! `openraft` implements the consensus, including pre-vote and leadership transfer. This crate provides its storage (a
+//! log, a vote and a snapshot, each fsynced before it takes effect), its network (messages over
 //! [`chronik_base::Transport`]), and its state machine (the metadata image).
 //!
-//! - [`RaftNode`] is what the owner uses: the image to read, `write` for commands on the leader, the voters,
-//!   and a status.
-//! - An entry carries commands. Each is checked against the image that the commands before it produce, and
-//!   then applied. A refused command changes nothing, on every node alike.
+//! - [`RaftNode`] is the owner's interface: the image, `write` for commands on the leader, the voters, and a status.
+//! - An entry carries commands. Each is validated against the image that the preceding commands produce, and then
+//!   applied. A rejected command is a no-op on every node.
 //! - A leader serves only while a majority has responded within its lease. A restarted leader needs a new election.
-//! - A node never mixes two histories. If a leader contradicts what the node knows to be committed, or belongs
-//!   to a recovered quorum, the node stops taking part: see [`Leadership::diverged_from`].
+//! - A node never mixes two histories. If a leader contradicts an entry that the node knows to be committed, or belongs
+//!   to a recovered quorum, the node stops participating: see [`Leadership::diverged_from`].
 
 mod codec;
 mod core;

@@ -49,7 +49,7 @@ enum MachineJob {
 /// An entry that can't be read, and the reason.
 struct UndecodableEntry(LogId, CodecError);
 
-/// The state machine, as the library uses it.
+/// The state machine, as openraft uses it.
 pub(crate) struct Machine {
     shared: Arc<MachineShared>,
     jobs: chronik_files::Worker<MachineJob>,
@@ -122,8 +122,8 @@ impl MachineWorker {
                         }
                     }
                     Ok(PayloadContent::Image(image)) => {
-                        // An image is the beginning of a cluster. A second one comes from two beginnings at
-                        // the same time, and every node ignores it.
+                        // An image entry bootstraps a cluster. A second one comes from a concurrent bootstrap, and
+                        // every node ignores it.
                         if next.offset() == 0 {
                             next = *image;
                             replaced = true;
@@ -151,7 +151,7 @@ impl MachineWorker {
         Ok(())
     }
 
-    /// Makes `next` the image. Readers see it before the owner is told, and the owner is told before any
+    /// Publishes `next` as the image. Readers see it before the owner is notified, and the owner is notified before any
     /// submitter.
     fn put(&mut self, next: Image, commands: &[Command]) {
         if next.offset() == self.image.offset() {

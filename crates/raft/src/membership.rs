@@ -1,4 +1,4 @@
-//! The voters: the first ones, and changes.
+//! The initial voter set, and membership changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,8 +16,8 @@ fn nodes(addresses: &BTreeMap<NodeId, String>) -> BTreeMap<u64, BasicNode> {
 }
 
 impl RaftNode {
-    /// Begins a quorum of `voters` (ids with addresses). Call it on one of them. The others just start, and
-    /// hear of the quorum from this one. On a node that has begun it does nothing.
+    /// Bootstraps a quorum of `voters` (ids with addresses). Call it on one of them; the others just start, and learn
+    /// of the quorum from this one. Does nothing on a node that is already initialized.
     ///
     /// # Errors
     /// [`ChangeError::Voters`] if this node is not among them.
@@ -45,7 +45,7 @@ impl RaftNode {
         self.change(ChangeMembers::AddNodes(nodes(&BTreeMap::from([(id, address)])))).await
     }
 
-    /// Gives learners their votes, and stores these addresses for them. On the leader only.
+    /// Promotes learners to voters, and stores these addresses for them. On the leader only.
     ///
     /// # Errors
     /// See [`ChangeError`].

@@ -14,13 +14,13 @@ use crate::types::{LogId, SnapshotMeta, TypeConfig, Vote};
 /// The kinds of requests. [`chronik_base::Transport`] carries those of several crates; 1 to 15 belong to this
 /// one.
 pub(crate) mod kind {
-    /// Asks for a vote.
+    /// Requests a vote.
     pub(crate) const VOTE: u8 = 1;
     /// Carries entries, or only shows that the leader is alive.
     pub(crate) const APPEND: u8 = 2;
-    /// Carries a piece of a snapshot.
+    /// Carries a snapshot chunk.
     pub(crate) const SNAPSHOT: u8 = 3;
-    /// Asks whether the node would vote for the sender (pre-vote). Changes nothing.
+    /// Checks whether the node would vote for the sender (pre-vote). Changes no state.
     pub(crate) const PRE_VOTE: u8 = 4;
     /// The leader hands over to another voter.
     pub(crate) const TRANSFER: u8 = 5;
@@ -139,20 +139,20 @@ impl RaftMessage for AppendEntriesResponse<TypeConfig> {
     }
 }
 
-/// A piece of a snapshot. The last piece is answered when the snapshot is in use.
+/// A snapshot chunk. The response to the last chunk is sent once the snapshot is installed.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct SnapshotPiece {
     /// The leader's vote.
     pub(crate) vote: Vote,
-    /// What the snapshot holds.
+    /// The snapshot's metadata.
     pub(crate) meta: SnapshotMeta,
-    /// The position of the piece, in bytes from the beginning.
+    /// The byte position of the chunk.
     pub(crate) position: u64,
     /// Bytes of the whole snapshot.
     pub(crate) length: u64,
     /// CRC-32C of the whole snapshot.
     pub(crate) crc: u32,
-    /// The piece.
+    /// The chunk.
     pub(crate) bytes: Bytes,
 }
 
@@ -198,7 +198,7 @@ impl RaftMessage for SnapshotResponse<TypeConfig> {
     }
 }
 
-/// Would you vote for me? My log ends here.
+/// A pre-vote request, with the end of the sender's log.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct PreVote {
     /// The sender's last entry.
@@ -220,7 +220,7 @@ impl RaftMessage for PreVote {
     }
 }
 
-/// The answer to [`PreVote`].
+/// The response to [`PreVote`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PreVoteResponse {
     /// True if the node would vote for the sender.

@@ -3,7 +3,7 @@
 /// A deliberate bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutant {
-    /// Entries are acknowledged without a flush.
+    /// Entries are acknowledged without an fsync.
     NoFlush,
     /// A leader of a recovered quorum and a leader of the old one accept each other's messages.
     NoEras,
@@ -27,7 +27,7 @@ thread_local! {
 }
 
 impl Mutant {
-    /// All of them.
+    /// All mutants.
     pub const ALL: [Self; 8] = [
         Self::NoFlush,
         Self::NoEras,

@@ -1,4 +1,4 @@
-//! The library's calls to other nodes, over a [`Transport`].
+//! openraft's calls to other nodes, over a [`Transport`].
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -24,10 +24,10 @@ use crate::types::{Snapshot, SnapshotImage, TypeConfig, Vote, node_id};
 /// Bytes of a snapshot in one request.
 const PIECE: Capacity = Capacity::new(1 << 20, 64);
 
-/// The time limit for a piece of a snapshot. The last one is answered when the snapshot is on the other disk.
+/// The timeout for a snapshot chunk. The last one is acknowledged when the snapshot is on the receiver's disk.
 const PIECE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The time limit for entries, which the other node flushes before it responds. Heartbeats don't wait behind them.
+/// The timeout for entries, which the receiver fsyncs before it responds. Heartbeats do not wait behind them.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The connections to all other nodes.
@@ -156,7 +156,8 @@ impl RaftNetworkV2<TypeConfig> for RaftLink {
         let bytes = encoded.map_err(|error| StreamingError::Network(NetworkError::new(&error)))?;
         let (length, crc) = (bytes.len() as u64, crc32c::crc32c(&bytes));
         let mut cancel = pin!(cancel);
-        // A lost piece stalls the follower for this long. A large snapshot gets a second more per MiB, to be installed.
+        // A lost chunk stalls the follower for this long. A large snapshot gets one more second per MiB for its
+        // installation.
         let timeout = PIECE_TIMEOUT + Duration::from_secs(length >> 20);
         let mut position = 0;
         loop {

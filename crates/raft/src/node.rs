@@ -1,4 +1,4 @@
-//! A node of the quorum, for its owner.
+//! [`RaftNode`]: the owner's interface to a quorum member.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -26,17 +26,17 @@ use crate::storage::{self, RaftLogTruncation, StorageOptions};
 use crate::types::{EntryBytes, Raft, node_id, raft_id};
 use crate::writer::{self, RaftSubmission};
 
-/// A segment of the log that is larger than this gets a successor.
+/// A log segment is rolled when it exceeds this size.
 const SEGMENT_BYTES: Capacity<u64> = Capacity::new(4 << 20, 512);
 
-/// The most bytes of commands in one entry.
+/// The maximum bytes of commands in one entry.
 const MAX_WRITE_BYTES: usize = 64 << 20;
 
-/// How many entries are kept behind a snapshot, so that a voter that was away for a moment needs no snapshot.
+/// The number of entries retained before a snapshot's end, so that a briefly unavailable voter needs no snapshot.
 const KEEP_ENTRIES: Capacity<u64> = Capacity::new(1000, 2);
 
-/// A node of the metadata quorum. Copies are cheap and stand for the same node. It ends with
-/// [`RaftNode::shutdown`], or when the last copy is dropped.
+/// A node of the metadata quorum. Clones are cheap handles of the same node. It stops on [`RaftNode::shutdown`], or
+/// when the last clone is dropped.
 #[derive(Clone)]
 pub struct RaftNode {
     pub(crate) running: Arc<RunningRaftNode>,
@@ -65,11 +65,11 @@ impl Drop for RunningRaftNode {
 }
 
 impl RaftNode {
-    /// Starts the node with the files in its directory. With an empty directory it waits for
-    /// [`RaftNode::initialize`], or for a leader that was told to add it.
+    /// Starts the node from the files in its directory. With an empty directory it waits for [`RaftNode::initialize`],
+    /// or for a leader to add it.
     ///
     /// # Errors
-    /// See [`RaftStartError`]. The node never starts with damaged files.
+    /// See [`RaftStartError`]. The node never starts with corrupt files.
     pub async fn start(options: RaftOptions) -> Result<Self, RaftStartError> {
         options.check()?;
         let me = raft_id(options.node);
@@ -94,7 +94,7 @@ impl RaftNode {
         let raft = crate::types::Runtime::scope(options.seed, raft);
         let raft = raft.await;
         let raft = raft.map_err(|error| RaftStartError::Library(error.to_string()))?;
-        // After this answer the metrics show what the files hold, and no longer the initial values.
+        // After this round trip, the metrics reflect the files instead of the initial values.
         let ready = raft.with_raft_state(|_| ()).await;
         ready.map_err(|error| RaftStartError::Library(error.to_string()))?;
         let core = Arc::new(Core {
@@ -144,9 +144,9 @@ impl RaftNode {
         self.core().machine.image()
     }
 
-    /// Writes and applies commands, in order. Each is checked against the image that the commands before it
-    /// produce, and a refused one changes nothing. On the leader only. The answer comes when this node's
-    /// image has the commands and `on_change` has returned.
+    /// Writes and applies commands in order, on the leader only. Each is validated against the image that the preceding
+    /// commands produce, and a rejected one changes nothing. Returns when this node's image includes the commands and
+    /// `on_change` has returned.
     ///
     /// # Errors
     /// See [`WriteError`]. After all but [`WriteError::TimedOut`], [`WriteError::Deposed`], [`WriteError::Stopped`] and
@@ -170,8 +170,8 @@ impl RaftNode {
         outcome.await.unwrap_or(Err(WriteError::Closed))
     }
 
-    /// The leader, as far as this node knows. `None` if it has heard of none for an election timeout, or
-    /// while this node leads without a majority.
+    /// Returns the leader, as far as this node knows. `None` if it has had no contact with one for an election timeout,
+    /// or while this node leads without a majority.
     pub fn leader(&self) -> Option<NodeId> {
         self.core().with_metrics(|metrics| self.core().leader(metrics))
     }
@@ -181,7 +181,7 @@ impl RaftNode {
         self.core().with_metrics(|metrics| metrics.current_term)
     }
 
-    /// The voters, with the addresses at which they got their votes.
+    /// Returns the voters, with the addresses that they had when they were added.
     pub fn voters(&self) -> BTreeMap<NodeId, String> {
         self.core().with_metrics(|metrics| {
             let membership = metrics.membership_config.membership();
@@ -190,9 +190,9 @@ impl RaftNode {
         })
     }
 
-    /// True if this node leads and may act as the leader: a majority confirmed that within the lease, and
-    /// everything that earlier leaders acknowledged is applied. Each call looks at the clock, so the answer
-    /// is right even directly after a pause of the process.
+    /// Whether this node may act as the leader: a majority confirmed its leadership within the lease, and everything
+    /// that earlier leaders acknowledged is applied. Each call reads the clock, so the result is correct even directly
+    /// after a process pause.
     pub fn is_leader(&self) -> bool {
         self.core().with_metrics(|metrics| self.core().is_serving(metrics))
     }
@@ -220,12 +220,12 @@ impl RaftNode {
         }
     }
 
-    /// Changes of who leads.
+    /// Subscribes to leadership changes.
     pub fn watch(&self) -> watch::Receiver<Leadership> {
         self.core().leadership.subscribe()
     }
 
-    /// Answers a request of another node, of kind 1 to 15.
+    /// Handles another node's request of kind 1 to 15.
     pub fn handle(&self, from: NodeId, kind: u8, payload: Bytes) -> BoxFuture<Result<Bytes, String>> {
         let core = Arc::clone(self.core());
         Box::pin(async move { core.respond(from, kind, payload).await })
@@ -236,13 +236,13 @@ impl RaftNode {
         self.core().status()
     }
 
-    /// The end of the log that was cut off at the start, if there was a torn one.
+    /// Returns the torn log tail that was truncated at startup, if any.
     pub fn truncation(&self) -> Option<&RaftLogTruncation> {
         self.running.truncation.as_ref()
     }
 
-    /// A node's host refuses connections, so its process has ended. If it was the leader, the voters elect another
-    /// one at once.
+    /// Reports that a node's host refuses connections, so its process has exited. If it was the leader, the voters
+    /// elect another one immediately.
     pub fn on_refused(&self, node: NodeId) {
         let core = self.core();
         let (leader, vote) = core.with_metrics(|metrics| (metrics.current_leader, metrics.vote));
@@ -251,7 +251,7 @@ impl RaftNode {
         }
     }
 
-    /// Lets this node start elections, and tries one now unless it hears a leader.
+    /// Allows this node to start elections, and starts one now unless it has contact with a leader.
     pub async fn campaign(&self) {
         let core = self.core();
         core.campaigns.store(true, Ordering::Relaxed);
@@ -293,7 +293,7 @@ impl RaftNode {
         tokio::time::timeout(core.timing.lease * 4, elected).await.is_ok()
     }
 
-    /// Stops the node: its tasks, threads and files. Unfinished writes are answered with an error.
+    /// Stops the node's tasks and threads, and closes its files. Unfinished writes fail with an error.
     pub async fn shutdown(&self) {
         let core = self.core();
         core.closing.store(true, Ordering::Relaxed);

@@ -15,7 +15,7 @@ use crate::types::{
     Membership, PayloadContent, SnapshotMeta, StoredMembership, Vote, count, log_id, node_id, raft_id,
 };
 
-/// What a voter has stored.
+/// The stored state of a voter.
 #[derive(Clone, Debug)]
 pub struct StoredVoter {
     /// The image with the entries that the node knew to be committed.
@@ -48,11 +48,11 @@ pub fn read_stored(host: &Host, directory: &Path) -> Result<StoredVoter, RaftSta
     Ok(StoredVoter { committed, latest, voters, term: log.vote().map_or(0, |vote| vote.leader_id.term) })
 }
 
-/// Replaces the committed image by what `change` makes of it, and removes the entries that led to it. Every voter
-/// must get the same change.
+/// Replaces the committed image by the result of `change`, and removes the entries that led to it. Every voter must get
+/// the same change.
 ///
 /// # Errors
-/// The files can't be read or written, or a running node uses them.
+/// The files cannot be read or written, or a running node uses them.
 pub fn rewrite_image(
     host: &Host,
     directory: &Path,

@@ -25,9 +25,9 @@ pub struct RaftOptions {
     pub directory: PathBuf,
     /// Calls other nodes, with the request kinds 1 to 15.
     pub transport: Arc<dyn Transport>,
-    /// False if nothing has to survive the process: then nothing is flushed.
+    /// False if nothing has to survive the process: nothing is fsynced then.
     pub durable: bool,
-    /// Periods and timeouts.
+    /// Intervals and timeouts.
     pub timing: Timing,
     /// A new snapshot replaces the log when this many bytes, and twice the size of the last snapshot, were
     /// appended since that one.
@@ -46,7 +46,7 @@ pub struct RaftOptions {
 }
 
 impl RaftOptions {
-    /// The usual options: durable, default timing, and no `on_change`.
+    /// Returns the default options: durable, default timing, and no `on_change`.
     pub fn new(node: NodeId, directory: impl Into<PathBuf>, transport: Arc<dyn Transport>) -> Self {
         Self {
             node,
@@ -91,13 +91,13 @@ impl fmt::Debug for RaftOptions {
     }
 }
 
-/// Periods and timeouts of the quorum.
+/// Intervals and timeouts of the quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Timing {
     /// The interval of a leader's heartbeats. 100 ms.
     pub heartbeat: Duration,
-    /// A voter that heard of a leader within this time votes for no other node. It starts an election after 1.75
-    /// to 2 times this. 400 ms.
+    /// A voter that had contact with a leader within this time votes for no other node. It starts an election after
+    /// 1.75 to 2 times this. 400 ms.
     pub lease: Duration,
     /// How long to wait for a write, or for a change of the voters. After that its outcome is unknown. 5 s.
     pub write_timeout: Duration,

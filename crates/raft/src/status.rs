@@ -1,4 +1,4 @@
-//! What a node's part of the quorum looks like, for people and programs.
+//! The status of a Raft node.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -28,13 +28,13 @@ pub struct Leadership {
 /// A node's role in the quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RaftRole {
-    /// It leads.
+    /// The node is the leader.
     Leader,
-    /// It follows.
+    /// The node is a follower.
     Follower,
-    /// It stands for election.
+    /// The node is campaigning.
     Candidate,
-    /// It has no vote (any more, or yet).
+    /// The node is not a voter.
     Learner,
     /// It has stopped: see [`RaftStatus::problem`].
     Stopped,
@@ -45,7 +45,7 @@ pub enum RaftRole {
 pub struct RaftStatus {
     /// This node.
     pub node: NodeId,
-    /// What it is.
+    /// Its role.
     pub role: RaftRole,
     /// The term; it grows with each election.
     pub term: u64,
@@ -77,13 +77,13 @@ pub struct RaftStatus {
     pub learners: BTreeMap<NodeId, String>,
     /// On the leader, all other voters and the learners.
     pub followers: Vec<FollowerStatus>,
-    /// On the leader: how long ago the last request was sent that a majority has answered.
+    /// On the leader: the age of the last request that a majority has acknowledged.
     pub majority_acknowledged_ago: Option<Duration>,
-    /// On others: how long ago the leader was heard of.
+    /// On other nodes: the time since the last contact with the leader.
     pub leader_contact_ago: Option<Duration>,
     /// Times that this node was elected since it started.
     pub elected: u64,
-    /// Why it has stopped.
+    /// The reason why the node has stopped.
     pub problem: Option<String>,
 }
 
@@ -94,12 +94,11 @@ pub struct FollowerStatus {
     pub node: NodeId,
     /// Entries that it is known to have.
     pub matched: u64,
-    /// Entries that it misses.
+    /// Entries that it lacks.
     pub lag: u64,
-    /// How long ago the last request was sent that it has answered; `None` if it has not answered this leader
-    /// yet.
+    /// The age of the last request that it has acknowledged; `None` if it has not responded to this leader yet.
     pub last_response_ago: Option<Duration>,
-    /// What is wrong with the last call.
+    /// The error of the last call.
     pub problem: Option<String>,
 }
 

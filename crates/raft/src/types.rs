@@ -1,4 +1,4 @@
-//! The library's types filled in, and the payload of a log entry.
+//! The openraft type configuration, and the payload of a log entry.
 
 use std::fmt;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ type Runtime = TokioRuntime;
 pub(crate) type Runtime = openraft_rt::deterministic_rng::DeterministicRng<TokioRuntime>;
 
 openraft::declare_raft_types!(
-    /// What the library works with here. Its default leader id is a term and a node, as in the stored format.
+    /// The openraft type configuration. Its default leader id is a term and a node, as in the stored format.
     pub(crate) TypeConfig:
         D = EntryBytes,
         R = Applied,
@@ -61,7 +61,7 @@ const IMAGE: u8 = 2;
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct EntryBytes(pub(crate) Bytes);
 
-/// A payload that was read.
+/// A decoded payload.
 pub(crate) enum PayloadContent {
     /// Commands, to be checked and applied one after the other.
     Commands(Vec<Command>),
@@ -70,7 +70,7 @@ pub(crate) enum PayloadContent {
 }
 
 impl EntryBytes {
-    /// The commands, each with its length in front.
+    /// Encodes commands, each with a length prefix.
     pub(crate) fn commands(commands: &[Command]) -> Self {
         let mut bytes = vec![COMMANDS];
         for command in commands {
@@ -81,7 +81,7 @@ impl EntryBytes {
         Self(bytes.into())
     }
 
-    /// Reads what is inside.
+    /// Decodes the payload.
     pub(crate) fn content(&self) -> Result<PayloadContent, CodecError> {
         let (kind, mut rest) = self.0.split_first().ok_or(CodecError::Short("the kind of an entry"))?;
         match *kind {

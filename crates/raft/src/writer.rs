@@ -1,5 +1,4 @@
-//! Turns the commands of this node into entries. Commands that come while an entry is under way share the
-//! next one.
+//! Batches this node's commands into entries. Commands that arrive while an entry is in flight share the next one.
 
 use std::sync::Arc;
 
@@ -15,7 +14,7 @@ use crate::core::Core;
 use crate::error::WriteError;
 use crate::types::{EntryBytes, LeaderId, node_id};
 
-/// How many entries are under way at once: while one is sent to the others, the next is written here.
+/// The maximum number of entries in flight: while one is replicated, the next is written locally.
 const UNDER_WAY: usize = 2;
 
 /// Submissions share an entry up to this many bytes.
@@ -78,7 +77,7 @@ pub(crate) async fn run(core: Arc<Core>, mut submissions: mpsc::UnboundedReceive
     }
 }
 
-/// Why this node cannot write just now.
+/// Returns the reason why this node cannot write now, if any.
 pub(crate) fn obstacle(core: &Core) -> Option<WriteError> {
     if core.closing.load(std::sync::atomic::Ordering::Relaxed) {
         return Some(WriteError::Closed);
@@ -103,7 +102,7 @@ pub(crate) fn obstacle(core: &Core) -> Option<WriteError> {
     })
 }
 
-/// Hands an entry to the library; in the order of the calls.
+/// Passes an entry to openraft, preserving call order.
 async fn propose(
     core: &Arc<Core>,
     term: u64,
@@ -132,7 +131,7 @@ async fn propose(
     })
 }
 
-/// The leader, if it is another node: this one just said that it is not.
+/// Returns the leader if it is another node: this node has just reported that it is not the leader.
 fn other_leader(core: &Core, leader: Option<NodeId>) -> Option<NodeId> {
     leader.filter(|leader| *leader != node_id(core.me))
 }
@@ -140,7 +139,7 @@ fn other_leader(core: &Core, leader: Option<NodeId>) -> Option<NodeId> {
 fn respond(waiting: PendingSubmitters, mut results: Results) {
     for (count, done) in waiting {
         let rest = results.split_off(count.min(results.len()));
-        // Who does not wait any more does not mind.
+        // The submitter may have stopped waiting.
         let _ = done.send(Ok(std::mem::replace(&mut results, rest)));
     }
 }

@@ -20,7 +20,8 @@ pub(crate) struct CheckedRequest {
 pub(crate) enum CheckedResponse {
     /// The offset of the receiver's metadata, and the response to the call inside.
     Served(MetaOffset, Bytes),
-    /// The histories conflict, and the receiver can't say which one counts. The leader that it knows.
+    /// The histories conflict, and the receiver cannot determine which is authoritative. Holds the leader that it
+    /// knows.
     Conflict(Option<NodeId>),
     /// The leader of this term, confirmed by a majority, has another history.
     Diverged(u64),

@@ -1,4 +1,4 @@
-//! The requests of observers, and the answers.
+//! Metadata fetch requests and responses.
 
 use bytes::Bytes;
 use chronik_base::Uuid;
@@ -10,18 +10,18 @@ use crate::wire::{MessageReader, MessageWriter, WireError};
 /// An observer's request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct MetadataFetch {
-    /// The number of the last command in its image.
+    /// The last offset in its image.
     pub(crate) after: MetaOffset,
     /// The voter's generation in which its image was made.
     pub(crate) generation: u64,
-    /// The leader and voters that it knows. A change of these is also an answer.
+    /// The leader and voters that it knows. A change of these also triggers a response.
     pub(crate) view: LeaderView,
     /// How long it waits for a change, in milliseconds.
     pub(crate) wait_ms: u32,
     pub(crate) want: FetchMode,
 }
 
-/// The wanted form of the metadata.
+/// The form in which metadata is requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FetchMode {
     /// Commands if they are still available, or the beginning of a snapshot.
@@ -32,12 +32,12 @@ pub(crate) enum FetchMode {
     Rest { offset: MetaOffset, position: u64 },
 }
 
-/// What the observer gets.
+/// The response to a metadata fetch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct MetadataFetchResponse {
     pub(crate) cluster_id: Uuid,
     pub(crate) view: LeaderView,
-    /// The number of the last command that the answering node has applied.
+    /// The responding node's last applied offset.
     pub(crate) applied: MetaOffset,
     pub(crate) content: FetchedContent,
 }
@@ -47,7 +47,7 @@ pub(crate) struct MetadataFetchResponse {
 pub(crate) enum FetchedContent {
     /// The commands after the observer's image; possibly none.
     Commands(Vec<Bytes>),
-    /// A piece of the image after `offset`, encoded.
+    /// A chunk of the encoded image at `offset`.
     Snapshot { offset: MetaOffset, total: u64, position: u64, piece: Bytes },
 }
 

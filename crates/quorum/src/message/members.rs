@@ -1,4 +1,4 @@
-//! A node's identity, and changes of the voters.
+//! Probe responses and voter set changes.
 
 use bytes::Bytes;
 use chronik_base::{NodeId, Uuid};
@@ -6,7 +6,7 @@ use chronik_base::{NodeId, Uuid};
 use super::LeaderView;
 use crate::wire::{MessageReader, MessageWriter, WireError};
 
-/// How a node takes part in the metadata.
+/// A node's metadata role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum QuorumRole {
     /// The only voter.
@@ -17,7 +17,7 @@ pub enum QuorumRole {
     Observer,
 }
 
-/// A node's answer to a probe.
+/// A node's response to a probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ProbeResponse {
     pub(crate) node: NodeId,
@@ -66,18 +66,18 @@ impl ProbeResponse {
     }
 }
 
-/// A change of who votes.
+/// A change of the voter set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum VoterChange {
-    /// Give this node, at this address, a vote.
+    /// Adds this node, at this address, as a voter.
     Add(NodeId, String),
-    /// Let it vote no more.
+    /// Removes this voter.
     Remove(NodeId),
-    /// An empty node asks its quorum to take it in.
+    /// An empty node requests admission to its quorum.
     TakeIn(NodeId),
 }
 
-/// The leader's answer to [`VoterChange`].
+/// The leader's response to [`VoterChange`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum VoterChangeResponse {
     Done,

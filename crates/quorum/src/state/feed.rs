@@ -1,4 +1,4 @@
-//! What a node that asks for the changes after an offset is sent: commands, or a snapshot in pieces.
+//! Chooses the response to a metadata fetch: commands, or a snapshot in chunks.
 
 use std::collections::BTreeMap;
 
@@ -8,21 +8,21 @@ use chronik_meta::{Image, MetaOffset};
 
 use crate::message::{FetchMode, FetchedContent, LeaderView, MetadataFetch};
 
-/// Bytes of a snapshot in one answer.
+/// The snapshot bytes per response.
 const PIECE: Capacity = Capacity::new(1 << 20, 64);
 
 /// How long a snapshot is kept for an observer that is fetching it while the image goes on changing: 30 s.
 const SNAPSHOT_KEPT_MS: u64 = 30_000;
 
-/// How long an observer stays in the status after its last request: 30 s. It asks every 5 s at least.
+/// How long an observer stays in the status after its last fetch: 30 s. It fetches at least every 5 s.
 const OBSERVER_KEPT_MS: u64 = 30_000;
 
-/// An observer, from the side of the node that answers it.
+/// An observer's progress, as seen by the node that serves it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ObserverProgress {
-    /// The number of the last command that it has.
+    /// Its last offset.
     pub(crate) offset: MetaOffset,
-    /// When it last asked, on the monotonic clock in milliseconds.
+    /// The time of its last fetch, on the monotonic clock in milliseconds.
     pub(crate) at_ms: u64,
 }
 
@@ -39,7 +39,7 @@ pub(crate) struct FeedSource<'a> {
     /// The voter's generation that the image is from; `None` while it must not be sent.
     pub(crate) generation: Option<u64>,
     pub(crate) view: &'a LeaderView,
-    /// The commands after the asked offset, if they are still kept.
+    /// The commands after the requested offset, if they are still retained.
     pub(crate) commands: Option<Vec<Bytes>>,
 }
 
@@ -53,18 +53,19 @@ pub(crate) struct ObserverFeed {
 }
 
 impl ObserverFeed {
-    /// An observer has asked for what follows `offset`.
+    /// Records an observer's fetch of the changes after `offset`.
     pub(crate) fn on_fetch(&mut self, now_ms: u64, from: NodeId, offset: MetaOffset) {
         self.observers.insert(from, ObserverProgress { offset, at_ms: now_ms });
     }
 
-    /// The observers that asked recently, with their progress. Those that ask another node now are forgotten.
+    /// Returns the observers that fetched recently, with their progress. Those that have moved to another source
+    /// expire.
     pub(crate) fn observers(&mut self, now_ms: u64) -> BTreeMap<NodeId, ObserverProgress> {
         self.observers.retain(|_, seen| now_ms.saturating_sub(seen.at_ms) < OBSERVER_KEPT_MS);
         self.observers.clone()
     }
 
-    /// The response to `fetch`; `None` if there is no news yet.
+    /// Returns the response to `fetch`; `None` if there are no changes yet.
     pub(crate) fn respond(
         &mut self,
         now_ms: u64,
@@ -85,7 +86,7 @@ impl ObserverFeed {
         Some(self.piece(now_ms, fetch, source.image, generation))
     }
 
-    /// A piece of the snapshot that the observer began with, or the first piece of a new one.
+    /// Returns the next chunk of the snapshot that the observer started with, or the first chunk of a new one.
     fn piece(
         &mut self,
         now_ms: u64,
@@ -96,8 +97,8 @@ impl ObserverFeed {
         let position_in = |snapshot: &SharedSnapshot| match fetch.want {
             _ if snapshot.generation != generation => None,
             FetchMode::Rest { offset, position } => (snapshot.offset == offset).then_some(position),
-            // Another observer is fetching this one. It is good enough for this one too, unless this one is there
-            // already: then it lacks the changes since, and would be sent the same snapshot for ever.
+            // Another observer is fetching this snapshot. Share it, unless this observer has already reached it: it
+            // then lacks the later changes, and would be sent the same snapshot forever.
             FetchMode::Changes | FetchMode::Snapshot => {
                 let is_shared = snapshot.offset > fetch.after
                     && snapshot.bytes.len() > PIECE.get()

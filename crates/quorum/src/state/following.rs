@@ -1,4 +1,4 @@
-//! An observer between two requests: whom it asks, for what, and the snapshot that it is receiving.
+//! An observer's state between fetches: source selection, the next request, and the snapshot being received.
 
 use std::collections::BTreeMap;
 
@@ -17,13 +17,13 @@ const PAUSES_MS: [u64; 5] = [50, 100, 200, 400, 800];
 /// The pieces of a snapshot that have arrived.
 struct PartialSnapshot {
     source: NodeId,
-    /// That of the voter. A node that is promoted has other metadata with the same number.
+    /// The voter generation. A promoted node has different metadata at the same offset.
     generation: u64,
     offset: MetaOffset,
     bytes: Vec<u8>,
 }
 
-/// What a response brings.
+/// The metadata that a response yields.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum ReceivedMetadata {
     Commands(Vec<Bytes>),
@@ -43,8 +43,8 @@ pub(crate) struct ObserverState {
 }
 
 impl ObserverState {
-    /// The next request: to the first of `candidates` that is not avoided. If there is none, the pause in
-    /// milliseconds after which all are tried again.
+    /// Returns the next request, to the first of `candidates` that has not failed recently. If there is none, returns
+    /// the pause in milliseconds after which all are retried.
     pub(crate) fn next(
         &mut self,
         now_ms: u64,
@@ -67,7 +67,7 @@ impl ObserverState {
         self.partial = None;
     }
 
-    /// The last commands did not fit the image.
+    /// Records that the last commands could not be applied to the image.
     pub(crate) fn on_mismatch(&mut self) {
         self.needs_snapshot = true;
     }

@@ -1,7 +1,7 @@
-//! How a voter without a log gets into a quorum.
+//! How a voter without a log enters a quorum.
 //!
-//! A new quorum begins only when every listed node has responded and none has data. Any node that is silent might
-//! hold the real cluster. A node that hears of a quorum asks its leader to admit it.
+//! A new quorum is bootstrapped only when every listed node has responded and none has data, because any silent node
+//! might hold the real cluster. A node that finds an existing quorum requests admission from its leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,15 +10,15 @@ use chronik_raft::Mutant;
 
 use crate::message::{ProbeResponse, QuorumRole};
 
-/// An admitted node that gets no log for this long asks again: the leader may have changed.
+/// An admitted node that gets no log for this long repeats its request: the leader may have changed.
 const ADMISSION_MS: u64 = 5000;
 
 /// The next step of a node that is not in a quorum yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum FormationStep {
-    /// Begin the quorum with all listed nodes.
+    /// Bootstrap the quorum with all listed nodes.
     Begin,
-    /// Another node begins the quorum, or has just done so, and needs this node's vote.
+    /// Another node is bootstrapping the quorum, or has just done so, and needs this node's vote.
     Vote(String),
     /// A quorum with metadata exists, and these nodes belong to it. It must admit this node.
     RequestAdmission(Vec<NodeId>),

@@ -1,4 +1,4 @@
-//! Gives ids to nodes that ask to become brokers, on the metadata leader.
+//! Assigns ids to joining nodes, on the metadata leader.
 
 use std::collections::BTreeMap;
 
@@ -8,13 +8,13 @@ use chronik_meta::Image;
 use crate::context::address_of;
 use crate::join::{JoinRequest, assign_id};
 
-/// The ids that were given out and are not in the image yet, by data directory.
+/// The assigned ids that are not in the image yet, by data directory.
 #[derive(Debug, Default)]
 pub(crate) struct Joining {
     promised: BTreeMap<Uuid, NodeId>,
 }
 
-/// A node's place.
+/// A node's assigned id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Assigned {
     pub(crate) node_id: NodeId,
@@ -49,7 +49,8 @@ impl Joining {
         Ok(Assigned { node_id, is_new })
     }
 
-    /// The registration has succeeded or failed. A promise that stayed would keep the id from the node's next disk.
+    /// Releases the reservation after the registration has succeeded or failed. A leftover one would deny the id to the
+    /// node's next disk.
     pub(crate) fn on_registered(&mut self, directory: Uuid) {
         self.promised.remove(&directory);
     }

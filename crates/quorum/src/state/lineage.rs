@@ -4,11 +4,11 @@ use chronik_base::{NodeId, Uuid};
 use chronik_meta::{HistoryPosition, Image, Lineage};
 use chronik_raft::Mutant;
 
-/// What a caller says about its metadata.
+/// A caller's description of its metadata history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct HistoryClaim {
     pub(crate) position: HistoryPosition,
-    /// The voter's generation that they are from. Those of other generations are replaced anyway.
+    /// The voter generation of the metadata. Metadata of other generations is replaced anyway.
     pub(crate) generation: u64,
     /// The caller's data directory, if its own metadata have it registered; else zero.
     pub(crate) directory: Uuid,
@@ -18,7 +18,7 @@ pub(crate) struct HistoryClaim {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HistoryComparison {
     Consistent,
-    /// The caller knows more. That is a conflict only if this node has every committed change.
+    /// The caller is ahead. That is a conflict only if this node has every committed change.
     Ahead,
     Conflict,
     /// Another data directory has taken the caller's node id since (KIP-853). Its votes and its log no longer count.

@@ -1,4 +1,4 @@
-//! What a cluster lacks of a history that one of its nodes has to discard.
+//! Computes the differences between the cluster's history and one that a node has to discard.
 
 use chronik_meta::{Command, Image};
 

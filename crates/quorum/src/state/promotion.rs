@@ -1,7 +1,7 @@
-//! Who decides, where that is not Raft's to say: one voter and its followers.
+//! Leadership without Raft: one voter and its followers.
 //!
-//! An operator may make a follower the voter. This raises the generation, which every call carries. So an earlier
-//! voter that returns hears of it, steps back, and follows.
+//! An operator may promote a follower. This increments the generation, which every call carries, so a previous voter
+//! that returns learns of it, steps down, and follows.
 
 use chronik_base::NodeId;
 use chronik_raft::Mutant;
@@ -9,7 +9,7 @@ use chronik_raft::Mutant;
 use crate::generation::VoterState;
 use crate::message::{LeaderView, QuorumRole};
 
-/// This node's role, and what it knows of the voter. Its owner stores `standing` whenever that changes.
+/// This node's role and its knowledge of the voter. The owner persists `standing` whenever it changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Promotion {
     pub(crate) role: QuorumRole,
@@ -20,7 +20,7 @@ pub(crate) struct Promotion {
     pub(crate) is_taking_over: bool,
 }
 
-/// The effect of news about a later generation.
+/// The effect of learning of a later generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Deposed {
     NoChange,
@@ -41,8 +41,8 @@ impl Promotion {
         self.role == QuorumRole::Observer
     }
 
-    /// Whether other nodes may be sent this node's metadata. Not while it has yet to give up what only an earlier
-    /// voter decided, or to raise the epochs.
+    /// Whether this node's metadata may be sent to other nodes. False while it has yet to discard changes that only a
+    /// previous voter committed, or to raise the epochs.
     pub(crate) fn is_settled(&self) -> bool {
         !self.is_taking_over && (!self.observes() || self.standing.data == self.standing.generation)
     }
@@ -83,8 +83,8 @@ impl Promotion {
         self.standing.data = self.standing.data.max(generation);
     }
 
-    /// Another voter decides in `generation`. If that is this node's own, both were promoted while neither heard of
-    /// the other. Then the lower id goes on in a new one. True if this node does.
+    /// Handles another voter in `generation`. If that is this node's own generation, both were promoted independently,
+    /// and the lower id continues in a new generation. Returns true if this node does.
     pub(crate) fn on_rival(&mut self, is_lower: bool, generation: u64) -> bool {
         let wins = self.role == QuorumRole::Voter
             && !self.is_taking_over
@@ -98,7 +98,7 @@ impl Promotion {
         wins
     }
 
-    /// `voter` knows `generation`.
+    /// Records that `voter` knows `generation`.
     pub(crate) fn on_generation(&mut self, voter: NodeId, generation: u64) -> Deposed {
         if generation <= self.standing.generation {
             return Deposed::NoChange;
@@ -152,7 +152,7 @@ impl Promotion {
         Ok(())
     }
 
-    /// This observer hears of another leader, or that none of its sources responds.
+    /// Records a new leader, or that none of this observer's sources responds.
     pub(crate) fn on_leader(&mut self, leader: Option<NodeId>) {
         if self.observes() {
             self.view.leader = leader;
@@ -166,7 +166,7 @@ impl Promotion {
         }
     }
 
-    /// The nodes that an observer asks, best first.
+    /// Returns the nodes that an observer fetches from, best first.
     pub(crate) fn sources(&self) -> Vec<NodeId> {
         let leader = self.view.leader.into_iter().chain(self.standing.voter);
         leader

@@ -1,8 +1,8 @@
-//! When a restarted voter takes part in Raft again.
+//! Decides when a restarted voter participates in Raft again.
 //!
-//! Its disk may be a restored snapshot, so it first compares its history with the others. If they have a leader, a
-//! node from another history must not depose it. If they have none, the node with the latest metadata should win:
-//! the others would make it discard committed changes.
+//! Its disk may be a restored snapshot, so it first compares its history with the other voters. If they have a leader,
+//! a node from another history must not depose it. If they have none, the node with the latest metadata should win,
+//! because the others would make it discard committed changes.
 
 use std::collections::BTreeMap;
 
@@ -12,10 +12,11 @@ use chronik_meta::MetaOffset;
 /// A voter waits this long for missing or more current voters before it campaigns.
 const COLD_START_MS: u64 = 3000;
 
-/// A voter that is called and can't ask a majority takes part after this time: it may not know today's voters.
+/// A voter that receives Raft calls but cannot reach a majority participates after this time: its voter set may be
+/// outdated.
 const CALLED_MS: u64 = 5000;
 
-/// How far a voter takes part.
+/// A voter's level of participation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Participation {
     /// It rejects Raft's calls.
@@ -26,11 +27,11 @@ pub(crate) enum Participation {
     Campaigns,
 }
 
-/// What another voter reports.
+/// Another voter's response to the history comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct VoterReport {
     pub(crate) leader: Option<NodeId>,
-    /// The offset of its metadata; 0 if it doesn't say.
+    /// The offset of its metadata; 0 if not reported.
     pub(crate) offset: MetaOffset,
     /// The two histories conflict.
     pub(crate) conflicts: bool,
@@ -71,7 +72,7 @@ impl Rejoin {
         let has_leader = |report: &VoterReport| report.leader.is_some_and(|leader| leader != self.node);
         let reports = || self.reports.values();
         if reports().any(|report| report.conflicts && has_leader(report)) {
-            // That leader will tell this node to discard its metadata.
+            // That leader will instruct this node to discard its metadata.
             return Participation::None;
         }
         let responses =

@@ -1,9 +1,9 @@
-//! Who is admitted to a Raft quorum, and who gets a vote.
+//! The rules for admitting nodes to a Raft quorum and promoting them to voters.
 //!
-//! A voter that lost its disk has forgotten its vote and what it acknowledged. If it went on as before, committed
-//! changes could be lost. So an empty node accepts no call of Raft until it is admitted, and a former voter is
-//! admitted only after the others have removed it. It then joins like a new one: as a learner, which any leader
-//! promotes when it has caught up.
+//! A voter that lost its disk has forgotten its vote and the entries it acknowledged. If it continued as before,
+//! committed changes could be lost. So an empty node rejects Raft calls until it is admitted, and a former voter is
+//! admitted only after the others have removed it. It then joins like a new node: as a learner, which any leader
+//! promotes once it has caught up.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,10 +17,10 @@ use crate::context::{address_of, registered_at};
 /// A learner that lacks no more entries than this may become a voter.
 const CAUGHT_UP: u64 = 100;
 
-/// The response to an empty node that asks to be admitted.
+/// The decision on an empty node's admission request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum VoterAdmission {
-    /// It may take part as it is.
+    /// Admit it in its current role.
     Admit,
     /// Make it a learner first.
     AddLearner,
@@ -31,7 +31,7 @@ pub(crate) enum VoterAdmission {
     Refuse(String),
 }
 
-/// Decides about the empty node `node`.
+/// Decides on the admission of the empty node `node`.
 pub(crate) fn admit(status: &RaftStatus, image: &Image, node: NodeId) -> VoterAdmission {
     let is_voter = status.voters.contains_key(&node);
     // With two voters every committed entry is on both, and an empty node can't win against the other one.
@@ -64,7 +64,7 @@ pub(crate) fn admit(status: &RaftStatus, image: &Image, node: NodeId) -> VoterAd
     }
 }
 
-/// The learners that get their votes now, with their addresses: those that run as brokers and have caught up.
+/// Returns the learners to promote now, with their addresses: those that run as brokers and have caught up.
 pub(crate) fn promotable(
     status: &RaftStatus,
     image: &Image,

@@ -167,22 +167,22 @@ async fn a_voter_partitioned_from_the_leader_learns_that_it_is_fenced() {
     let net = Net::new();
     let nodes = three(&net).await;
     let first = leader(&nodes).unwrap();
-    let (sever, third) = ((first + 1) % 3, (first + 2) % 3);
-    let ids = [first, sever, third].map(|index| index as i32 + 1);
+    let (severed, third) = ((first + 1) % 3, (first + 2) % 3);
+    let ids = [first, severed, third].map(|index| index as i32 + 1);
     done(&nodes[first], vec![topic("a", 1, &[&[ids[1], ids[2]]])]).await;
     all_alike(&nodes.iter().collect::<Vec<_>>()).await;
     net.sever(ids[0], ids[1]);
     until("it knows that its partition has another leader", || {
-        leader_of(&nodes[sever].image(), "a", 0) == ids[2]
+        leader_of(&nodes[severed].image(), "a", 0) == ids[2]
     })
     .await;
-    assert!(nodes[sever].image().broker(ids[1]).unwrap().fenced);
+    assert!(nodes[severed].image().broker(ids[1]).unwrap().fenced);
     assert!(nodes[third].status().observers.is_empty());
     done(&nodes[first], vec![topic("b", 2, &[&[ids[0]]])]).await;
-    until("it knows of a new topic", || nodes[sever].image().topic("b").is_some()).await;
+    until("it knows of a new topic", || nodes[severed].image().topic("b").is_some()).await;
     net.heal();
-    until("it is let in again", || nodes[sever].not_ready().is_none()).await;
-    done(&nodes[sever], vec![topic("c", 3, &[&[ids[1]]])]).await;
+    until("it is let in again", || nodes[severed].not_ready().is_none()).await;
+    done(&nodes[severed], vec![topic("c", 3, &[&[ids[1]]])]).await;
     all_alike(&nodes.iter().collect::<Vec<_>>()).await;
     // Its owner heard of everything once, in order.
     let seen = net.changes(ids[1]);

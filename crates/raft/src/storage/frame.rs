@@ -1,5 +1,4 @@
-//! Frames of the quorum's log: what is written and flushed together. [`chronik_files::frame`] has the format
-//! of a frame.
+//! Frames of the Raft log: the unit that is written and fsynced together. [`chronik_files::frame`] defines the framing.
 //!
 //! A payload is a kind (one byte) and its fields.
 
@@ -10,14 +9,14 @@ use chronik_meta::CodecError;
 use crate::codec::{ByteReader, put_entries, put_log_id};
 use crate::types::{Entry, LogId};
 
-/// What each frame begins with.
+/// The marker at the start of each frame.
 const MARKER: Marker = *b"crf\x01";
 
 const ENTRIES: u8 = 1;
 const TRUNCATE: u8 = 2;
 const PURGE: u8 = 3;
 
-/// What happened to the log.
+/// An operation recorded in the log.
 #[derive(Debug, PartialEq)]
 pub(super) enum RaftLogRecord {
     /// Entries were appended.
@@ -56,27 +55,27 @@ fn frame(fill: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     frame::encode(MARKER, fill)
 }
 
-/// Reads what is at `position` of the log's `bytes`; [`decode`] reads the payload.
+/// Reads the frame at `position` of the log's `bytes`; [`decode`] decodes the payload.
 pub(super) fn read(bytes: &[u8], position: usize) -> Found<'_> {
     let rest = bytes.get(position..).unwrap_or(&[]);
-    // The zeros that make room for what comes next.
+    // Preallocated zeros.
     if rest.iter().all(|byte| *byte == 0) {
         return Found::End;
     }
     match frame::read(MARKER, bytes, position) {
-        // Zeros follow the log. So a head of which only the marker was written looks like an empty frame.
+        // Zeros follow the log, so a header of which only the marker was written looks like an empty frame.
         Found::Torn(Broken::Empty) => Found::Torn(Broken::Head),
         Found::Damaged { broken: Broken::Empty, next } => Found::Damaged { broken: Broken::Head, next },
         found => found,
     }
 }
 
-/// True if there is a whole frame anywhere behind the first byte.
+/// Whether there is a complete frame anywhere after the first byte.
 pub(super) fn has_whole_frame(bytes: &[u8]) -> bool {
     frame::next_whole(MARKER, bytes, 0).is_some()
 }
 
-/// What a payload says.
+/// Decodes a payload.
 pub(super) fn decode(payload: Bytes) -> Result<RaftLogRecord, CodecError> {
     let mut input = ByteReader::new(payload);
     let record = match input.u8("a frame's kind")? {

@@ -24,15 +24,15 @@ use crate::types::{Entry, LogId};
 
 const NAME: &[u8; 8] = b"CHRONQLG";
 const PREFIX: &str = "log-";
-/// The last segment is filled with zeros this far ahead of its end. A flush that changes neither the file's
-/// size nor its blocks only waits for its own bytes.
+/// The last segment is preallocated with zeros this far beyond its end. An fsync that changes neither the file's size
+/// nor its blocks only waits for the data.
 const AHEAD: Capacity<u64> = Capacity::new(256 << 10, 32);
 
-/// A segment's head: name, version, number (8), the log id before its first entry (25), CRC-32C of the last
-/// two (4).
+/// The size of a segment header: magic, version, number (8), the log id before its first entry (25), and the CRC-32C of
+/// the last two (4).
 const SEGMENT_HEAD: usize = HEAD + 8 + 25 + 4;
 
-/// What the files hold.
+/// The log content replayed from the files.
 #[derive(Default)]
 pub(super) struct ReplayedLog {
     pub(super) entries: VecDeque<Entry>,
@@ -41,7 +41,7 @@ pub(super) struct ReplayedLog {
     /// The last entry, also if it is purged.
     pub(super) last: Option<LogId>,
     pub(super) truncation: Option<RaftLogTruncation>,
-    /// Files in front of a gap that removals left.
+    /// Files before a gap that an interrupted purge left.
     leftovers: Vec<PathBuf>,
 }
 
@@ -56,7 +56,7 @@ struct Segment {
     before: Option<u64>,
     /// The highest index of an entry that was ever written to it.
     highest: Option<u64>,
-    /// The lowest index from which on a frame in it removes entries.
+    /// The lowest index at which a frame in this segment truncates the log.
     lowest_truncation: Option<u64>,
 }
 
@@ -90,7 +90,7 @@ pub(super) struct LogFile {
     segments: VecDeque<Segment>,
     /// The last segment's file.
     active: Option<Arc<dyn DiskFile>>,
-    /// The last entry in the files: what the next segment's head names.
+    /// The last entry in the files, which the next segment's header records.
     last: Option<LogId>,
 }
 
@@ -126,8 +126,8 @@ impl LogFile {
             );
             return Err(damaged(&options.directory.join("snapshot"), 0, problem));
         }
-        // These files were removed before a crash, which kept only some of the removals. The snapshot has
-        // their entries.
+        // These files were deleted before a crash, but only some of the deletions were durable. The snapshot has their
+        // entries.
         replayed.leftovers = numbers
             .get(..begin)
             .unwrap_or(&[])
@@ -138,9 +138,8 @@ impl LogFile {
         Ok((log, replayed))
     }
 
-    /// Brings the files in line with what was read, and opens the last one: cuts off the torn end, and
-    /// removes leftovers. This is separate from reading, so that nothing changes if something else shows that
-    /// the log is damaged.
+    /// Repairs the files to match the replayed log, and opens the last one: truncates the torn tail, and removes
+    /// leftovers. This is separate from reading, so that nothing is modified if another check finds the log corrupt.
     pub(super) fn settle(&mut self, replayed: &ReplayedLog) -> Result<(), RaftStartError> {
         for path in &replayed.leftovers {
             self.host.disk().remove(path).map_err(io_error("remove", path))?;
@@ -229,8 +228,8 @@ impl LogFile {
         Ok(())
     }
 
-    /// Appends the frame of `entries` and flushes it; `last` is the last entry. After a temporary error (a
-    /// full disk) the written part is removed, and the call may be repeated.
+    /// Appends and fsyncs the frame of `entries`; `last` is the last entry. After a transient error (a full disk), the
+    /// partial write is removed and the call may be retried.
     pub(super) fn append(&mut self, frame: &[u8], last: LogId) -> io::Result<()> {
         self.write(frame)?;
         if let Some(segment) = self.segments.back_mut() {
@@ -240,7 +239,7 @@ impl LogFile {
         Ok(())
     }
 
-    /// Writes that the entries from `since` on are removed; `last` is the new last entry.
+    /// Records the truncation of the entries from `since` on; `last` is the new last entry.
     pub(super) fn truncate(&mut self, since: u64, last: Option<LogId>) -> io::Result<()> {
         self.write(&frame::truncate(since))?;
         if let Some(segment) = self.segments.back_mut() {
@@ -250,7 +249,7 @@ impl LogFile {
         Ok(())
     }
 
-    /// Writes that the entries up to `upto` are removed, and deletes the segments that held nothing else.
+    /// Records the purge of the entries up to `upto`, and deletes the segments that held nothing else.
     pub(super) fn purge(&mut self, upto: LogId) -> io::Result<()> {
         self.write(&frame::purge(&upto))?;
         if self.last.is_none_or(|last| last.index <= upto.index) {
@@ -262,8 +261,8 @@ impl LogFile {
         Ok(())
     }
 
-    /// How many segments at the front are no longer needed. All their entries must be purged. And no later
-    /// frame may remove entries that were in them, because such a frame would make no sense without them.
+    /// Returns the number of leading segments that can be deleted. All their entries must be purged, and no later frame
+    /// may truncate entries that were in them, because that frame could not be replayed without them.
     fn removable(&self, purged: u64) -> usize {
         let done = self.segments.iter().take_while(|segment| segment.highest <= Some(purged)).count();
         let stands_alone = |first: &usize| {
@@ -276,7 +275,7 @@ impl LogFile {
         (1..=most).rev().find(stands_alone).unwrap_or(0)
     }
 
-    /// The last segment's file: the only one that may hold what was never flushed.
+    /// Returns the path of the last segment, the only one that may hold unsynced data.
     pub(super) fn last_path(&self) -> Option<&Path> {
         self.segments.back().map(|segment| segment.path.as_path())
     }
@@ -292,8 +291,8 @@ impl LogFile {
         self.segments.back().map(|segment| (segment.path.clone(), segment.length as usize))
     }
 
-    /// Writes a frame behind the last one, or into a new segment if the last one is full. Costs one flush,
-    /// and one more of the directory with a new segment.
+    /// Appends a frame, rolling a new segment if the last one is full. Costs one fsync, plus a directory fsync for a
+    /// new segment.
     fn write(&mut self, frame: &[u8]) -> io::Result<()> {
         match (&self.active, self.segments.back_mut()) {
             (Some(file), Some(segment)) if segment.length < self.segment_bytes => {
@@ -347,7 +346,8 @@ impl LogFile {
         }
         if self.durable {
             file.sync_data().map_err(flush_failed)?;
-            // If the folder can't even be opened for that, nothing is in doubt: the segment is begun again later.
+            // If the directory cannot even be opened for the fsync, nothing is in doubt: the segment is created again
+            // later.
             self.host.flush_folder(&self.directory).map_err(|error| {
                 if are_too_many_open(&error.source) { error.source } else { flush_failed(error.source) }
             })?;
@@ -358,13 +358,13 @@ impl LogFile {
     }
 }
 
-/// The bytes, with zeros behind them for what comes next.
+/// Pads the bytes with zeros for preallocation.
 fn with_room(mut bytes: Vec<u8>) -> Vec<u8> {
     bytes.resize(bytes.len() + AHEAD.get() as usize, 0);
     bytes
 }
 
-/// After a failed flush the content of the disk is unknown, so this is never a temporary error.
+/// After a failed fsync the disk content is unknown, so this is never a transient error.
 fn flush_failed(error: io::Error) -> io::Error {
     io::Error::other(format!("fsync failed: {error}"))
 }
@@ -400,7 +400,7 @@ impl ReplayedLog {
     }
 }
 
-/// The log id in a segment's head. `None` if this is the last segment and its first write was cut short.
+/// Reads the log id in a segment header. Returns `None` if this is the last segment and its first write was incomplete.
 fn read_head(
     path: &Path,
     bytes: &Bytes,
@@ -443,7 +443,7 @@ fn segment_numbers(host: &Host, directory: &Path) -> Result<Vec<u64>, RaftStartE
     Ok(numbers)
 }
 
-/// Where the last run of numbers without a gap begins.
+/// Returns the start of the last run of consecutive numbers.
 fn first_of_run(numbers: &[u64]) -> usize {
     let gap = numbers.windows(2).rposition(|pair| matches!(pair, [a, b] if *b != *a + 1));
     gap.map_or(0, |gap| gap + 1)

@@ -1,4 +1,4 @@
-//! The log as the library sees it: entries in memory, a thread for the files.
+//! The log store for openraft: entries in memory, and a thread for the files.
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
@@ -24,7 +24,7 @@ use crate::types::{Entry, LogId, TypeConfig, Vote};
 /// A replication request carries about this many bytes of entries, and at least one entry.
 const READ_BYTES: Capacity = Capacity::new(1 << 20, 64);
 
-/// What the log holds, for all who read it.
+/// The log's content, shared with all readers.
 pub(crate) struct RaftLogShared {
     state: Mutex<LogContent>,
     /// Bytes of entries appended in this run.
@@ -69,7 +69,7 @@ impl RaftLogShared {
         Some(state.entries.get(usize::try_from(at).ok()?)?.log_id)
     }
 
-    /// The last committed entry that was heard of.
+    /// Returns the last entry known to be committed.
     pub(crate) fn committed(&self) -> Option<LogId> {
         self.lock().committed
     }
@@ -155,7 +155,7 @@ impl LogStore {
         Ok(Self { shared: Arc::new(shared), jobs, closing })
     }
 
-    /// What the log holds.
+    /// Returns the shared log content.
     pub(crate) fn shared(&self) -> &Arc<RaftLogShared> {
         &self.shared
     }
@@ -172,7 +172,7 @@ impl LogStore {
         }
     }
 
-    /// Ends the thread when it has done everything that it was asked for so far.
+    /// Stops the thread after it has completed the jobs queued so far.
     pub(crate) fn stop(&self) {
         self.closing.store(true, Ordering::Relaxed);
         self.jobs.stop();
@@ -197,7 +197,7 @@ impl LogStore {
     }
 
     fn send(&self, job: RaftLogJob) {
-        // If the thread has ended, the job is dropped, and that tells the caller.
+        // If the thread has exited, the job is dropped, which the caller sees as an error.
         let _ = self.jobs.send(job);
     }
 

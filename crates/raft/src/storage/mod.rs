@@ -1,5 +1,5 @@
-//! The quorum's files: a log, the vote, a snapshot, and a note of what was committed. Blocking work runs on a
-//! thread of its own (log and vote) or on the runtime's threads for blocking work (snapshots).
+//! The Raft files: a log, the vote, a snapshot, and a commit hint. Blocking work runs on a dedicated thread (log and
+//! vote) or on the runtime's blocking pool (snapshots).
 
 mod frame;
 mod log_file;
@@ -26,16 +26,16 @@ use crate::types::{LogId, SnapshotMeta, Vote};
 pub(crate) use log_store::{LogStore, RaftLogShared};
 pub(crate) use small_files::SnapshotFile;
 
-/// The end of a log that was cut off. Its write had not finished, so it was never acknowledged.
+/// A truncated log tail. Its write was incomplete, so it was never acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RaftLogTruncation {
     /// The file.
     pub path: PathBuf,
-    /// Where the cut is.
+    /// The byte position of the truncation.
     pub position: u64,
-    /// Bytes cut off.
+    /// The number of bytes removed.
     pub bytes: u64,
-    /// What was there instead of a frame.
+    /// Why the tail is not a valid frame.
     pub reason: String,
 }
 
@@ -45,12 +45,12 @@ pub(crate) struct StorageOptions {
     pub(crate) host: Host,
     pub(crate) directory: PathBuf,
     pub(crate) durable: bool,
-    /// A segment of the log that is larger than this gets a successor; bytes.
+    /// A log segment is rolled when it exceeds this size, in bytes.
     pub(crate) segment_bytes: u64,
 }
 
 impl StorageOptions {
-    /// Replaces the file `name`. After a crash there is the old file or the new one, complete.
+    /// Replaces the file `name` atomically.
     fn replace(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
         self.host.replace(&self.directory.join(name), bytes, self.durable).map_err(|error| error.source)
     }
@@ -64,14 +64,14 @@ impl StorageOptions {
 /// The open lock file of the directory.
 type DirectoryLock = Arc<dyn DiskFile>;
 
-/// The files, read.
+/// The opened Raft files.
 pub(crate) struct OpenedStorage {
     pub(crate) log: LogStore,
     pub(crate) snapshot_file: SnapshotFile,
     pub(crate) truncation: Option<RaftLogTruncation>,
 }
 
-/// Opens what is in the directory, or begins it. Blocks.
+/// Opens or initializes the directory. Blocks.
 pub(crate) fn open(options: &StorageOptions) -> Result<OpenedStorage, RaftStartError> {
     let disk = options.host.disk();
     open_with(options, &mut |path| {
@@ -83,7 +83,7 @@ pub(crate) fn open(options: &StorageOptions) -> Result<OpenedStorage, RaftStartE
     })
 }
 
-/// [`open`] with another way to flush a file or folder.
+/// [`open`] with a custom function to fsync a file or directory.
 fn open_with(
     options: &StorageOptions,
     flush: &mut dyn FnMut(&Path) -> io::Result<()>,
@@ -98,8 +98,8 @@ fn open_with(
     let committed = small_files::read_committed(options, replayed.last, snapshot_end)?;
     file.settle(&replayed)?;
     if options.durable {
-        // The last run may have ended between a write and its flush. What was read counts from now on, for this
-        // node's votes and for what it acknowledges, so it must survive a power cut.
+        // The previous run may have exited between a write and its fsync. This node's votes and acknowledgements now
+        // rely on the recovered state, so it must survive a power loss.
         let vote_path = vote.map(|_| directory.join(small_files::VOTE));
         let read: Vec<&Path> = file.last_path().into_iter().chain(vote_path.as_deref()).collect();
         let folder = (!read.is_empty() || snapshot_end.is_some()).then_some(directory.as_path());
@@ -128,8 +128,8 @@ pub(crate) fn write_first(
     SnapshotFile::open(options, &lock)?.write(meta, &Arc::new(image)).map_err(io_error("write to", directory))
 }
 
-/// The vote of a node that lost its vote file but has a log. It is at least a vote for the leader that wrote
-/// the last entry. Without any vote the node would stand for election in terms that are long over.
+/// Returns the vote of a node that lost its vote file but has a log: at least a vote for the leader that wrote the last
+/// entry. Without any vote, the node would campaign in long-past terms.
 fn least_vote(directory: &Path, last: Option<LogId>) -> Option<Vote> {
     let last = last?;
     tracing::warn!(path = %directory.display(), term = last.leader_id.term, "the file `vote` is missing or empty; assuming a vote in the term of the last log entry");
@@ -158,8 +158,8 @@ fn damaged(path: &Path, position: usize, problem: impl Into<String>) -> RaftStar
     RaftStartError::Damaged { path: path.to_owned(), position: position as u64, problem: problem.into() }
 }
 
-/// Bytes that are complete but can't be read: a newer version wrote them, or they are damaged in a way that
-/// the CRC doesn't show.
+/// Builds the error for complete bytes that cannot be decoded: a newer version wrote them, or they are corrupt in a way
+/// that the CRC does not detect.
 fn unreadable(path: &Path, position: usize, error: CodecError) -> RaftStartError {
     if error.is_newer() {
         return RaftStartError::Unreadable {
@@ -171,11 +171,11 @@ fn unreadable(path: &Path, position: usize, error: CodecError) -> RaftStartError
     damaged(path, position, error.to_string())
 }
 
-/// How long a write that was refused for a passing reason waits before it is tried again.
+/// The retry backoff of a write that failed with a transient error.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// The reason, if an error passes by itself: no space is left, or no file can be opened because too many are. What
-/// was flushed before is not in doubt then, and the same write can succeed later.
+/// Returns a description if the error is transient: the disk is full, or too many files are open. Previously fsynced
+/// data is not in doubt then, and the same write can succeed later.
 fn passing(error: &io::Error) -> Option<&'static str> {
     match error.kind() {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Some("no space left on the disk"),
@@ -183,12 +183,12 @@ fn passing(error: &io::Error) -> Option<&'static str> {
     }
 }
 
-/// True if no file can be opened because too many are: ENFILE and EMFILE, which have no kind of their own.
+/// Whether the error is ENFILE or EMFILE, which have no `ErrorKind`.
 fn are_too_many_open(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(23 | 24))
 }
 
-/// The head of each file: a name of 8 bytes and a version.
+/// The size of each file's header: an 8-byte magic and a version.
 const HEAD: usize = 12;
 const VERSION: u32 = 1;
 
@@ -198,7 +198,7 @@ fn head(name: &[u8; 8]) -> Vec<u8> {
     bytes
 }
 
-/// Checks a file's head; gives back what follows.
+/// Validates a file header, and returns the bytes after it.
 fn check_head<'a>(path: &Path, bytes: &'a [u8], name: &[u8; 8]) -> Result<&'a [u8], RaftStartError> {
     let foreign = || RaftStartError::Foreign { path: path.to_owned() };
     let rest = bytes.strip_prefix(name).ok_or_else(foreign)?;
@@ -215,7 +215,7 @@ fn check_crc(bytes: &[u8]) -> Option<&[u8]> {
     (crc32c::crc32c(body) == u32::from_le_bytes(*crc)).then_some(body)
 }
 
-/// Appends the CRC-32C of what `bytes` hold from `from` on.
+/// Appends the CRC-32C of `bytes[from..]`.
 fn put_crc(bytes: &mut Vec<u8>, from: usize) {
     let crc = crc32c::crc32c(bytes.get(from..).unwrap_or(&[]));
     bytes.extend_from_slice(&crc.to_le_bytes());

@@ -1,4 +1,4 @@
-//! The vote, the snapshot, and how far was committed.
+//! The vote, snapshot and commit hint files.
 
 use std::io;
 use std::path::Path;
@@ -24,13 +24,12 @@ const COMMITTED_NAME: &[u8; 8] = b"CHRONCMT";
 const SNAPSHOT: &str = "snapshot";
 const SNAPSHOT_NAME: &[u8; 8] = b"CHRONQSN";
 
-/// The vote's file consists of slots of this size, so that none lies across two sectors of a disk. The first
-/// one is the file's head.
+/// The vote file consists of slots of this size, so that none spans two disk sectors. The first slot is the header.
 const SLOT: usize = 64;
 const SLOTS: usize = 64;
 
-/// The votes of this node, one slot for each; the last one counts. A vote is written in place. So it costs
-/// one flush, which changes neither the file's size nor its blocks. A full file is replaced.
+/// This node's votes, one per slot; the last one counts. A vote is written in place, so it costs one fsync that changes
+/// neither the file's size nor its blocks. A full file is replaced.
 #[derive(Default)]
 pub(super) struct VoteFile {
     file: Option<Arc<dyn DiskFile>>,
@@ -38,8 +37,8 @@ pub(super) struct VoteFile {
 }
 
 impl VoteFile {
-    /// Reads the vote; `None` if the file is empty. Damage is an error: a voter that forgot its vote might
-    /// vote twice.
+    /// Reads the vote; `None` if the file is empty. Corruption is an error: a voter that forgot its vote might vote
+    /// twice.
     pub(super) fn open(options: &StorageOptions) -> Result<(Self, Option<Vote>), RaftStartError> {
         let path = options.directory.join(VOTE);
         let Some(bytes) = options.host.read(&path)? else { return Ok((Self::default(), None)) };
@@ -71,7 +70,7 @@ impl VoteFile {
         Ok((Self { file: Some(file), used }, vote))
     }
 
-    /// Writes the vote, flushed.
+    /// Writes and fsyncs the vote.
     pub(super) fn write(&mut self, options: &StorageOptions, vote: &Vote) -> io::Result<()> {
         let mut slot = Vec::with_capacity(SLOT);
         put_vote(&mut slot, vote);
@@ -106,9 +105,8 @@ fn read_slot(slot: &[u8]) -> Result<Vote, String> {
     Ok(vote)
 }
 
-/// The file that says how far the log was committed. It is written in place and has no flush of its own. With
-/// it a restarted node applies its log before it reaches the others, and notices when its log has lost its
-/// end.
+/// The commit hint file. It is written in place, without an fsync. It lets a restarted node apply its log before it
+/// reaches the others, and detect that the end of its log was lost.
 pub(super) struct CommittedFile(Arc<dyn DiskFile>);
 
 impl CommittedFile {
@@ -124,8 +122,8 @@ impl CommittedFile {
     }
 }
 
-/// Reads how far the log was committed. A torn or old file is ignored. A file that names more than the log
-/// and the snapshot hold means that acknowledged entries were lost.
+/// Reads the commit hint. A torn or old file is ignored. A hint beyond the log and the snapshot means that acknowledged
+/// entries were lost.
 pub(super) fn read_committed(
     options: &StorageOptions,
     last: Option<LogId>,
@@ -163,7 +161,7 @@ pub(crate) struct SnapshotFile {
     lock: Weak<DirectoryLock>,
     /// Held while a snapshot is written, which may take long.
     writing: Arc<Mutex<()>>,
-    /// Never held during a write: the task that sends the leader's heartbeats looks here.
+    /// Never held during a write, because the task that sends the leader's heartbeats reads it.
     current: Arc<Mutex<Option<CurrentSnapshot>>>,
 }
 
@@ -206,7 +204,7 @@ impl SnapshotFile {
         self.lock().as_ref().map(|current| (current.meta.clone(), Arc::clone(&current.image)))
     }
 
-    /// Writes a snapshot, flushed, unless there is a later one. Blocks.
+    /// Writes and fsyncs a snapshot, unless there is a later one. Blocks.
     pub(crate) fn write(&self, meta: &SnapshotMeta, image: &Arc<Image>) -> io::Result<()> {
         let Some(_lock) = self.lock.upgrade() else {
             return Err(io::Error::other("the Raft files are closed"));
@@ -230,8 +228,8 @@ impl SnapshotFile {
         Ok(())
     }
 
-    /// Writes a snapshot like [`SnapshotFile::write`]. On a full disk, or while too many files are open, it waits
-    /// until that is over, or until `closing`.
+    /// Writes a snapshot like [`SnapshotFile::write`]. While the disk is full or too many files are open, it retries
+    /// until `closing` is set.
     pub(crate) fn write_with_retry(
         &self,
         meta: &SnapshotMeta,

@@ -1,5 +1,4 @@
-//! The thread that owns the files of log and vote. It does its jobs one by one, in the order in which they
-//! were sent.
+//! The thread that owns the log and vote files. It executes its jobs one at a time, in order.
 
 use std::collections::VecDeque;
 use std::io;
@@ -14,9 +13,9 @@ use super::small_files::{CommittedFile, VoteFile};
 use super::{DirectoryLock, PAUSE, StorageOptions, passing};
 use crate::types::{LogId, TypeConfig, Vote};
 
-/// Something to do.
+/// A job for the log thread.
 pub(super) enum RaftLogJob {
-    /// Append a frame of entries. `first` and `last` are the ends of what is in it.
+    /// Append a frame of entries, from `first` to `last`.
     Append { frame: Vec<u8>, first: u64, last: LogId, done: FlushCallback },
     /// Remove the entries from `since` on.
     Truncate { since: u64, last: Option<LogId>, done: oneshot::Sender<io::Result<()>> },
@@ -24,13 +23,13 @@ pub(super) enum RaftLogJob {
     Purge(LogId),
     /// The snapshot has everything up to this entry.
     Covered(LogId),
-    /// Keep a vote.
+    /// Persist a vote.
     Vote(Vote, oneshot::Sender<io::Result<()>>),
-    /// Note how far was committed.
+    /// Update the commit hint.
     Committed(LogId),
 }
 
-/// Who is told that entries are flushed.
+/// The callback for when entries have been fsynced.
 pub(super) type FlushCallback = IOFlushed<TypeConfig>;
 
 /// The thread's state.
@@ -51,7 +50,7 @@ pub(super) struct LogThread {
     pub(super) held: VecDeque<RaftLogJob>,
     /// The last index in the files.
     pub(super) last: Option<u64>,
-    /// Why nothing can be written any more.
+    /// The error after which nothing more can be written.
     pub(super) broken: Option<String>,
 }
 
@@ -110,7 +109,7 @@ impl LogThread {
                 let result = self.attempt(|this| this.vote.write(&this.options, &vote));
                 respond(done, result);
             }
-            // Entries can be committed before they are in the files. A start would take them for lost.
+            // Entries can be committed before they are in the local files. A restart would consider them lost.
             RaftLogJob::Committed(id) if Some(id.index) > self.last => {}
             RaftLogJob::Committed(id) => {
                 if let Err(error) = self.committed.write(&id) {
@@ -132,8 +131,8 @@ impl LogThread {
         }
     }
 
-    /// Writes. On a full disk, or while too many files are open, it waits until that is over. After any other
-    /// error nothing more is written, because the content of the disk is unknown.
+    /// Runs a write. While the disk is full or too many files are open, it retries. After any other error nothing more
+    /// is written, because the disk content is unknown.
     fn attempt(&mut self, mut write: impl FnMut(&mut Self) -> io::Result<()>) -> io::Result<()> {
         if let Some(problem) = &self.broken {
             return Err(io::Error::other(format!(
@@ -163,7 +162,7 @@ impl LogThread {
 }
 
 fn respond(done: oneshot::Sender<io::Result<()>>, result: io::Result<()>) {
-    // The answer is dropped if the library has stopped in between.
+    // The result is dropped if openraft has stopped meanwhile.
     let _ = done.send(result);
 }
 

@@ -19,29 +19,29 @@ pub const TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Default)]
 pub struct Network {
     nodes: Mutex<BTreeMap<NodeId, RaftNode>>,
-    block: Mutex<BTreeSet<(NodeId, NodeId)>>,
+    blocked: Mutex<BTreeSet<(NodeId, NodeId)>>,
 }
 
 impl Network {
     /// Cuts all links of a node, in both directions. Messages get lost without an error.
     pub fn isolate(&self, node: NodeId, others: impl IntoIterator<Item = NodeId>) {
         for other in others {
-            self.block.lock().unwrap().extend([(node, other), (other, node)]);
+            self.blocked.lock().unwrap().extend([(node, other), (other, node)]);
         }
     }
 
     /// Cuts one direction.
     pub fn block(&self, from: NodeId, to: NodeId) {
-        self.block.lock().unwrap().insert((from, to));
+        self.blocked.lock().unwrap().insert((from, to));
     }
 
     /// Mends all links.
     pub fn heal(&self) {
-        self.block.lock().unwrap().clear();
+        self.blocked.lock().unwrap().clear();
     }
 
     fn is_isolated(&self, from: NodeId, to: NodeId) -> bool {
-        self.block.lock().unwrap().contains(&(from, to))
+        self.blocked.lock().unwrap().contains(&(from, to))
     }
 }
 
